@@ -43,6 +43,18 @@ task:
     SCRIPT: echo "{{ .DSTART }} {{ .DEND }} {{ .EXECUTION_TIME }}"
     lower_name: kept
 """
+ITEMS: Final = """
+version: 3
+name: compat.items
+owner: tests
+task:
+  name: shell
+  for_each: {values: [de, fr, it], at_once: 2}
+  config:
+    SCRIPT: |
+      echo '{"rows": 7}' > "$JOB_DIR/out/outputs.json"
+      test {{ .item }} != fr || test $PRIME_ATTEMPT != 1
+"""
 
 
 def main(name: str) -> None:
@@ -86,6 +98,7 @@ def _run_jobs(agent: AgentProcess) -> dict[str, str]:
             _prime(agent, what, "apply", folder=examples)
     specs = [
         {"path": "compat/waiting/job.yaml", "yaml": WAITS, "assets": {}},
+        {"path": "compat/items/job.yaml", "yaml": ITEMS, "assets": {}},
         {
             "path": "compat/no-window/job.yaml",
             "yaml": NO_WINDOW,
@@ -104,6 +117,7 @@ def _run_jobs(agent: AgentProcess) -> dict[str, str]:
         "failure": submit("shop", "sales.broken-import", "compat-2", scheduled_at=march),
         "preset": submit("shop", "sales.weekly-report", "compat-3", scheduled_at=march),
         "no-window": submit("compat", "compat.no-window", "compat-4", scheduled_at=march),
+        "items": submit("compat", "compat.items", "compat-7", scheduled_at=march),
     }
     for run_id in ids.values():
         agent.wait_final(run_id, 120)
@@ -150,6 +164,8 @@ def _paths(client: Client, runs: list[str]) -> Iterator[str]:
         yield from (base, f"{base}/explain", f"{base}/outputs")
         for instance in client.get(base)["run"]["instances"]:
             for attempt in instance["attempts"]:
+                if attempt["started_at"] is None:  # it has found the list of a task with for_each
+                    continue
                 yield f"{base}/assets?instance={instance['name']}&attempt={attempt['number']}"
                 yield f"{base}/instances/{instance['name']}/logs?attempt={attempt['number']}"
 

@@ -30,7 +30,7 @@ from tests.e2e.agents import AgentProcess
 from tests.e2e.chaos.site import wall_clock
 
 FIRST: Final = "014e1ae"
-RELEASES: Final = [FIRST, "0.2.0", "0.3.0"]
+RELEASES: Final = [FIRST, "0.2.0", "0.3.0", "0.4.0"]
 FIRST_OPENED_AT: Final = "2026-12-23T22:30:00+00:00"
 GATE: Final = ("127.0.0.1", 58899)  # where the run that still waits asks
 GATE_WAIT_S: Final = 60.0
@@ -218,6 +218,15 @@ def test_a_task_finds_every_variable_that_it_found_then(agent: AgentProcess):
     run_id = agent.submit("variables")
     assert agent.wait_final(run_id)["state"] == "success"
     assert {line.partition("=")[0] for line in agent.output(run_id).decode().splitlines()} >= VARIABLES
+
+
+@pytest.mark.parametrize("root", ["0.4.0"], indirect=True)
+def test_a_retry_runs_the_item_that_failed_in_the_release(agent: AgentProcess, root: Path):
+    run_id = manifest(root)["ids"]["items"]
+    agent.client().post(f"/api/v1/runs/{run_id}/retry", {})
+    run = agent.wait_final(run_id)
+    assert run["state"] == "success"
+    assert [len(one["attempts"]) for one in run["instances"]] == [1, 1, 2, 1]
 
 
 @pytest.mark.parametrize("root", [FIRST], indirect=True)
