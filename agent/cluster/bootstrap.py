@@ -24,7 +24,7 @@ from agent.cluster import bootstrap_protocol as protocol
 from agent.cluster.bootstrap_promises import PromiseFile
 from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.errors import AgentStopped, ConfigError, Refusal
-from agent.runtable.codec import LEVEL
+from agent.runtable import levels
 from agent.runtable.model import Level
 from consensus.errors import LogError
 from transport.base import Transport
@@ -239,7 +239,7 @@ class Bootstrap:
             return
         self._joining = True
         try:
-            request = Join(self._me, self._version, LEVEL)
+            request = Join(self._me, self._version, levels.NEWEST)
             welcome = await self._calls.request(self._peer(action.address), request, Welcome, timeout_s=JOIN_S)
         except Refusal as refusal:
             again = refusal.message == self._logged_refusal  # it asks twice a second

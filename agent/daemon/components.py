@@ -45,8 +45,8 @@ from agent.outbound_http import Proxy
 from agent.rendering.external_secrets import ExternalSecrets
 from agent.rendering.renderer import Renderer
 from agent.replication.replica import Replica, found
-from agent.runtable import codec
 from agent.runtable import commands as c
+from agent.runtable import levels
 from agent.runtable.agent_rows import Agent
 from agent.runtable.apply import REFUSALS
 from agent.security.keyring import Keyring
@@ -148,7 +148,7 @@ class Components:
             self.config.slots_or_default if self.room.has_space else 0,
             tuple(sorted(self.engines.ready)),
             __version__,
-            level=codec.LEVEL,
+            level=levels.NEWEST,
             node=self.identity.node,
             labels=dict(self.config.labels),
             unfenceable=unfenceable,

@@ -23,12 +23,11 @@ from agent.errors import Refusal
 from agent.leader.agenda import Agenda
 from agent.leader.due_ticks import Decision, decide
 from agent.replication.replica import Replica
-from agent.runtable import gates, schedule_ticks
+from agent.runtable import gates, levels, schedule_ticks
 from agent.runtable.commands import ScheduleTicks, SubmitRun
 from agent.runtable.dependencies import JobKey, in_order
 from agent.runtable.pools import replays_max
 from agent.runtable.schedule_rows import Missed, MissedReason, Schedule
-from agent.runtable.schedules import LEVEL
 from agent.runtable.submission import room_for_schedules
 from agent.runtable.table import Table
 
@@ -100,7 +99,7 @@ async def run_schedules(replica: Replica, maker: RunMaker) -> None:
     scheduler = Scheduler(replica, maker)
     while True:
         changed = replica.changed()
-        if not replica.leads_in_time or replica.table.rows.level < LEVEL:
+        if not replica.leads_in_time or replica.table.rows.level < levels.SCHEDULES:
             scheduler = Scheduler(replica, maker)
             await asyncio.shield(changed)
             continue

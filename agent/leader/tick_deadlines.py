@@ -19,9 +19,9 @@ from agent.leader.agenda import Agenda
 from agent.leader.due_ticks import spec_of
 from agent.leader.scheduler import AT_ONCE, RETRY_MS, WAIT_MAX_S, Tick, wait_for
 from agent.replication.replica import Replica
+from agent.runtable import levels
 from agent.runtable.commands import SubmitRun, TickOverdue
 from agent.runtable.schedule_rows import Schedule, Timetable
-from agent.runtable.schedules import LEVEL
 from agent.runtable.table import Table
 from agent.runtable.tick_notifications import has_no_run
 from agent.store.errors import BlobError
@@ -45,7 +45,7 @@ async def run_tick_deadlines(replica: Replica, rules_of: RulesOf) -> None:
     watch = DeadlineWatch(replica, rules_of)
     while True:
         changed = replica.changed()
-        if not replica.leads_in_time or replica.table.rows.level < LEVEL:
+        if not replica.leads_in_time or replica.table.rows.level < levels.SCHEDULES:
             watch = DeadlineWatch(replica, rules_of)
             await asyncio.shield(changed)
         elif not await watch.step(replica.term):

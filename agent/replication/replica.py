@@ -21,7 +21,7 @@ from agent.replication.history_writer import HistoryWriter
 from agent.replication.leader_clock import LeaderClock
 from agent.replication.network import Network
 from agent.replication.pending import PROPOSALS_MAX
-from agent.runtable import codec
+from agent.runtable import codec, levels
 from agent.runtable import commands as c
 from agent.runtable.agent_rows import Agent
 from agent.runtable.apply import Applied, apply
@@ -477,12 +477,12 @@ def _log_fields(run: Run) -> dict[str, object]:
 
 
 def _check_level(table: Table, where: str) -> None:
-    if table.rows.level > codec.LEVEL:
+    if table.rows.level > levels.NEWEST:
         raise AgentStopped(_too_old(table.rows.level, where))
 
 
 def _too_old(level: int, where: str) -> str:
     return (
-        f"{where} needs feature level {level}, and this release supports {codec.LEVEL}. It was not applied "
+        f"{where} needs feature level {level}, and this release supports {levels.NEWEST}. It was not applied "
         "and nothing is lost. Start this agent with the release of the other agents"
     )

@@ -9,7 +9,7 @@ from __future__ import annotations
 from msgspec.structs import asdict, replace
 
 from agent.runtable import commands as c
-from agent.runtable import lifecycle, schedules
+from agent.runtable import levels, lifecycle, schedules
 from agent.runtable.agent_rows import Agent, Leases, Removed
 from agent.runtable.audit import differences
 from agent.runtable.catalog import record_change
@@ -86,7 +86,7 @@ def _refuse_up(rows: TableImage, cmd: c.AgentUp) -> str | None:
 def _raise_level(rows: TableImage) -> None:
     """Raise the cluster's feature level to the highest that all agents understand."""
     level = max(rows.level, min((agent.level for agent in rows.agents.values()), default=rows.level))
-    if rows.level < schedules.LEVEL <= level and rows.limits.runs_max == Limits().runs_max:
+    if rows.level < levels.SCHEDULES <= level and rows.limits.runs_max == Limits().runs_max:
         rows.limits = replace(rows.limits, runs_max=schedules.RUNS_MAX)
     rows.level = level
 

@@ -20,6 +20,7 @@ from agent.runtable import (
     external_runs,
     gates,
     items,
+    levels,
     lifecycle,
     new_generation,
     notification_delivery,
@@ -136,7 +137,7 @@ def apply(table: Table, index: int, data: bytes) -> Applied:
     After "newer_level" the caller must apply nothing more: other agents have applied a command that this one does not
     know.
     """
-    if codec.level_of(data) > codec.LEVEL:
+    if codec.level_of(data) > levels.NEWEST:
         return Applied(index, "newer_level")
     table.rows.index = index
     command = codec.decode(data)

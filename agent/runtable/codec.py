@@ -5,17 +5,18 @@
 `decode` never raises. Bytes that cannot be decoded change nothing, on every replica alike.
 
 The *feature level* (`LEVELS`) says which programs understand a command. A new command needs a new class with a new
-level, and so does any change in the content or effect of an existing one, with the texts that `apply` writes into rows.
-A program that does not know the command would ignore it, and the tables would differ.
+level (`levels.py`). Any change in the content or effect of an existing one needs a new level too, and so do the texts
+that `apply` writes into rows. An older program would do something else, and the tables would differ.
 """
 
 from __future__ import annotations
 
-from typing import Final, get_args
+from typing import Final
 
 import msgspec
 
 from agent.runtable import commands as c
+from agent.runtable import levels
 from agent.runtable.replay_rows import ReplayJob
 
 AnyCommand = (
@@ -72,22 +73,58 @@ AnyCommand = (
     | c.SetPool
 )
 
-LEVEL: Final = 3  # the highest level that this program understands
 LEVELS: Final[dict[type[c.Command], int]] = {
-    **dict.fromkeys(get_args(AnyCommand), 1),
-    c.ApplyJobs: 2,
-    c.PutScheduledJobs: 3,
-    c.EnableSchedules: 3,
-    c.DisableSchedules: 3,
-    c.RenameJob: 3,
-    c.ScheduleTicks: 3,
-    c.TickOverdue: 3,
-    c.RepeatRun: 3,
-    c.MarkRun: 3,
-    c.NoteRun: 3,
-    c.SetPool: 3,
-    c.PutTestProject: 3,
-    c.DeleteTestProject: 3,
+    c.Found: levels.FIRST,
+    c.SetLimits: levels.FIRST,
+    c.SetLeaseTerms: levels.FIRST,
+    c.AgentUp: levels.FIRST,
+    c.AgentLost: levels.FIRST,
+    c.AgentDraining: levels.FIRST,
+    c.AgentRemoved: levels.FIRST,
+    c.PutProject: levels.FIRST,
+    c.PutPlugins: levels.FIRST,
+    c.PutJobs: levels.FIRST,
+    c.DeleteJob: levels.FIRST,
+    c.PutSecret: levels.FIRST,
+    c.DeleteSecret: levels.FIRST,
+    c.PutToken: levels.FIRST,
+    c.DeleteToken: levels.FIRST,
+    c.SubmitRun: levels.FIRST,
+    c.Assign: levels.FIRST,
+    c.InstanceStarted: levels.FIRST,
+    c.InstanceEnded: levels.FIRST,
+    c.CancelRun: levels.FIRST,
+    c.ClearRun: levels.FIRST,
+    c.MarkInstance: levels.FIRST,
+    c.AdvanceTime: levels.FIRST,
+    c.SubmitPipeline: levels.FIRST,
+    c.CancelPipeline: levels.FIRST,
+    c.ClearRuns: levels.FIRST,
+    c.GateAnswered: levels.FIRST,
+    c.ImportRun: levels.FIRST,
+    c.CreateReplay: levels.FIRST,
+    c.ReplayTicks: levels.FIRST,
+    c.CancelReplay: levels.FIRST,
+    c.ResumeReplay: levels.FIRST,
+    c.Delivered: levels.FIRST,
+    c.NotDelivered: levels.FIRST,
+    c.RetryEvent: levels.FIRST,
+    c.NextGeneration: levels.FIRST,
+    c.Adopt: levels.FIRST,
+    c.ResealSecret: levels.FIRST,
+    c.ApplyJobs: levels.RESOURCES,
+    c.PutScheduledJobs: levels.SCHEDULES,
+    c.EnableSchedules: levels.SCHEDULES,
+    c.DisableSchedules: levels.SCHEDULES,
+    c.RenameJob: levels.SCHEDULES,
+    c.ScheduleTicks: levels.SCHEDULES,
+    c.TickOverdue: levels.SCHEDULES,
+    c.RepeatRun: levels.REPAIRS,
+    c.PutTestProject: levels.TEST_PROJECTS,
+    c.DeleteTestProject: levels.TEST_PROJECTS,
+    c.MarkRun: levels.REPAIRS,
+    c.NoteRun: levels.REPAIRS,
+    c.SetPool: levels.SET_POOLS,
 }
 _NO_LEVEL: Final = 0x80  # first bytes from here on begin a msgpack array
 

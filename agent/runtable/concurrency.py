@@ -24,10 +24,9 @@ from collections.abc import Iterable, Sequence
 from itertools import takewhile
 from typing import Final
 
-from agent.runtable import gates, lifecycle
+from agent.runtable import gates, levels, lifecycle
 from agent.runtable.dependencies import JobKey
 from agent.runtable.model import Audit, InstanceState, Overlap, Reason, Run, RunState
-from agent.runtable.schedules import LEVEL
 from agent.runtable.table import Table
 from agent.util.text import listed
 
@@ -137,7 +136,7 @@ def _hold(table: Table, run: Run) -> None:
 
 
 def _skip(table: Table, run: Run) -> None:
-    run.displaced = table.rows.level >= LEVEL
+    run.displaced = table.rows.level >= levels.SCHEDULES
     message = f"{describe_limit(table, run)} (overlap: skip)"
     for instance in run.instances:
         lifecycle.set_state(table, run, instance, InstanceState.SKIPPED, None, message)
@@ -152,7 +151,7 @@ def _cancel_older(table: Table, run: Run) -> list[str]:
     what = f"cancel, as run {run.id} of the job was accepted (overlap: cancel_previous)"
     for older in surplus:
         older.cancelled_by = f"run {run.id}"
-        older.displaced = table.rows.level >= LEVEL
+        older.displaced = table.rows.level >= levels.SCHEDULES
         older.audit.append(Audit(table.rows.time_ms, run.requested_by, run.via, what))
         lifecycle.end_early(table, older, Reason.CANCELLED, teardown=False, close_lost=False)
     return [older.id for older in sorted(surplus, key=lambda older: not older.held)]

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from agent.runtable import items, notifications, replays, schedules, sensors
+from agent.runtable import items, levels, notifications, replays, schedules, sensors
 from agent.runtable.backoff import retry_delay_ms
 from agent.runtable.gate_rows import GateKind, GateState
 from agent.runtable.model import (
@@ -34,7 +34,6 @@ from agent.runtable.model import (
     RunState,
 )
 from agent.runtable.replay_ticks import GOOD
-from agent.runtable.schedules import LEVEL
 from agent.runtable.table import Table, pack_run
 from agent.runtable.transitions import allowed
 from agent.runtable.trigger_rules import Decision, decide
@@ -256,7 +255,7 @@ def end_early(table: Table, run: Run, reason: Reason, *, teardown: bool, close_l
 def time_out(table: Table, run: Run) -> None:
     """End the work of a run whose time is over. Its fail hooks and its teardown get another hour."""
     again, run.reason = run.reason is Reason.TIMEOUT, Reason.TIMEOUT
-    if table.rows.level >= schedules.LEVEL and run.teardown_until_ms is None:  # agents of 0.3.0 end the fail hooks too
+    if table.rows.level >= levels.LATE_FAIL_HOOKS and run.teardown_until_ms is None:
         run.teardown_until_ms = table.rows.time_ms + TEARDOWN_MS
     end_early(table, run, Reason.TIMEOUT, teardown=again)
     if any(run.spares(instance) and not instance.final for instance in run.instances):
@@ -465,7 +464,7 @@ def record(table: Table, run: Run) -> FinishedRun:
         rows.time_ms,
         run.pipeline,
         run.replay,
-        _past(run) if rows.level >= LEVEL else Past.BY_STATE,
+        _past(run) if rows.level >= levels.SCHEDULES else Past.BY_STATE,
     )
     if run.project in rows.projects or run.origin is not Origin.TEST:  # else its test has ended
         table.add_finished(run.id, row)

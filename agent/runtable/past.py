@@ -13,18 +13,21 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from agent.runtable import commands as c
-from agent.runtable import concurrency, gates
+from agent.runtable import concurrency, gates, levels
 from agent.runtable.gate_rows import GateKind, GatePlan, GateState
 from agent.runtable.model import FinishedRow, Origin, Past, Run
 from agent.runtable.replay_ticks import GOOD
-from agent.runtable.schedules import LEVEL
 from agent.runtable.table import Table
 from agent.runtable.tick_runs import counting_run
 
 
 def gates_of(table: Table, cmd: c.SubmitRun) -> tuple[GatePlan, ...]:
     """Return the gates of a new run, with that for its past if it depends on it."""
-    if not cmd.depends_on_past or cmd.origin not in {Origin.SCHEDULE, Origin.REPLAY} or table.rows.level < LEVEL:
+    if (
+        not cmd.depends_on_past
+        or cmd.origin not in {Origin.SCHEDULE, Origin.REPLAY}
+        or table.rows.level < levels.SCHEDULES
+    ):
         return cmd.gates
     plan = GatePlan(GateKind.PAST, cmd.project, cmd.job, timeout_ms=cmd.queue_timeout_ms)
     return (plan, *cmd.gates)

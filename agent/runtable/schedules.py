@@ -12,7 +12,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from agent.runtable import commands as c
-from agent.runtable import schedule_ticks
+from agent.runtable import levels, schedule_ticks
 from agent.runtable.catalog_rows import Job
 from agent.runtable.gate_index import TICK_ORIGINS
 from agent.runtable.model import NEVER, Origin, Run, RunState, tick_key
@@ -29,7 +29,6 @@ from agent.runtable.schedule_rows import (
 )
 from agent.runtable.table import Table
 
-LEVEL: Final = 3  # the feature level of clusters whose agents all know schedules
 RUNS_MAX: Final = (
     50_000  # unfinished runs, unless an operator has set another limit: thousands of jobs are due at midnight
 )
@@ -113,7 +112,7 @@ def _with_range(missed: tuple[Missed, ...], new: Missed) -> tuple[Missed, ...]:
 def deleted(table: Table, project: str, name: str, job: Job) -> None:
     """Keep what is known of the schedule of a job that is deleted, for the day on which it is applied again."""
     key = key_of(project, name)
-    if job.interval and key not in table.rows.schedules and table.rows.level >= LEVEL:
+    if job.interval and key not in table.rows.schedules and table.rows.level >= levels.SCHEDULES:
         off = Off(OffReason.NOT_TAKEN_OVER, table.rows.time_ms)
         schedule_ticks.move(table, key, NEVER)
         table.put_schedule(key, Schedule(ScheduleTerms(Timetable(job.interval)), off=off))

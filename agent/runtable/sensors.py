@@ -12,7 +12,6 @@ from typing import Final
 from agent.runtable.model import Instance, InstanceState, Reason, Run
 from agent.runtable.table import Table
 
-LEVEL: Final = 3  # the feature level of clusters whose agents all know sensors and waiting retries
 TRY_MS: Final = 600_000  # a try that takes longer is stopped and counts as not met: a command may hang
 _UNMET: Final = frozenset({InstanceState.FAILED, InstanceState.UPSTREAM_FAILED, InstanceState.CANCELLED})
 

@@ -19,12 +19,11 @@ from agent.jobspec.window import Interval
 from agent.jobspec.yaml_document import nearest
 from agent.rendering.renderer import Renderer
 from agent.replication.replica import Replica
-from agent.runtable import codec
+from agent.runtable import codec, levels
 from agent.runtable.apply import REFUSALS, Applied
 from agent.runtable.audit import By
 from agent.runtable.catalog_rows import Role
 from agent.runtable.model import Origin, Run
-from agent.runtable.schedules import LEVEL
 from agent.security.keyring import Keyring
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobMissing
@@ -210,7 +209,7 @@ class Context:
     def reason(self, text: str) -> str:
         """Return a reason for the audit log, "" while agents of an older release would leave it out. Raises Refusal."""
         text = one_line(text)
-        return text if self.replica.table.rows.level >= LEVEL else ""
+        return text if self.replica.table.rows.level >= levels.REPAIRS else ""
 
     def now_ms(self) -> int:
         """Return the time by this agent's clock."""

@@ -21,8 +21,8 @@ from agent.jobspec.jobspec import RETRY_COUNT, RETRY_DELAY_S, JobSpec, RetryActi
 from agent.jobspec.plugin import Plugin
 from agent.jobspec.project import retry_of
 from agent.jobspec.template_lookups import Masked
+from agent.runtable import levels
 from agent.runtable.catalog_rows import Namespace, Project
-from agent.runtable.sensors import LEVEL as SENSORS_LEVEL
 from agent.service.context import Context
 
 
@@ -137,8 +137,8 @@ def refuse_newer_features(context: Context, job: JobSpec) -> None:
         "several intervals or schedule.except": joined,
     }
     what = next((key for key, needed in needs.items() if needed), "")
-    if what and context.replica.table.rows.level < SENSORS_LEVEL:
-        text = f"{job.name}: {what} needs feature level {SENSORS_LEVEL}; upgrade all agents of the cluster first"
+    if what and context.replica.table.rows.level < levels.TASK_KEYS:
+        text = f"{job.name}: {what} needs feature level {levels.TASK_KEYS}; upgrade all agents of the cluster first"
         raise Refusal("feature_level", text, 409)
 
 

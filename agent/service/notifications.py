@@ -15,7 +15,7 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.notifications import NotificationTarget
 from agent.jobspec.tick_deadlines import deadline_of
 from agent.runtable import commands as c
-from agent.runtable import schedules
+from agent.runtable import levels
 from agent.runtable.model import Run, RunState, TableImage
 from agent.runtable.notification_delivery import as_seen
 from agent.runtable.notification_rows import Event, EventKind, NotificationRule
@@ -50,7 +50,7 @@ async def notification_rules(
     rules = (
         _rule(bundle, target, learned) for target in targets if not target.auto or learned[target.instance] is not None
     )
-    if context.replica.table.rows.level >= schedules.LEVEL:
+    if context.replica.table.rows.level >= levels.SCHEDULES:
         return tuple(rules)
     return tuple(rule for rule in rules if rule.on is not EventKind.MISSED)  # older agents do not know it
 

@@ -12,6 +12,7 @@ import msgspec
 
 from agent.rendering.renderer import SealedSecrets
 from agent.runtable import commands as c
+from agent.runtable import levels
 from agent.runtable.model import Reason
 from agent.runtable.table import Table
 from agent.store.blobs import name_of
@@ -66,9 +67,6 @@ def open_intents(entries: Iterable[JournalEntry]) -> list[tuple[str, Intent]]:
         for entry in entries
         if entry.payload is not None and entry.outcome is None
     ]
-
-
-MORE_LEVEL: Final = 3  # the feature level from which agents understand all of `InstanceEnded`
 
 
 class StartNote(msgspec.Struct, array_like=True, frozen=True):
@@ -195,7 +193,7 @@ class LocalAttempt:
 
         level: the cluster's feature level.
         """
-        more = level >= MORE_LEVEL
+        more = level >= levels.FULL_REPORTS
         is_known = note.reason in set(Reason)
         reason = None if note.reason is None else Reason(note.reason) if is_known else Reason.EXECUTOR_ERROR
         return c.InstanceEnded(

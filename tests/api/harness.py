@@ -36,8 +36,8 @@ from agent.maintenance.log_archiver import LogArchiving
 from agent.rendering.renderer import Renderer
 from agent.replication.peers import Peers
 from agent.replication.replica import Replica, found
-from agent.runtable import codec
 from agent.runtable import commands as c
+from agent.runtable import levels
 from agent.runtable.agent_rows import Agent
 from agent.security.keyring import Keyring
 from agent.service import Context, Service
@@ -278,7 +278,7 @@ async def prime(
         await replica.propose(c.Found(now_ms, "cluster1", 1))
         executors = ("mock", "given") if tests else ("mock",)
         row = Agent(
-            AGENT, 0, "127.0.0.1:9101", "http://127.0.0.1:9100", slots, executors, "1.2.3", node=1, level=codec.LEVEL
+            AGENT, 0, "127.0.0.1:9101", "http://127.0.0.1:9100", slots, executors, "1.2.3", node=1, level=levels.NEWEST
         )
         await replica.propose(c.AgentUp(now_ms, row))
         tasks += [

@@ -12,8 +12,8 @@ import pytest
 from aiohttp import ClientResponse
 
 from agent.api.log_tail import LogCursor, Looks
-from agent.runtable import codec
 from agent.runtable import commands as c
+from agent.runtable import levels
 from agent.runtable.agent_rows import Agent
 from executors.base import Stream
 from executors.log_segments import Position
@@ -112,7 +112,7 @@ async def test_a_run_that_ends_without_an_attempt_ends_its_followers(tmp_path: P
 @in_loop
 async def test_output_of_an_agent_that_is_away_is_refused_and_not_broken_off(tmp_path: Path) -> None:
     async with prime(tmp_path, slots=0) as agent:
-        more: Any = {"node": 2, "level": codec.LEVEL}
+        more: Any = {"node": 2, "level": levels.NEWEST}
         away = Agent("away", 0, "127.0.0.1:9201", "http://127.0.0.1:9200", 1, ("mock",), "1.2.3", **more)
         await agent.replica.propose(c.AgentUp(agent.replica.clock_ms(), away))
         await agent.apply()

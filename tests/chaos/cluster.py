@@ -14,8 +14,8 @@ from typing import Any, Final, cast
 
 from agent.runtable.agent_rows import Agent, Leases
 from agent.runtable.catalog_rows import Project
+from agent.runtable.levels import NEWEST
 from agent.runtable.model import Run, TableImage
-from agent.runtable.schedules import LEVEL
 from agent.runtable.table import Table
 from consensus.configuration import decode
 from consensus.messages import ConfState, EntryKind, HardState, Snapshot, SnapshotMeta
@@ -54,7 +54,7 @@ def row_of(node: int, *, schedules: bool = False) -> Agent:
     """An agent's row, as it describes itself. schedules: it is of a release that has them."""
     name = f"a{node}"
     row = Agent(name, 1, f"{name}:1", f"{name}:2", SLOTS, ("sim", KIND), "1", node=node)
-    row.level = LEVEL if schedules else 1
+    row.level = NEWEST if schedules else 1
     row.unfenceable, row.adoptable = (KIND,), {KIND: ENGINE}
     return row
 
@@ -260,7 +260,7 @@ class ChaosCluster(Cluster):
             index=FOUNDING.index,
             cluster=CLUSTER,
             agents={f"a{node}": row_of(node, schedules=self.chaos.schedules) for node in voters},
-            level=LEVEL if self.chaos.schedules else 1,
+            level=NEWEST if self.chaos.schedules else 1,
             projects={PROJECT: Project()},
             leases=Leases(self.chaos.terms),
         )

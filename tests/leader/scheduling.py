@@ -17,9 +17,9 @@ from agent.runtable.apply import Applied
 from agent.runtable.catalog_rows import Job, JobResources
 from agent.runtable.dependencies import JobKey
 from agent.runtable.gate_rows import GateKind, GatePlan
+from agent.runtable.levels import NEWEST
 from agent.runtable.model import InstancePlan, Origin, Overlap, RunState
 from agent.runtable.schedule_rows import MissedReason, Schedule, ScheduleTerms, Timetable
-from agent.runtable.schedules import LEVEL
 from agent.util.timestamps import milliseconds, moment
 from tests.runtable.builders import HOUR_MS, Driver, task
 
@@ -37,7 +37,7 @@ class Timeline:
     """The table, the time, and one scheduler that leads. ends: whether each run ends at once, and how."""
 
     now: datetime
-    driver: Driver = field(default_factory=lambda: Driver(level=LEVEL))
+    driver: Driver = field(default_factory=lambda: Driver(level=NEWEST))
     ends: RunState | None = RunState.SUCCESS
     terms: dict[str, ScheduleTerms] = field(default_factory=dict)
     refused: dict[str, Refusal] = field(default_factory=dict)

@@ -17,7 +17,7 @@ from agent.replication.peers import Peers
 from agent.replication.pending import PROPOSALS_MAX
 from agent.replication.replica import Replica
 from agent.replication.replica import found as found_log
-from agent.runtable import codec
+from agent.runtable import codec, levels
 from agent.runtable import commands as c
 from agent.runtable.agent_rows import Agent
 from agent.runtable.model import RunState
@@ -165,7 +165,7 @@ def test_many_small_entries_make_a_snapshot_due_so_that_a_start_is_short(
     drive(tmp_path, body)
 
 
-LATER = codec.LEVEL + 1
+LATER = levels.NEWEST + 1
 
 
 def test_a_table_of_a_later_release_stops_the_agent_before_anything_is_done_with_it(
@@ -179,7 +179,7 @@ def test_a_table_of_a_later_release_stops_the_agent_before_anything_is_done_with
         raise AssertionError("it runs")
 
     with monkeypatch.context() as later:
-        later.setattr(codec, "LEVEL", LATER)
+        later.setattr(levels, "NEWEST", LATER)
         drive(tmp_path, first)
     with pytest.raises(AgentStopped, match=f"feature level {LATER}"):
         drive(tmp_path, second)

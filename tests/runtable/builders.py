@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from agent.runtable import codec, invariants
+from agent.runtable import codec, invariants, levels
 from agent.runtable import commands as c
 from agent.runtable.agent_rows import Agent
 from agent.runtable.apply import Applied, apply
@@ -91,9 +91,9 @@ def _plan(name: str, kind: InstanceKind, after: tuple[str, ...], fields: dict[st
 
 def at_level_2(monkeypatch: pytest.MonkeyPatch, command: type[c.Command]) -> None:
     """The program is of a release in which this command came to be."""
-    levels: dict[type[c.Command], int] = {**codec.LEVELS, command: 2}
-    monkeypatch.setattr(codec, "LEVELS", levels)
-    monkeypatch.setattr(codec, "LEVEL", 2)
+
+    monkeypatch.setattr(codec, "LEVELS", {**codec.LEVELS, command: 2})
+    monkeypatch.setattr(levels, "NEWEST", 2)
 
 
 def mentions(text: str, *values: object) -> bool:

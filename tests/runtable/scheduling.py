@@ -10,10 +10,10 @@ from agent.runtable import commands as c
 from agent.runtable.apply import Applied
 from agent.runtable.catalog_rows import Job
 from agent.runtable.gate_rows import GatePlan
+from agent.runtable.levels import NEWEST
 from agent.runtable.model import InstancePlan, Origin, Overlap, RunState
 from agent.runtable.notification_rows import NotificationRule
 from agent.runtable.schedule_rows import ScheduleTerms, Timetable
-from agent.runtable.schedules import LEVEL
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, task
 
 SPEC = "0" * 64
@@ -23,7 +23,7 @@ SPEC = "0" * 64
 class Scheduling(Driver):
     """A driver whose cluster knows schedules, with the job `j` that is due every hour."""
 
-    level: int = LEVEL
+    level: int = NEWEST
 
     def found(self, slots: int = 4, executors: tuple[str, ...] = ("mock",)) -> Scheduling:
         """A cluster of one agent with a project and the job."""

@@ -7,7 +7,7 @@ from typing import get_args
 import msgspec
 import pytest
 
-from agent.runtable import codec
+from agent.runtable import codec, levels
 from agent.runtable import commands as c
 from agent.runtable.agent_rows import Agent
 from agent.runtable.apply import apply
@@ -37,7 +37,7 @@ def up(driver: Driver, agent: str, level: int) -> str:
 def test_every_command_has_a_level_and_a_new_one_is_not_of_the_first() -> None:
     assert codec.LEVELS.keys() == set(get_args(codec.AnyCommand))
     assert {one.__name__ for one, level in codec.LEVELS.items() if level == 1} == set(FIRST.split())
-    assert max(codec.LEVELS.values()) == codec.LEVEL < 128
+    assert max(codec.LEVELS.values()) <= levels.NEWEST < 128
 
 
 def test_the_level_stands_before_the_command_and_a_log_of_before_has_none() -> None:
@@ -77,7 +77,7 @@ def test_the_level_stays_when_no_agent_is_left_the_log_may_have_used_it(driver: 
 
 def test_a_command_of_a_level_this_program_does_not_know_changes_nothing_at_all(driver: Driver) -> None:
     before = driver.table.dump()
-    later = bytes((codec.LEVEL + 1,)) + codec.encode(c.DeleteToken(START_MS + 1, "t"))[1:]
+    later = bytes((levels.NEWEST + 1,)) + codec.encode(c.DeleteToken(START_MS + 1, "t"))[1:]
     assert (code_of(driver, later), driver.table.dump()) == ("newer_level", before)
 
 

@@ -8,8 +8,8 @@ import pytest
 from agent.runtable import commands as c
 from agent.runtable.explain_gates import explain_gates
 from agent.runtable.gate_rows import GateKind, GatePlan
+from agent.runtable.levels import NEWEST, SCHEDULES
 from agent.runtable.model import InstanceKind, InstanceState, Limits, Overlap, Past, Reason, RunState
-from agent.runtable.schedules import LEVEL
 from agent.runtable.table import Table
 from agent.util.timestamps import timestamp
 from tests.runtable.builders import HOUR_MS, START_MS, hook, mentions, task
@@ -249,7 +249,7 @@ def test_only_the_table_makes_such_gates(driver: Scheduling) -> None:
 
 
 def test_a_cluster_with_agents_of_older_releases_has_none() -> None:
-    driver = Scheduling(level=LEVEL - 1).found()
+    driver = Scheduling(level=SCHEDULES - 1).found()
     driver.give(1)
     driver.give(2, past=True, max_active=1, overlap=Overlap.SKIP)
     assert driver.run("s2").gates == []
@@ -260,7 +260,7 @@ def test_a_cluster_with_agents_of_older_releases_has_none() -> None:
 
 
 def test_in_a_replay_nothing_waits_for_a_failure_that_nobody_may_repeat() -> None:
-    driver = Replaying(level=LEVEL)
+    driver = Replaying(level=NEWEST)
     driver.found()
     run = msgspec.structs.replace(template(), depends_on_past=True)
     driver.create(plan_of(4, run=run))
@@ -276,7 +276,7 @@ def test_in_a_replay_nothing_waits_for_a_failure_that_nobody_may_repeat() -> Non
 
 
 def test_a_replay_that_goes_on_repeats_what_waited_for_a_cancelled_run() -> None:
-    driver = Replaying(level=LEVEL)
+    driver = Replaying(level=NEWEST)
     driver.found()
     driver.create(plan_of(3, run=msgspec.structs.replace(template(), depends_on_past=True)))
     driver.lead()

@@ -24,6 +24,7 @@ from agent.runtable.explain import explain
 from agent.runtable.explain_gates import explain_gates
 from agent.runtable.explain_replay import explain_replay
 from agent.runtable.gate_rows import GateKind, GatePlan, OnFailure
+from agent.runtable.levels import NEWEST
 from agent.runtable.model import (
     AttemptState,
     InstanceKind,
@@ -42,7 +43,6 @@ from agent.runtable.model import (
 from agent.runtable.notification_rows import EventKind, NotificationRule
 from agent.runtable.planner import plan
 from agent.runtable.replay_rows import ReplayPlan, Reprocess
-from agent.runtable.schedules import LEVEL
 from agent.runtable.table import Table, unpack_run
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, task
 from tests.runtable.replaying import Replaying, job_of, template
@@ -137,7 +137,7 @@ class RunTableMachine(RuleBasedStateMachine):
     runs = Bundle("runs")
     attempts = Bundle("attempts")
 
-    @initialize(slots=st.integers(0, 3), level=st.sampled_from([LEVEL, LEVEL, 1]))
+    @initialize(slots=st.integers(0, 3), level=st.sampled_from([NEWEST, NEWEST, NEWEST, 3, 1]))
     def found(self, slots: int, level: int) -> None:
         self.driver = Cluster(awaits={"k": {"j": 2}, "l": {"j": 1, "k": 1}}, level=level)
         self.driver.found(slots=slots)

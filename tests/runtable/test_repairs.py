@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied
 from agent.runtable.gate_rows import GateKind, GatePlan, OnFailure, TriggerRule
+from agent.runtable.levels import NEWEST
 from agent.runtable.model import (
     InstanceKind,
     InstanceState,
@@ -22,7 +23,6 @@ from agent.runtable.model import (
 )
 from agent.runtable.notification_rows import EventKind, NotificationRule
 from agent.runtable.replay_rows import ReplayState
-from agent.runtable.schedules import LEVEL
 from agent.runtable.table import Table
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, job_with_hooks, task
 from tests.runtable.replaying import Replaying, plan_of
@@ -236,7 +236,7 @@ def test_a_hook_alone_does_not_keep_a_run_from_being_marked(driver: Scheduling) 
 
 
 def test_a_replay_counts_the_run_that_took_the_place_of_its_own() -> None:
-    driver = Replaying(level=LEVEL)
+    driver = Replaying(level=NEWEST)
     driver.found()
     driver.create(plan_of(2))
     driver.work(0)
@@ -251,7 +251,7 @@ def test_a_replay_counts_the_run_that_took_the_place_of_its_own() -> None:
 
 
 def test_runs_that_the_table_has_forgotten_can_be_repeated() -> None:
-    driver = Replaying(level=LEVEL)
+    driver = Replaying(level=NEWEST)
     driver.found()
     driver.create(plan_of(1))
     driver.work(0)

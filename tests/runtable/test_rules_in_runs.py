@@ -6,6 +6,7 @@ import pytest
 
 from agent.runtable import commands as c
 from agent.runtable.explain import explain
+from agent.runtable.levels import NEWEST
 from agent.runtable.lifecycle import TEARDOWN_MS
 from agent.runtable.model import (
     AttemptState,
@@ -19,7 +20,6 @@ from agent.runtable.model import (
     RunState,
     TriggerRule,
 )
-from agent.runtable.schedules import LEVEL
 from agent.runtable.table import Table
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, mentions, task
 
@@ -293,7 +293,7 @@ def test_a_run_whose_time_is_over_is_torn_down_within_an_hour_p1(driver: Driver)
 
 def test_fail_hooks_report_a_run_whose_time_is_over_but_not_one_that_is_cancelled() -> None:
     for cancelled in (False, True):
-        driver = Driver(level=LEVEL).found()
+        driver = Driver(level=NEWEST).found()
         driver.submit(task(), hook("tell", InstanceKind.FAIL), timeout_ms=HOUR_MS)
         driver.plan()
         driver.start("bq2bq")
@@ -308,7 +308,7 @@ def test_fail_hooks_report_a_run_whose_time_is_over_but_not_one_that_is_cancelle
 
 
 def test_a_teardown_that_was_cancelled_gets_no_more_time_when_the_time_of_the_run_is_over() -> None:
-    driver = Driver(level=LEVEL).found()
+    driver = Driver(level=NEWEST).found()
     driver.submit(*torn_down(), timeout_ms=HOUR_MS)
     driver.go("make")
     driver.cancel()

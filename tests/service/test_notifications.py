@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.runtable import schedules
+from agent.runtable import levels
 from agent.runtable.model import Attempt, Instance, InstanceKind, InstancePlan, Origin, Run
 from agent.service import RunRequest
 from agent.service.notifications import LEARN_MIN_MS, threshold_ms
@@ -95,5 +95,5 @@ async def test_older_agents_get_no_rules_that_they_could_not_read(
             return {rule.on for rule in accepted.run.wants}
 
         assert await kinds() == {"missed", "sla_miss"}
-        monkeypatch.setattr(schedules, "LEVEL", 4)
+        monkeypatch.setattr(levels, "SCHEDULES", levels.NEWEST + 1)
         assert await kinds() == {"sla_miss"}

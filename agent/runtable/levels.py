@@ -1,0 +1,37 @@
+"""The feature level from which each feature is in force (docs/design/cluster.md, "Feature levels").
+
+Code asks `table.rows.level >= levels.FEATURE`. Below that level `apply` must do exactly what the releases of the lower
+level do, with the same texts, and must leave the fields that they lack at their defaults.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+# 0.1.0 and 0.2.0
+FIRST: Final = 1
+
+# 0.3.0
+RESOURCES: Final = 2  # jobs have the resources that they read and write
+
+# 0.4.0
+SCHEDULES: Final = 3  # with `depends_on_past`, deadlines of ticks and the rename of jobs
+TASK_KEYS: Final = 3  # sensors, waiting retries, `for_each`, `latest_only`, names and order of hooks
+FULL_REPORTS: Final = 3  # the end of an attempt has its items, and its outputs also after a failure
+LATE_FAIL_HOOKS: Final = 3  # fail hooks run after the time of their run
+REPAIRS: Final = 3  # `retry --latest`, marks and notes of runs, reasons of operators
+SET_POOLS: Final = 3
+TEST_PROJECTS: Final = 3
+
+# 0.5.0
+ITEMS: Final = 4  # a list of items is made again, and alerts and commands treat a task and its items as one
+
+NEVER_TWICE: Final = 4  # lost work with `on_agent_lost: wait`, and replaced runs, do not run again
+
+SENSORS_YIELD: Final = 4  # a run that waits for a command blocks no earlier run of its job
+
+TABLE_NAMES: Final = 4  # resources are compared by the rules of their dialect
+
+ALERT_DETAILS: Final = 4  # notifications have the exit code
+
+NEWEST: Final = 4  # the highest level that this program understands
