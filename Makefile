@@ -51,8 +51,9 @@ reference: setup ## write again what is made of the code: docs/reference, parts 
 	.venv/bin/python -m tests.reference
 interface: setup ## on the commit of a release: keep the names that it offers in tests/releases/interface.txt
 	.venv/bin/python -m tests.releases
-release-data: setup ## on the commit of a release: keep what an agent of it stores: RELEASE=0.3.0
+release-data: setup ## on the commit of a release: keep what an agent of it stores, and the logs of the run table's tests: RELEASE=0.4.0
 	.venv/bin/python -m tests.releases.data $(RELEASE)
+	.venv/bin/python -m pytest -q -p tests.releases.logs tests/runtable
 binary: setup ## dist/prime: one file for hosts without Python
 	.venv/bin/python scripts/binary
 binary-check: binary ## the same file on a bare Debian 12 without Python, as root: an agent is killed, its task goes on

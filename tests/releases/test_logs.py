@@ -1,0 +1,19 @@
+"""The log of a released version gives the same table today, so agents of both releases can be in one cluster."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.runtable.table import Table, unpack_run
+from tests.releases.logs import HERE, kept, play
+
+
+@pytest.mark.parametrize("release", sorted(path.parent.name for path in HERE.glob("*/logs.xz")))
+def test_every_log_of_a_release_gives_the_codes_the_records_and_the_table_of_then(release: str) -> None:
+    logs = kept(release)
+    assert len(logs) > 500
+    for then in logs:
+        now = play(then.log)
+        assert now.codes == then.codes
+        assert [*map(unpack_run, now.records)] == [*map(unpack_run, then.records)]
+        assert Table.load([now.table]).rows == Table.load([then.table]).rows
