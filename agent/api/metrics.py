@@ -100,5 +100,6 @@ class Metrics:
 
 
 def _first(run: Run) -> str:
-    """Return the name of a run's first instance."""
-    return next((instance.plan.name for instance in run.instances if not instance.plan.after), "")
+    """Return the name of a run's first instance, or of its first item."""
+    first = next((instance for instance in run.instances if not instance.plan.after), None)
+    return "" if first is None else f"{first.plan.name}.0" if first.items else first.plan.name

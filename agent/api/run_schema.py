@@ -223,6 +223,8 @@ class InstanceView(View, frozen=True):
     - `provisional`: the newest report of its agent, if the run table does not have it yet: running, success or failed.
     - `items`: of a task with `for_each`, how many values it has. null: not known yet, or no `for_each`.
     - `item_of`, `item`: of the instance for one of these values, the name of its task and the value. Otherwise null.
+    - `for_each`: whether it is a task with `for_each`.
+    - `dropped`: of an item: the list was made again, without its value. It no longer counts for the run.
     """
 
     name: str
@@ -239,6 +241,8 @@ class InstanceView(View, frozen=True):
     items: int | None = None
     item_of: str | None = None
     item: Any = None
+    for_each: bool = False
+    dropped: bool = False
 
 
 class GateView(View, frozen=True):

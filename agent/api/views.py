@@ -122,6 +122,8 @@ def _instance(row: Instance, provisional: str | None) -> r.InstanceView:
         attempts=[_attempt(attempt) for attempt in row.attempts],
         provisional=provisional,
         items=row.items,
+        for_each=row.plan.at_once is not None,
+        dropped=row.dropped,
         item_of=row.plan.item_of or None,
         item=msgspec.json.decode(row.plan.item) if row.plan.item else None,
     )

@@ -95,7 +95,9 @@ def follow_run(client: Client, run_id: str, *, err: bool = False) -> dict[str, A
     return _watch(Follower(client, run_id, Screen(err=err), {}))
 
 
-def follow_logs(client: Client, run_id: str, selection: Mapping[str, Any], *, times: bool) -> None:
+def follow_logs(
+    client: Client, run_id: str, selection: Mapping[str, Any], *, times: bool, task: str | None = None
+) -> None:
     """Show a run as `follow_run` does, for a user who asked for the logs.
 
     Raises ClientError if the output of an instance's last attempt is missing, after the rest was shown.
@@ -103,8 +105,9 @@ def follow_logs(client: Client, run_id: str, selection: Mapping[str, Any], *, ti
     Args:
         selection: query parameters of the logs.
         times: print the time of each output line.
+        task: show only this task and its items.
     """
-    follower = Follower(client, run_id, Screen(err=False), selection, times=times)
+    follower = Follower(client, run_id, Screen(err=False), selection, times=times, task=task)
     _watch(follower)
     if follower.lacking is not None:
         raise follower.lacking
@@ -232,8 +235,9 @@ class Follower:
         times: bool = False,
         pipeline: str = "",
         name: str = "",
+        task: str | None = None,
     ) -> None:
-        """Prepare the view. selection and times are those of `follow_logs`.
+        """Prepare the view. selection, times and task are those of `follow_logs`.
 
         Args:
             pipeline: id of the pipeline, if all its runs are shown.
@@ -246,6 +250,7 @@ class Follower:
         self._times = times
         self._watched = pipeline or run_id
         self._name = name
+        self._task = task
         self._states: dict[str, str] = {}
         self._threads: dict[tuple[str, int], threading.Thread] = {}
         self._refused: dict[tuple[str, int], ClientError] = {}  # attempts whose output is missing
@@ -284,6 +289,8 @@ class Follower:
 
     def _show(self, run: dict[str, Any]) -> None:
         for number, instance in enumerate(run["instances"]):
+            if self._task not in (None, instance["name"], instance.get("item_of")):
+                continue
             is_new = self._states.get(instance["name"]) != instance["state"]
             self._states[instance["name"]] = instance["state"]
             # An unfinished state is shown before its output, and a final state after all output.

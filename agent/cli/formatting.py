@@ -287,6 +287,7 @@ def _instance_rows(instance: Mapping[str, Any]) -> list[list[object]]:
     kind, value = instance["hook_type"] or "task", instance.get("item")
     if instance.get("item_of"):
         kind = f"for {value if isinstance(value, str) else inline_json(value)}"
+        kind += ", dropped" if instance.get("dropped") else ""
     own: list[object] = [instance["name"], kind, instance["state"], None, None, None, None, None, instance["reason"]]
     return [own, *(_attempt_row(attempt) for attempt in instance["attempts"])]
 

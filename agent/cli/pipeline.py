@@ -141,7 +141,7 @@ def logs(client: Client, pipeline: str, selection: dict[str, Any], *, follow: bo
         f"{names[run['id']]}/{instance['name']}": (run["id"], instance["name"])
         for run in current["runs"]
         for instance in run["instances"]
-        if instance["attempts"]
+        if instance["attempts"] and not instance.get("items")  # its items have the output
     }
     merged_logs.show(client, started, selection, times=times)
 

@@ -192,20 +192,14 @@ def logs(
         pipelines.logs(client, run_id, {**selection, "tail": tail}, follow=follow, times=timestamps)
         return
     run = client.get(path("runs", run_id))["run"]
-    names = [member["name"] for member in run["instances"] if not member.get("items")]  # their items have the output
-    if not names:
-        fail(f"run {run['id']} has no output: another scheduler ran it, and it was only imported", REFUSED)
-    if instance is None and attempt is not None:
-        instance = next(member["name"] for member in run["instances"] if member["type"] == "task")
-    if instance is None and len(names) == 1:
-        instance = names[0]
-    attempts = [member["attempts"] for member in run["instances"] if instance in (None, member["name"])]
+    instance, task, members = _with_output(run, instance, attempt, follow=follow)
+    names, attempts = [member["name"] for member in members], [member["attempts"] for member in members]
     if attempt is None and attempts and not any(attempts) and not (follow and run["finished_at"] is None):
         formatting.note(f"{instance or 'the run'} has not started; `prime run explain {run['id']}` shows why")
         return
     log_selection: dict[str, Any] = {"stream": stream, "since": None if since is None else moment(since, "--since")}
     if follow and instance is None:
-        follow_logs(client, run["id"], log_selection, times=timestamps)
+        follow_logs(client, run["id"], log_selection, times=timestamps, task=task)
         return
     log_selection["attempt"] = attempt
     if follow:
@@ -226,6 +220,28 @@ def logs(
     for piece in pieces:
         out.write(piece)
     out.flush()
+
+
+def _with_output(
+    run: dict[str, Any], instance: str | None, attempt: int | None, *, follow: bool
+) -> tuple[str | None, str | None, list[dict[str, Any]]]:
+    """Select the output of a run. Return the single instance or the task with `for_each`, if any, and the instances.
+
+    The output of a task with `for_each` is that of its items.
+    """
+    if not run["instances"]:
+        fail(f"run {run['id']} has no output: another scheduler ran it, and it was only imported", REFUSED)
+    if instance is None and attempt is not None:
+        instance = next(member["name"] for member in run["instances"] if member["type"] == "task")
+    chosen = [member for member in run["instances"] if instance in (None, member["name"], member.get("item_of"))]
+    members = [member for member in chosen if not member.get("items")]
+    if not any(member.get("for_each") or member.get("items") for member in chosen):
+        return members[0]["name"] if len(members) == 1 else instance, None, members
+    if attempt is not None:
+        members = [member for member in members if any(each["number"] == attempt for each in member["attempts"])]
+        if not members or follow:
+            fail(f"{instance} has items: name the item with attempt {attempt}, as in --instance {instance}.0", USAGE)
+    return members[0]["name"] if len(members) == 1 and not follow else None, instance, members
 
 
 def _after(response: dict[str, Any], form: str, outcome: str) -> None:
@@ -592,7 +608,7 @@ def explain(client: Client, run_id: str, form: str) -> None:
     ]
     formatting.table(["INSTANCE", "STATE", "SINCE", "UNTIL", "WHY"], rows)
     for member in response["run"]["instances"]:
-        if (member["state"], member["reason"]) == ("failed", "exit_code"):
+        if (member["state"], member["reason"]) == ("failed", "exit_code") and not member.get("items"):
             formatting.note(f"output of {member['name']}: `prime run logs {run_id} --instance {member['name']}`")
     pipelines.show_gates(response["gates"])
     formatting.show_notifications(response)

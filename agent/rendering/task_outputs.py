@@ -44,7 +44,7 @@ def outputs_of_run(run: Run) -> dict[str, InstanceOutputs]:
     """Return the outputs of a run's instances, by name. Call it on the thread that owns the table."""
     items: dict[str, list[ItemOutputs]] = {row.plan.name: [] for row in run.instances if row.items is not None}
     for row in run.instances:
-        if row.plan.item_of:
+        if row.plan.item_of and not row.dropped:
             items[row.plan.item_of].append(ItemOutputs(row.plan.item, row.state.value, row.outputs))
     return {
         name: InstanceOutputs(

@@ -275,7 +275,7 @@ def _started(table: Table, cmd: c.InstanceStarted) -> str:
     if attempt.state is AttemptState.RUNNING:
         return "stale"
     attempt.state = AttemptState.RUNNING
-    _record_report(run, instance, attempt, cmd, cmd.started_at_ms)
+    _record_report(table, run, instance, attempt, cmd)
     if instance.state is not InstanceState.UNKNOWN:  # a late report of a lost agent does not bring it back
         lifecycle.set_state(table, run, instance, InstanceState.RUNNING)
     return "ok"
@@ -286,24 +286,28 @@ def _ended(table: Table, cmd: c.InstanceEnded) -> str:
     if isinstance(found, str):
         return found
     run, instance, attempt = found
-    _record_report(run, instance, attempt, cmd, cmd.started_at_ms)
+    _record_report(table, run, instance, attempt, cmd)
     attempt.finished_at_ms = cmd.finished_at_ms
     attempt.exit_code = cmd.exit_code
     attempt.message = cmd.message
     attempt.outputs = cmd.outputs
-    if cmd.items is not None and cmd.reason is None:
-        items.add(run, instance, cmd.items, table.rows.time_ms)
-    lifecycle.close_attempt(table, run, instance, attempt, cmd.reason, by_itself=cmd.by_itself)
+    reason = cmd.reason
+    if cmd.items is not None and reason is None and not items.put(run, instance, cmd.items, table.rows.time_ms):
+        reason, attempt.message = Reason.EXECUTOR_ERROR, items.TOO_MANY
+    lifecycle.close_attempt(table, run, instance, attempt, reason, by_itself=cmd.by_itself)
     return "ok"
 
 
-def _record_report(run: Run, instance: Instance, attempt: Attempt, cmd: c.Report, started_at_ms: int | None) -> None:
+def _record_report(table: Table, run: Run, instance: Instance, attempt: Attempt, cmd: c.Report) -> None:
+    started_at_ms = cmd.started_at_ms
     attempt.seq = cmd.seq
     attempt.started_at_ms = started_at_ms if started_at_ms is not None else attempt.started_at_ms
     attempt.compiled = cmd.compiled or attempt.compiled
     attempt.facts = {**attempt.facts, **cmd.facts}
     if run.started_at_ms is None and instance.plan.sensor is None:
         run.started_at_ms = started_at_ms
+    if started_at_ms is not None and table.rows.level >= levels.ITEMS:
+        items.started(run, instance, started_at_ms)
 
 
 # -- time --------------------------------------------------------------------------------------------------------------

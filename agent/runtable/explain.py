@@ -207,6 +207,8 @@ def _tries(instance: Instance) -> str:
 
 
 def _why_final(run: Run, instance: Instance) -> str:
+    if instance.dropped:
+        return items.DROPPED
     shut_by = run.shut_by
     if shut_by is not None and not instance.attempts and not instance.reason:
         return f"not started: {gate_sentence(shut_by)}"
@@ -222,7 +224,7 @@ def _how(instance: Instance) -> str:
     """Return the reason and where it occurred; "" after a success."""
     if not instance.reason:
         return ""
-    if not instance.attempts:
+    if not instance.attempts or instance.items:  # the message names the items
         return f" ({instance.reason})"
     last = instance.attempts[-1]
     code = f" {last.exit_code}" if instance.reason is Reason.EXIT_CODE else ""

@@ -1,45 +1,90 @@
 """Tasks with an instance for each value of a list (`task.for_each`).
 
 The first attempt of such a task only finds the list, on the agent that it is assigned to. Its items are then instances
-of their own, `TASK.0`, `TASK.1` and so on, and the task runs until the last of them has ended. The list never changes
-afterwards: what is run again are items.
+of their own, `TASK.0`, `TASK.1` and so on, and the task runs until the last of them has ended. A retry or clear runs
+items again.
+
+If an instance before the task was cleared, it may give other values. The task's next attempt then makes the list again.
+An item keeps its name, its value and its attempts for ever (P4): a new value gets the next free number, and the item of
+a value that is gone is *dropped*.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import deque
+from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from agent.runtable.model import Instance, InstanceState, Reason, Run
+from agent.runtable.model import Instance, InstanceKind, InstanceState, Reason, Run
 from agent.util.text import listed
 
 SHOWN = 5  # names of items in one message
+KEPT_MAX = 3_000  # items of one task, with the dropped ones (P12)
+DROPPED = "its value is no longer in the list"
+TOO_MANY = f"the lists of this run have had more than {KEPT_MAX} values; use `prime run retry --latest`"
+_BEFORE_TASK = frozenset({InstanceKind.SENSOR, InstanceKind.SETUP, InstanceKind.PRE})
 _UNSUCCESSFUL = frozenset({InstanceState.FAILED, InstanceState.UPSTREAM_FAILED, InstanceState.CANCELLED})
 
 
-def add(run: Run, task: Instance, values: Sequence[str], now_ms: int) -> None:
-    """Add the items of a task to its run, after the task. values: each as JSON."""
-    task.items = len(values)
-    items = []
-    for number, value in enumerate(values):
-        plan = replace(
-            task.plan,
-            name=f"{task.plan.name}.{number}",
-            after=(),
-            latest_only=False,
-            at_once=None,
-            item_of=task.plan.name,
-            item=value,
-        )
-        items.append(Instance(plan, since_ms=now_ms))
+def put(run: Run, task: Instance, values: Sequence[str], now_ms: int) -> bool:
+    """Give a task an item for each value, in their order. Return False, and change nothing, if they are too many.
+
+    values: each as JSON.
+    """
+    known = [instance for instance in run.instances if instance.plan.item_of == task.plan.name]
+    unused: dict[str, deque[Instance]] = {}
+    for item in of_task(run, task):
+        unused.setdefault(item.plan.item, deque()).append(item)
+    items, number = [], len(known)
+    for value in values:
+        if unused.get(value):
+            items.append(unused[value].popleft())
+        else:
+            items.append(_new(task, number, value, now_ms))
+            number += 1
+    if number > KEPT_MAX:
+        return False
+    for left in unused.values():
+        for item in left:
+            item.dropped = True
+    task.items, task.relist = len(values), False
     place = next(place for place, instance in enumerate(run.instances) if instance is task) + 1
-    run.instances[place:place] = items
+    run.instances[place : place + len(known)] = [*items, *(item for item in known if item.dropped)]
+    return True
+
+
+def _new(task: Instance, number: int, value: str, now_ms: int) -> Instance:
+    name = task.plan.name
+    plan = replace(
+        task.plan, name=f"{name}.{number}", after=(), latest_only=False, at_once=None, item_of=name, item=value
+    )
+    return Instance(plan, since_ms=now_ms)
 
 
 def of_task(run: Run, task: Instance) -> list[Instance]:
-    """Return the items of a task."""
-    return [instance for instance in run.instances if instance.plan.item_of == task.plan.name]
+    """Return the items of a task, without the dropped ones."""
+    return [item for item in run.instances if item.plan.item_of == task.plan.name and not item.dropped]
+
+
+def cleared(run: Run, instances: Iterable[Instance]) -> None:
+    """Note that instances run again. Those before the task may give it another list."""
+    relist = any(instance.plan.kind in _BEFORE_TASK for instance in instances)
+    for task in run.instances:
+        task.relist |= relist and task.items is not None
+
+
+def started(run: Run, instance: Instance, at_ms: int) -> None:
+    """Note the start of an instance. The time of a task counts from that of its first item."""
+    task = run.instance(instance.plan.item_of) if instance.plan.item_of else None
+    if task is not None and task.items_began_ms is None:
+        task.items_began_ms = at_ms
+
+
+def ended_ms(run: Run, task: Instance) -> int | None:
+    """Return when the last work of an instance ended, that of its items included. None = it has had none."""
+    lasts = (instance.last for instance in (task, *(of_task(run, task) if task.items else ())))
+    return max((last.finished_at_ms for last in lasts if last and last.finished_at_ms is not None), default=None)
 
 
 def room(task: Instance, items: Sequence[Instance]) -> int:

@@ -149,11 +149,13 @@ def settle(table: Table, run: Run) -> None:
     _end_needless_sensors(table, run)
     sensors.start_time(table, run)
     for instance in run.instances:
-        if instance.state is InstanceState.PENDING and not instance.plan.item_of:
+        if instance.state is InstanceState.PENDING and instance.dropped:
+            set_state(table, run, instance, InstanceState.SKIPPED, None, items.DROPPED)
+        elif instance.state is InstanceState.PENDING and not instance.plan.item_of:
             state = _decide(run, instance)
             if state is InstanceState.SCHEDULED and instance.plan.latest_only and schedules.is_overtaken(table, run):
                 set_state(table, run, instance, InstanceState.SKIPPED, None, "a later tick of the job is due")
-            elif state is InstanceState.SCHEDULED and instance.items:
+            elif state is InstanceState.SCHEDULED and instance.items and not instance.relist:
                 set_state(table, run, instance, InstanceState.RUNNING)
             elif state is not InstanceState.PENDING:
                 set_state(table, run, instance, state)
@@ -231,6 +233,8 @@ def _seen(run: Run, name: str) -> InstanceState:
 
 def as_seen(instance: Instance) -> InstanceState:
     """Return the state that later instances and the run see: an allowed failure is a success."""
+    if instance.dropped:
+        return InstanceState.SKIPPED
     allowed_to = instance.plan.allow_failure and instance.state is InstanceState.FAILED
     return InstanceState.SUCCESS if allowed_to else instance.state
 
@@ -296,7 +300,7 @@ def lose(table: Table, run: Run, instance: Instance, attempt: Attempt) -> None:
     Work that cannot be fenced waits, whatever the job wants, because it may continue (P3). Some of it can be adopted by
     another agent (`agents.adopt`).
     """
-    if not instance.outlives_loss:
+    if not instance.outlives_loss or _only_lists(table, instance):
         _close_without_report(table, run, instance, attempt, unproven=False)
     elif run.reason is Reason.TIMEOUT and not run.spares(instance):  # no later deadline would end it (P1)
         _close_without_report(table, run, instance, attempt, unproven=True)
@@ -371,7 +375,7 @@ def close_attempt(
     if attempt.waited and instance.plan.sensor is not None and instance.mark is None and not run.ending:
         set_state(table, run, instance, *sensors.after_try(run, instance, table.rows.time_ms))
         return
-    state, why = _after_failure(run, instance, attempt.reason, reported=reported)
+    state, why = _after_failure(table, run, instance, attempt.reason, reported=reported)
     set_state(table, run, instance, state, why, attempt.message)
 
 
@@ -391,7 +395,9 @@ def _forget_waits(instance: Instance) -> None:
         instance.attempts = [attempt for attempt in instance.attempts if attempt.number not in forgotten]
 
 
-def _after_failure(run: Run, instance: Instance, reason: Reason, *, reported: bool) -> tuple[InstanceState, Reason]:
+def _after_failure(
+    table: Table, run: Run, instance: Instance, reason: Reason, *, reported: bool
+) -> tuple[InstanceState, Reason]:
     if instance.mark is not None:
         return instance.mark, Reason.MARKED
     if not run.spares(instance):
@@ -401,7 +407,7 @@ def _after_failure(run: Run, instance: Instance, reason: Reason, *, reported: bo
             return InstanceState.FAILED, Reason.TIMEOUT
     if reason is Reason.QUEUE_TIMEOUT or len(instance.current) >= MAX_ATTEMPTS:
         return InstanceState.FAILED, reason
-    if instance.plan.on_agent_lost is OnAgentLost.FAIL and _may_have_begun(instance, reason, reported=reported):
+    if _must_not_repeat(table, instance, reason, reported=reported):
         return InstanceState.FAILED, reason
     if reason in LOST:
         return InstanceState.SCHEDULED, reason
@@ -432,18 +438,29 @@ def _exit_code(instance: Instance) -> int | None:
     return last.exit_code if last is not None and last.reason is Reason.EXIT_CODE else None
 
 
-def _may_have_begun(instance: Instance, reason: Reason, *, reported: bool) -> bool:
-    """Return whether a loss may have interrupted work. It has not if the agent reports that nothing had started."""
-    last = instance.last
-    assert last is not None
-    return not reported or (reason in LOST and last.started_at_ms is not None)
+def _must_not_repeat(table: Table, instance: Instance, reason: Reason, *, reported: bool) -> bool:
+    """Return whether work may have begun and has no known result, and its job forbids to run such work again.
+
+    No work has begun if the agent reports that nothing had started.
+    """
+    last = instance.attempts[-1]
+    lost, forbidden = reason in LOST, instance.plan.on_agent_lost is OnAgentLost.FAIL
+    if table.rows.level >= levels.NEVER_TWICE:
+        lost = lost or (reason is Reason.EXECUTOR_ERROR and last.exit_code is None)  # its engine has lost it
+        forbidden = not instance.plan.rerun and not _only_lists(table, instance)
+    return forbidden and (not reported or (lost and last.started_at_ms is not None))
+
+
+def _only_lists(table: Table, instance: Instance) -> bool:
+    """Return whether the attempts of an instance only find its items. They start no work, and can be repeated."""
+    return instance.plan.at_once is not None and table.rows.level >= levels.ITEMS
 
 
 def finish_if_over(table: Table, run: Run) -> FinishedRun | None:
     """If every instance has ended, end the run and remove it from the table."""
     if not all(instance.final for instance in run.instances):
         return None
-    run.state, run.reason = _result(run)
+    run.state, run.reason = _result(table, run)
     run.finished_at_ms = table.rows.time_ms
     notifications.ended(table, run, more=schedules.count_failures(table, run))
     table.remove_run(run)
@@ -464,7 +481,7 @@ def record(table: Table, run: Run) -> FinishedRun:
         rows.time_ms,
         run.pipeline,
         run.replay,
-        _past(run) if rows.level >= levels.SCHEDULES else Past.BY_STATE,
+        _past(table, run) if rows.level >= levels.SCHEDULES else Past.BY_STATE,
     )
     if run.project in rows.projects or run.origin is not Origin.TEST:  # else its test has ended
         table.add_finished(run.id, row)
@@ -482,11 +499,13 @@ def record_note(table: Table, run: Run) -> FinishedRun:
     """Return the new record of an ended run that got a note. Its small row now names this record."""
     row = table.rows.finished.pop(run.id, None)
     if row is not None:
+        if table.rows.level >= levels.NEVER_TWICE:  # a note must not make it the newest run of its tick
+            row = replace(row, ended_index=row.ended_index or row.index)
         table.add_finished(run.id, replace(row, index=table.rows.index, finished_at_ms=table.rows.time_ms))
     return FinishedRun(run, pack_run(run), noted=True)
 
 
-def _past(run: Run) -> Past:
+def _past(table: Table, run: Run) -> Past:
     """Return what the end of a run means for later ticks."""
     if run.displaced or run.reason is Reason.LATE:
         return Past.IGNORED
@@ -494,19 +513,27 @@ def _past(run: Run) -> Past:
         return Past.BY_STATE
     if run.shut_by is not None and run.shut_by.plan.kind is GateKind.PAST:
         return Past.WAITED
-    tasks = {as_seen(task) for task in _of_kind(run, InstanceKind.TASK)}
+    tasks = {as_seen(task) for task in _deciding(table, run) if task.plan.kind is InstanceKind.TASK}
     return Past.DONE if run.state not in GOOD and tasks and tasks <= DONE else Past.BY_STATE
 
 
-def _result(run: Run) -> tuple[RunState, Reason | None]:
+def _deciding(table: Table, run: Run) -> list[Instance]:
+    """Return the instances that decide the result of a run. A task stands for its items, also if it was marked."""
+    core = [instance for instance in run.instances if instance.plan.kind not in SIDE_KINDS]
+    return core if table.rows.level < levels.ITEMS else [instance for instance in core if not instance.plan.item_of]
+
+
+def _result(table: Table, run: Run) -> tuple[RunState, Reason | None]:
     """Return the result of a run whose instances have ended.
 
     A failed fail hook or teardown does not change it; any other failure fails the run. Without one the run ends as its
     task did, successful or skipped.
     """
-    core = [instance for instance in run.instances if instance.plan.kind not in SIDE_KINDS]
+    core = _deciding(table, run)
     states = {as_seen(instance) for instance in core}
-    if run.cancelled_by is not None and any(i.state is InstanceState.CANCELLED for i in run.instances):
+    if run.cancelled_by is not None and any(
+        i.state is InstanceState.CANCELLED and not i.dropped for i in run.instances
+    ):
         return RunState.CANCELLED, Reason.CANCELLED
     if run.reason in {Reason.QUEUE_TIMEOUT, Reason.LATE}:
         return RunState.FAILED, run.reason

@@ -300,6 +300,9 @@ class Instance(Row):
         clears: the number of the newest attempt at the last clear by an operator; retries count from there.
         until_ms: of a sensor that waits: when it gives up; 0 = it does not wait.
         items: of a task with an instance for each value of a list: how many there are; None = not known yet.
+        relist: of such a task: an instance before it was cleared, so the list is made again when the task next runs.
+        items_began_ms: of such a task: when the first item started, since the task's last clear.
+        dropped: of an item: its value is no longer in the list. It is kept for its attempts, and decides nothing.
     """
 
     plan: InstancePlan
@@ -313,6 +316,9 @@ class Instance(Row):
     clears: int = 0
     until_ms: Count = 0
     items: Count | None = None
+    relist: bool = False
+    items_began_ms: int | None = None
+    dropped: bool = False
 
     @property
     def final(self) -> bool:
@@ -347,7 +353,7 @@ class Instance(Row):
     @property
     def runs_items(self) -> bool:
         """Whether its items do its work now."""
-        return self.state is InstanceState.RUNNING and self.items is not None
+        return self.state is InstanceState.RUNNING and self.items is not None and self.open_attempt is None
 
     @property
     def blocked(self) -> bool:
@@ -519,7 +525,10 @@ class FinishedRow(FrozenRow, frozen=True):
     """The small row that remains of a finished run, for deduplication, gates and clears.
 
     Attributes:
+        index: the log index of its last record.
         past: always BY_STATE in clusters with agents of releases that know no schedules.
+        ended_index: the log index at which it ended, if a note has made a later record; else 0.
+        replaced_by: the run that `retry --latest` has created in its place; "" = none.
     """
 
     project: str
@@ -532,6 +541,8 @@ class FinishedRow(FrozenRow, frozen=True):
     pipeline: str = ""
     replay: str = ""
     past: Past = Past.BY_STATE
+    ended_index: Count = 0
+    replaced_by: str = ""
 
 
 class Request(FrozenRow, frozen=True):

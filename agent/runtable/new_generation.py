@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from agent.runtable import agents, codec, lifecycle, schedules
+from agent.runtable import agents, codec, levels, lifecycle, schedules
 from agent.runtable import commands as c
 from agent.runtable.model import InstanceState, Reason, TableImage
 from agent.runtable.replays import end_if_over
@@ -34,7 +34,8 @@ def next_generation(table: Table, _cmd: c.NextGeneration) -> agents.Touched:
     for run in rows.runs.values():
         for instance in run.instances:
             doubtful = not instance.plan.rerun or instance.plan.executor in unfenceable
-            if doubtful and not instance.final and instance.open_attempt is None:
+            ends_with_items = instance.runs_items and rows.level >= levels.ITEMS
+            if doubtful and not instance.final and instance.open_attempt is None and not ends_with_items:
                 lifecycle.set_state(table, run, instance, InstanceState.FAILED, Reason.AGENT_LOST, MESSAGE)
                 touched.append(run.id)
     _stop_replays(table)

@@ -13,8 +13,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from agent.runtable import commands as c
-from agent.runtable import concurrency, gates, items, lifecycle, notifications, past, replays
+from agent.runtable import concurrency, gates, items, levels, lifecycle, notifications, past, replays
 from agent.runtable.audit import AUDIT_MAX, MARK_ENDED, because
+from agent.runtable.gate_index import TICK_ORIGINS
 from agent.runtable.lifecycle import FinishedRun
 from agent.runtable.model import (
     RUN_FINAL,
@@ -29,6 +30,7 @@ from agent.runtable.model import (
     tick_key,
 )
 from agent.runtable.table import Table, unpack_run
+from agent.runtable.tick_runs import newer_run
 
 ASSUMED: Final = ", assumed stopped"  # marks a command in the audit
 MARKS: Final = frozenset({InstanceState.SUCCESS, InstanceState.FAILED})
@@ -136,7 +138,7 @@ def mark_run(table: Table, cmd: c.MarkRun) -> tuple[str, str, tuple[FinishedRun,
     _take_back(table, run)
     for instance in run.instances:
         skipped_task = instance.state is InstanceState.SKIPPED and instance.plan.kind is InstanceKind.TASK
-        if instance.state in lifecycle.BAD or skipped_task:
+        if (instance.state in lifecycle.BAD or skipped_task) and not instance.dropped:
             lifecycle.set_state(table, run, instance, InstanceState.SUCCESS, Reason.MARKED)
     run.state, run.reason, run.cancelled_by, run.displaced = RunState.SUCCESS, Reason.MARKED, None, False
     notifications.ended(table, run, f"marked by {cmd.who}: {cmd.why}")
@@ -250,10 +252,17 @@ def _run_in(table: Table, run_id: str, record: bytes, ended_index: int) -> Run |
 
 
 def successor(table: Table, run: Run) -> str | None:
-    """Return the run that has taken the place of a run of a schedule (`c.RepeatRun`), or None.
+    """Return the run that has taken the place of an ended run, or None.
 
-    Only one run of a schedule stands for a tick, so the earlier one cannot be changed any more.
+    The earlier run cannot be changed any more: it would write the results of its old spec over those of the newer one.
     """
+    if table.rows.level >= levels.NEVER_TWICE and run.final:
+        row, tick = table.rows.finished.get(run.id), (run.project, run.job, run.scheduled_at_ms)
+        newer = newer_run(table, run.id, *tick) if run.origin in TICK_ORIGINS else None
+        if newer is not None:
+            return newer
+        if row is not None and row.replaced_by:
+            return row.replaced_by
     if run.origin is not Origin.SCHEDULE:
         return None
     newest = table.rows.ticks.get(tick_key(run.project, run.job, run.scheduled_at_ms, run.origin), run.id)
@@ -280,7 +289,7 @@ def _bring_back(table: Table, run: Run, beside: Collection[str]) -> None:
 
 def _refuse_clear(run: Run, names: Collection[str], cmd: c.ClearRun | c.ClearRuns) -> str | None:
     chosen = [run.instance(name) for name in names]
-    if not chosen or None in chosen:
+    if not chosen or any(instance is None or instance.dropped for instance in chosen):
         return "unknown_instance"
     tasks = {instance.plan.item_of for instance in chosen if instance is not None and instance.plan.item_of}
     if any(task.final and task.plan.name not in names for task in run.instances if task.plan.name in tasks):
@@ -294,10 +303,13 @@ def _clear_instances(table: Table, run: Run, names: Collection[str], cmd: c.Clea
     assumed = any(instance.unproven for instance in chosen)
     _audit(table, run, cmd, because(f"{cmd.what} {' '.join(names)}{ASSUMED if assumed else ''}", cmd.why))
     notifications.cleared(run, names)
+    if table.rows.level >= levels.ITEMS:
+        items.cleared(run, chosen)
     for instance in chosen:
         instance.clears = instance.number
         instance.mark = None
         instance.until_ms = 0
+        instance.items_began_ms = None
         lifecycle.set_state(table, run, instance, InstanceState.PENDING)
 
 

@@ -9,6 +9,7 @@ import hashlib
 from dataclasses import dataclass
 from typing import Final
 
+from agent.runtable import levels
 from agent.runtable.gate_rows import GatePlan
 from agent.runtable.model import RUN_FINAL, Past, RunState, tick_key
 from agent.runtable.replay_rows import Replay, ReplayPlan, Reprocess
@@ -106,6 +107,7 @@ def _decide(
 ) -> TickDecision:
     """Decide about a tick. made: the runs that this replay has created of the ticks it waits for."""
     own = table.rows.ticks.get(key_of(replay, position, tick_ms))
+    repaired = _is_repaired(table, replay, position, tick_ms)
     if own is not None:
         state = run_state(table, own)
         repeat = state is RunState.CANCELLED or (replay.failed_again and state in BAD)
@@ -113,11 +115,23 @@ def _decide(
             row = table.rows.finished.get(own)
             repeat = any(run_id == run_id_of(replay, *tick) for tick, run_id in made.items())
             repeat = repeat or (row is not None and row.past is Past.WAITED)
-        return TickDecision(run=repeat, new=False, before=state)
+        return TickDecision(run=repeat and not repaired, new=False, before=state)
     reached = replay.progress[position].reached
     if reached is not None and not replay.plan.comes_after(tick_ms, reached):
         return TickDecision(run=False, new=False)
+    if repaired:
+        return TickDecision(run=False, why="a later replay has run it")
     return decide_new_tick(table, replay.plan, position, tick_ms, needed=needed, upstream_rerun=bool(made))
+
+
+def _is_repaired(table: Table, replay: Replay, position: int, tick_ms: int) -> bool:
+    """Return whether a later replay has run a tick with success. A resumed replay must not write over that."""
+    job, rows = replay.plan.jobs[position], table.rows
+    last = tick_run(table, job.project, job.job, tick_ms) if rows.level >= levels.NEVER_TWICE else None
+    if last is None or last[1] is not RunState.SUCCESS:
+        return False
+    other = rows.replays.get(rows.finished[last[0]].replay)
+    return other is not None and other.created_at_ms > replay.created_at_ms
 
 
 def run_id_of(replay: Replay, position: int, tick_ms: int) -> str:

@@ -1,14 +1,15 @@
 """The SLAs of a run and its instances, after which a notification is due: `(run, place in run.wants) -> deadline`.
 
 The time of a run counts from its acceptance, whatever it waits for. That of an instance counts from its first start
-since the last clear, so it includes retries. A deadline that counts from the run's tick is fixed when the run is
-accepted. Nothing here changes a row.
+since the last clear, so it includes retries and items. A deadline that counts from the run's tick is fixed when the run
+is accepted. Nothing here changes a row.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
+from agent.runtable import items
 from agent.runtable.model import Run
 
 
@@ -47,6 +48,8 @@ def _due_ms(run: Run, number: int) -> int | None:
     instance = run.instance(rule.instance)
     if instance is None:
         return None
+    if instance.items_began_ms is not None:
+        return instance.items_began_ms + rule.within_ms
     starts = [attempt.started_at_ms for attempt in instance.current if attempt.started_at_ms is not None]
     return min(starts) + rule.within_ms if starts else None
 
@@ -56,4 +59,4 @@ def _ended(run: Run, name: str) -> int | None:
     instance = run.instance(name)
     if instance is None or not instance.final or instance.last is None:
         return None
-    return instance.last.finished_at_ms
+    return instance.last.finished_at_ms if instance.items_began_ms is None else items.ended_ms(run, instance)

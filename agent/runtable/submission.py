@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
+from msgspec.structs import replace
+
 from agent.runtable import commands as c
 from agent.runtable import (
     concurrency,
     gates,
+    levels,
     notifications,
     past,
     replays,
@@ -66,6 +69,8 @@ def _repeat(table: Table, cmd: c.RepeatRun) -> Submitted:
     row = rows.finished.get(cmd.repeats)
     if row is not None:
         replays.run_replaced(table, cmd.repeats, row)
+        if rows.level >= levels.NEVER_TWICE:
+            rows.finished[cmd.repeats] = replace(row, replaced_by=run.run_id)
     if run.origin is Origin.SCHEDULE or (run.origin is Origin.REPLAY and row is not None):
         rows.ticks[_tick_of(run)] = run.run_id  # a replay still counts a run that the table has forgotten
     new.repeats, new.alarms = cmd.repeats, cmd.alarms[-ALARMS_MAX:]

@@ -51,6 +51,16 @@ def counting_run(table: Table, project: str, job: str, tick_ms: int) -> tuple[st
     return _newest(table, filter(table.past.counts, table.awaiting.runs_of(project, job, tick_ms)))
 
 
+def newer_run(table: Table, run_id: str, project: str, job: str, tick_ms: int) -> str | None:
+    """Return the run that stands for a tick in place of an ended one, or None.
+
+    A run that `start_within` or `overlap` has ended takes the place of none.
+    """
+    others = filter(table.past.counts, table.awaiting.runs_of(project, job, tick_ms))
+    newest = _newest(table, (run_id, *others))
+    return None if newest is None or newest[0] == run_id else newest[0]
+
+
 def _newest(table: Table, run_ids: Iterable[str]) -> tuple[str, Run | FinishedRow] | None:
     """Return the newest of these runs that the table knows."""
     rows = table.rows
@@ -61,4 +71,4 @@ def _newest(table: Table, run_ids: Iterable[str]) -> tuple[str, Run | FinishedRo
 def _order(found: tuple[str, Run | FinishedRow]) -> tuple[bool, int, str]:
     """Return the place of a run among those of its tick. An unfinished run is newer than any finished one."""
     run_id, row = found
-    return (True, row.created_at_ms, run_id) if isinstance(row, Run) else (False, row.index, run_id)
+    return (True, row.created_at_ms, run_id) if isinstance(row, Run) else (False, row.ended_index or row.index, run_id)

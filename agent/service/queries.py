@@ -333,14 +333,18 @@ class Queries:
         ]
 
     def _attempts(self, run: Run, instance: str | None, number: int | None) -> Iterator[tuple[str, Attempt]]:
-        """Yield the selected attempts with the names of their instances. Raises Refusal like `find_attempt`."""
-        for name in [instance] if instance else [member.plan.name for member in run.instances]:
-            of_all = instance is None and number is not None  # instances without this attempt are left out
-            if of_all and self.find_attempt(run, name, None)[0].attempt(number or 0) is None:
-                continue
-            selected, attempt = self.find_attempt(run, name, number)
-            if attempt is not None:
-                yield selected.plan.name, attempt
+        """Yield the selected attempts with the names of their instances. Raises Refusal like `find_attempt`.
+
+        The name of a task with `for_each` selects its items too.
+        """
+        named = self.find_attempt(run, instance, None)[0] if instance else None
+        if named is not None and not named.items:
+            self.find_attempt(run, instance, number)  # of several instances, those without this attempt are left out
+        for member in run.instances:
+            included = not member.dropped and (named is None or member.plan.item_of == instance)
+            attempt = member.last if number is None else member.attempt(number)
+            if attempt is not None and (included or member is named):
+                yield member.plan.name, attempt
 
     async def _read_outputs(self, digest: str) -> dict[str, object]:
         try:
@@ -421,7 +425,8 @@ class Queries:
             bundle = await self.bundle(run) if run.bundle else None
         except Refusal as refusal:
             unavailable[SPEC] = refusal.message
-        attempts = [(instance.plan.name, instance.last) for instance in run.instances if instance.last is not None]
+        working = (instance for instance in run.instances if not instance.items and not instance.dropped)
+        attempts = [(instance.plan.name, instance.last) for instance in working if instance.last is not None]
         for name, attempt in attempts:
             try:
                 if attempt.compiled is not None:

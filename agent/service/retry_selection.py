@@ -8,11 +8,13 @@ from typing import Final
 from agent.errors import Refusal
 from agent.runtable import sensors
 from agent.runtable.gate_index import TICK_ORIGINS
-from agent.runtable.model import SIDE_KINDS, FinishedRow, InstanceKind, InstanceState, Past, Run
+from agent.runtable.model import SIDE_KINDS, FinishedRow, Instance, InstanceKind, InstanceState, Past, Run
 from agent.runtable.table import Table
 from agent.runtable.tick_runs import counting_run
+from agent.util.text import listed
 
 LATER_MAX: Final = 200  # runs that one retry brings back besides its own (P12)
+NAMES_SHOWN: Final = 20  # instances in one message
 UNSUCCESSFUL: Final = frozenset({InstanceState.FAILED, InstanceState.UPSTREAM_FAILED, InstanceState.CANCELLED})
 
 
@@ -21,8 +23,8 @@ def to_retry(run: Run, *, only_failed: bool = True) -> list[str]:
 
     They include instances that were skipped because of a failed one.
     """
-    selected = [i.plan.name for i in run.instances if not only_failed or i.state in UNSUCCESSFUL]
-    skipped = {i.plan.name for i in run.instances if i.state is InstanceState.SKIPPED}
+    selected = [i.plan.name for i in _current(run) if not only_failed or i.state in UNSUCCESSFUL]
+    skipped = {i.plan.name for i in _current(run) if i.state is InstanceState.SKIPPED}
     unmet = sensors.verdict(run) is not InstanceState.SUCCESS
     if run.shut_by is not None or unmet:  # a dependency skipped them all, not their own trigger rules
         return [*selected, *(name for name in skipped if name not in selected)]
@@ -38,10 +40,11 @@ def to_clear(run: Run, names: Collection[str], *, downstream: bool, only_failed:
         downstream: also the instances that come after them.
         only_failed: of these, only those that failed, were cancelled, or did not start because of that.
     """
-    existing = [instance.plan.name for instance in run.instances]
+    existing = [instance.plan.name for instance in _current(run)]
     for name in names:
         if name not in existing:
-            raise Refusal("unknown_instance", f"run {run.id} has no instance {name!r}; it has {existing}", 404)
+            missing = f"has no instance {name!r}" if run.instance(name) is None else f"has dropped the item {name!r}"
+            raise Refusal("unknown_instance", f"run {run.id} {missing}; it has {listed(existing, NAMES_SHOWN)}", 404)
     selected = with_items(run, names) if names else existing
     if downstream:
         selected = with_downstream(run, selected)
@@ -51,10 +54,15 @@ def to_clear(run: Run, names: Collection[str], *, downstream: bool, only_failed:
     return selected
 
 
+def _current(run: Run) -> list[Instance]:
+    """Return the instances of a run without the items whose values are no longer in their list."""
+    return [instance for instance in run.instances if not instance.dropped]
+
+
 def with_items(run: Run, names: Collection[str]) -> list[str]:
     """Return these instances, each task with all its items."""
-    items = [instance.plan.name for instance in run.instances if instance.plan.item_of in names]
-    return [*names, *(name for name in items if name not in names)]
+    items = [instance.plan.name for instance in _current(run) if instance.plan.item_of in names]
+    return list(dict.fromkeys((*names, *items)))
 
 
 def _with_tasks(run: Run, names: Collection[str]) -> set[str]:
@@ -66,10 +74,15 @@ def _with_tasks(run: Run, names: Collection[str]) -> set[str]:
 def with_downstream(run: Run, names: Collection[str]) -> list[str]:
     """Return these instances and all that come after them."""
     selected = _with_tasks(run, names)
+    later: set[str] = set()
+    first = {i.plan.kind for i in run.instances if i.plan.name in selected} & {InstanceKind.SENSOR, InstanceKind.SETUP}
     for instance in run.instances:  # in order: each after those that it waits for
-        if selected.intersection(instance.plan.after):
-            selected.add(instance.plan.name)
-    return list(selected)
+        plan = instance.plan
+        after_first = plan.kind is not InstanceKind.SENSOR and first - {plan.kind}  # `after` does not name these
+        if not plan.item_of and (after_first or selected.intersection(plan.after)):
+            selected.add(plan.name)
+            later.add(plan.name)
+    return list(selected.union(with_items(run, later)))
 
 
 def with_companions(run: Run, selected: Collection[str]) -> tuple[str, ...]:

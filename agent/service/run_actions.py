@@ -269,7 +269,7 @@ def refuse_replaced(context: Context, run: Run) -> None:
     """Raise Refusal("run_replaced") with the name of the run that has taken the place of this one."""
     newest = successor(context.replica.table, run)
     if newest is not None:
-        text = f"run {newest} has taken the place of run {run.id}, with a newer spec: use that run"
+        text = f"run {newest} has taken the place of run {run.id}, whose spec may be older: use that run, or a replay"
         raise Refusal("run_replaced", text, 409)
 
 

@@ -98,6 +98,8 @@ def _facts(side: Side, unavailable: Mapping[str, str]) -> Iterator[tuple[str, An
     for instance in run.instances:
         last, name = instance.last, instance.plan.name
         yield from ((f"{name}.state", instance.state), (f"{name}.attempts", instance.number))
+        if instance.plan.item_of:
+            yield f"{name}.item", instance.plan.item
         if last is not None:
             yield from ((f"{name}.agent", last.agent), (f"{name}.exit_code", last.exit_code))
             yield f"{name}.took_s", _seconds(last.started_at_ms, last.finished_at_ms)

@@ -16,7 +16,8 @@ import msgspec
 from agent.leases.interface import Guarded, LeaseGuard
 from agent.leases.watchdog import fenceable, how_to_end
 from agent.replication.replica import Replica
-from agent.runtable.model import AttemptState, Reason
+from agent.runtable import levels
+from agent.runtable.model import Attempt, AttemptState, Reason
 from agent.store.journal import JournalEntry
 from agent.worker.attempt import EndNote, Intent, LocalAttempt, StartNote
 from agent.worker.attempt_records import AttemptRecords
@@ -125,9 +126,7 @@ class AttemptFinder:
             raise Unsettled(
                 f"this agent has no executor {attempt.executor!r} to continue the attempt; start the agent with it"
             )
-        run = self._replica.table.rows.runs.get(attempt.run_id)
-        instance = run.instance(attempt.instance) if run is not None else None
-        row = instance.open_attempt if instance is not None else None
+        row = self._row(attempt)
         facts = row.facts if row is not None and row.state is AttemptState.RUNNING else None
         return await executor.adopt(attempt.name, self._directory(attempt), facts)
 
@@ -137,7 +136,29 @@ class AttemptFinder:
             "an attempt is lost; whatever still runs of it is stopped", extra={**attempt.fields(), "error": why}
         )
         await until_stopped(lambda: executor.stop(attempt.name, self._directory(attempt), 0), attempt.fields())
-        return Outcome(None, Reason.EXECUTOR_ERROR, f"{why}; whatever still ran of it was stopped")
+        row = self._row(attempt)
+        began_ms = row.assigned_at_ms if row is not None and attempt.started is None else None  # it may have begun
+        return Outcome(None, Reason.EXECUTOR_ERROR, f"{why}; whatever still ran of it was stopped", began_ms)
+
+    def after_restart(self, entry: JournalEntry, executor: Executor, note: EndNote) -> EndNote:
+        """Return the end of an attempt that was found again, as lost if a restart of the machine has ended it.
+
+        Docker gives such a container an exit code when the engine starts again. That is not the result of the work.
+        """
+        booted_ms = self._replica.clock_ms() - self._settings.boottime_s() * 1000
+        ended_since = entry.boot_id != self._settings.boot_id and note.finished_at_ms >= booted_ms
+        if not ended_since or note.reason != Reason.EXIT_CODE or isinstance(executor, Adoptable):
+            return note
+        if self._replica.table.rows.level < levels.NEVER_TWICE:  # older agents would run such work again at once
+            return note
+        lost = {"reason": Reason.AGENT_LOST, "message": "the machine was restarted while it ran", "by_itself": False}
+        return msgspec.structs.replace(note, **lost)
+
+    def _row(self, attempt: LocalAttempt) -> Attempt | None:
+        """Return the table's row of an attempt, while it is open."""
+        run = self._replica.table.rows.runs.get(attempt.run_id)
+        instance = run.instance(attempt.instance) if run is not None else None
+        return instance.open_attempt if instance is not None else None
 
     async def guard(self, attempt: LocalAttempt, executor: Executor, *, runs: bool = False) -> str:
         """Register the attempt with the watchdog, which ends it when the lease ends.

@@ -87,6 +87,8 @@ class AttemptRunner:
             else:
                 failed = await self.finder.find_again(attempt, entry)
             note = failed or await self._follow(attempt)
+            if entry is not None and failed is None:
+                note = self.finder.after_restart(entry, self._executors[attempt.executor], note)
         return await self._with_outputs(attempt, await self._with_fencing(attempt, note))
 
     def _finds_items(self, attempt: LocalAttempt) -> bool:

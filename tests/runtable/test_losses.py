@@ -8,7 +8,7 @@ from itertools import permutations
 import msgspec
 import pytest
 
-from agent.runtable import codec
+from agent.runtable import codec, levels
 from agent.runtable import commands as c
 from agent.runtable.agent_rows import Agent
 from agent.runtable.model import (
@@ -547,3 +547,32 @@ def test_every_order_of_loss_return_start_end_cancel_and_time_out_p1_p3(
         driver.lose()
         driver.say(c.AdvanceTime(START_MS + 100 * HOUR_MS))
         assert driver.run().final, order
+
+
+# --- work that must not run twice ------------------------------------------------------------------------------------
+
+
+def report_without_result(driver: Driver, reason: Reason) -> None:
+    last = driver.attempt()
+    owned = ("r1", "bq2bq", last.number, last.agent, last.epoch)
+    now_ms = driver.now_ms
+    assert driver.say(c.InstanceEnded(now_ms, *owned, 99, reason, None, "", last.started_at_ms, now_ms, None, {})).ok
+
+
+@pytest.mark.parametrize("choice", [FAIL, WAIT])
+@pytest.mark.parametrize("reason", [Reason.AGENT_LOST, Reason.FENCED, Reason.EXECUTOR_ERROR])
+def test_begun_work_that_is_gone_fails_whatever_retries_it_has(choice: OnAgentLost, reason: Reason) -> None:
+    driver = Driver(level=levels.NEVER_TWICE).found()
+    running(driver, choice, retry=RetryPolicy(3, 1))
+    report_without_result(driver, reason)
+    assert (driver.run().state, driver.run().reason, driver.attempt().number) == (RunState.FAILED, reason, 1)
+
+
+@pytest.mark.parametrize("choice", [FAIL, WAIT])
+def test_work_that_never_began_or_has_failed_by_itself_is_tried_again(choice: OnAgentLost) -> None:
+    driver = Driver(level=levels.NEVER_TWICE).found()
+    driver.submit(task(on_agent_lost=choice, retry=RetryPolicy(3, 1)))
+    driver.plan()
+    report_without_result(driver, Reason.AGENT_LOST)
+    driver.go("bq2bq", Reason.EXIT_CODE)
+    assert (driver.states()["bq2bq"], driver.attempt().number) == (S.UP_FOR_RETRY, 2)

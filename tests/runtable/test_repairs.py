@@ -263,3 +263,11 @@ def test_runs_that_the_table_has_forgotten_can_be_repeated() -> None:
     assert repeat(driver, old, "again").ok
     driver.go("bq2bq", run_id="again")
     assert driver.replay().counts == {RunState.FAILED: 1}
+
+
+def test_a_manual_run_stays_replaced_after_the_run_in_its_place_has_ended(driver: Scheduling) -> None:
+    driver.submit()
+    driver.go("bq2bq", FAILED)
+    assert repeat(driver, "r1", "r2").ok
+    driver.go("bq2bq", run_id="r2")
+    assert (driver.retry("r1").code, mark(driver, "r1")) == ("run_replaced", "run_replaced")

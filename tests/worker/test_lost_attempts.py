@@ -15,7 +15,7 @@ from agent.store.errors import JournalError
 from agent.util.timestamps import timestamp
 from agent.worker import engine_retry, worker
 from executors.errors import ExecutorError, StateLost, StillRunning, Unsettled
-from tests.api.harness import in_loop, prime
+from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.log_records import logged
 from tests.worker.fixtures import GATE, accepts_work, attempts, faulty, kill, message_of, run_task, shown, start
 
@@ -211,3 +211,33 @@ async def test_p9_a_journal_that_fails_ends_the_agent(tmp_path: Path) -> None:
         assert caught.group_contains(JournalError, match="the disk has failed")
         assert attempts(agent, run)[0].open
         agent.worker.journal._failure = None
+
+
+# -- work that must not run twice --------------------------------------------------------------------------------------
+
+
+async def apply_once_only(agent: Prime, **config: str) -> None:
+    behavior = "behavior: {on_agent_lost: wait, retry: {count: 3, delay: 0s}}\n"
+    specs = [{"path": "job.yaml", "yaml": job_yaml(**config) + behavior}]
+    await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": specs})
+
+
+@in_loop
+async def test_p3_work_that_must_not_run_twice_is_not_retried_if_it_may_have_started(tmp_path: Path) -> None:
+    async with faulty(tmp_path) as (agent, executor):
+        await apply_once_only(agent)
+        executor.failing = {"start": Unsettled("too many open files"), "attach": StateLost("it runs, unrecorded")}
+        run = await agent.submit()
+        assert shown(await agent.ended(run["id"])) == [(1, "failed", "executor_error")]
+
+
+@in_loop
+async def test_p3_the_exit_code_that_an_engine_gives_after_a_power_cut_is_a_loss(tmp_path: Path) -> None:
+    async with faulty(tmp_path) as (agent, executor):
+        await apply_once_only(agent, MOCK_DURATION_MS=GATE, MOCK_EXIT_CODE="255")
+        run = await agent.submit()
+        name = await agent.running(run["id"])
+        await kill(agent)
+        agent.engine.release(name)
+        start(agent, executor, boot_id="another boot")
+        assert shown(await agent.ended(run["id"])) == [(1, "failed", "agent_lost")]
