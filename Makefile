@@ -1,11 +1,16 @@
 # Each target is one command that can be typed without make.
 MAKEFLAGS += --no-print-directory # else `make pages` finds other output of make than the pages show
-.PHONY: check setup quick style types imports test cover demo bench bench-runs bench-consensus kill soak chaos simulate chaos-sim mutants gossip scenarios reference interface binary binary-check audit airflow format docs pages release-data pictures
+.PHONY: check setup quick search future style types imports test cover demo bench bench-runs bench-consensus kill soak chaos simulate chaos-sim mutants gossip scenarios reference interface binary binary-check audit airflow format docs pages release-data pictures
 
 check:   ## everything CI runs
 	scripts/check
 quick:   ## the same without containers, real agents and long searches
 	scripts/check quick
+search:  ## the quick checks again and again, each time with another order of tests and other examples: ROUNDS=10
+	for round in $$(seq $${ROUNDS:-10}); do seed=$$(od -An -N3 -tu4 /dev/urandom | tr -d ' '); \
+	  echo "SEED=$$seed scripts/check quick"; SEED=$$seed scripts/check quick || exit; done
+future:  ## the tests, examples and pages with the clock 2, 40 and 800 days ahead; as root: DAYS="2 40"
+	for days in $${DAYS:-2 40 800}; do scripts/future $$days || exit; done
 setup:
 	scripts/setup dev
 style: setup

@@ -29,7 +29,7 @@ def fit(head: Sequence[str], rows: Sequence[Sequence[str]], width: int) -> list[
     """Return the head and the rows with fewer and shorter cells, so that a line has at most `width` characters.
 
     Columns without a value are left out first, then those of LEAST. Then the widest cells are shortened. The first
-    column stays, as it has the names. The last one may be longer: `lines` breaks its texts.
+    column stays, as it has the names. The last one is shortened last, and not if it has texts: `lines` breaks those.
     """
     columns = [list(column) for column in zip(head, *rows, strict=True)]
     empty = [column[0] for column in columns[1:] if rows and set(column[1:]) <= {"-", ""}]
@@ -37,12 +37,10 @@ def fit(head: Sequence[str], rows: Sequence[Sequence[str]], width: int) -> list[
         if _total(columns) <= width:
             break
         columns = [column for number, column in enumerate(columns) if number == 0 or column[0] != name]
-    while _total(columns) > width and len(columns) > 2:
-        widest = max(columns[1:-1], key=_width)
-        room = max(CELL_MIN, _width(widest) - (_total(columns) - width))
-        if room >= _width(widest):
-            break
-        widest[:] = [text if len(text) <= room else f"{text[: room - 1]}…" for text in widest]
+    last = [column for column in columns[1:][-1:] if not _has_texts(column)]
+    for column in (*sorted(columns[1:-1], key=_width, reverse=True), *last):
+        room = max(CELL_MIN, _width(column) - (_total(columns) - width))
+        column[:] = [text if len(text) <= room else f"{text[: room - 1]}…" for text in column]
     return [list(row) for row in zip(*columns, strict=True)]
 
 
@@ -55,9 +53,13 @@ def _width(column: Sequence[str]) -> int:
     return max(map(len, column))
 
 
+def _has_texts(column: Sequence[str]) -> bool:
+    return any(" " in text for text in column)
+
+
 def _total(columns: Sequence[Sequence[str]]) -> int:
     """Return the width of a table. A last column with texts can be made narrower."""
     last = _width(columns[-1])
-    if any(" " in text for text in columns[-1]):
+    if _has_texts(columns[-1]):
         last = min(last, TEXT_MIN)
     return sum(_width(column) + GAP for column in columns[:-1]) + last

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 
 import pytest
 import yaml
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from agent.cli import fitting
@@ -48,6 +48,7 @@ def test_columns_without_values_go_first_and_then_the_least_important_ones() -> 
 
 
 @given(st.lists(st.tuples(*[st.text("ab", max_size=60)] * 4), max_size=5), st.integers(60, 200))
+@example([("a" * 20, "", "b" * 39, "")], 60)
 def test_a_table_keeps_its_rows_and_first_column_and_fits(rows: list[tuple[str, ...]], width: int) -> None:
     head = ["NAME", "ONE", "TWO", "BY"]
     shown = fitting.fit(head, [(row[0][:20], row[1], row[2], row[3][:20]) for row in rows], width)

@@ -1,11 +1,11 @@
 /* Preloaded into an agent: its wall clock is off by the seconds in the file that CHAOS_CLOCK names; the clocks that
    measure (CLOCK_MONOTONIC, CLOCK_BOOTTIME) are the host's, and so are all sleeps. */
 #define _GNU_SOURCE
+#include <dlfcn.h>
 #include <fcntl.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
-#include <sys/syscall.h>
 #include <sys/time.h>
 #include <time.h>
 #include <unistd.h>
@@ -22,7 +22,9 @@ __attribute__((constructor)) static void open_clock(void) {
 }
 
 int clock_gettime(clockid_t clock, struct timespec *at) {
-  int done = syscall(SYS_clock_gettime, clock, at);
+  static int (*next)(clockid_t, struct timespec *); /* the C library's, or that of scripts/future */
+  if (!next) next = dlsym(RTLD_NEXT, "clock_gettime");
+  int done = next(clock, at);
   if (done == 0 && off && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE)) at->tv_sec += *off;
   return done;
 }
