@@ -9,7 +9,7 @@ WORKDIR /src
 COPY . .
 # kubernetes/aio is a second client, as large as the one that prime uses.
 RUN python3 -m venv /opt/prime \
- && /opt/prime/bin/pip install --no-cache-dir --disable-pip-version-check ".${EXTRAS:+[$EXTRAS]}" \
+ && /opt/prime/bin/python scripts/install --no-cache-dir --extras "$EXTRAS" \
  && rm -r /opt/prime/lib/python3*/site-packages/kubernetes/aio \
  && /opt/prime/bin/pip uninstall --yes setuptools pip
 

@@ -1,6 +1,7 @@
 # Each target is one command that can be typed without make.
 MAKEFLAGS += --no-print-directory # else `make pages` finds other output of make than the pages show
-.PHONY: check setup quick search future style types imports test cover demo bench bench-runs bench-consensus kill soak chaos simulate chaos-sim mutants gossip scenarios reference interface binary binary-check audit airflow format docs pages release-data pictures
+INSTALL = .venv/bin/python scripts/install --editable --no-compile --extras
+.PHONY: lock release check setup quick search future style types imports test cover demo bench bench-runs bench-consensus kill soak chaos simulate chaos-sim mutants gossip scenarios reference interface binary binary-check audit airflow format docs pages release-data pictures
 
 check:   ## everything CI runs
 	scripts/check
@@ -31,10 +32,10 @@ demo:    ## the README's first command
 bench: setup ## first figures of one agent
 	.venv/bin/python -m scripts.bench_runs --runs 100 --alone 10 --rounds 1 --agents 1 --peers --ticks 0 --finished 0
 bench-runs: setup ## short runs on one agent and three, beside Celery and procrastinate: ARGS="--runs 500"
-	.venv/bin/python -m pip install --quiet --disable-pip-version-check --editable '.[bench]'
+	$(INSTALL) bench
 	.venv/bin/python -m scripts.bench_runs $(ARGS)
 bench-consensus: setup ## the consensus core beside PySyncObj and etcd (apt-get install etcd-server): ARGS="--help"
-	.venv/bin/python -m pip install --quiet --disable-pip-version-check --editable '.[bench,fast]'
+	$(INSTALL) bench,fast
 	.venv/bin/python -m scripts.bench_consensus $(ARGS)
 kill: setup ## SIGKILL agents at random moments, many times: KILLS=100
 	KILLS=$${KILLS:-100} .venv/bin/pytest -q tests/e2e/test_kill.py
@@ -56,10 +57,17 @@ reference: setup ## write again what is made of the code: docs/reference, parts 
 	.venv/bin/python -m tests.reference
 interface: setup ## on the commit of a release: keep the names that it offers in tests/releases/interface.txt
 	.venv/bin/python -m tests.releases
-release-data: setup ## on the commit of a release: keep what an agent of it stores, and the logs of the run table's tests: RELEASE=0.4.0
-	.venv/bin/python -m tests.releases.data $(RELEASE)
+release-data: setup ## on the commit of a release: keep what an agent of it stores, and the logs of the run table's tests
+	.venv/bin/python -m tests.releases.data
 	.venv/bin/python -m pytest -q -p tests.releases.logs tests/runtable
+release: interface release-data binary ## on the commit of a release: record it, and build dist/prime and the wheel
+	.venv/bin/python -m pip wheel --quiet --disable-pip-version-check --no-deps --no-build-isolation --wheel-dir dist .
+lock:    ## write requirements.lock again, after a change of dependencies; UPGRADE=1 takes the newest versions
+	[ -x .venv/bin/python ] || scripts/setup
+	$(INSTALL) release
+	.venv/bin/python scripts/lock
 binary: setup ## dist/prime: one file for hosts without Python
+	$(INSTALL) release
 	.venv/bin/python scripts/binary
 binary-check: binary ## the same file on a bare Debian 12 without Python, as root: an agent is killed, its task goes on
 	.venv/bin/pytest -v -s --timeout 1200 tests/e2e/bare_host.py

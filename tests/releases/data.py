@@ -1,4 +1,4 @@
-"""`make release-data RELEASE=NAME`: keep what this checkout stores, in tests/releases/NAME.
+"""`make release-data`: keep what this checkout stores, in tests/releases/VERSION.
 
 Run it on the commit that is released. An agent runs jobs of every kind, is asked every question, and ends. Later
 releases open its directory.
@@ -9,7 +9,6 @@ from __future__ import annotations
 import hashlib
 import json
 import shutil
-import sys
 import tarfile
 import tempfile
 from base64 import b64encode
@@ -18,6 +17,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, Final
 
+from agent import __version__
 from agent.client import Client
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
@@ -171,4 +171,4 @@ def _paths(client: Client, runs: list[str]) -> Iterator[str]:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main(__version__)

@@ -30,7 +30,7 @@ from tests.e2e.agents import AgentProcess
 from tests.e2e.chaos.site import wall_clock
 
 FIRST: Final = "014e1ae"
-RELEASES: Final = [FIRST, "0.2.0", "0.3.0", "0.4.0"]
+RELEASES: Final = sorted(path.parent.name for path in Path(__file__).parent.glob("*/data.tar.gz"))
 FIRST_OPENED_AT: Final = "2026-12-23T22:30:00+00:00"
 GATE: Final = ("127.0.0.1", 58899)  # where the run that still waits asks
 GATE_WAIT_S: Final = 60.0

@@ -1,0 +1,27 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  check:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      # The tests install Debian's packages and start Docker, Kubernetes and network namespaces of their own. So they
+      # run as root in a privileged container of Debian. Its /tmp is a volume: a Docker engine cannot run on overlayfs.
+      - name: Run .ci/run
+        run: >-
+          docker run --rm --init --privileged --env CI=true --volume /tmp --volume "$PWD:/src" --workdir /src
+          python:3.11-bookworm
+          bash -c 'git config --global --add safe.directory /src && exec .ci/run'
