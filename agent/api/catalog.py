@@ -150,7 +150,7 @@ def _planned(plan: JobPlan) -> c.PlannedJobView:
         effect=plan.effect,
         changes=[c.PlannedValueView(what=what, before=before, after=after) for what, before, after in plan.changes],
         texts=dict(plan.texts),
-        next_tick=c.PlannedTickView(before=views.maybe(plan.next_ms[0]), after=views.maybe(plan.next_ms[1]))
+        next_tick=c.NextTickChangeView(before=views.maybe(plan.next_ms[0]), after=views.maybe(plan.next_ms[1]))
         if plan.next_ms is not None
         else None,
     )

@@ -83,7 +83,7 @@ class PlannedValueView(View, frozen=True):
     after: Any
 
 
-class PlannedTickView(View, frozen=True):
+class NextTickChangeView(View, frozen=True):
     """The next tick of a schedule before and after the apply, null if there is none or the schedule is disabled."""
 
     before: datetime | None
@@ -103,7 +103,7 @@ class PlannedJobView(View, frozen=True):
     effect: str
     changes: list[PlannedValueView]
     texts: dict[str, str]
-    next_tick: PlannedTickView | None
+    next_tick: NextTickChangeView | None
 
 
 class PlanView(View, frozen=True):

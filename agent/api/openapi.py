@@ -10,6 +10,7 @@ import msgspec
 
 from agent.api import schema as s
 from agent.api.routing import Route
+from agent.api.run_schema import RunBody
 
 REF: Final = "#/components/schemas/{name}"
 EVERY_ROUTE: Final = (400, 401, 403, 404, 429, 500, 503)  # error statuses that every route can return
@@ -19,7 +20,7 @@ _PARAMETER = re.compile(r"\{(\w+)\}")
 def document(routes: Iterable[Route], version: str) -> dict[str, Any]:
     """Return the whole document."""
     routes = tuple(routes)
-    kinds: list[type] = [s.ProblemDetails]
+    kinds: list[type] = [s.ProblemDetails, RunBody]  # no route has RunBody itself, but it is a released name
     for route in routes:
         kinds += [kind for _name, kind in route.events]
         kinds += [kind for kind in (route.response, route.body) if kind not in (None, dict)]
@@ -72,12 +73,12 @@ def _path_parameters(route: Route) -> list[dict[str, Any]]:
 
 
 def _query_parameters(route: Route) -> list[dict[str, Any]]:
-    schema = msgspec.json.schema(route.query, ref_template=REF)
-    properties = schema["$defs"][route.query.__name__]["properties"] if "$defs" in schema else {}
-    if not properties:
-        _out, components = msgspec.json.schema_components([route.query], ref_template=REF)
-        properties = components[route.query.__name__]["properties"]
-    return [{"name": name, "in": "query", "schema": _plain(value)} for name, value in properties.items()]
+    _schemas, components = msgspec.json.schema_components([route.query], ref_template=REF)
+    query = components[route.query.__name__]
+    return [
+        {"name": name, "in": "query", **({"required": True} if name in query["required"] else {}), "schema": _plain(of)}
+        for name, of in query["properties"].items()
+    ]
 
 
 def _plain(schema: dict[str, Any]) -> dict[str, Any]:

@@ -300,7 +300,7 @@ class RunAnswer(View, frozen=True):
     meta: MetaView
 
 
-class WindowView(View, frozen=True):
+class RunWindowView(View, frozen=True):
     """The span of data that a run covers, `end` excluded."""
 
     start: datetime
@@ -319,7 +319,7 @@ class RunDetailAnswer(RunAnswer, frozen=True):
     params: dict[str, Any] | None
     events: list[EventView]
     events_forgotten: bool
-    window: WindowView | None = None
+    window: RunWindowView | None = None
 
 
 class AcceptedAnswer(View, frozen=True):

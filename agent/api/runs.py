@@ -127,7 +127,7 @@ async def _show(request: web.Request) -> web.Response:
             params=params,
             events=[views.event(event) for event in events],
             events_forgotten=is_forgotten(run, events),
-            window=r.WindowView(start=interval.start, end=interval.end) if interval is not None else None,
+            window=r.RunWindowView(start=interval.start, end=interval.end) if interval is not None else None,
         )
     )
 

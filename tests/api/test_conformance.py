@@ -9,6 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from agent.api import routing
@@ -95,3 +96,18 @@ async def test_what_watches_an_agent_may_ask_for_the_head_alone(tmp_path: Path) 
             async with agent.client.head(path) as response:
                 assert response.status == 200
                 assert await response.read() == b""
+
+
+def test_schemas_have_names_that_a_generated_client_can_use_for_its_types() -> None:
+    schemas = document(ROUTES, "1")["components"]["schemas"]
+    assert [name for name, schema in schemas.items() if not name.isidentifier() or schema["title"] != name] == []
+    assert list(schemas["PlannedTickView"]["properties"]) == ["project", "job", "scheduled_at", "window", "run", "why"]
+    assert schemas["PlannedTickView"]["properties"]["window"] == {"$ref": "#/components/schemas/WindowView"}
+
+
+def test_the_query_parameters_without_a_default_are_required() -> None:
+    paths = document(ROUTES, "1")["paths"]
+    for route in ROUTES:
+        parameters = paths[route.path][route.method.lower()]["parameters"]
+        required = {one["name"] for one in parameters if one["in"] == "query" and one.get("required")}
+        assert required == {field.encode_name for field in msgspec.structs.fields(route.query) if field.required}

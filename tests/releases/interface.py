@@ -55,6 +55,7 @@ def _commands() -> Iterator[str]:
 def _routes() -> Iterator[str]:
     whole = document(ROUTES, "")
     schemas = whole["components"]["schemas"]
+    yield from (f"schema {name}" for name in schemas)  # generated clients name their types after them
     for path, operations in whole["paths"].items():
         for method, operation in operations.items():
             route = f"{method.upper()} {path}"
