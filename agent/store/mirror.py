@@ -29,6 +29,7 @@ from urllib.parse import parse_qs, urlsplit
 
 from peewee import (
     Database,
+    DataError,
     Model,
     PeeweeException,
     PostgresqlDatabase,
@@ -130,7 +131,8 @@ def open_database(url: str) -> Database:
         limits: dict[str, Any] = {name: value for name, value in _POSTGRESQL_LIMITS.items() if name not in given}
         dsn = "postgresql" + url[len(parts.scheme) :]
         kind = PostgresqlDatabase if "options" in given else _Postgresql  # they have the operator's own limits
-        return kind(dsn, prefer_psycopg3=True, prepare_threshold=None, **limits)
+        # The default is the database's encoding, and with SQL_ASCII psycopg returns bytes for all text.
+        return kind(dsn, prefer_psycopg3=True, prepare_threshold=None, client_encoding="utf8", **limits)
     raise MirrorError(f"database {_redacted(url)}: the mirror writes to SQLite and PostgreSQL only: {_URLS}")
 
 
@@ -271,8 +273,8 @@ class Mirror:
             rows = tables.Schema.select(tables.Schema.version).tuples().execute(self._database)
             return max((version for (version,) in rows), default=0)
 
-    def _execute(self, statement: str) -> None:
-        self._database.execute_sql(statement)  # type: ignore[no-untyped-call]  # peewee's stubs leave it untyped
+    def _execute(self, statement: str, *values: str) -> None:
+        self._database.execute_sql(statement, values)  # type: ignore[no-untyped-call]  # untyped in peewee's stubs
 
     def _write_batch(self, history: History, generation: int, term: int, batch: int) -> tuple[Position, Progress]:
         fence = self._take_fence(generation, term)
@@ -349,7 +351,35 @@ class Mirror:
 
     def _insert(self, model: type[Model], rows: Iterable[dict[str, Any]]) -> None:
         for batch in chunked(rows, _INSERT_ROWS):
-            model.insert_many(batch).execute(self._database)
+            model.insert_many(self._storable(batch)).execute(self._database)
+
+    def _storable(self, rows: list[dict[str, Any]]) -> list[dict[str, Any]]:
+        """Return rows with an escape for each character that the database's encoding lacks.
+
+        One such character must not stop the mirror for ever (P5).
+        """
+        texts = (value for row in rows for value in row.values() if isinstance(value, str) and not value.isascii())
+        characters = {character for text in texts for character in text if not character.isascii()}
+        if not characters or self._can_store("".join(characters)):
+            return rows
+        escapes = {
+            ord(character): character.encode("ascii", "backslashreplace").decode()
+            for character in characters
+            if not self._can_store(character)
+        }
+        return [
+            {name: value.translate(escapes) if isinstance(value, str) else value for name, value in row.items()}
+            for row in rows
+        ]
+
+    def _can_store(self, text: str) -> bool:
+        """Return whether the database accepts a text. It is asked, because Python's codecs differ from its own."""
+        try:
+            with self._database.atomic():  # a savepoint, so that the transaction survives the error
+                self._execute(f"SELECT CAST({self._database.param} AS TEXT)", text)
+        except DataError:
+            return False
+        return True
 
     def _decoded(self, run: HistoryRow) -> MirroredRun:
         try:

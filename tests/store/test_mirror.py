@@ -342,6 +342,28 @@ def test_text_that_a_database_refuses_does_not_stop_the_mirror(mirror: Mirror, h
     assert query(url, "SELECT requested_by FROM prime_runs WHERE log_index = 1") == [("a\ufffdb",)]
 
 
+@pytest.mark.parametrize(
+    ("encoding", "stored"),
+    [("UTF8", "Zoë Ł 100% 🙂"), ("SQL_ASCII", "Zoë Ł 100% 🙂"), ("LATIN1", "Zoë \\u0141 100% \\U0001f642")],
+)
+def test_runs_arrive_in_a_database_of_any_encoding(
+    postgresql_url: str, history: History, encoding: str, stored: str
+) -> None:
+    name = f"prime_{encoding.lower()}"
+    url = f"{postgresql_url}{'&' if '?' in postgresql_url else '?'}dbname={name}"
+    query(postgresql_url, f"CREATE DATABASE {name} TEMPLATE template0 ENCODING '{encoding}' LOCALE 'C'")
+    try:
+        history.append([ended(1, requested_by="Zoë Ł 100% 🙂"), ended(2, requested_by="René"), ended(3)])
+        step_all(Mirror(url, decode), history, batch=2)
+        found = query(url, "SELECT requested_by FROM prime_runs ORDER BY log_index")
+        assert found == [(stored,), ("René",), ("alice",)]
+        reader = Mirror(url, decode)
+        reader.read_watermark(generation=1)
+        assert reader.status().watermark == (3, 0)
+    finally:
+        query(postgresql_url, f"DROP DATABASE {name} WITH (FORCE)")
+
+
 def test_a_time_no_database_can_hold_is_an_error(mirror: Mirror, history: History) -> None:
     history.append([ended(1, finished_at_ms=2**62)])
     with pytest.raises(MirrorError):
