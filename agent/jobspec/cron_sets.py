@@ -11,6 +11,8 @@ from datetime import UTC, date, datetime, time, timedelta
 from typing import Protocol
 from zoneinfo import ZoneInfo
 
+from agent.jobspec.yaml_document import shorten
+
 EXCEPT = " except "
 EXCEPT_MAX = 1000  # days (P12)
 PARTS_MAX = 20  # intervals (P12)
@@ -89,9 +91,20 @@ def split(text: str) -> tuple[list[str], tuple[date, ...]]:
     if not all(parts) or len(parts) > PARTS_MAX:
         raise ValueError(f"expected 1 to {PARTS_MAX} intervals, separated by ;")
     try:
-        days = tuple(sorted({date.fromisoformat(word) for word in exceptions.replace(",", " ").split()}))
+        days = days_of(exceptions)
     except ValueError as error:
-        raise ValueError(f'after "except": expected days as YYYY-MM-DD: {error}') from error
+        raise ValueError(f'after "except": {error}') from error
     if len(days) > EXCEPT_MAX or (EXCEPT in text and not days):
         raise ValueError(f'after "except": expected 1 to {EXCEPT_MAX} days')
     return parts, days
+
+
+def days_of(text: str) -> tuple[date, ...]:
+    """Return the days in a text, sorted. Spaces or commas separate them. Raises ValueError."""
+    days = set()
+    for word in text.replace(",", " ").split():
+        try:
+            days.add(date.fromisoformat(word))
+        except ValueError:
+            raise ValueError(f"expected a day of the calendar as YYYY-MM-DD, got {shorten(word)}") from None
+    return tuple(sorted(days))

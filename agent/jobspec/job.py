@@ -14,7 +14,7 @@ from datetime import date, datetime
 from typing import Final
 
 from agent.jobspec import cron, params
-from agent.jobspec.cron_sets import EXCEPT
+from agent.jobspec.cron_sets import EXCEPT, EXCEPT_MAX, days_of
 from agent.jobspec.errors import Position, Problem, Severity
 from agent.jobspec.inherit import inherit
 from agent.jobspec.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location, read_task
@@ -210,8 +210,11 @@ def _schedule(reader: Reader) -> ScheduleSpec:
         try:
             cron.parse(interval, location=location, start=begin)
         except ValueError as error:
-            reader.problem("interval", str(error))
+            if reader.check_items("interval", lambda text: cron.parse(text, location=location, start=begin)):
+                reader.problem("interval", str(error))  # no single item of a list is the cause
             interval = ""
+    if after:
+        _warn_of_timetable(reader, after)
     reader.close()
     return ScheduleSpec(
         start_date=start.isoformat() if start else "",
@@ -227,9 +230,20 @@ def _interval(reader: Reader) -> str:
     found = reader.texts("interval")
     interval = found.strip() if isinstance(found, str) else "; ".join(text.strip() for text in found)
     days = reader.strings("except")
-    if days and interval:
-        interval += EXCEPT + " ".join(days)
-    return interval
+    if not (days and interval and reader.check_items("except", days_of)):
+        return interval
+    if not 0 < (number := len(days_of(" ".join(days)))) <= EXCEPT_MAX:
+        reader.problem("except", f"expected 1 to {EXCEPT_MAX} days, got {number}")
+        return interval
+    return interval + EXCEPT + " ".join(days)
+
+
+def _warn_of_timetable(reader: Reader, after: str) -> None:
+    """Warn about keys beside `after` that would leave out ticks. Those of a this.yaml are meant for other jobs."""
+    for key in ("except", "end_date"):
+        if reader.has(key) and not reader.is_blank(key) and reader.position(key).file == reader.position("after").file:
+            message = f"has no effect with `after`: the job runs for each successful tick of {after}"
+            reader.problem(key, message, Severity.WARNING)
 
 
 def _date(reader: Reader, key: str) -> date | None:
@@ -238,8 +252,8 @@ def _date(reader: Reader, key: str) -> date | None:
         return None
     try:
         return date.fromisoformat(text)
-    except ValueError as error:
-        reader.problem(key, f"{text} is not a date: {error}")
+    except ValueError:
+        reader.problem(key, f"{text} is not a date: the calendar has no such day")
         return None
 
 
@@ -371,7 +385,7 @@ def _dependency(reader: Reader) -> DependencySpec:
         on_failure=reader.choice("on_failure", OnFailure, OnFailure.WAIT),
         timeout_s=reader.duration("timeout", DEPENDENCY_TIMEOUT_S),
         disabled=reader.choice("disabled", WhenDisabled, WhenDisabled.MET),
-        command=command,
+        command=command if command is not None and command.name else None,  # a draft has no instance without a name
     )
     if outside and reader.has("disabled"):
         reader.problem("disabled", "only a `job` has a schedule that could be disabled")

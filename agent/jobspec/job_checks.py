@@ -97,7 +97,7 @@ def check_job(
         if declared.default is None:
             message = "has no default, so runs of the schedule would have no value"
             report(f"params.{name}", message, Severity.WARNING)
-    _check_dependencies(job, report)
+    _check_dependencies(job, positions or {}, report)
     for key, message, severity in notifications.problems(job):
         report(key, message, severity)
     if cycle := _cycle(job, known):
@@ -257,7 +257,7 @@ def _check_rule(hook: HookSpec, path: str, plugin: Plugin | None, report: _Repor
         report(f"{path}.trigger_rule", message)
 
 
-def _check_dependencies(job: JobSpec, report: _Report) -> None:
+def _check_dependencies(job: JobSpec, positions: Mapping[str, Position], report: _Report) -> None:
     """Check that each dependency is named once. The name identifies an http request, and the instance of a command."""
     commands = sum(dependency.command is not None for dependency in job.dependencies)
     if commands > COMMANDS_MAX:
@@ -273,11 +273,23 @@ def _check_dependencies(job: JobSpec, report: _Report) -> None:
             if dependency.command.name in instances:
                 message = f"the task or a hook is called {dependency.command.name} already; choose another name"
                 report(f"dependencies[{index}].{key}", message)
-        if name in seen:
+        if name and name in seen:
             report(f"dependencies[{index}].{key}", f"{name} is a dependency already; name each once")
         seen.add(name)
         if dependency.job and dependency.job == job.name:
-            report(f"dependencies[{index}].job", f"the job would wait for itself: {job.name} -> {job.name}")
+            report(dependency_key(job, index, positions), f"the job would wait for itself: {job.name} -> {job.name}")
+
+
+def dependency_key(job: JobSpec, index: int, positions: Mapping[str, Position]) -> str:
+    """Return the key that names the job of a dependency. `schedule.after` adds a dependency that has no key itself."""
+    key = f"dependencies[{index}].job"
+    return "schedule.after" if key not in positions and job.dependencies[index].job == job.schedule.after else key
+
+
+def without_schedule(name: str) -> str:
+    """Return why a job without a schedule starts none of the jobs that run after it, and what to do."""
+    remedy = f"give it a schedule, or run them together with `prime job run {name} --downstream`"
+    return f"{name} has no schedule, and a manual run starts no other job; {remedy}"
 
 
 def _check_config(instance: TaskSpec | HookSpec, path: str, report: _Report) -> None:

@@ -7,7 +7,7 @@ path, and continues with the default. So one pass finds all mistakes.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, TypeVar
@@ -223,6 +223,18 @@ class Reader:
             else:
                 self._item_problem(key, index, node, f"expected a text, got {kind_of(node)}")
         return tuple(texts)
+
+    def check_items(self, key: str, check: Callable[[str], object]) -> bool:
+        """Report each text of a list for which `check` raises ValueError, at its place. Return whether all pass."""
+        node, passed = self.find(key), True
+        for index, item in enumerate(node.items if isinstance(node, Sequence) else ()):
+            try:
+                if isinstance(item, Scalar):
+                    check(item.text)
+            except ValueError as error:
+                self._item_problem(key, index, item, str(error))
+                passed = False
+        return passed
 
     def texts(self, key: str) -> str | tuple[str, ...]:
         """Return a text, or a list of texts."""

@@ -316,3 +316,10 @@ def test_validate_never_crashes_on_any_files(tmp_path: Path, job: bytes, parent:
         done = prime("job", "validate", tmp_path, "-o", "json")
         assert done.code in (0, 1)
         assert (done.code == 1) is bool(done.json()["errors"])
+
+
+def test_commands_without_a_name_are_errors_at_their_key(folder: Path) -> None:
+    dependencies = "dependencies: [{command: {run: 'true'}}, {command: {name: a b, run: 'true'}}]\n"
+    (folder / "jobs/greet/job.yaml").write_text(JOB.format(name="greet") + dependencies)
+    errors = prime("job", "validate", "-o", "json", folder=folder).json()["errors"]
+    assert [error["key"] for error in errors] == ["dependencies[0].command.name", "dependencies[1].command.name"]

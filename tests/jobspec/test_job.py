@@ -579,6 +579,30 @@ def test_a_schedule_may_have_several_intervals_and_days_without_ticks() -> None:
         f'{MINIMAL}schedule: {{start_date: 2026-01-01, interval: ["0 2 * * *", "@hourly"], except: [2026-12-25]}}\n'
     )
     assert job.schedule.interval == "0 2 * * *; @hourly except 2026-12-25"
-    for wrong in ('["0 2 * * *", ""]', '"@once; @daily"', '"0 2 * * * except soon"', '"0 2 * * * except "'):
+    for wrong in ('"@once; @daily"', '"0 2 * * * except soon"', '"0 2 * * * except "'):
         found = parse_job(f"{MINIMAL}schedule: {{start_date: 2026-01-01, interval: {wrong}}}\n", "job.yaml").problems
         assert [problem.key for problem in found] == ["schedule.interval"], wrong
+
+
+@pytest.mark.parametrize(
+    ("keys", "line", "key"),
+    [
+        ("interval: '@daily'\n  except:\n  - 2026-12-24\n  - 12-25", 11, "schedule.except[1]"),
+        ("interval: '@daily'\n  except: [2026-02-30]", 9, "schedule.except[0]"),
+        ("interval: '@daily'\n  except: [[], 2026-12-24]", 9, "schedule.except[0]"),
+        ("interval: '@daily'\n  except: ['']", 9, "schedule.except"),
+        ("interval:\n  - '@daily'\n  - 61 * * * *", 10, "schedule.interval[1]"),
+        ("interval:\n  - '@daily'\n  - ''", 10, "schedule.interval[1]"),
+        ("interval: ['@daily', '@once']", 8, "schedule.interval"),
+        ("after: rates\n  except: [2026-12-24]", 9, "schedule.except"),
+        ("after: rates\n  end_date: 2026-12-24", 9, "schedule.end_date"),
+    ],
+)
+def test_a_mistake_in_a_schedule_is_reported_where_it_stands(keys: str, line: int, key: str) -> None:
+    found = parse_job(f"{MINIMAL}schedule:\n  start_date: 2026-01-01\n  {keys}\n", "job.yaml").problems
+    assert [(problem.line, problem.key) for problem in found] == [(line, key)]
+
+
+def test_days_off_that_a_job_after_another_inherits_are_no_mistake() -> None:
+    parents = [("this.yaml", "schedule: {except: [2026-12-24]}")]
+    assert parse_job(f"{MINIMAL}schedule: {{after: rates}}\n", "job.yaml", parents).problems == ()
