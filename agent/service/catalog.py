@@ -50,6 +50,7 @@ from agent.runtable.catalog_rows import (
 from agent.runtable.table import Table
 from agent.service.context import ANONYMOUS, Accepted, Caller, Context, JobFile, not_found
 from agent.service.dependencies import broken_circles, dependency_rows, missing_jobs, refuse_circle, relative_name
+from agent.service.followed_jobs import FOLLOWED_MAX, follower_notes, follower_warnings
 from agent.service.job_validation import Scope, invalid, kept_positions, refuse_newer_features, scope_of
 from agent.service.pools import size_notes
 from agent.service.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
@@ -62,7 +63,6 @@ from agent.worker.workspace import safe_path
 
 log: Final = logging.getLogger(__name__)
 
-FOLLOWED_MAX: Final = 100  # jobs that run after each other (P12)
 JOB_BLOBS_MAX: Final = 256  # cached in memory; fewer than a pipeline's jobs would make the cache useless for it
 JOBS_AT_A_TIME: Final = 16  # checked in a thread before other requests get their turn
 NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_\-.]{0,219}")
@@ -263,7 +263,9 @@ class Catalog:
         table = self._context.replica.table
         warnings += missing_jobs(table, project, by_name)
         warnings += broken_circles(table, project, by_name) if resources else ()
+        warnings += follower_warnings(table, project, by_name, self._ticks)
         notes = schedule_notes(table, project, before, self._ticks)
+        notes += follower_notes(table, project, names, self._ticks)
         notes += self._notes(empty, reads_queries=bool(resources))
         return Accepted(applied.index, names=tuple(names), warnings=warnings, notes=notes)
 

@@ -23,8 +23,9 @@ from agent.runtable.catalog_rows import Job, Plugin, Project
 from agent.runtable.dependencies import JobKey
 from agent.runtable.gate_rows import GatePlan
 from agent.runtable.model import InstancePlan, Origin, Overlap
-from agent.service.catalog import FOLLOWED_MAX, Catalog
+from agent.service.catalog import Catalog
 from agent.service.context import Caller, Context, new_id
+from agent.service.followed_jobs import FOLLOWED_MAX
 from agent.service.gates import ticks_gates
 from agent.service.job_validation import Scope
 from agent.service.notifications import with_deadlines

@@ -24,6 +24,7 @@ from agent.runtable.table import Table
 from agent.service.catalog import Catalog
 from agent.service.context import ANONYMOUS, Accepted, Caller, Context, one_line
 from agent.service.dependencies import refuse_circle, relative_name
+from agent.service.followed_jobs import follower_notes
 from agent.service.queries import Queries
 from agent.service.schedule_notes import NAMED_MAX, first_ticks
 from agent.service.schedule_statistics import ScheduleStatistics
@@ -119,7 +120,7 @@ class Schedules:
             by = self._context.by(caller)
             command = c.DisableSchedules(self._context.now_ms(), project, tuple(changed), reason, by, external)
             index = (await self._context.propose(command)).index
-        notes = []
+        notes = list(follower_notes(self._context.replica.table, project, changed, self._ticks))
         if elsewhere and not external:
             text = "disabled already, because another scheduler runs them"
             notes.append(f"{text}: {listed(elsewhere, NAMED_MAX)}")
