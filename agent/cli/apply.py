@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from agent.cli import formatting
 from agent.cli.common import REFUSED, USAGE, count, fail, listed, problem_view, show_applied, show_problems
+from agent.cli.project_settings import Change, applied_settings, changes_of, lines_of
 from agent.project.requests import EXECUTABLE, job_body, project_body
 
 if TYPE_CHECKING:
@@ -91,15 +92,15 @@ def drop_settled_warnings(responses: Sequence[dict[str, Any]], folder: Folder, j
     responses: all responses of one command, in order. An agent warns about jobs that are not applied at that moment.
     """
     assert folder.project is not None
-    applied = {name for response in responses for name in response["jobs"]}
-    if any(response["warnings"] for response in responses):
-        settled = {
-            position for position, upstream in _upstream_jobs(folder.project.name, jobs).items() if upstream in applied
-        }
-        for response in responses:
-            response["warnings"] = [
-                warning for warning in response["warnings"] if (warning["file"], warning["key"]) not in settled
-            ]
+    if not any(response["warnings"] for response in responses):
+        return
+    upstreams = _upstream_jobs(folder.project.name, jobs)
+    later: set[str] = set()
+    for response in reversed(responses):
+        response["warnings"] = [
+            warning for warning in response["warnings"] if upstreams.get((warning["file"], warning["key"])) not in later
+        ]
+        later.update(response["jobs"])
 
 
 def _with_other_problems(
@@ -189,8 +190,11 @@ def _upstream_jobs(project: str, jobs: Sequence[FolderJob]) -> dict[tuple[str, s
     return _names_by_position(
         jobs,
         lambda job: {
-            f"dependencies[{number}].job": dependency.job.removeprefix(f"{project}/")
-            for number, dependency in enumerate(job.dependencies)
+            "schedule.after": job.schedule.after.removeprefix(f"{project}/"),
+            **{
+                f"dependencies[{number}].job": dependency.job.removeprefix(f"{project}/")
+                for number, dependency in enumerate(job.dependencies)
+            },
         },
     )
 
@@ -251,9 +255,19 @@ def missing_jobs(client: Client, folder: Folder, where: Path, names: Collection[
     return {namespace: found for namespace, found in missing.items() if found}
 
 
-def apply_project(client: Client, folder: Folder) -> None:
-    """Send the settings in optimus.yaml to the agent."""
+def apply_project(client: Client, folder: Folder) -> list[Change]:
+    """Send the settings in optimus.yaml to the agent, and return those that have changed.
+
+    They are printed at once, because they stay changed if the rest of the command fails. A new project has no earlier
+    settings to lose, so nothing is printed for it.
+    """
     from agent.client import path
 
     assert folder.project is not None
-    show_applied(client.put(path("projects", folder.project.name), project_body(folder)))
+    before = applied_settings(client, folder, consistent=True)
+    response = client.put(path("projects", folder.project.name), project_body(folder))
+    changes = changes_of(before, folder)
+    for line in lines_of(folder.project.name, changes) if before is not None else ():
+        formatting.note(line)
+    show_applied(response)
+    return changes

@@ -89,10 +89,10 @@ def show(client: Client, project: str | None, form: str) -> None:
 def apply_project_command(client: Client, where: Path, form: str) -> None:
     """Apply the project in optimus.yaml: its variables, presets and namespaces."""
     folder = open_folder(where)
-    apply_project(client, folder)
+    settings = apply_project(client, folder)
     assert folder.project is not None
     if form == "json":
-        formatting.show_json({"project": folder.project.name})
+        formatting.show_json({"project": folder.project.name, "settings": settings})
     else:
         click.echo(f"applied project {folder.project.name}")
 
@@ -117,11 +117,11 @@ def apply_plugins(client: Client, where: Path, form: str) -> None:
     plugins = [{"path": file, "yaml": text} for file, text in folder.plugin_files if selected in (None, file)]
     if not plugins:
         fail(f"{where} has no plugin: expected *.yaml files in {folder.root / PLUGINS}", USAGE)
-    apply_project(client, folder)
+    settings = apply_project(client, folder)
     response = client.post(path("projects", folder.project.name, "plugins"), {"plugins": plugins})
     show_applied(response, folder)
     if form == "json":
-        formatting.show_json({"project": folder.project.name, "plugins": response["names"]})
+        formatting.show_json({"project": folder.project.name, "plugins": response["names"], "settings": settings})
     else:
         names = response["names"]
         click.echo(f"applied {count(len(names), 'plugin')} to project {folder.project.name}: {listed(names)}")

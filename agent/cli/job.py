@@ -19,6 +19,7 @@ from agent.cli.apply import (
     removed_job_notes,
 )
 from agent.cli.common import (
+    REFUSED,
     RUN_FAILED,
     USAGE,
     count,
@@ -312,8 +313,10 @@ def apply(
     assert folder.project is not None
     name = folder.project.name
     jobs, notes = read_jobs(folder, where)
+    if prune and folder.unread:
+        fail(f"{folder.shown(folder.unread[0])} cannot be read, so it is unknown which jobs the folder has", REFUSED)
     stale = confirm_deletions(client, folder, where, yes=yes) if prune else {}
-    apply_project(client, folder)
+    settings = apply_project(client, folder)
     responses = apply_jobs(client, folder, jobs, move=move)
     drop_settled_warnings(responses, folder, jobs)
     applied = [job for response in responses for job in response["jobs"]]
@@ -321,7 +324,8 @@ def apply(
     for response in (*responses, {"notes": [*notes, *removed_job_notes(client, folder, where, applied)]}):
         show_applied(response, folder)
     if form == "json":
-        formatting.show_json({"project": name, "jobs": applied, **({"deleted": deleted} if prune else {})})
+        view = {"project": name, "jobs": applied, "settings": settings}
+        formatting.show_json({**view, **({"deleted": deleted} if prune else {})})
     else:
         click.echo(f"applied {count(len(applied), 'job')} to project {name}: {listed(applied)}{told(deleted)}")
 
@@ -448,11 +452,11 @@ def compile_(
     from agent.jobspec.yaml_document import nearest
     from agent.project import offline_checks
 
+    folder, job, spec = _find(name)
     interval = interval_of(since, until)
     if at is None and interval is None:
         fail("expected --at TIME, or a data window with --from and --to", USAGE)
     moment = read_moment(at or "0s", "--at")
-    folder, job, spec = _find(name)
     job, spec = _changed(job, spec, config, assets_of(asset))
     values, invalid = params.values(spec.params, params_of(param))
     if invalid:
@@ -556,6 +560,7 @@ def _find(name: str) -> tuple[Folder, FolderJob, JobSpec]:
     try:
         job, spec = _checked(folder, lambda: find_job(folder, name))
     except NoSuchJob as error:
+        show_problems([problem_view(problem) for problem in error.problems], folder)
         fail(str(error), USAGE)
     return folder, job, spec
 

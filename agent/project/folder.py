@@ -78,6 +78,7 @@ class Folder:
         project: None outside a project, or if optimus.yaml has errors. `is_project` tells the two cases apart.
         problems: errors in its files, and unreadable files.
         ignored: those of the problems that are files and folders that look like a part of a job and are not read.
+        unread: the folders that could not be searched for jobs.
     """
 
     root: Path
@@ -88,6 +89,7 @@ class Folder:
     plugin_files: list[tuple[str, str]] = field(default_factory=list)
     problems: list[Problem] = field(default_factory=list)
     ignored: dict[Problem, None] = field(default_factory=dict)
+    unread: list[str] = field(default_factory=list)
     _searched: set[tuple[Path, str]] = field(default_factory=set, repr=False)  # by `warn_of_almost`
 
     def jobs(self, below: Path | None = None) -> Iterator[FolderJob]:
@@ -115,7 +117,7 @@ class Folder:
         Skips the assets of jobs, hidden folders, and the folders in `others`. Links to folders are not followed.
         """
         found = []
-        for directory, folders, files in os.walk(base.resolve()):
+        for directory, folders, files in os.walk(base.resolve(), onerror=self._not_searched):
             here = Path(directory)
             if JOB_FILE in files:
                 found.append(here / JOB_FILE)
@@ -127,9 +129,20 @@ class Folder:
                 if not name.startswith(".") and not (name == ASSETS and JOB_FILE in files) and here / name not in others
             ]
             for path in (here / name for name in folders):
-                if path.is_symlink() and not _overlap(path.resolve(), base.resolve()):
+                if os.path.islink(path) and not _overlap(path.resolve(), base.resolve()):  # noqa: PTH114  never raises
                     self.ignore(path, _LINK)
         yield from sorted(found)
+
+    def _not_searched(self, error: OSError) -> None:
+        """Add a warning about a folder that cannot be listed. It is no error: it may be one such as `lost+found`."""
+        path = Path(error.filename)
+        self.ignore(path, f"cannot be read: {error.strerror}; jobs in it are ignored")
+        if self.name(path) not in self.unread:
+            self.unread.append(self.name(path))
+
+    def not_listed(self, error: OSError) -> None:
+        """Add an error about a folder of assets or plugins that cannot be listed."""
+        self._add(Problem(self.name(Path(error.filename)), 1, 1, "", f"cannot be read: {error.strerror}"))
 
     def warn_of_almost(self, directory: Path, right: str) -> None:
         """Add a warning for each name in a folder that is almost `right`, which the folder does not have."""
@@ -186,7 +199,7 @@ class Folder:
     def _parents(self, directory: Path, namespace: str) -> Iterator[Path]:
         """Yield the `this.yaml` files from the job's folder up to the project's, nearest first."""
         for folder in self._above(directory, namespace):
-            if (folder / PARENT_FILE).is_file():
+            if (folder / PARENT_FILE).is_file() or (folder / PARENT_FILE).is_symlink():  # its target may be gone
                 yield folder / PARENT_FILE
             else:
                 self.warn_of_almost(folder, PARENT_FILE)
@@ -213,13 +226,13 @@ class Folder:
             self.warn_of_almost(base.parent, ASSETS)
             return {}
         paths = []
-        for path in sorted(base.rglob("*")):
-            if path.is_dir():
-                if path.is_symlink():
+        for directory, folders, files in os.walk(base, onerror=self.not_listed):
+            folders.sort()
+            for path in (Path(directory, name) for name in folders):
+                if os.path.islink(path):  # noqa: PTH114  never raises
                     self.ignore(path, _LINK)
-            elif not _LEFTOVER.fullmatch(path.name):
-                paths.append(path)
-        return {path.relative_to(base).as_posix(): self._bytes(path) for path in paths}
+            paths += [Path(directory, name) for name in files if not _LEFTOVER.fullmatch(name)]
+        return {path.relative_to(base).as_posix(): self._bytes(path) for path in sorted(paths)}
 
     def read(self, path: Path, *, named: bool = False) -> str:
         """Return a file's text. If it cannot be read, add a problem and return "".
@@ -337,10 +350,16 @@ def _load_plugins(folder: Folder) -> None:
     base = folder.root / PLUGINS
     if not base.is_dir():
         folder.warn_of_almost(folder.root, PLUGINS)
-    for path in base.glob("*.[yY]*[mM][lL].txt"):
-        folder.ignore(path, f"is ignored; rename it to {path.stem}")
-    for path in sorted(base.glob("*.[yY]*[mM][lL]")):
-        if _LEFTOVER.fullmatch(path.name):
+        return
+    try:
+        paths = sorted(base.iterdir())
+    except OSError as error:
+        folder.not_listed(error)
+        return
+    for path in paths:
+        if path.match("*.[yY]*[mM][lL].txt"):
+            folder.ignore(path, f"is ignored; rename it to {path.stem}")
+        if not path.match("*.[yY]*[mM][lL]") or _LEFTOVER.fullmatch(path.name):
             continue
         name, text = folder.name(path), folder.read(path)
         folder.plugin_files.append((name, text))

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from hashlib import sha256
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Final
 
 from agent.errors import PrimeError
@@ -18,7 +18,7 @@ from agent.jobspec.config_names import ConfigNames, config_names
 from agent.jobspec.dry_run import can_be_tried, try_bundle, unrelated, without_reported
 from agent.jobspec.errors import PluginError, Position, Problem, Severity, SpecError, has_errors, in_text_order
 from agent.jobspec.job import JobSpec, ParsedJob, parse_job
-from agent.jobspec.job_checks import check_job, encoding_problems, relocate
+from agent.jobspec.job_checks import check_job, dependency_key, encoding_problems, relocate, without_schedule
 from agent.jobspec.limits import size_problems
 from agent.jobspec.params import Value
 from agent.jobspec.plugin import BUILTIN, script_asset
@@ -27,7 +27,8 @@ from agent.jobspec.project import project_positions
 from agent.jobspec.resources import Resources, lasting_resources
 from agent.jobspec.template_lookups import Masked
 from agent.jobspec.yaml_document import nearest, nearest_to_few
-from agent.project.folder import PROJECT_FILE, Folder, FolderJob
+from agent.project.folder import ASSETS, PROJECT_FILE, Folder, FolderJob, JobOnDisk
+from agent.util.text import listed
 
 if TYPE_CHECKING:
     from agent.runtable.job_graph import JobGraph
@@ -36,7 +37,11 @@ TRIAL_AT: Final = datetime(2026, 1, 1, tzinfo=UTC)  # any time will do: the tria
 
 
 class NoSuchJob(PrimeError):
-    """The folder has no job of that name."""
+    """The folder has no job of that name. problems: the errors of the files in which no name could be read."""
+
+    def __init__(self, message: str, problems: Collection[Problem]) -> None:
+        super().__init__(message)
+        self.problems = tuple(problems)
 
 
 @dataclass(slots=True)
@@ -71,6 +76,7 @@ def validate(folder: Folder, below: Path | None = None, *, elsewhere: bool = Fal
     report.problems += duplicate_names(by_path)
     if below is None and folder.project is not None:
         report.problems += _between(folder.project.name, by_path, unreadable)
+        report.problems += _after_manual_jobs(folder.project.name, by_path)
         if not has_errors(report.problems) and any(task.sources for task in resources.values()):
             report.problems += _inferred_circles(folder.project.name, by_path, resources)
     # Unreadable files are known only now. An error in a this.yaml is reported once, not for each job below it.
@@ -120,7 +126,10 @@ def _between(project: str, jobs: Iterable[tuple[str, ParsedJob]], unreadable: Co
             continue
         found = awaited.setdefault(parsed.draft.name, {})
         for index, dependency in enumerate(parsed.draft.dependencies):
-            name, key = dependency.job.removeprefix(f"{project}/"), f"dependencies[{index}].job"
+            name, key = (
+                dependency.job.removeprefix(f"{project}/"),
+                dependency_key(parsed.draft, index, parsed.positions),
+            )
             if name and "/" not in name and name != parsed.draft.name:  # a dependency on itself is already reported
                 found.setdefault(name, Problem(*parsed.positions.get(key, Position(path, 1, 1)), key, ""))
     known = {*awaited, *unreadable}
@@ -140,6 +149,15 @@ def _between(project: str, jobs: Iterable[tuple[str, ParsedJob]], unreadable: Co
             names = [name for _project, name in cycle]
             message = f"jobs would depend on each other in a circle: {' -> '.join(names)}"
             yield replace(awaited[names[0]][names[1]], message=message)
+
+
+def _after_manual_jobs(project: str, jobs: Collection[tuple[str, ParsedJob]]) -> Iterator[Problem]:
+    """Yield a warning for each job that runs after a job without a schedule. jobs: with the paths of their files."""
+    manual = {parsed.job.name for _path, parsed in jobs if parsed.job is not None and not parsed.job.schedule.text}
+    for _path, parsed in jobs:
+        if parsed.draft is not None and (name := parsed.draft.schedule.after.removeprefix(f"{project}/")) in manual:
+            message = f"starts no runs: {without_schedule(name)}"
+            yield Problem(*parsed.positions["schedule.after"], "schedule.after", message, Severity.WARNING)
 
 
 def _inferred_circles(
@@ -297,16 +315,37 @@ def find_job(folder: Folder, name: str) -> tuple[FolderJob, JobSpec]:
     # Parsing a spec takes a millisecond. Most specs contain their name as plain text: those with this name come first.
     jobs.sort(key=lambda job: name not in job.file.text)
     names = []
+    nameless: dict[str, list[Problem]] = {}
     for job in jobs:
         parsed = parse_job(job.file.text, job.file.path, job.file.parents)
-        known = parsed.job.name if parsed.job is not None else _name_of(job.file.text)
-        if known != name:
-            names += [known] if known else []
-            continue
-        if parsed.job is None:
-            raise SpecError(parsed.problems)
-        return job, parsed.job
-    raise NoSuchJob(f"there is no job {name!r} in {folder.root}{nearest(name, names)}")
+        known = (parsed.draft.name if parsed.draft is not None else "") or _name_of(job.file.text)
+        if known == name:
+            problems = _reading_problems(folder, job.file, parsed)
+            if parsed.job is None or has_errors(problems):
+                raise SpecError(problems)
+            return job, parsed.job
+        if known:
+            names.append(known)
+        else:
+            nameless[folder.shown(job.file.path)] = _reading_problems(folder, job.file, parsed)
+    message = f"there is no job {name!r} in {folder.root}{nearest(name, names)}"
+    if unknown := [*nameless, *map(folder.shown, folder.unread)]:
+        message += f"; it may be in what cannot be read: {listed(unknown)}"
+    raise NoSuchJob(message, dict.fromkeys(problem for problems in nameless.values() for problem in problems))
+
+
+def _reading_problems(folder: Folder, file: JobOnDisk, parsed: ParsedJob) -> list[Problem]:
+    """Return the problems of a job's text, and its files that cannot be read. Those are not reported as empty too."""
+    own = {file.path, *(path for path, _text in file.parents)}
+    assets = PurePosixPath(file.path).with_name(ASSETS)
+    unread = [
+        problem
+        for problem in folder.problems
+        if problem.severity is Severity.ERROR
+        and (problem.file in own or PurePosixPath(problem.file).is_relative_to(assets))
+    ]
+    files = {problem.file for problem in unread}
+    return [*unread, *(problem for problem in parsed.problems if problem.file not in files)]
 
 
 def has_job(folder: Folder, name: str) -> bool:

@@ -176,11 +176,11 @@ def test_lists_go_on_where_they_ended(shop: Prime) -> None:
 
 def test_what_is_applied_is_listed_as_tables(shop: Prime) -> None:
     assert shop("project", "list").out.splitlines()[1].split() == ["shop", "sales", "2"]
-    assert shop("project", "apply", "-o", "json").json() == {"project": "shop"}
+    assert shop("project", "apply", "-o", "json").json() == {"project": "shop", "settings": []}
     jobs = shop("job", "list").out.splitlines()
     assert [line.split()[0] for line in jobs] == ["NAME", BROKEN, DAILY, "sales.weekly-report"]
     assert shop("job", "apply", "-o", "json").json() == {
-        "project": "shop", "jobs": [BROKEN, DAILY, "sales.weekly-report"],
+        "project": "shop", "jobs": [BROKEN, DAILY, "sales.weekly-report"], "settings": [],
     }  # fmt: skip
     shown = shop("job", "show", DAILY).out
     assert shown.startswith("# shop/sales, applied ")
