@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -25,14 +25,13 @@ from agent.cli.common import (
     problem_view,
     show_problems,
 )
+from agent.cli.project_settings import VALUE_CHARACTERS, Change, applied_settings, changes_of, counted, lines_of
 from agent.cli.streams import plain
-from agent.project.requests import project_body
 
 if TYPE_CHECKING:
     from agent.client import Client
     from agent.project.folder import Folder, FolderJob
 
-VALUE_CHARACTERS: Final = 60  # of a value in the short form
 DIFF_LINES: Final = 20  # of each text in the short form
 MARKS: Final = {"new": "+", "changed": "~"}
 
@@ -48,8 +47,8 @@ def plan(client: Client, where: Path, prune: bool, form: str) -> None:  # noqa: 
     assert folder.project is not None
     jobs, _notes = read_jobs(folder, where)
     _check(folder, where)
-    before = _applied_project(client, folder)
-    settings = list(_differences(before or {}, project_body(folder)))
+    before = applied_settings(client, folder)
+    settings = changes_of(before, folder)
     planned = _planned(client, folder, jobs)
     missing = missing_jobs(client, folder, where, names_in(folder))
     changed = bool(before is None or settings or (prune and missing)) or any(
@@ -77,39 +76,6 @@ def _check(folder: Folder, where: Path) -> None:
         fail(f"the jobs cannot be applied: {count(len(errors), 'error')}", REFUSED)
 
 
-def _applied_project(client: Client, folder: Folder) -> dict[str, Any] | None:
-    """Return the settings of the applied project, None if it is not applied."""
-    from agent.client import Refused, path
-
-    assert folder.project is not None
-    try:
-        applied: dict[str, Any] = client.get(path("projects", folder.project.name))
-    except Refused as error:
-        if error.code != "unknown_project":
-            raise
-        return None
-    named = {namespace.name for namespace in folder.project.namespaces}  # an apply keeps the others
-    applied["namespaces"] = {name: scope for name, scope in applied["namespaces"].items() if name in named}
-    return applied
-
-
-def _differences(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
-    """Yield the values that differ, in the form of the API. Only the keys of `after` count."""
-    old = dict(_flat("", {key: before.get(key, {}) for key in after}))
-    new = dict(_flat("", after))
-    for key in sorted({*old, *new}):
-        if old.get(key) != new.get(key):
-            yield {"what": key, "before": old.get(key), "after": new.get(key)}
-
-
-def _flat(key: str, value: Any) -> Iterator[tuple[str, Any]]:
-    if isinstance(value, dict):
-        for name, inner in value.items():
-            yield from _flat(f"{key}.{name}" if key else name, inner)
-    else:
-        yield key, value
-
-
 def _planned(client: Client, folder: Folder, jobs: Sequence[FolderJob]) -> list[dict[str, Any]]:
     """Return what the agent says about each job, with its namespace."""
     from agent.client import path
@@ -125,15 +91,14 @@ def _planned(client: Client, folder: Folder, jobs: Sequence[FolderJob]) -> list[
 
 def _show(
     project: str,
-    settings: Sequence[Mapping[str, Any]],
+    settings: list[Change],
     jobs: Sequence[Mapping[str, Any]],
     missing: Mapping[str, Sequence[str]],
     *,
     prune: bool,
 ) -> None:
-    if settings:
-        click.echo(f"~ project {project}")
-        _show_values(settings)
+    for line in lines_of(project, settings):
+        click.echo(line)
     for job in jobs:
         if job["effect"] == "unchanged" and job["next_tick"] is None:
             continue
@@ -153,7 +118,7 @@ def _show(
             click.echo(f"- {name} is not in the folder of the namespace {namespace}: {fate}")
     effects = [job["effect"] for job in jobs]
     counts = [f"{effects.count(effect)} {effect}" for effect in ("new", "changed", "unchanged")]
-    click.echo(f"{count(len(jobs), 'job')}: {', '.join(counts)}")
+    click.echo(f"{count(len(jobs), 'job')}: {', '.join(counts)}{counted(settings)}")
 
 
 def _show_values(changes: Sequence[Mapping[str, Any]]) -> None:

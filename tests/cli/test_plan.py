@@ -65,6 +65,15 @@ def test_a_plan_tells_what_the_next_apply_changes(ask: Prime, folder: Path) -> N
     assert plan(ask, "jobs/greet")[2].keys() == {"greet"}
 
 
+def test_a_plan_in_which_only_settings_change_counts_them_and_hides_secrets(applied: Prime, folder: Path) -> None:
+    project = folder / "optimus.yaml"
+    project.write_text(project.read_text().replace("hello", "welcome, api_token: sesame"))
+    shown = applied("job", "plan")
+    assert (shown.code, "sesame" in shown.out) == (CHANGES, False)
+    assert shown.out.endswith("1 unchanged; 2 project settings changed\n")
+    assert plan(applied)[1]["settings"] == applied("job", "apply", "-o", "json").json()["settings"]
+
+
 def test_a_plan_of_jobs_with_errors_is_refused(applied: Prime, folder: Path) -> None:
     shell_job(folder, "wrong", "{{ .nope }}")
     done = applied("job", "plan")
