@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Mapping
+from decimal import Decimal
 from typing import Final
 
 from agent.jobspec.jobspec import ParamSpec, ParamType
@@ -24,7 +25,8 @@ _EXPECTED: Final = {
     ParamType.NUMBER: "a number",
     ParamType.BOOLEAN: "true or false",
 }
-INTEGER_MAX: Final = 2**63 - 1  # the range of integers in Go's templates, which JSON also keeps
+DIGITS_MAX: Final = 308  # of a whole number: templates compare it with floats, which end soon after
+_INT64_MAX: Final = 2**63 - 1
 
 
 def read(kind: ParamType, value: object) -> Value:
@@ -46,20 +48,23 @@ def read(kind: ParamType, value: object) -> Value:
 
 
 def _of_text(kind: ParamType, text: str) -> Value:
-    if kind is ParamType.INTEGER:
-        return _bounded(int(text))
-    if kind is ParamType.NUMBER:
-        value = float(text)
-        if not math.isfinite(value):
+    if kind in (ParamType.INTEGER, ParamType.NUMBER):
+        if not math.isfinite(float(text)):
             raise ValueError(f"{shorten(text)} is too large a number")
-        return value
+        return _bounded(int(Decimal(text))) if _TEXTS[ParamType.INTEGER].fullmatch(text) else float(text)
     return text == "true" if kind is ParamType.BOOLEAN else text
 
 
 def _bounded(value: int) -> int:
-    if abs(value) > INTEGER_MAX:
-        raise ValueError(f"{value} is too large a whole number; at most {INTEGER_MAX} are kept exactly")
+    if abs(value) >= 10**DIGITS_MAX:
+        raise ValueError(f"too large a number; a whole number has at most {DIGITS_MAX} digits")
     return value
+
+
+def has_long_default(declared: Mapping[str, ParamSpec]) -> bool:
+    """Return whether an `integer` has a default beyond 64 bits, which agents of release 0.4.0 cannot read."""
+    integers = {name: spec for name, spec in declared.items() if spec.type is ParamType.INTEGER}
+    return any(abs(int(value)) > _INT64_MAX for value in defaults(integers).values())
 
 
 def defaults(declared: Mapping[str, ParamSpec]) -> dict[str, Value]:

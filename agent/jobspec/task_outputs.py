@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
@@ -9,6 +10,7 @@ import msgspec
 
 OUTPUTS_BYTES_MAX: Final = 64 * 1024  # per file, and for all outputs of an attempt
 DEPTH_MAX: Final = 32  # of nested lists and maps; templates print no deeper than `gofmt.DEPTH_MAX`
+TOO_DEEP: Final = f"nests lists and maps deeper than {DEPTH_MAX} levels"
 RETURN_KEY: Final = "return_value"  # Airflow's name for the return value of a task
 SHORT_SECRET: Final = 4
 """Characters. A shorter secret counts only as a whole value, because other values contain it by chance."""
@@ -45,29 +47,24 @@ def _parse(data: bytes) -> object:
     try:
         value: object = msgspec.json.decode(data.decode())
     except RecursionError:
-        raise OutputsRefused(_too_deep()) from None
+        raise OutputsRefused(TOO_DEEP) from None
     except UnicodeDecodeError:
         raise OutputsRefused("is not UTF-8, as JSON has to be") from None
     except msgspec.DecodeError as error:
         raise OutputsRefused(f"cannot be read as JSON: {error}") from None
-    for part, depth in _walk(value):
-        if depth > DEPTH_MAX and isinstance(part, dict | list):
-            raise OutputsRefused(_too_deep())
-        if isinstance(part, int) and not _is_float64(part):
-            raise OutputsRefused("has a number that is too large")
+    if (problem := value_problem(value)) is not None:
+        raise OutputsRefused(problem)
     return value
 
 
-def _too_deep() -> str:
-    return f"nests lists and maps deeper than {DEPTH_MAX} levels"
-
-
-def _is_float64(number: int) -> bool:
-    try:
-        float(number)
-    except OverflowError:
-        return False
-    return True
+def value_problem(value: object) -> str | None:
+    """Return why templates cannot read a value from JSON; None = they can."""
+    for part, depth in _walk(value):
+        if depth > DEPTH_MAX and isinstance(part, dict | list):
+            return TOO_DEEP
+        if isinstance(part, int) and abs(part) > sys.float_info.max:
+            return "has a number that is too large"
+    return None
 
 
 def _walk(value: object) -> Iterator[tuple[object, int]]:

@@ -6,29 +6,17 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.jobspec import ParamType
-from agent.jobspec.params import Value
-from agent.jobspec.template.values import Whole
 from agent.jobspec.window import Interval
 
 
 def fixed_context(bundle: Bundle, secrets: Mapping[str, str]) -> dict[str, object]:
     """Return the values that are the same for all texts of a run."""
     return {
-        "params": {name: _typed(bundle, name, value) for name, value in bundle.params.items()},
+        "params": bundle.params,
         "proj": bundle.variables,
         "secret": secrets,
         **{f"GLOBAL__{key}": value for key, value in bundle.variables.items()},
     }
-
-
-def _typed(bundle: Bundle, name: str, value: Value) -> Value:
-    """Return a parameter as Go's type.
-
-    An integer is Go's int, so it equals 3 and prints as 1000000; a number is float64.
-    """
-    whole = bundle.job.params[name].type is ParamType.INTEGER
-    return Whole(value) if whole else value
 
 
 def system_variables(

@@ -34,4 +34,6 @@ TABLE_NAMES: Final = 4  # resources are compared by the rules of their dialect
 
 ALERT_DETAILS: Final = 4  # notifications have the exit code
 
+LONG_INTEGERS: Final = 4  # the default of an `integer` param may exceed 64 bits
+
 NEWEST: Final = 4  # the highest level that this program understands

@@ -75,7 +75,7 @@ def test_outputs_outlive_the_agent_of_their_task_p1(tmp_path: Path) -> None:
             shown = member.client().get(path("runs", run["id"], "outputs"))["outputs"]
             assert shown[0]["outputs"] == {"rows": 1500000, "words": ["a", "b"]}
             envs = member.client().get(path("runs", run["id"], "assets"), instance="shell-hook")["assets"][0]["envs"]
-            assert envs["ROWS"] == "1.5e+06"
+            assert envs["ROWS"] == "1500000"
 
 
 @pytest.mark.docker

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.jobspec.jobspec import ParamSpec, ParamType
-from agent.jobspec.params import INTEGER_MAX, Value, defaults, read, values
+from agent.jobspec.params import DIGITS_MAX, Value, defaults, read, values
 
 DECLARED = {
     "day": ParamSpec(default="monday"),
@@ -27,7 +27,12 @@ DECLARED = {
         (ParamType.INTEGER, "+007", 7),
         (ParamType.INTEGER, -3, -3),
         (ParamType.NUMBER, ".5", 0.5),
-        (ParamType.NUMBER, "3", 3.0),
+        (ParamType.NUMBER, "3", 3),
+        (ParamType.NUMBER, "3.0", 3.0),
+        (ParamType.NUMBER, "-18446744073709551617", -(2**64) - 1),
+        (ParamType.INTEGER, "18446744073709551617", 2**64 + 1),
+        (ParamType.INTEGER, 2**64 + 1, 2**64 + 1),
+        pytest.param(ParamType.INTEGER, "0" * 5000 + "7", 7, id="zeros"),
         (ParamType.NUMBER, 3, 3),
         (ParamType.NUMBER, 2.5, 2.5),
         (ParamType.BOOLEAN, "false", False),
@@ -47,8 +52,8 @@ def test_a_value_is_read_by_its_type(kind: ParamType, given_value: object, value
         (ParamType.INTEGER, "7.0", "expected a whole number, got '7.0'"),
         (ParamType.INTEGER, 7.0, "expected a whole number, got 7.0"),
         (ParamType.INTEGER, True, "expected a whole number, got True"),
-        (ParamType.INTEGER, INTEGER_MAX + 1, "too large a whole number"),
-        (ParamType.INTEGER, "9" * 30, "too large a whole number"),
+        pytest.param(ParamType.INTEGER, 10**DIGITS_MAX, "too large", id="long"),
+        pytest.param(ParamType.INTEGER, "9" * 5000, "too large", id="long text"),
         (ParamType.NUMBER, "1e999", "too large a number"),
         (ParamType.NUMBER, math.inf, "expected a number"),
         (ParamType.NUMBER, True, "expected a number, got True"),

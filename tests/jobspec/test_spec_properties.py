@@ -46,7 +46,7 @@ from agent.jobspec.jobspec import (
     WhenDisabled,
     WindowSpec,
 )
-from agent.jobspec.params import INTEGER_MAX
+from agent.jobspec.params import DIGITS_MAX
 from agent.jobspec.plugin import parse_plugin
 from agent.jobspec.project import parse_presets, parse_project
 from agent.jobspec.yaml_document import Problems, compose
@@ -283,7 +283,7 @@ metadata = st.builds(
 )
 defaults = {
     ParamType.STRING: st.none() | values,
-    ParamType.INTEGER: st.integers(-INTEGER_MAX, INTEGER_MAX).map(str),
+    ParamType.INTEGER: st.integers(1 - 10**DIGITS_MAX, 10**DIGITS_MAX - 1).map(str),
     ParamType.NUMBER: st.floats(allow_nan=False, allow_infinity=False).map(str),
     ParamType.BOOLEAN: st.sampled_from(["true", "false"]),
 }

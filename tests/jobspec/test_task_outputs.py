@@ -132,7 +132,7 @@ KNOWN = {"extract": TaskOutputs(VALUES, left={"id": "q-7"})}
     ("text", "made"),
     [  # as Go prints what encoding/json has decoded
         ("{{ .tasks.extract.outputs.rows }}", "3"),
-        ("{{ .tasks.extract.outputs.big }}", "1e+06"),
+        ("{{ .tasks.extract.outputs.big }}", "1000000"),
         ('{{ printf "%.0f" .tasks.extract.outputs.big }}', "1000000"),
         ("{{ .tasks.extract.outputs.f }}", "0.1"),
         ("{{ .tasks.extract.outputs.list }}", "[1 2.5 x <nil>]"),

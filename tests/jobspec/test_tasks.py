@@ -88,7 +88,7 @@ def test_config_values_find_the_outputs_of_what_came_before() -> None:
     assert problems(of) == ()
     outputs = run(check="2022-07-05", load=[1, 1e7])
     assert found(of, "load", outputs).environment["LOAD"] == "2022-07-05"
-    assert found(of, "tell", outputs).environment["TELL"] == "[1 1e+07] 2022-07-05"
+    assert found(of, "tell", outputs).environment["TELL"] == "[1 10000000] 2022-07-05"
 
 
 def test_a_missing_output_is_an_error_that_names_what_there_is() -> None:

@@ -56,7 +56,7 @@ CONTEXT = {
         ("`%b|%b` 1.0 -2.5", "4503599627370496p-52|-5629499534213120p-51"),
         ("`%v|%5v|%05f|%+v|% v|%x|%b` .inf .inf .inf .inf .inf .inf .inf", "+Inf| +Inf| +Inf|+Inf| Inf|+Inf|+Inf"),
         ("`%v|%6v|%v|%+v|% v` .minus_inf .minus_inf .nan .nan .nan", "-Inf|  -Inf|NaN|NaN| NaN"),
-        ("`%d` .f", "%!d(float64=3)"),
+        ("`%d` 3.0", "%!d(float64=3)"),
         # strings
         ("`%s|%5s|%-5s|%05s|%.1s|%5.1s|%q|%v` `ab` `ab` `ab` `ab` `ab` `ab` `ab` `ab`", 'ab|   ab|ab   |000ab|a|    a|"ab"|ab'),
         ("`%.2s|%5.2q` `héé` `héé`", 'hé| "hé"'),
@@ -70,8 +70,8 @@ CONTEXT = {
         # lists, maps and times
         ("`%v|%s|%q|%d` .items .items .items .items", '[a b]|[a b]|["a" "b"]|[%!d(string=a) %!d(string=b)]'),
         ("`%3s|%x|%T|%#v` .items .items .items .items", '[  a   b]|[61 62]|[]interface {}|[]interface {}{"a", "b"}'),
-        ("`%v|%#v|%d` .mixed .mixed .mixed", '[1 a <nil> true map[k:[1]]]|[]interface {}{1, "a", interface {}(nil), true, map[string]interface {}{"k":[]interface {}{1}}}|[%!d(float64=1) %!d(string=a) <nil> %!d(bool=true) map[%!d(string=k):[%!d(float64=1)]]]'),
-        ("`%v|%+v|%#v|%T|%s` .m .m .m .m .m", 'map[a:x b:2]|map[a:x b:2]|map[string]interface {}{"a":"x", "b":2}|map[string]interface {}|map[a:x b:%!s(float64=2)]'),
+        ("`%v|%#v|%d` .mixed .mixed .mixed", '[1 a <nil> true map[k:[1]]]|[]interface {}{1, "a", interface {}(nil), true, map[string]interface {}{"k":[]interface {}{1}}}|[1 %!d(string=a) <nil> %!d(bool=true) map[%!d(string=k):[1]]]'),
+        ("`%v|%+v|%#v|%T|%s` .m .m .m .m .m", 'map[a:x b:2]|map[a:x b:2]|map[string]interface {}{"a":"x", "b":2}|map[string]interface {}|map[a:x b:%!s(int=2)]'),
         ("`%v|%T|%#v` (list `a`) (list `a`) (list `a`)", '[a]|[]string|[]string{"a"}'),
         ("`%v|%s|%q|%T|%d|%30v|%.4s` $t $t $t $t $t $t $t", '2021-02-10 10:00:00 +0000 UTC|2021-02-10 10:00:00 +0000 UTC|"2021-02-10 10:00:00 +0000 UTC"|time.Time|%!d(time.Time=2021-02-10 10:00:00 +0000 UTC)| 2021-02-10 10:00:00 +0000 UTC|2021'),
         ("`%#v` $t", "time.Date(2021, time.February, 10, 10, 0, 0, 0, time.UTC)"),
@@ -119,7 +119,7 @@ def test_printf(call: str, text: str) -> None:
 
 @given(st.floats(allow_nan=False, allow_infinity=False))
 def test_a_float_is_printed_with_the_fewest_digits_that_read_back(value: float) -> None:
-    text = render("{{.v}}", {"v": value})
+    text = render("{{printf `%g` .v}}", {"v": value})
     assert struct.pack("d", float(text)) == struct.pack("d", value)
     exponent = math.floor(math.log10(abs(value))) if value else 0
     if exponent not in (-5, -4, 5, 6):  # log10 rounds at the borders

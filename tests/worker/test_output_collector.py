@@ -171,7 +171,7 @@ async def test_what_a_task_puts_out_is_found_by_the_hook_after_it_and_shown(tmp_
     async with prime(tmp_path) as agent:
         run = await put_out(agent, '{"rows": 1e6, "\\u001b": ["x"]}')
         assert run["state"] == "success"
-        assert (await environment(agent, run))["GOT"] == "1e+06"  # as Go prints what its JSON gives
+        assert (await environment(agent, run))["GOT"] == "1000000"
         digest = run["instances"][0]["attempts"][0]["outputs"]
         assert agent.service.context.blobs.get(digest) == b'{"\\u001b":["x"],"rows":1000000.0}'
         answer = await agent.ok("GET", f"/api/v1/runs/{run['id']}/outputs")

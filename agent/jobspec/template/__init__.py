@@ -4,6 +4,7 @@
     executor                trees and a context to text
     budget                  limits the work of both
     functions, methods      what templates can call
+    quoting                 values as JSON and as words of a shell
     gofmt, gotime, timeparse, literals, values   Go's fmt, time, literals and types
 
 The package is pure: no clock, no file, no network. Times are shown in UTC. A missing key is an error
@@ -12,7 +13,7 @@ The package is pure: no clock, no file, no network. Times are shown in UTC. A mi
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from agent.jobspec.template import nodes
@@ -35,6 +36,14 @@ class Template:
     name: str
     trees: nodes.Trees
 
+    def bare_numbers(self) -> Iterator[tuple[str, int, int]]:
+        """Yield each action that is only a number, such as `{{8}}`: the number, its line and its byte in that line."""
+        for tree in self.trees.values():
+            for node in nodes.walk(tree.nodes):
+                match node:
+                    case nodes.Action(_, nodes.Pipeline(_, (), _, [nodes.Command(_, [nodes.NumberLiteral() as only])])):
+                        yield str(only), *tree.source.place(only.position)
+
     def render(
         self,
         context: Mapping[str, object],
@@ -44,7 +53,7 @@ class Template:
         """Render the template. Return the text, trimmed as Optimus trims it.
 
         Args:
-            context: the cursor (`.`). Keys are strings. Values are strings, numbers (Go's float64, as in JSON),
+            context: the cursor (`.`). Keys are strings. Values are strings, numbers (see `values`),
                 booleans, None, datetimes, lists and mappings of these. It is read by `in`, `[]`, `len` and iteration,
                 and only where the template reads it.
             partials: the templates that it can call by name, as text or parsed. A definition in the template itself

@@ -465,6 +465,8 @@ class _Frame:
             if wanted is Type.STRINGS:
                 return StringList()
             raise self._error(f"invalid value; expected {wanted}")
+        if wanted is Type.STRINGS and isinstance(value, list | tuple):
+            return value
         if type_name(value) != wanted.value:
             raise self._error(f"wrong type for value; expected {wanted}; got {type_name(value)}")
         return value

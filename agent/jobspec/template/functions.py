@@ -1,11 +1,12 @@
-"""The functions of templates: Go's predefined ones, and those of Optimus.
+"""The functions of templates: Go's predefined ones, those of Optimus, and `toJson` and `shellQuote`.
 
 Sources: https://pkg.go.dev/text/template (Functions); the template functions of Optimus (Date ... dateFromStr), whose
-`trunc` ignores negative lengths and whose `list` and `join` accept only strings.
+`trunc` ignores negative lengths and whose `list` accepts only strings. Here `join` also accepts a list of the context.
 """
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -17,14 +18,18 @@ from agent.jobspec.template.errors import ValueRefused
 from agent.jobspec.template.gofmt import TEXT_MAX, escape, sprint, sprintf, sprintln, too_long
 from agent.jobspec.template.gotime import DATE_ONLY, RFC3339, ZERO, GoTime
 from agent.jobspec.template.literals import INT_MAX, INT_MIN, Escapes, as_bytes, from_bytes, go_quote
+from agent.jobspec.template.quoting import shell_quote, text_of, to_json
 from agent.jobspec.template.timeparse import parse_duration, parse_time
 from agent.jobspec.template.values import (
     Byte,
     Int64,
+    Real,
     StringList,
     Value,
+    Whole,
     from_context,
     item_at,
+    items,
     length,
     truth,
     type_name,
@@ -97,8 +102,10 @@ def _date(spend: Spend, layout: str, moment: Value) -> str:
     pay_for_time(spend, layout)
     if isinstance(moment, GoTime):
         return moment.utc().format(layout)
-    if type(moment) in (int, Int64):
-        return GoTime(int(moment)).format(layout)  # type: ignore[arg-type]  # one of the two
+    if isinstance(moment, int | float) and type(moment) in (int, Int64, Whole, Real):
+        if not INT_MIN <= moment <= INT_MAX:
+            raise ValueRefused("the seconds since 1970 overflow int64")
+        return GoTime(math.floor(moment)).format(layout)
     # Optimus would print the current time, so the same run would give another text each time.
     raise ValueRefused(f"a date needs a time (see toDate) or seconds since 1970; got {type_name(moment)}")
 
@@ -119,10 +126,13 @@ def _to_date(spend: Spend, layout: str, text: str) -> GoTime:
         return ZERO
 
 
-def _join(separator: str, texts: StringList) -> str:
-    if sum(map(len, texts)) + len(separator) * len(texts) > TEXT_MAX:
+def _join(spend: Spend, separator: str, values: list[object] | tuple[object, ...]) -> str:
+    if not isinstance(values, StringList):
+        spend(steps=len(values))
+        values = StringList(text_of(spend, value) for value in items(values))
+    if sum(map(len, values)) + len(separator) * len(values) > TEXT_MAX:
         raise too_long()
-    return separator.join(texts)
+    return separator.join(values)
 
 
 def _moved(change: str, value: int) -> int:
@@ -229,6 +239,14 @@ def _basic_kind(value: Value) -> str:
     return next((name for kind, name in kinds if isinstance(value, kind)), "")
 
 
+def _alike(left: Value, right: Value) -> tuple[Value, Value]:
+    """Return an integer and a float as two floats, if one of them is from the context. Other values stay."""
+    mixed = {_basic_kind(left), _basic_kind(right)} == {"int", "float"}
+    if mixed and (isinstance(left, Whole | Real) or isinstance(right, Whole | Real)):
+        return float(left), float(right)  # type: ignore[arg-type]  # both are numbers
+    return left, right
+
+
 def _eq(left: Value, *rights: Value) -> bool:
     if not rights:
         raise ValueRefused("missing argument for comparison")
@@ -236,6 +254,7 @@ def _eq(left: Value, *rights: Value) -> bool:
 
 
 def _equal(left: Value, right: Value) -> bool:
+    left, right = _alike(left, right)
     left_kind, right_kind = _basic_kind(left), _basic_kind(right)
     if left is None or right is None:
         return left is right
@@ -247,6 +266,7 @@ def _equal(left: Value, right: Value) -> bool:
 
 
 def _lt(left: Value, right: Value) -> bool:
+    left, right = _alike(left, right)
     left_kind, right_kind = _basic_kind(left), _basic_kind(right)
     if not left_kind or not right_kind:
         raise ValueRefused(_INCOMPARABLE)
@@ -326,9 +346,11 @@ FUNCTIONS: Mapping[str, Function] = {
     "toDate": Function(_to_date, (Type.STRING, Type.STRING), pays=True),
     "unixEpoch": Function(lambda moment: str(moment.seconds), (Type.TIME,)),
     "list": Function(lambda *texts: StringList(texts), (), Type.STRING),
-    "join": Function(_join, (Type.STRING, Type.STRINGS)),
+    "join": Function(_join, (Type.STRING, Type.STRINGS), pays=True),
     "dateFrom": Function(_date_from, (Type.STRING, Type.STRING, Type.TIME)),
     "dateFromStr": Function(_date_from_str, (Type.STRING, Type.STRING, Type.STRING), pays=True),
+    "toJson": Function(to_json, (Type.ANY,), pays=True),
+    "shellQuote": Function(shell_quote, (Type.ANY,), pays=True),
     AND: Function(_last, (Type.REFLECT,), Type.REFLECT),
     OR: Function(_last, (Type.REFLECT,), Type.REFLECT),
     "not": Function(lambda value: not truth(value), (Type.REFLECT,)),

@@ -14,13 +14,25 @@ from agent.jobspec.template.budget import Spend
 from agent.jobspec.template.errors import ValueRefused
 from agent.jobspec.template.gotime import MONTHS, GoTime
 from agent.jobspec.template.literals import RUNE_MAX, Escapes, as_bytes, can_backquote, from_bytes, go_quote, quoting
-from agent.jobspec.template.values import Byte, Month, Value, Weekday, from_context, items, sorted_keys, type_name
+from agent.jobspec.template.values import (
+    Byte,
+    Month,
+    Real,
+    Value,
+    Weekday,
+    Whole,
+    from_context,
+    items,
+    sorted_keys,
+    type_name,
+)
 
 TEXT_MAX = 16 << 20
 """The maximum length of the text from one call, in characters."""
 
 _NUMBER_MAX = 1_000_000  # of a width or precision that is an argument
-_SHORTEST_EXPONENT = 6  # from here on %v and %g use an exponent
+_PLAIN_EXPONENTS = range(-4, 6)  # %v and %g write these numbers without an exponent
+_PLAIN_IN_JSON = range(-6, 21)  # the same in encoding/json
 
 _PIECE = 1 << 16  # characters
 _ESCAPED_A_STEP = 32  # characters that can be escaped in the time of a step
@@ -141,6 +153,8 @@ def _format_basic(value: bool | int | float | str | GoTime, verb: str, flags: _F
             return _format_bool(value, verb, flags)
         case int():
             return _format_int(value, verb, flags)
+        case Real() if verb == "d" and value.is_integer():
+            return _format_int(int(value), verb, flags)
         case float():
             return _format_float(value, verb, flags)
         case str():
@@ -177,6 +191,8 @@ def _format_int(value: int, verb: str, flags: _Flags) -> str:
             return flags.pad(go_quote(_rune(value), "'", ascii_only=flags.plus))
         case "U":
             return _unicode(value, flags)
+        case "e" | "E" | "f" | "F" | "g" | "G" if isinstance(value, Whole):
+            return _format_float(value, verb, flags)
     raise _BadVerb
 
 
@@ -213,20 +229,28 @@ def _integer(value: int, verb: str, flags: _Flags) -> str:
     return flags.pad(sign + prefix + digits, zero=False)
 
 
-def _format_float(value: float, verb: str, flags: _Flags) -> str:
-    precision = flags.precision
+def _digits(value: float, verb: str, precision: int | None) -> str:
+    """Return a number as a verb of floats writes it, without the effect of flags."""
     if verb in "vgG":
-        number = _shortest(value) if precision is None else f"{value:.{precision}g}"
-        number = number.upper() if verb == "G" else number
+        plain = _PLAIN_IN_JSON if verb == "v" and isinstance(value, Real) else _PLAIN_EXPONENTS
+        number = _shortest(float(value), plain) if precision is None else f"{value:.{precision}g}"
     elif verb in "feEF":
-        number = f"{value:.{6 if precision is None else precision}{verb.lower() if verb == 'F' else verb}}"
+        places = 6 if precision is None else precision
+        if verb in "fF" and isinstance(value, Whole):  # as a float it would lose digits
+            return f"{value}.{'0' * places}".removesuffix(".")
+        number = f"{value:.{places}{verb.lower()}}"
     elif verb in "xX":
         number = _hexadecimal(value, precision)
-        number = number.upper() if verb == "X" else number
     elif verb == "b":
         number = _binary(value)
     else:
         raise _BadVerb
+    return number.upper() if verb.isupper() else number
+
+
+def _format_float(value: float, verb: str, flags: _Flags) -> str:
+    precision = flags.precision
+    number = _digits(value, verb, precision)
     if math.isnan(value) or math.isinf(value):
         return _not_a_number(value, flags)
     sign, number = ("-", number[1:]) if number[0] == "-" else ("+", number)
@@ -248,8 +272,8 @@ def _not_a_number(value: float, flags: _Flags) -> str:
     return flags.pad(f"{sign}Inf", zero=False)
 
 
-def _shortest(value: float) -> str:
-    """Return the fewest digits that give the same number, with an exponent below -4 and from 6 on."""
+def _shortest(value: float, plain: range) -> str:
+    """Return the fewest digits that give the same number. plain: the exponents that are not written."""
     text = repr(value)
     if math.isnan(value) or math.isinf(value):
         return text
@@ -261,7 +285,7 @@ def _shortest(value: float) -> str:
     digits = digits.rstrip("0")
     if not digits:
         return sign + "0"
-    if point - 1 < -4 or point - 1 >= _SHORTEST_EXPONENT:
+    if point - 1 not in plain:
         tail = f".{digits[1:]}" if len(digits) > 1 else ""
         return f"{sign}{digits[0]}{tail}e{'-' if point < 1 else '+'}{abs(point - 1):02}"
     if point <= 0:
@@ -351,19 +375,20 @@ def _format_map(value: Mapping[str, object], verb: str, flags: _Flags, depth: in
         for key in sorted_keys(value)
     )
     if flags.go_syntax:
-        return _join("map[string]interface {}{", pairs, ", ", "}", depth, flags.spend)
-    return _join("map[", pairs, " ", "]", depth, flags.spend)
+        return enclosed("map[string]interface {}{", pairs, ", ", "}", depth, flags.spend)
+    return enclosed("map[", pairs, " ", "]", depth, flags.spend)
 
 
 def _format_list(value: list[object] | tuple[object, ...], verb: str, flags: _Flags, depth: int) -> str:
     _refuse_address(verb, depth)
     elements = (format_value(item, verb, flags, depth + 1) for item in items(value))
     if flags.go_syntax:
-        return _join(f"{type_name(value)}{{", elements, ", ", "}", depth, flags.spend)
-    return _join("[", elements, " ", "]", depth, flags.spend)
+        return enclosed(f"{type_name(value)}{{", elements, ", ", "}", depth, flags.spend)
+    return enclosed("[", elements, " ", "]", depth, flags.spend)
 
 
-def _join(opening: str, parts: Iterable[str], separator: str, closing: str, depth: int, spend: Spend) -> str:
+def enclosed(opening: str, parts: Iterable[str], separator: str, closing: str, depth: int, spend: Spend) -> str:
+    """Return the parts of a list or map as one text. Each part is paid for and measured before the next is made."""
     if depth > DEPTH_MAX:
         raise ValueRefused(f"value nested deeper than {DEPTH_MAX} levels")
     out = _Writer()
@@ -419,7 +444,7 @@ class _Sprintf:
                 "<nil>" if value is None else f"{type_name(value)}={format_value(value, 'v', self._plain)}"
                 for value in self._values[self._argument :]
             )
-            self._out.write(_join("%!(EXTRA ", extra, ", ", ")", 0, self._plain.spend))
+            self._out.write(enclosed("%!(EXTRA ", extra, ", ", ")", 0, self._plain.spend))
         return self._out.text()
 
     def _peek(self) -> str:

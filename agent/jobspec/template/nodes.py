@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from agent.jobspec.template.literals import WHITE_SPACE, Number, go_quote
@@ -198,6 +198,16 @@ class Invoke:
 
 
 Node = Text | Action | Break | Continue | Branch | Invoke
+
+
+def walk(body: Sequence[Node]) -> Iterator[Node]:
+    """Yield the nodes, and those in their branches, in the order of the text."""
+    pending = list(reversed(body))
+    while pending:
+        node = pending.pop()
+        yield node
+        if isinstance(node, Branch):
+            pending += reversed((*node.body, *(node.otherwise or ())))
 
 
 @dataclass(frozen=True, slots=True)

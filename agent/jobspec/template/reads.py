@@ -1,12 +1,17 @@
-"""The paths of fields that the actions of a template read."""
+"""What a template reads, found without parsing it: paths of fields, and other templates."""
 
 from __future__ import annotations
+
+import re
 
 from agent.jobspec.template.errors import ValueRefused
 from agent.jobspec.template.lexer import Kind, Lexer
 from agent.jobspec.template.literals import unquote, well_formed
 
 _STRINGS = frozenset({Kind.STRING, Kind.RAW_STRING})
+_NAME = r"""\s*+("(?:[^"\\\n]|\\.)*+"|`[^`]*+`)"""
+_CALL = re.compile(r"\{\{-?\s*+(?:template|block)" + _NAME)
+_DEFINITION = re.compile(r"\{\{-?\s*+(?:define|block)" + _NAME)
 
 
 def paths_read(source: str) -> frozenset[tuple[str, ...]]:
@@ -30,6 +35,16 @@ def paths_read(source: str) -> frozenset[tuple[str, ...]]:
             found.add((_value(token.text),))
         elif token.kind in (Kind.EOF, Kind.ERROR):
             return frozenset(found)
+
+
+def templates_called(source: str) -> frozenset[str]:
+    """Return the names of the templates that a text may call. The text can have errors, or be of another language."""
+    return frozenset(map(_value, set(_CALL.findall(source))))
+
+
+def templates_defined(source: str) -> frozenset[str]:
+    """Return the names of the templates that a text may define. The text can be any, as in `templates_called`."""
+    return frozenset(map(_value, set(_DEFINITION.findall(source))))
 
 
 def _value(quoted: str) -> str:

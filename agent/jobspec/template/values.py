@@ -3,13 +3,16 @@
 nil is None, bool and string are bool and str, float64 is float, int is int, uint8 (a byte of a string) is Byte,
 []string is StringList, time.Time is GoTime.
 
-A context comes from JSON or YAML. Its mappings are map[string]interface {}, its lists []interface {}, and its numbers
-float64, as in encoding/json, except for those that a caller marks as Whole. Items are read in place and only when the
-template needs them, so a caller's own Mapping sees every access.
+A context comes from JSON or YAML. Its mappings are map[string]interface {}, and its lists []interface {}. Items are
+read in place and only when the template needs them, so a caller's own Mapping sees every access.
+
+The numbers of a context are Whole and Real. Go has no such types: JSON has only one kind of number, so both compare
+with integers and floats, and both print as JSON writes them. Literals keep Go's types and rules.
 """
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 
@@ -27,7 +30,11 @@ class Int64(int):
 
 
 class Whole(int):
-    """Go's int, in a context."""
+    """An integer of a context. It keeps all digits, and the verbs of floats format it too."""
+
+
+class Real(float):
+    """A float of a context. It prints without an exponent, unless it is very large or very small."""
 
 
 class Month(int):
@@ -55,17 +62,16 @@ Value = bool | int | float | str | GoTime | list[object] | tuple[object, ...] | 
 
 def from_context(raw: object) -> Value:
     """Return a value of the context as Go's value. Raises ValueRefused if Go has no such value."""
-    if raw is None or isinstance(raw, bool | float | GoTime | StringList | list | tuple | Mapping):
+    if raw is None or isinstance(raw, bool | GoTime | StringList | list | tuple | Mapping):
         return raw
     if isinstance(raw, str):
         return well_formed(str(raw))
-    if isinstance(raw, Whole):
-        return int(raw)
+    if isinstance(raw, float):
+        return Real(raw)
     if isinstance(raw, int):
-        try:
-            return float(raw)
-        except OverflowError:
-            raise ValueRefused("number of the context is too large for float64") from None
+        if abs(raw) > sys.float_info.max:
+            raise ValueRefused("number of the context is too large for float64")
+        return Whole(raw)
     if isinstance(raw, datetime):
         return from_datetime(raw)
     raise ValueRefused(f"a value of type {type(raw).__name__} cannot be used in a template")
