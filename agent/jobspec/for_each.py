@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Final
 
@@ -12,10 +11,11 @@ import msgspec
 from agent.jobspec.bundle import Bundle, before, plan
 from agent.jobspec.compile import STEPS_MAX, spec_file
 from agent.jobspec.errors import Problem, SpecError
-from agent.jobspec.instance import separated
 from agent.jobspec.intervals import interval_of
+from agent.jobspec.item_lists import listed, without_null
 from agent.jobspec.jobspec import ITEMS_BYTES_MAX, ITEMS_MAX
 from agent.jobspec.template import Budget, TemplateError, evaluate
+from agent.jobspec.template.literals import printable
 from agent.jobspec.template.reads import paths_read
 from agent.jobspec.template_context import fixed_context, system_variables
 from agent.jobspec.template_lookups import TaskOutputs, Tasks
@@ -37,7 +37,7 @@ def items_of(
         None: they depend on outputs or parameters that exist only in a run.
 
     Raises:
-        SpecError: a text cannot be rendered, or there are too many values.
+        SpecError: a text cannot be rendered or read as a list, a value is null, or there are too many values.
     """
     job, for_each = bundle.job, bundle.job.task.for_each
     assert for_each is not None
@@ -70,7 +70,10 @@ def items_of(
             raise _refused(bundle, f"{error}{error.hint}{tasks.why(error.key)}") from error
         if tasks.reads.guessed:
             return None
-        found += _values(value)
+        try:
+            found += _values(value)
+        except ValueError as error:
+            raise _refused(bundle, str(error)) from error
     if len(found) > ITEMS_MAX:
         raise _refused(bundle, f"there are {len(found)} values; a task has at most {ITEMS_MAX}")
     items = tuple(msgspec.json.encode(value, order="deterministic").decode() for value in found)
@@ -81,17 +84,13 @@ def items_of(
     return items
 
 
-def _values(value: object) -> Iterator[object]:
-    """Yield the values that a template gives: the elements of a list, or those in a text, which may be JSON."""
-    if isinstance(value, str) and value.lstrip().startswith("["):
-        with contextlib.suppress(msgspec.DecodeError):  # a text that only looks like it
-            value = msgspec.json.decode(value)
+def _values(value: object) -> list[object]:
+    """Return the values that a template gives: the elements of a list, or those in a text. Raises ValueError."""
     if isinstance(value, str):
-        yield from separated(value)
-    elif isinstance(value, list | tuple):
-        yield from map(_plain, value)
-    elif value is not None:
-        yield _plain(value)
+        return listed(printable(value))
+    if isinstance(value, list | tuple):
+        return without_null([_plain(inner) for inner in value])
+    return [] if value is None else [_plain(value)]
 
 
 def _plain(value: object) -> object:
@@ -100,9 +99,11 @@ def _plain(value: object) -> object:
         return {str(key): _plain(inner) for key, inner in value.items()}
     if isinstance(value, list | tuple):
         return [_plain(inner) for inner in value]
-    if value is None or isinstance(value, bool | float | str):
+    if value is None or isinstance(value, bool):
         return value
-    return int(value) if isinstance(value, int) else str(value)
+    if isinstance(value, int | float):
+        return int(value) if isinstance(value, int) else float(value)
+    return printable(str(value))
 
 
 def _refused(bundle: Bundle, message: str) -> SpecError:

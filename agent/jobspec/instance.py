@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from agent.jobspec import cron, window
+from agent.jobspec.item_lists import listed
 from agent.jobspec.jobspec import (
     ITEMS_MAX,
     AlertSpec,
@@ -19,7 +20,8 @@ from agent.jobspec.jobspec import (
     WindowSpec,
 )
 from agent.jobspec.node_reader import CHARACTERS, Reader
-from agent.jobspec.yaml_document import shorten
+from agent.jobspec.template.literals import go_quote
+from agent.jobspec.yaml_document import is_null, shorten
 
 VERSIONS: Final = (1, 2, 3)
 INSTANCE_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_\-.]{0,99}")
@@ -87,9 +89,23 @@ def read_config(reader: Reader, key: str) -> dict[str, str]:
     return config
 
 
-def separated(text: str) -> tuple[str, ...]:
-    """Return the values in a text, which commas or line ends separate."""
-    return tuple(value for part in re.split(r"[,\n]", text) if (value := part.strip()))
+def _written_values(reader: Reader) -> tuple[str, ...]:
+    """Read the values of a `for_each`, each as a text or a template."""
+    text = reader.texts("values")
+    if not isinstance(text, str):
+        if any(map(is_null, reader.nodes("values"))):
+            reader.problem("values", "a value is null or empty; remove it, or put it in quotes if it is a text")
+        return text
+    if "{{" in text:
+        return (text,)
+    try:
+        values = listed(text)
+    except ValueError as error:
+        reader.problem("values", str(error))
+        return ()
+    texts = tuple(value for value in values if isinstance(value, str) and "{{" not in value)
+    # A job stores only texts. Numbers and maps are stored as a template that gives the JSON.
+    return texts if len(texts) == len(values) else (f"{{{{ {go_quote(text)} }}}}",)
 
 
 def _for_each(task: Reader) -> ForEachSpec | None:
@@ -97,9 +113,7 @@ def _for_each(task: Reader) -> ForEachSpec | None:
     if not task.has("for_each"):
         return None
     reader = task.child("for_each")
-    values = reader.texts("values")
-    if isinstance(values, str):
-        values = (values,) if "{{" in values else separated(values)
+    values = _written_values(reader)
     if not reader.has("values"):
         reader.missing("values", "a list, or a template that gives one, is required")
     if len(values) > ITEMS_MAX:

@@ -54,6 +54,13 @@ def found(for_each: str, outputs: Mapping[str, object] | None = None, **params: 
         ("'{{ .DSTART }}'", ["2026-03-02T02:00:00Z"]),
         ('\'["a", {"b": 1}]{{ "" }}\'', ["a", {"b": 1}]),
         ("'{{ .params.days }}'", [3]),
+        ("[007, 1.10, 2026-03-01, no, 1e3, 'null', '']", ["007", "1.10", "2026-03-01", "no", "1e3", "null", ""]),
+        ("'007, 1.10'", ["007", "1.10"]),
+        ("""'["a", "b, c"]'""", ["a", "b, c"]),
+        ("""'[18446744073709551617, {"a": {"b": "`\\"é"} }]'""", [2**64 + 1, {"a": {"b": '`"é'}}]),
+        ("'[dbo].[a], [dbo].[b]'", ["[dbo].[a]", "[dbo].[b]"]),
+        ("'{{ list `a,b` `c` | toJson }}'", ["a,b", "c"]),
+        ("'{{ 2.5 }}'", [2.5]),
     ],
 )
 def test_values_are_a_list_or_what_a_template_gives(values: str, wanted: list[object]) -> None:
@@ -62,13 +69,46 @@ def test_values_are_a_list_or_what_a_template_gives(values: str, wanted: list[ob
 
 def test_a_list_of_an_earlier_instance_is_taken_as_it_is() -> None:
     for_each = "{values: '{{ .tasks.shell.outputs.tables }}'}"
-    tables = [{"name": "orders", "rows": 12}, "customers", 3, None, [1, 2]]
+    tables = [{"name": "orders", "rows": 12}, "customers", 3, {"a": None}, [1, 2], 2**64 + 1, 1500000.5, True]
     assert found(for_each, {"tables": tables}) == tables
     assert found(for_each, {"tables": []}) == []
     assert found(for_each, {"tables": None}) == []
     assert found(for_each) is None, "it is not known before the run"
     with pytest.raises(SpecError, match="has no output 'tables'"):
         found(for_each, {"rows": 1})
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '["a", null]',
+        "['a', 'b']",
+        "['a']",
+        "[a, b]",
+        '["a", "b"',
+        '{"a": 1, "b": 2}',
+        pytest.param("[" * 40 + "]" * 40, id="deep"),
+        pytest.param("[" * 20_000 + "]" * 20_000, id="very deep"),
+    ],
+)
+def test_a_text_that_is_no_usable_list_is_refused_where_it_is_written_and_where_it_is_found(text: str) -> None:
+    parsed = parse_job(f"{HEAD}task: {{name: shell, for_each: {{values: {json.dumps(text)} }} }}\n", "job.yaml")
+    assert (parsed.job, [problem.key for problem in parsed.problems]) == (None, ["task.for_each.values"])
+    with pytest.raises(SpecError) as error:
+        found("{values: '{{ .tasks.shell.outputs.text }}'}", {"text": text})
+    assert [problem.key for problem in error.value.problems] == ["task.for_each.values"]
+
+
+def test_a_null_in_a_list_is_refused() -> None:
+    parsed = parse_job(f"{HEAD}task: {{name: shell, for_each: {{values: [a, null]}}}}\n", "job.yaml")
+    assert (parsed.job, [problem.key for problem in parsed.problems]) == (None, ["task.for_each.values"])
+    with pytest.raises(SpecError, match="null"):
+        found("{values: '{{ .tasks.shell.outputs.tables }}'}", {"tables": ["a", None]})
+
+
+def test_a_json_list_is_written_as_it_was_read() -> None:
+    job = bundle("""{values: '[1, {"a": "b"}]'}""").job
+    assert parse_job(dump_job(job), "job.yaml").job == job
 
 
 def test_what_depends_on_an_open_param_is_not_judged() -> None:
