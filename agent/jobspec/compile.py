@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import cache
+from itertools import islice
 from typing import Final
 
 import msgspec
@@ -21,15 +22,15 @@ from agent.jobspec.cron import load_location
 from agent.jobspec.errors import PluginError, Problem, SecretsNeeded, Severity, SpecError
 from agent.jobspec.intervals import interval_of
 from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec, WindowSpec
-from agent.jobspec.launch import LABELS, OWN_VARIABLES, job_labels
+from agent.jobspec.launch import LABELS, OWN_VARIABLES, job_labels, script_file
 from agent.jobspec.limits import ENVIRONMENT_BYTES_MAX, JOB_ASSETS_BYTES_MAX, argument_problem, asset_problems
 from agent.jobspec.params import Value
-from agent.jobspec.template import Budget, Template, TemplateError, join, parse, render
+from agent.jobspec.template import Budget, Template, TemplateError, join, parse
 from agent.jobspec.template.literals import WHITE_SPACE
 from agent.jobspec.template.reads import paths_read
 from agent.jobspec.template_context import fixed_context, system_variables
 from agent.jobspec.template_lookups import Secrets, TaskOutputs, Tasks, TemplateAccessLog
-from agent.jobspec.text_assets import BYTE_ORDER_MARK, UNRENDERED, as_tasks_read
+from agent.jobspec.text_assets import BYTE_ORDER_MARK, UNRENDERED, as_tasks_read, not_included
 from agent.jobspec.window import Interval
 from agent.jobspec.yaml_document import nearest
 
@@ -40,6 +41,8 @@ DAY: Final = timedelta(days=1)
 DAYS_MAX: Final = 10_000  # a query is rendered once for each day
 _PLACEHOLDER: Final = re.compile(r"<(\w+)>")  # in a plugin's destination_urn_template
 _START: Final = (1, 1)  # line and column in a file if no better place is known
+_NUMBERS_MAX: Final = 10  # warnings about the actions of one text that are only a number
+_AS_TEXT: Final = '; if the braces are not meant for prime, write {{ "{{" }}, or end the name of the file with .tpl'
 ITEM: Final = "item"  # the value of `task.for_each` that an instance is for
 UNKNOWN_ITEM: Final = "{{ .item }}"
 DAILY_QUERIES: Final = frozenset({"bq2bq", "mc2mc"})
@@ -57,6 +60,7 @@ class Compiled:
         secrets: config values with secrets, see `with_secrets_apart`.
         files: {path below in/: bytes}.
         executable: the files that the task can execute.
+        script: the config's script if it needs a file, else empty. See `launch.script_file`.
         reads_secrets: whether any of it may depend on a secret.
         params: the parameters of the run.
         left_out: {asset: reason} for assets that are not in `files`, because they read outputs of a later instance.
@@ -71,6 +75,7 @@ class Compiled:
     left_out: dict[str, str] = field(default_factory=dict)
     executable: frozenset[str] = frozenset()
     reads_secrets: bool = True
+    script: bytes = field(default=b"", repr=False)
 
 
 def compile_instance(
@@ -129,7 +134,8 @@ class Rendering:
         param_problems: problems that may exist only because a parameter has no value before the run.
         output_problems: problems that may exist only because an output has no value before the run.
         left_out: {asset: problem} for assets that cannot be rendered for this instance, but perhaps for a later one.
-        warnings: defaults of plugins that cannot be rendered. The config does not contain them.
+        warnings: actions that are only a number, and defaults of plugins that cannot be rendered. The config does not
+            contain such defaults.
     """
 
     compiled: Compiled
@@ -275,6 +281,7 @@ class _Compiler:
             params=self.bundle.params,
             left_out={path: problem.message for path, problem in self.left_out.items()},
             executable=frozenset(self.bundle.executable) & files.keys(),
+            script=script_file(self.bundle.plugins[spec.name], given),
         )
 
     def _check_environment(self, config: Mapping[str, str], system: Mapping[str, str], path: str) -> None:
@@ -356,7 +363,10 @@ class _Compiler:
         file = asset if asset not in self.defaults else ""  # an asset of the plugin is reported at the plugin's name
         while True:
             try:
-                return render(text, self.context, self.partials, name=name or file or key, budget=self.budget)
+                template = parse(text, name or file or key, self.budget)
+                if not asset:
+                    self._warn_of_numbers(template, "", key)
+                return template.render(self.context, self.partials, self.budget)
             except TemplateError as error:
                 problem = self._placed(error, file, key)
                 secret = self.secrets.missed()
@@ -365,6 +375,16 @@ class _Compiler:
                 problem = replace(problem, key=f"secret.{secret}" if file else key, message=missing_secret(secret))
                 self.missing.append(problem)
                 self.secrets.assumed.add(secret)  # to find the other problems of the text too
+
+    def _warn_of_numbers(self, template: Template, file: str, key: str) -> None:
+        """Add a warning for actions such as `{{8}}`. They come from other languages, and their braces are lost."""
+        for number, line, column in islice(template.bare_numbers(), _NUMBERS_MAX):
+            action, within = f"{{{{{number}}}}}", "" if file else f" in line {line} of the text"
+            message = (
+                f'{action}{within} is a template action and loses its braces; to keep them, write {{{{ "{action}" }}}}'
+            )
+            place = (file, line, column + 1, "") if file else (spec_file(self.job), *_START, key)
+            self.warnings.append(Problem(*place, message, Severity.WARNING))
 
     def _placed(self, error: TemplateError, file: str, key: str) -> Problem:
         """Return a template's error as a problem, in its file or at its key.
@@ -430,9 +450,12 @@ class _Compiler:
         self.defaults = defaults.keys()
         for path, data in {**defaults, **assets}.items():
             try:
-                texts[path] = as_tasks_read(data.decode(), path)
+                texts[path] = data.decode()
             except UnicodeDecodeError:
                 files[path] = data  # not a text: unchanged
+        for path in sorted(not_included(texts)):
+            files[path] = texts.pop(path).encode()
+        texts = {path: as_tasks_read(text, path) for path, text in texts.items()}
         if not self._take_partials({p: text for p, text in texts.items() if "{{" in text or p.endswith(UNRENDERED)}):
             return {}
         for path, text in texts.items():
@@ -448,10 +471,15 @@ class _Compiler:
         """Parse the texts that any asset can include, once for all assets. Return whether all of them can be parsed."""
         parsed, wrong = [], len(self.problems)
         for path, text in texts.items():
+            file = "" if path in self.defaults else path
             try:
                 parsed.append(parse(text.removeprefix(BYTE_ORDER_MARK), path, self.budget))
             except TemplateError as error:
-                self.problems.append(self._placed(error, "" if path in self.defaults else path, "task.name"))
+                problem = self._placed(error, file, "task.name")
+                foreign = error.message.endswith(" not defined") and not path.endswith(UNRENDERED)
+                self.problems.append(replace(problem, message=problem.message + (_AS_TEXT if foreign else "")))
+            else:
+                self._warn_of_numbers(parsed[-1], file, "task.name")
         self.partials = {"": join(parsed)}
         self.read_by_partials = cache(lambda: {path for text in texts.values() for path in paths_read(text)})
         return len(self.problems) == wrong

@@ -14,12 +14,12 @@ from typing import Final
 
 from agent.jobspec import asset_parsers
 from agent.jobspec.asset_parsers import AssetParser, read_asset_parsers
-from agent.jobspec.errors import PluginError, Problem
+from agent.jobspec.errors import PluginError, Problem, Severity
 from agent.jobspec.instance import INSTANCE_EXPECTED, INSTANCE_NAME, read_executor
 from agent.jobspec.jobspec import HookType
 from agent.jobspec.limits import argument_problem, asset_problems
 from agent.jobspec.node_reader import Reader, Reading
-from agent.jobspec.yaml_document import MappingNode, Problems, Scalar, compose, nearest
+from agent.jobspec.yaml_document import MappingNode, Problems, Scalar, compose, nearest, shorten
 
 DEFAULT: Final = "default"
 """The version of a job that names none. Other versions inherit its values for missing keys."""
@@ -144,7 +144,8 @@ def script_asset(names: Iterable[str]) -> str | None:
     return scripts[0] if len(scripts) == 1 else None
 
 
-# If SCRIPT or COMMAND contains a secret, `launch.launch` runs it differently: arguments must not contain secrets.
+# Bundles store these scripts, and agents of every release can run them. `launch.launch` replaces them for a text with a
+# secret, which must not be an argument, and for a script that may name its interpreter.
 _SHELL_SCRIPT = f"""\
 if [ -n "${{SCRIPT:-}}" ]; then exec /bin/sh -c "$SCRIPT"; fi
 if [ -f "$JOB_DIR/in/{SCRIPT_ASSET}" ]; then exec /bin/sh "$JOB_DIR/in/{SCRIPT_ASSET}"; fi
@@ -268,17 +269,34 @@ def _version(reader: Reader, base: PluginVersion) -> PluginVersion:
 def _entrypoint(owner: Reader, base: Entrypoint) -> Entrypoint:
     node = owner.find("entrypoint")
     if isinstance(node, Scalar):
-        return Entrypoint(shell=base.shell, script=node.text)
-    reader = owner.child("entrypoint")
-    entrypoint = Entrypoint(shell=reader.string("shell", base.shell), script=reader.string("script", base.script))
-    reader.close()
+        entrypoint = Entrypoint(shell=base.shell, script=node.text)
+    else:
+        reader = owner.child("entrypoint")
+        entrypoint = Entrypoint(shell=reader.string("shell", base.shell), script=reader.string("script", base.script))
+        reader.close()
+    if node is not None:
+        _check_interpreter(
+            owner, "entrypoint", entrypoint, "name the interpreter as in `entrypoint: {shell: /bin/bash, script: ...}`"
+        )
     return entrypoint
+
+
+def _check_interpreter(reader: Reader, key: str, entrypoint: Entrypoint, remedy: str) -> None:
+    """Warn about a line with `#!` that asks for more than the shell that runs the script: it is only a comment."""
+    line = entrypoint.script.lstrip().partition("\n")[0]
+    words = [word.rpartition("/")[2] for word in line.removeprefix("#!").split()]
+    shell = entrypoint.shell.rpartition("/")[2]
+    if line.startswith("#!") and words not in ([shell], ["env", shell]):
+        message = f"the line {shorten(line)} has no effect, because {entrypoint.shell} runs the script; {remedy}"
+        reader.problem(key, message, Severity.WARNING)
 
 
 def _command(reader: Reader) -> tuple[str, ...]:
     """Return the command of the process executor: a list of arguments, or one line for the shell."""
     node = reader.find("command")
     if isinstance(node, Scalar):
+        remedy = "name the interpreter as in `command: [/bin/bash, -c, ...]`"
+        _check_interpreter(reader, "command", Entrypoint(script=node.text), remedy)
         return ("/bin/sh", "-c", node.text)
     return reader.strings("command")
 

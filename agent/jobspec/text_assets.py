@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.template.reads import templates_called, templates_defined
 
 BYTE_ORDER_MARK: Final = "\ufeff"
 UNRENDERED: Final = (".gtpl", ".j2", ".tmpl", ".tpl")
@@ -38,13 +39,34 @@ def as_tasks_read(text: str, path: str) -> str:
     return unmarked if "\n" in unmarked else unmarked.replace("\r", "\n")
 
 
+def not_included(texts: Mapping[str, str]) -> frozenset[str]:
+    """Return the UNRENDERED assets that no rendered asset includes, directly or through others. texts: {path: text}.
+
+    They can be templates of another language, such as Jinja, and tasks get them unchanged.
+    """
+    unused = {path for path in texts if path.endswith(UNRENDERED)}
+    sources: dict[str, list[str]] = {}
+    for path in unused:
+        for name in {path, *templates_defined(texts[path])}:
+            sources.setdefault(name, []).append(path)
+    pending = [path for path in texts if path not in unused]
+    while pending and unused:
+        for name in templates_called(texts[pending.pop()]):
+            included = unused.intersection(sources.pop(name, ()))
+            unused -= included
+            pending += included
+    return frozenset(unused)
+
+
 def encoding_warnings(assets: Mapping[str, bytes]) -> Iterator[Problem]:
     """Yield a warning for each asset that `as_tasks_read` changes, and for texts that are not UTF-8.
 
     assets: {path: raw bytes}.
     """
+    texts = {path: data.decode() for path, data in assets.items() if _is_utf8(data) and b"\0" not in data}
+    unchanged = not_included(texts)
     for path, data in assets.items():
-        if message := _warning(path, data):
+        if path not in unchanged and (message := _warning(path, data)):
             yield Problem(path, 1, 1, "", message, Severity.WARNING)
 
 

@@ -11,6 +11,7 @@ from pathlib import Path, PurePosixPath
 from typing import Final
 
 from agent.jobspec.compile import Compiled
+from agent.jobspec.launch import SCRIPT_FILE
 from agent.jobspec.limits import leaves_folder
 from agent.util.files import write_all
 
@@ -43,6 +44,8 @@ class Workspace:
                 for above in safe_path(path).parents[:-1]:
                     (into / above).chmod(0o755)
             _write_new(target, data, 0o755 if path in compiled.executable else 0o644)
+        if compiled.script:
+            _write_new(into / SCRIPT_FILE, compiled.script, 0o755)
         _write_new(into / ".env", shell_lines(compiled.environment).encode(), 0o644)
         _write_new(into / ".secret", shell_lines(compiled.secrets).encode(), 0o644)
 

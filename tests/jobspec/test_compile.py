@@ -412,7 +412,7 @@ def test_p12_assets_that_may_include_each_other_cost_as_many_steps_as_there_are(
 
 
 def test_an_asset_that_is_no_template_is_told_once_where_it_is() -> None:
-    assets = {"a.sql": b"{{ .DSTART }}", "b.tmpl": b"x\n{{ if }}", "c.sql": b"{{ .DEND"}
+    assets = {"a.sql": b'{{ template "b.tmpl" }}', "b.tmpl": b"x\n{{ if }}", "c.sql": b"{{ .DEND"}
     with pytest.raises(SpecError) as error:
         compiled(bundle(), assets=assets)
     assert [(one.file, one.line) for one in error.value.problems] == [("b.tmpl", 2), ("c.sql", 1)]
