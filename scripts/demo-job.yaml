@@ -7,6 +7,7 @@ task:
   executor: process
   config:
     SCRIPT: |
+      set -e
       echo "attempt $PRIME_ATTEMPT begins"
       sleep 5
       echo "attempt $PRIME_ATTEMPT ends"

@@ -45,6 +45,15 @@ def test_the_steps_of_the_ci_file_pass(ci: str, file: str, steps: Any, tmp_path:
         assert prime(*command.split()[1:], folder=tmp_path).code == 0, command
 
 
+def test_the_first_job_stops_at_its_first_error(tmp_path: Path) -> None:
+    assert prime("init", "--ci", "none", folder=tmp_path).code == 0
+    script = yaml.safe_load((tmp_path / "jobs/hello/job.yaml").read_text())["task"]["config"]["SCRIPT"]
+    (tmp_path / "out").mkdir()
+    failing = script.replace('echo "hello', 'false "hello')
+    assert subprocess.run(["/bin/sh", "-c", failing], env={"JOB_DIR": str(tmp_path)}, check=False).returncode == 1
+    assert not list((tmp_path / "out").iterdir())
+
+
 def test_a_ci_file_is_made_only_where_servers_read_it(tmp_path: Path) -> None:
     (tmp_path / ".git").mkdir()
     assert "no CI file" in prime("init", "below", folder=tmp_path).err

@@ -12,6 +12,7 @@ task:
   window: {size: 1h}
   config:
     SCRIPT: |
+      set -e
       left="$JOB_DIR/in/.outputs.json"
       if [ ! -e "$left" ]; then
         echo "{\"id\": \"{{ .SCHEDULE_DATE }}\"}" > "$JOB_DIR/out/outputs.json"
