@@ -140,6 +140,9 @@ def refuse_newer_features(context: Context, job: JobSpec) -> None:
     if what and context.replica.table.rows.level < levels.TASK_KEYS:
         text = f"{job.name}: {what} needs feature level {levels.TASK_KEYS}; upgrade all agents of the cluster first"
         raise Refusal("feature_level", text, 409)
+    if context.replica.table.rows.level < levels.LONG_INTEGERS and params.has_long_default(job.params):
+        text = f"{job.name}: a param's default beyond 64 bits needs feature level {levels.LONG_INTEGERS}"
+        raise Refusal("feature_level", f"{text}; upgrade all agents of the cluster first", 409)
 
 
 def _retry_of(config: Mapping[str, str]) -> RetrySpec:

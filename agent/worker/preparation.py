@@ -287,6 +287,7 @@ class Preparer:
         return {
             **DEFAULT_ENVIRONMENT,
             **instance_environment(bundle, _in_job(run, attempt), moment(run.scheduled_at_ms)),
+            "PRIME_INSTANCE": attempt.instance,
             **config,
             "JOB_DIR": str(directory) if attempt.executor == "process" else "/data",
             "OPTIMUS_HOST": f"http://{host}/{attempt.capability}" if host else "",

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 
 from agent.runtable import commands as c
+from agent.runtable import levels
 from agent.runtable.model import RetryPolicy, RetryRule, SensorPlan
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 
@@ -74,6 +75,21 @@ async def test_older_agents_get_no_job_that_they_do_not_understand(tmp_path: Pat
             status, answer = await apply(agent, text)
             assert (status, answer["code"]) == (409, "feature_level")
         assert (await apply(agent, job_yaml()))[0] < 300
+
+
+@in_loop
+async def test_older_agents_get_no_default_that_they_cannot_read(tmp_path: Path) -> None:
+    def with_default(kind: str, default: int) -> str:
+        return f"{job_yaml()}params: {{id: {{type: {kind}, default: {default}}}}}\n"
+
+    async with prime(tmp_path) as agent:
+        agent.replica.table.rows.level = levels.LONG_INTEGERS - 1
+        status, answer = await apply(agent, with_default("integer", 2**63))
+        assert (status, answer["code"]) == (409, "feature_level")
+        assert (await apply(agent, with_default("integer", 2**63 - 1)))[0] < 300
+        assert (await apply(agent, with_default("number", 2**63)))[0] < 300
+        agent.replica.table.rows.level = levels.LONG_INTEGERS
+        assert (await apply(agent, with_default("integer", 2**63)))[0] < 300
 
 
 @in_loop

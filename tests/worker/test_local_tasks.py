@@ -93,3 +93,51 @@ async def test_an_attempt_names_the_processes_that_it_left_behind(tmp_path: Path
         ended = await agent.ended(run["id"])
         assert shown(ended) == [(1, "success", None)]
         assert "sleep" in message_of(ended)
+
+
+EXACT = """
+version: 3
+name: hello
+owner: someone
+params: {id: {type: integer}, size: {type: number}}
+task:
+  name: shell
+  for_each: {values: "{{ .tasks.list.outputs.ids }}"}
+  config:
+    SCRIPT: |
+      #!/usr/bin/env bash
+      [[ $PRIME_INSTANCE == shell.? ]] && echo "$PRIME_INSTANCE {{ .item }}" >> "FILE"
+      echo '{"id": {{ .item }} }' > out/outputs.json
+hooks:
+  - name: shell
+    instance: list
+    hooktype: pre
+    config:
+      SCRIPT: |
+        echo '{"ids": [{{ .params.id }}, {{ .params.size }}]}' > out/outputs.json
+  - name: shell
+    instance: sum
+    config:
+      RESULTS: "{{ range .tasks.shell.results }}{{ .item }}={{ .outputs.id }} {{ end }}"
+      SCRIPT: echo $PRIME_INSTANCE $INSTANCE_NAME $RESULTS >> "FILE"
+"""
+
+
+@in_loop
+async def test_long_integers_pass_through_params_outputs_items_and_results_to_named_instances(tmp_path: Path) -> None:
+    first, second, file = 2**64 + 1, -(2**70) - 1, tmp_path / "got"
+    async with local_agent(tmp_path) as agent:
+        sent = {"specs": [{"path": "job.yaml", "yaml": EXACT.replace("FILE", str(file))}]}
+        await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", sent)
+        run = await agent.submit(sent={"params": {"id": first, "size": str(second)}})
+        assert (await agent.ended(run["id"]))["state"] == "success"
+        shown_run = await agent.ok("GET", f"/api/v1/runs/{run['id']}")
+        outputs = await agent.ok("GET", f"/api/v1/runs/{run['id']}/outputs?instance=list")
+    assert sorted(file.read_text().splitlines()) == [
+        f"shell.0 {first}",
+        f"shell.1 {second}",
+        f"sum shell {first}={first} {second}={second}",
+    ]
+    assert shown_run["params"] == {"id": first, "size": second}
+    assert [one["item"] for one in shown_run["run"]["instances"] if one["item_of"]] == [first, second]
+    assert outputs["outputs"][0]["outputs"] == {"ids": [first, second]}
