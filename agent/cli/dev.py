@@ -7,7 +7,6 @@ import os
 import signal
 import socket
 import subprocess
-import sys
 import threading
 import time
 from contextlib import suppress
@@ -21,6 +20,7 @@ from agent.cli import formatting
 from agent.cli.agent import run_agent
 from agent.cli.common import RUN_FAILED, USAGE, fail
 from agent.util import logging
+from agent.util.python import python_command
 
 if TYPE_CHECKING:
     from agent.config.settings import AgentConfig
@@ -109,15 +109,7 @@ def _run_many(config: AgentConfig, count: int, host: str, port: int, root: Path 
     agents = []
     for number, (http_port, peer_port) in enumerate(ports, 1):
         command = [
-            *(
-                sys.executable,
-                "-m",
-                "agent.cli.main",
-                "agent",
-                "start",
-                "--data-dir",
-                str(config.data_dir / str(number)),
-            ),
+            *python_command("agent.cli.main", "agent", "start", "--data-dir", str(config.data_dir / str(number))),
             *("--http", f"{host}:{http_port}", "--bind", f"{host}:{peer_port}", "--join", join),
             *("--bootstrap-expect", str(count), "--cluster-key", str(key), "--database", config.database),
             *("--config", "", "--fallback", "docker=process", "--tests", "--log-level", log_level),

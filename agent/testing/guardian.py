@@ -39,7 +39,7 @@ def main(folder: Path, command: list[str]) -> int:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _ignore)  # the end of the command is the only signal
     prctl(PR_SET_CHILD_SUBREAPER, 1)  # processes of tests outlive their agent, and then belong to this one
-    with (folder / LOG_FILE).open("wb") as log:
+    with (folder / LOG_FILE).open("ab") as log:
         agent = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
     while not select.select([sys.stdin], [], [], LOOK_S)[0]:
         if agent.poll() is not None:

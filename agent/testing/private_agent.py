@@ -6,7 +6,6 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Collection
@@ -17,6 +16,7 @@ from typing import Final
 
 from agent.client import Client, ClientError, Unreachable
 from agent.testing.guardian import AGENT_FILE, DONE, KEEP, LOG_FILE
+from agent.util.python import python_command
 
 START_S: Final = 60.0
 SLOTS_PER_CORE: Final = 16  # tests get a quarter of them, and so as many as other work gets elsewhere
@@ -39,21 +39,22 @@ class PrivateAgent:
             fallback: pairs such as `docker=process`, for executors that are not available.
         """
         self.folder = Path(tempfile.mkdtemp(prefix="prime-test-"))
-        command = [sys.executable, "-m", "agent.cli.main", "agent", "start", "--data-dir", str(self.folder / "agent")]
+        command = python_command("agent.cli.main", "agent", "start", "--data-dir", str(self.folder / "agent"))
         command += ["--http", "127.0.0.1:0", "--bind", "127.0.0.1:0", "--config", "", "--tests"]
         command += ["--executors", ",".join(executors), "--slots", str(SLOTS_PER_CORE * (os.cpu_count() or 1))]
         command += ["--fallback", fallback] if fallback else []
-        guardian = [sys.executable, "-m", "agent.testing.guardian", str(self.folder), *command]
+        guardian = python_command("agent.testing.guardian", str(self.folder), *command)
         # Settings in the environment are for other agents: they may name a cluster and its database.
         environment = {name: value for name, value in os.environ.items() if not name.startswith("PRIME_")}
-        self._guardian = subprocess.Popen(
-            guardian,
-            env=environment,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-            start_new_session=True,  # Ctrl-C is for the command, which then ends the tests
-        )
+        with (self.folder / LOG_FILE).open("ab") as log:  # for the errors of a guardian that cannot start
+            self._guardian = subprocess.Popen(
+                guardian,
+                env=environment,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.DEVNULL,
+                stderr=log,
+                start_new_session=True,  # Ctrl-C is for the command, which then ends the tests
+            )
         self._url = ""
         self.keeps = False
 
