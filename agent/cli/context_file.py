@@ -97,7 +97,7 @@ def read() -> Contexts:
         raise ConfigError(str(error)) from error
     except OSError as error:
         raise ConfigError(f"{file} cannot be read: {error.strerror or error}") from error
-    except (ValueError, KeyError, TypeError, AttributeError) as error:
+    except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError) as error:
         text = f"{file} has no contexts as `prime context add` writes them; correct it, or remove it and add them again"
         raise ConfigError(text) from error
 

@@ -140,3 +140,12 @@ def test_what_is_wrong_is_told_and_changes_nothing(home: Path) -> None:
         assert (broken.code, str(file) in broken.err) == (2, True)
     file.chmod(0o644)
     assert "chmod 600" in prime("context", "list").err
+
+
+@pytest.mark.parametrize("pid", ["1e999", "1" + "0" * 30, "[" * 100_000], ids=["infinite", "huge", "nested"])
+def test_a_damaged_file_is_an_error_that_names_it(home: Path, pid: str) -> None:
+    add("production", UNUSED_URL)
+    file = home / "home/prime/contexts.json"
+    file.write_text(file.read_text().replace('"pid": 0', f'"pid": {pid}'))
+    done = prime("context", "list")
+    assert (done.code, str(file) in done.err) == (2, True)
