@@ -99,7 +99,7 @@ class Bundle:
         overrides: values that the request has set in the task's config. The job has them already.
         own_assets: the assets whose content the request has set.
         given: of a test: the results of the instances that do nothing, one for each attempt, the last for all further
-            ones. Also of HTTP dependencies, as `http:NAME`: no result = it is met.
+            ones. Also of HTTP dependencies, as `http:NAME`: no result = it is met. Also of items (`results_of`).
     """
 
     job: JobSpec

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 HTTP: Final = "http:"  # prefix of the names of HTTP dependencies, beside those of instances
+REAL_ITEM: Final = "real:"  # prefix of the names of items that do their work, although their task has results
+_ITEM: Final = re.compile(r"(.+)\.(0|[1-9][0-9]{0,8})")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,3 +38,20 @@ FAILURE: Final = GivenResult(exit_code=1)
 def result_of(results: Sequence[GivenResult], attempt: int) -> GivenResult:
     """Return the result of an attempt: the last one is that of all further attempts. Without any it succeeds."""
     return results[min(attempt, len(results)) - 1] if results else SUCCESS
+
+
+def item_number(name: str, task: str) -> int | None:
+    """Return the number of a task's item, such as 1 for `load.1`. None: the name is not that of one of its items."""
+    found = _ITEM.fullmatch(name)
+    return int(found[2]) if found is not None and found[1] == task else None
+
+
+def results_of(given: Mapping[str, Sequence[GivenResult]], name: str, in_job: str) -> Sequence[GivenResult] | None:
+    """Return the results of an instance, None if it does its work.
+
+    Args:
+        given: that of the run's bundle.
+        name: of the instance.
+        in_job: the name of its task if it is an item, else its own. An item's own entry takes precedence.
+    """
+    return None if REAL_ITEM + name in given else given.get(name, given.get(in_job))

@@ -34,4 +34,6 @@ TABLE_NAMES: Final = 4  # resources are compared by the rules of their dialect
 
 ALERT_DETAILS: Final = 4  # notifications have the exit code
 
+GIVEN_RESULTS: Final = 4  # tests give results to single items, and limit the tries of a command
+
 NEWEST: Final = 4  # the highest level that this program understands

@@ -181,11 +181,13 @@ class SensorPlan(FrozenRow, frozen=True):
         every_ms: from the end of a try to the next one.
         within_ms: how long it waits at most, counted from the time at which it may first run.
         skips: whether its run ends as skipped if that is over, and not as upstream_failed.
+        tries_max: of a test: its time counts as over after this many tries; 0 = no limit.
     """
 
     every_ms: Count
     within_ms: Count
     skips: bool = False
+    tries_max: Count = 0
 
 
 class InstancePlan(FrozenRow, frozen=True):

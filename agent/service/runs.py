@@ -236,12 +236,15 @@ class Runs:
             raise Refusal(
                 "invalid", f"given: only tests have chosen results, and {project} is no project of a test", 422
             )
+        level = self._context.replica.table.rows.level
         if test:
             folder = None if self._context.tests is None else self._context.tests / project
-            bundle = with_given(bundle, request.given, folder if folder is not None and folder.is_dir() else None)
+            bundle = with_given(
+                bundle, request.given, folder if folder is not None and folder.is_dir() else None, level
+            )
         planned = (await self._check(scope, bundle, blob, request, at)).planned
         prepared = await self._prepared(scope, bundle, planned, () if test else self._notes(scope, bundle, planned))
-        return replace(prepared, plans=plans_of_test(bundle, prepared.plans)) if test else prepared
+        return replace(prepared, plans=plans_of_test(bundle, prepared.plans, level)) if test else prepared
 
     def _is_test(self, project: str) -> bool:
         row = self._context.replica.table.rows.projects.get(project)

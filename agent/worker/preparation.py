@@ -18,7 +18,7 @@ import msgspec
 from agent.jobspec.bundle import Bundle, executor_of, spec_of
 from agent.jobspec.compile import Compiled, spec_file
 from agent.jobspec.errors import PluginError, Problem, SecretsNeeded, SpecError
-from agent.jobspec.given import result_of
+from agent.jobspec.given import result_of, results_of
 from agent.jobspec.jobspec import KubernetesSpec
 from agent.jobspec.launch import Launch, instance_environment, launch
 from agent.jobspec.quantity import cores, size_bytes
@@ -242,14 +242,16 @@ class Preparer:
 
     def _spec(self, attempt: LocalAttempt, run: Run, bundle: Bundle, compiled: Compiled) -> AttemptSpec:
         config = {**compiled.environment, **compiled.secrets}
-        name, is_given = _in_job(run, attempt), attempt.executor == GIVEN
-        start = NOTHING if is_given else launch(bundle, name, config, attempt.executor, compiled.secrets)
+        name = _in_job(run, attempt)
+        results = results_of(bundle.given, attempt.instance, name)
+        if results is not None:
+            attempt.executor = GIVEN  # the plan of an item has the real executor if another item needs it
+        start = launch(bundle, name, config, attempt.executor, compiled.secrets) if results is None else NOTHING
         attempt.unused_image = _unused_image(bundle, name, compiled.environment, attempt.executor)
         limit, request = bundle.job.metadata.resource.limit, bundle.job.metadata.resource.request
         environment = self.environment(attempt, run, bundle, config)
-        if is_given:
-            result = result_of(bundle.given[name], attempt.number)
-            environment[RESULT] = msgspec.json.encode(result).decode()
+        if results is not None:
+            environment[RESULT] = msgspec.json.encode(result_of(results, attempt.number)).decode()
         return AttemptSpec(
             name=attempt.name,
             directory=self.directory(attempt.run_id, attempt.instance, attempt.number),
