@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+import tempfile
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import closing
@@ -13,7 +14,6 @@ import click
 
 from agent.cli import formatting
 from agent.cli.common import (
-    OK,
     RUN_FAILED,
     UNREACHABLE,
     USAGE,
@@ -49,7 +49,7 @@ WORDS: Final = {"failed": "FAIL", "error": "ERROR", "skipped": "SKIP", "passed":
 @click.option(
     "--level", type=click.Choice(["render", "all"]), default="all", help="render: only tests that run nothing."
 )
-@click.option("--changed-since", help="Only jobs that changed since, and those downstream of them.", metavar="REVISION")
+@click.option("--changed-since", help="Only tests that the changes since then can affect.", metavar="REVISION")
 @click.option(
     "--environment", default="", help="Where tests run: a name from environments.yaml. Default: test.", metavar="NAME"
 )
@@ -96,6 +96,8 @@ def test(
     if listing:
         _list(folder, chosen.cases, form)
         return
+    if junit is not None:
+        _make_room(junit)
     begin_s = time.monotonic()
     runner = Runner(chosen.suite.index, place, client_of, at_a_time=at_a_time, keep=keep)
     try:
@@ -106,11 +108,6 @@ def test(
         refused(error)
     took_s = time.monotonic() - begin_s
     gaps = coverage_of(chosen.suite.index, chosen.cases) if coverage else None
-    if junit is not None:
-        try:
-            junit.write_bytes(as_junit(outcomes))
-        except OSError as error:
-            fail(f"{junit} cannot be written: {error.strerror}", USAGE)
     if form == "json":
         formatting.show_json(as_json(outcomes, took_s, gaps))
     else:
@@ -120,8 +117,23 @@ def test(
         url, kept = runner.kept.url, runner.kept.folder
         formatting.note(f"the agent of the failed tests goes on: see `prime --host {url} run list`")
         formatting.note(f"to end it: kill {runner.kept.pid} && rm -r {kept}")
+    if junit is not None:
+        try:
+            junit.write_bytes(as_junit(outcomes))
+        except OSError as error:
+            fail(f"{junit} cannot be written: {error.strerror}", USAGE)
     if any(outcome.state in ("failed", "error") for outcome in outcomes):
         raise SystemExit(RUN_FAILED)
+
+
+def _make_room(file: Path) -> None:
+    """Create the folder of a report before the tests run. Exits with code 2 if no file can be created there."""
+    try:
+        if not file.exists():  # else click has checked it
+            file.parent.mkdir(parents=True, exist_ok=True)
+            tempfile.TemporaryFile(dir=file.parent).close()
+    except OSError as error:
+        fail(f"{file} cannot be written: {error.strerror}", USAGE)
 
 
 def _environment(folder: Folder, name: str) -> Environment:
@@ -161,16 +173,16 @@ def _select(folder: Folder, selection: Selection, changed_since: str | None) -> 
     from dataclasses import replace
 
     from agent.jobspec.errors import has_errors
-    from agent.testing.changes import NoRevision, changed_files, changed_jobs
+    from agent.testing.changes import NoRevision, affected_tests
     from agent.testing.selection import NothingNamed, select
 
     try:
         chosen = select(folder, selection)
         if changed_since is not None:
-            files = changed_files(folder.root, changed_since)
-            jobs = changed_jobs(chosen.suite.index, files)
-            cases = [case for case in chosen.cases if case.job in jobs or case.file in files]
-            chosen = replace(chosen, cases=cases)
+            affected = affected_tests(chosen.suite.index, chosen.cases, changed_since)
+            if affected.unassigned:
+                formatting.note(f"{folder.shown(affected.unassigned)} has changed, which can affect every test")
+            chosen = replace(chosen, cases=affected.cases)
     except NothingNamed as error:
         fail(str(error), USAGE)
     except NoRevision as error:
@@ -180,8 +192,7 @@ def _select(folder: Folder, selection: Selection, changed_since: str | None) -> 
         fail("nothing was tested: correct the test files first", USAGE)
     if not chosen.cases and changed_since is not None:
         formatting.note(f"no job with tests has changed since {changed_since}")
-        raise SystemExit(OK)
-    if not chosen.cases:
+    elif not chosen.cases:
         found = "no tests match" if chosen.suite.cases else "the project has no tests: files named *.test.yaml"
         fail(found, USAGE)
     return chosen

@@ -1,82 +1,194 @@
-"""The jobs that changed since a git revision."""
+"""The tests that the changes since a git revision can affect."""
 
 from __future__ import annotations
 
+import os
 import subprocess
-from collections.abc import Iterable, Iterator
+import tempfile
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
+from typing import Final
 
 from agent.errors import PrimeError
-from agent.jobspec.errors import SpecError
-from agent.jobspec.plugin import parse_plugin
-from agent.project.folder import PARENT_FILE, PLUGINS, PROJECT_FILE
+from agent.jobspec.errors import SpecError, has_errors
+from agent.jobspec.plugin import BUILTIN, parse_plugin
+from agent.project.folder import ASSETS, JOB_FILE, PARENT_FILE, PLUGINS, PROJECT_FILE, Folder, load_folder
 from agent.project.offline_checks import plugins_named
+from agent.testing.case import Case, Scope
+from agent.testing.case_files import SUFFIX
+from agent.testing.environments import ENVIRONMENTS_FILE
 from agent.testing.job_index import JobIndex
+from agent.testing.sandbox import jobs_of
+
+LINKS_MAX: Final = 40  # that are followed from one file, as by Linux
 
 
 class NoRevision(PrimeError):
     """git cannot compare the project folder with a revision. The message is git's."""
 
 
-def changed_files(root: Path, revision: str) -> list[str]:
-    """Return the files below a folder that changed since the branch left a revision, new files included.
+@dataclass(frozen=True, slots=True)
+class Affected:
+    """The tests that changes can affect. unassigned: a changed file of no particular job, which affects all tests."""
 
-    Raises NoRevision.
-    """
-    base = _git(root, "merge-base", "--", revision, "HEAD").strip()
-    difference = _git(root, "diff", "--name-only", "--relative", "-z", base, "--", ".")
-    new = _git(root, "ls-files", "--others", "--exclude-standard", "-z", "--", ".")
-    return [name for name in (*difference.split("\0"), *new.split("\0")) if name]
+    cases: Sequence[Case]
+    unassigned: str = ""
 
 
-def _git(root: Path, *words: str) -> str:
+def affected_tests(index: JobIndex, cases: Sequence[Case], revision: str) -> Affected:
+    """Return those of some tests that the changes since the branch left a revision can affect. Raises NoRevision."""
+    root = index.folder.root.resolve()
+    base = _git(root, "merge-base", "--", revision, "HEAD").decode().strip()
+    files = _changed_names(index, cases, _changed_paths(root, base))
+    jobs: set[str] = set()
+    for file in sorted(files):
+        concerned = _concerned(index, file)
+        if concerned is None:
+            return Affected(cases, file)
+        jobs |= concerned
+    if jobs and not jobs >= {case.job for case in cases}:
+        jobs = _with_neighbours(index, cases, jobs, base)
+    return Affected([case for case in cases if case.job in jobs or case.file in files])
+
+
+def _top(root: Path) -> Path:
+    """Return the folder of the repository."""
+    return Path(os.fsdecode(_git(root, "rev-parse", "--show-toplevel")).removesuffix("\n")).resolve()
+
+
+def _changed_paths(root: Path, base: str) -> set[Path]:
+    """Return the changed, new and removed files of the whole repository: links can lead out of the project."""
+    top = _top(root)
+    difference = _git(top, "diff", "--name-only", "--no-renames", "-z", base, "--")
+    new = _git(top, "ls-files", "--others", "--exclude-standard", "-z")
+    return {top / os.fsdecode(name) for name in (*difference.split(b"\0"), *new.split(b"\0")) if name}
+
+
+def _changed_names(index: JobIndex, cases: Iterable[Case], paths: Collection[Path]) -> set[str]:
+    """Return the changed files of the project by their names in it. A link has changed if its target has."""
+    folder, root = index.folder, index.folder.root.resolve()
+    assert folder.project is not None
+    bases = [root, *((root / space.job_path).resolve() for space in folder.project.namespaces)]
+    found = {os.path.relpath(path, root) for path in paths if any(map(path.is_relative_to, bases))}
+    for name in {*_files_read(index), *(case.file for case in cases)}:
+        if any(place in paths for step in _links_from(root / name) for place in (step, *step.parents)):
+            found.add(name)
+    return found
+
+
+def _files_read(index: JobIndex) -> Iterator[str]:
+    """Yield the names of the files that the project and its jobs consist of."""
+    yield from _of_project(index.folder)
+    yield from (name for name, _text in index.folder.plugin_files)
+    for file in (index.source(name).file for name in index.names):
+        yield from (file.path, *(name for name, _text in file.parents))
+        yield from (str(PurePosixPath(file.path).parent / ASSETS / name) for name in file.assets)
+
+
+def _of_project(folder: Folder) -> list[str]:
+    """Return the files that concern all jobs."""
+    assert folder.project is not None
+    presets = [os.path.normpath(folder.project.preset_path)] if folder.project.preset_path else []
+    return [PROJECT_FILE, ENVIRONMENTS_FILE, *presets]
+
+
+def _links_from(path: Path) -> Iterator[Path]:
+    """Yield a path and each path that its links lead through, as written and without the links among its folders."""
+    for _ in range(LINKS_MAX):
+        real = Path(os.path.realpath(path.parent), path.name)
+        yield from (Path(os.path.normpath(path)), real)
+        if not real.is_symlink():
+            return
+        path = real.parent / real.readlink()
+
+
+def _git(root: Path, *words: str, environment: Mapping[str, str] | None = None) -> bytes:
     try:
-        done = subprocess.run(["git", *words], cwd=root, capture_output=True, check=False)
+        done = subprocess.run(
+            ["git", *words], cwd=root, env={**os.environ, **(environment or {})}, capture_output=True, check=False
+        )
     except OSError as error:
         raise NoRevision(f"git cannot be run: {error.strerror}") from error
     if done.returncode:
         # `merge-base` says nothing if there is no common commit, as in a clone without history.
         reason = done.stderr.decode(errors="replace").strip().partition("\n")[0].removeprefix("fatal: ")
         raise NoRevision(reason or "it has no common commit with HEAD; fetch the history first")
-    return done.stdout.decode(errors="surrogateescape")
+    return done.stdout
 
 
-def changed_jobs(index: JobIndex, files: Iterable[str]) -> set[str]:
-    """Return the jobs that some changed files concern, and all jobs downstream of them."""
-    found: dict[str, None] = dict.fromkeys(name for file in files for name in _concerned(index, file))
-    for name in (line := list(found)):  # grows in the loop
-        for project, downstream in index.graph.downstreams((index.project, name)):
-            if project == index.project and downstream not in found:
-                found[downstream] = None
-                line.append(downstream)
-    return set(found)
+def _with_neighbours(index: JobIndex, cases: Sequence[Case], changed: set[str], base: str) -> set[str]:
+    """Return the changed jobs, those downstream of them, and those with a test that runs a job of either kind.
+
+    The dependencies before the change count too: a job that has lost its upstream behaves differently.
+    """
+    with tempfile.TemporaryDirectory(prefix="prime-changes-") as place:
+        before = _index_at(index.folder.root, base, Path(place))
+        if before is None:
+            return set(index.names)
+        indexes = (index, before)
+        found = dict.fromkeys(changed | {before.of_folder(index.source(name).file.path) for name in changed} - {""})
+        for name in (line := list(found)):  # grows in the loop
+            for project, downstream in (key for one in indexes for key in one.graph.downstreams((index.project, name))):
+                if project == index.project and downstream not in found:
+                    found[downstream] = None
+                    line.append(downstream)
+        wide = (case for case in cases if case.scope in (Scope.DOWNSTREAM, Scope.PIPELINE) and case.job not in found)
+        return {*found, *(case.job for case in wide if any(_runs_any(one, case, found) for one in indexes))}
 
 
-def _concerned(index: JobIndex, file: str) -> Iterator[str]:
-    """Yield the jobs that read a file."""
+def _runs_any(index: JobIndex, case: Case, jobs: Collection[str]) -> bool:
+    try:
+        return case.job in index.names and any(job.spec.name in jobs for job in jobs_of(index, case))
+    except SpecError:  # the test reports it
+        return True
+
+
+def _index_at(root: Path, commit: str, place: Path) -> JobIndex | None:
+    """Return the jobs of a project at a commit, None if they cannot all be read. place: an empty folder for them."""
+    git = ("-c", "core.sparseCheckout=false", "-c", "core.splitIndex=false")
+    own_index = {"GIT_INDEX_FILE": str(place / "index")}
+    _git(root, *git, "read-tree", commit, environment=own_index)
+    top = _top(root)
+    old_root = place / "tree" / root.resolve().relative_to(top)
+    for start in dict.fromkeys((root.resolve(), top)):  # the whole repository only if links lead out of the project
+        _git(start, *git, "checkout-index", "--all", "--force", f"--prefix={place / 'tree'}/", environment=own_index)
+        if not (old_root / PROJECT_FILE).is_file():
+            continue
+        folder = load_folder(old_root)
+        index = JobIndex(folder) if folder.project is not None else None
+        if index is not None and not has_errors(folder.problems):
+            return index
+    return None
+
+
+def _concerned(index: JobIndex, file: str) -> set[str] | None:
+    """Return the jobs that read a file. None: it belongs to no particular job, so any test may depend on it."""
     path = PurePosixPath(file)
-    project = index.folder.project
-    assert project is not None
-    if file in (PROJECT_FILE, str(PurePosixPath(project.preset_path))):
-        yield from index.names
-        return
-    if path.parts[0] == PLUGINS:
-        yield from _users(index, file)
-        return
+    if file in _of_project(index.folder) or (path.name == JOB_FILE and not index.of_folder(file)):
+        return None
+    if path.parts[0] == PLUGINS and not file.endswith(SUFFIX):
+        return set(_users(index, file))
+    found = set()
     for name in index.names:
         folder = PurePosixPath(index.source(name).file.path).parent
         if path.is_relative_to(folder) or (path.name == PARENT_FILE and folder.is_relative_to(path.parent)):
-            yield name
+            found.add(name)
+    return found if found or file.endswith(SUFFIX) else None
 
 
 def _users(index: JobIndex, file: str) -> Iterator[str]:
-    """Yield the jobs with the plugin in a file. If the file has gone or has errors, these are all jobs."""
+    """Yield the jobs with the plugin in a file. If the file has gone or has errors, these are all jobs.
+
+    A job whose plugin does not exist counts too, because the file may have had that name.
+    """
     text = dict(index.folder.plugin_files).get(file, "")
     plugin, _problems = parse_plugin(text, file)
+    known = {*index.folder.plugins, *BUILTIN}
     for name in index.names:
         try:
             used = plugins_named(index.job(name).spec).values()
         except SpecError:
             continue
-        if plugin is None or plugin.name in used:
+        if plugin is None or any(one == plugin.name or one not in known for one in used):
             yield name

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import subprocess
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -111,3 +112,85 @@ def test_validate_checks_test_files(folder: Path) -> None:
     assert {error["file"] for error in done.json()["errors"]} == {"more/report.test.yaml"}
     assert ["rename it to x.test.yaml" in warning["message"] for warning in done.json()["warnings"]] == [True]
     assert json.dumps(done.json())
+
+
+def test_the_folder_of_a_report_is_created_before_any_test_runs(folder: Path) -> None:
+    assert prime("test", "report", "--junit", "reports/unit/junit.xml", folder=folder).code == 0
+    assert len(ElementTree.parse(folder / "reports/unit/junit.xml").getroot()) == 1
+    done = prime("test", "--junit", "optimus.yaml/junit.xml", folder=folder)
+    assert (done.code, done.out) == (2, "")
+
+
+def affected(folder: Path) -> list[str]:
+    return names(prime("test", "--list", "-o", "json", "--changed-since", "main", folder=folder))
+
+
+def test_without_changes_the_reports_are_empty(folder: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
+    commit(folder)
+    file = tmp_path_factory.mktemp("reports") / "junit.xml"
+    done = prime("test", "--changed-since", "main", "-o", "json", "--junit", file, folder=folder)
+    assert (done.code, names(done), len(ElementTree.parse(file).getroot())) == (0, [], 0)
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Path:
+    """A project in a larger repository. Each job has a test of its name; only `report` depends on `orders`."""
+    root = make_project(tmp_path / "shop")
+    (root / "jobs/stock/assets").mkdir(parents=True)
+    (root / "jobs/stock/job.yaml").write_text("{version: 3, name: stock, owner: me, task: {name: shell}}")
+    for job in ("orders", "report", "stock"):
+        (root / f"jobs/{job}/job.test.yaml").write_text(f"version: 1\ntests: [{{name: {job}, at: 2026-03-02}}]")
+    return root
+
+
+@pytest.mark.parametrize(
+    ("target", "expected"),
+    [
+        ("shared/a.sql", ["orders", "report", "stock"]),
+        ("jobs/report/a.sql", ["report", "stock"]),
+        ("../shared/a.sql", ["stock"]),
+    ],
+)
+def test_a_change_behind_links_concerns_the_job_that_reads_it(shop: Path, target: str, expected: list[str]) -> None:
+    (shop / target).parent.mkdir(exist_ok=True)
+    (shop / target).write_text("select 1")
+    (shop / "between.sql").symlink_to(target)
+    (shop / "jobs/stock/assets/a.sql").symlink_to("../../../between.sql")
+    commit(shop.parent)
+    (shop.parent / "README.md").write_text("of the repository")
+    assert affected(shop) == []
+    (shop / target).write_text("select 2")
+    assert affected(shop) == expected
+
+
+@pytest.mark.parametrize("file", ["environments.yaml", "scripts/load.sh", "jobs/report/job.yaml"])
+def test_a_removed_file_of_no_particular_job_selects_all_tests(shop: Path, file: str) -> None:
+    (shop / "jobs/report/job.test.yaml").unlink()
+    (shop / "scripts").mkdir()
+    (shop / "scripts/load.sh").write_text("true")
+    (shop / "environments.yaml").write_text("test: {executor: process}")
+    commit(shop.parent)
+    (shop / file).unlink()
+    assert affected(shop) == ["orders", "stock"]
+
+
+def test_a_file_that_moves_concerns_the_job_that_has_lost_it(shop: Path) -> None:
+    commit(shop.parent)
+    subprocess.run(["git", "mv", "orders/assets/query.sql", "stock/assets"], cwd=shop / "jobs", check=True)
+    assert affected(shop) == ["orders", "report", "stock"]
+
+
+def test_a_job_that_has_lost_its_upstream_is_selected(shop: Path) -> None:
+    commit(shop.parent)
+    job = shop / "jobs/orders/job.yaml"
+    job.write_text(job.read_text().replace("name: orders", "name: purchases"))
+    assert affected(shop) == ["orders", "report"]
+    assert subprocess.run(["git", "diff", "--cached", "--quiet"], cwd=shop, check=False).returncode == 0
+
+
+def test_a_test_that_runs_a_changed_job_downstream_of_its_own_is_selected(shop: Path) -> None:
+    test = shop / "jobs/orders/job.test.yaml"
+    test.write_text(f"scope: downstream\n{test.read_text()}")
+    commit(shop.parent)
+    (shop / "jobs/report/new.txt").write_text("")
+    assert affected(shop) == ["orders", "report"]
