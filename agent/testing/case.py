@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from enum import StrEnum
-from typing import Final
+from typing import Any, Final
 
 from agent.jobspec.errors import Position, Problem, Severity
-from agent.jobspec.yaml_document import Node
+from agent.jobspec.yaml_document import Node, Scalar
 
 TIMEOUT_S: Final = 120.0
 ALL: Final = "all"
@@ -33,7 +33,7 @@ class World(StrEnum):
     """How an instance or a dependency behaves that has no result in the test."""
 
     REAL = "real"
-    MET = "met"  # of an HTTP dependency
+    MET = "met"  # of a dependency: an HTTP request or a command
     FAILS = "fails"
 
 
@@ -100,17 +100,33 @@ class Expectation:
         key: such as `state` or `window`.
         value: as written, with its place.
         label: the address as written, and the key: `/sql config`.
+        is_default: it is one of the file's defaults for all tests.
     """
 
     address: Address | None
     key: str
     value: Node
     label: str
+    is_default: bool = False
+
+    @property
+    def subject(self) -> str:
+        """Its key in `expect`: the address as written, or a key of the whole test."""
+        return self.label.removesuffix(f" {self.key}")
 
     @property
     def path(self) -> str:
         """The name for a difference, such as `/sql.config`."""
         return self.label.replace(" ", ".")
+
+    def of_items(self, count: int) -> list[Expectation]:
+        """Return the same expectation of each item of its task. Without items it is still that of the task."""
+        assert self.address is not None
+        job, task = self.address.job, self.address.name
+        return [
+            replace(self, address=Address(job, f"{task}.{number}"), label=f"{self.subject}.{number} {self.key}")
+            for number in range(count)
+        ] or [self]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -119,6 +135,7 @@ class Case:
 
     Attributes:
         file: its file, as `Folder.name` names it.
+        own_given: the addresses in `given` that are not from the file's defaults, each as written.
         path: its key in the file, such as `tests[0].`.
         positions: the places of all values in the file, by their keys.
     """
@@ -132,6 +149,7 @@ class Case:
     with_: With
     given: Mapping[Address, Given]
     expect: tuple[Expectation, ...]
+    own_given: Mapping[Address, Scalar] = field(default_factory=dict)
     skip: str = ""
     timeout_s: float = TIMEOUT_S
     path: str = ""
@@ -168,3 +186,12 @@ def advised(message: str) -> str:
 def in_folder(text: str, folder: str) -> str:
     """Return a text of a test with the path of the test's own folder for `{{ .test.dir }}`."""
     return _FOLDER.sub(lambda _found: folder, text) if "{{" in text else text
+
+
+def with_texts(value: Any, change: Callable[[str], str]) -> Any:
+    """Return a value of JSON in which each text is changed. Keys stay."""
+    if isinstance(value, Mapping):
+        return {name: with_texts(inner, change) for name, inner in value.items()}
+    if isinstance(value, list):
+        return [with_texts(inner, change) for inner in value]
+    return change(value) if isinstance(value, str) else value

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from agent.jobspec import params
-from agent.jobspec.bundle import with_upper_case
+from agent.jobspec.bundle import Place, with_upper_case
 from agent.jobspec.errors import PluginError, Problem, SpecError
 from agent.jobspec.yaml_document import MappingNode, Node, Scalar, Sequence, closest, nearest, shorten
 from agent.project.offline_checks import names_of_config
-from agent.testing.case import HTTP, Address, Case, address_of
+from agent.testing.case import HTTP, Address, Case, World, address_of
 from agent.testing.job_index import IndexedJob, JobIndex
 
 
@@ -25,8 +25,8 @@ class CaseChecks:
             job = self._index.job(case.job)
         except SpecError:
             return []
-        found = [*self._values(case, job), *self._requests(case)]
-        labels = {expectation.label.partition(" ")[0]: expectation.address for expectation in case.expect}
+        found = [*self._values(case, job), *self._requests(case), *self._commands(case)]
+        labels = {expectation.subject: expectation.address for expectation in case.expect}
         found += self._names(case, "expect", ((label, address) for label, address in labels.items() if address))
         found += self._names(case, "given", ((_written(case, address), address) for address in case.given))
         for expectation in case.expect:
@@ -77,6 +77,19 @@ class CaseChecks:
                 message = f"no job has an HTTP dependency {shorten(name)}{nearest(name, known)}"
                 yield case.problem(f"given.{address.name}", message)
 
+    def _commands(self, case: Case) -> Iterator[Problem]:
+        """Check that the instances which are `met`, or which `fails`, are commands that a job depends on."""
+        for address, given in case.given.items():
+            if given not in (World.MET, World.FAILS) or not address.job:
+                continue
+            instances = self._instances_of(address.job)
+            if instances is None or not self._has(address, instances):
+                continue  # `_names` reports it
+            places = {instance.name: instance.place for instance in self._index.instances(address.job)}
+            if places.get(address.name) is not Place.SENSOR:
+                message = f"{given} is for an HTTP dependency or a command; a task or hook is `real`, or has a result"
+                yield case.problem(f"given.{_written(case, address)}", message)
+
     def _names(self, case: Case, key: str, named: Iterable[tuple[str, Address]]) -> Iterator[Problem]:
         """Check that the named instances exist."""
         for label, address in named:
@@ -99,9 +112,7 @@ class CaseChecks:
 
     def _has(self, address: Address, instances: frozenset[str]) -> bool:
         """Return whether an instance exists. With `for_each`, a task also has `NAME.0`, `NAME.1` and so on."""
-        name, _dot, number = address.name.rpartition(".")
-        task = self._index.job(address.job).spec.task
-        return address.name in instances or (task.for_each is not None and name == task.name and number.isdigit())
+        return self._index.in_job(address.job, address.name) in instances
 
     def _instances_of(self, name: str) -> frozenset[str] | None:
         """Return the names of a job's instances, None if the job has errors."""

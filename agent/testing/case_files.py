@@ -13,7 +13,7 @@ from agent.jobspec.errors import Problem, has_errors
 from agent.project.folder import ASSETS, PROJECT_FILE, Folder
 from agent.testing.case import Case
 from agent.testing.case_checks import CaseChecks
-from agent.testing.case_reader import parse_cases
+from agent.testing.case_reader import NO_JOB, parse_cases
 from agent.testing.job_index import JobIndex
 
 SUFFIX: Final = ".test.yaml"
@@ -68,7 +68,10 @@ def read_tests(folder: Folder, places: Iterable[Path | None] = (None,)) -> Suite
     jobs = frozenset(suite.index.names)
     for path in paths:
         name = folder.name(path)
-        cases, problems = parse_cases(folder.read(path), name, jobs, suite.index.of_folder(name))
+        own_job = suite.index.of_folder(name)
+        why = "" if own_job else suite.index.why_no_job(name)
+        no_job = f"correct the job of this folder first: {why}" if why else NO_JOB
+        cases, problems = parse_cases(folder.read(path), name, jobs, own_job, no_job)
         if not has_errors(problems):
             problems += [problem for case in cases for problem in checks.problems(case)]
         suite.cases += cases

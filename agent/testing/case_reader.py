@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterable, Mapping
-from datetime import UTC, datetime
+from dataclasses import replace
+from datetime import MAXYEAR, MINYEAR, UTC, datetime
 from typing import Final
 
 from agent.jobspec.errors import Position, Problem
@@ -38,16 +40,19 @@ from agent.testing.case import (
     World,
     address_of,
 )
-from agent.testing.comparison import NUMBER, time_of
+from agent.testing.comparison import NUMBER, is_integer, time_of
 from agent.testing.expected_values import COMPILED, COMPILED_INSTANCE, OF_INSTANCE, OF_RUN, OF_TEST, Check, check_text
 
 VERSION: Final = 1
 _KEYS: Final = ("job", "scope", "at", "with", "given", "expect", "skip", "timeout")  # of a test; also defaults for all
 _MERGED: Final = {"with": 2, "given": 1, "expect": 1}  # mappings of defaults: how many levels are merged name by name
+NO_JOB: Final = "there is no job.yaml in this folder, so a test must name its job"
 _CONSTANTS: Final = {"true": True, "false": False, "null": None, "~": None, "": None}
 
 
-def parse_cases(text: str, file: str, jobs: Collection[str], own_job: str = "") -> tuple[list[Case], list[Problem]]:
+def parse_cases(
+    text: str, file: str, jobs: Collection[str], own_job: str = "", no_job: str = NO_JOB
+) -> tuple[list[Case], list[Problem]]:
     """Return the tests of a file and its problems. Raises nothing.
 
     If there is an error, the tests are incomplete.
@@ -57,6 +62,7 @@ def parse_cases(text: str, file: str, jobs: Collection[str], own_job: str = "") 
         file: its name in problems.
         jobs: the names of all jobs of the project.
         own_job: the job in the folder of the file, "" if there is none.
+        no_job: why there is none, for tests that name no job.
     """
     problems = Problems()
     reading = Reading(problems)
@@ -78,13 +84,34 @@ def parse_cases(text: str, file: str, jobs: Collection[str], own_job: str = "") 
             problems.add(node.position, key, f"expected a mapping of keys, got {kind_of(node)}")
             continue
         whole = MappingNode(_with_defaults(defaults, node.entries), node.position)
-        case = _CaseReader(Reader(whole, node.position, reading, key, "tests[]"), file, jobs, own_job, reading).case()
+        case = _CaseReader(Reader(whole, node.position, reading, key, "tests[]"), file, jobs, own_job, reading).case(
+            no_job
+        )
+        case = _with_own(case, node.entries)
         if case.name in cases:
             line = cases[case.name].position.line
             problems.add(node.position, f"{key}.name", f"the name {shorten(case.name)} is taken by line {line}")
         cases.setdefault(case.name, case)
     reader.close()
     return list(cases.values()), _each_once(problems.listed())
+
+
+def _with_own(case: Case, own: Mapping[str, Entry]) -> Case:
+    """Return a test that knows which of its `given` and `expect` are its own. own: its keys without the defaults."""
+    given, expect = (_entries_of(own, key) for key in ("given", "expect"))
+    return replace(
+        case,
+        own_given={
+            address_of(name, case.job): Scalar(name, plain=True, position=entry.position)
+            for name, entry in given.items()
+        },
+        expect=tuple(replace(one, is_default=one.subject not in expect) for one in case.expect),
+    )
+
+
+def _entries_of(entries: Mapping[str, Entry], key: str) -> Mapping[str, Entry]:
+    node = _as_state(entries[key].value) if key in entries else None
+    return node.entries if isinstance(node, MappingNode) else {}
 
 
 def _each_once(problems: Iterable[Problem]) -> list[Problem]:
@@ -133,7 +160,9 @@ def value_of(node: Node) -> object:
         number = NUMBER(node.text)
     except ValueError:
         return node.text
-    return int(node.text) if node.text.lstrip("+-").isdigit() else number
+    if is_integer(node.text):
+        return int(number)
+    return float(number) if math.isfinite(number) else node.text
 
 
 def read_secrets(reader: Reader) -> dict[str, Secret]:
@@ -160,11 +189,11 @@ class _CaseReader:
         self._job = reader.string("job", own_job, pattern=JOB_NAME, expected="the name of a job") or ""
         self._scope = reader.choice("scope", Scope, Scope.JOB)
 
-    def case(self) -> Case:
-        """Return the test. Parts with errors are left out."""
+    def case(self, no_job: str) -> Case:
+        """Return the test. Parts with errors are left out. no_job: the message for a test without a job."""
         reader = self._reader
         if not self._job:
-            reader.missing("job", "there is no job.yaml in this folder, so a test must name its job")
+            reader.missing("job", no_job)
         elif self._job not in self._jobs:
             reader.problem(
                 "job", f"there is no job {shorten(self._job)} in this project{nearest(self._job, self._jobs)}"
@@ -190,7 +219,7 @@ class _CaseReader:
     def _time(self, key: str) -> datetime:
         text = self._reader.string(key, "")
         try:
-            return time_of(text)
+            at = time_of(text)
         except (ValueError, OverflowError):
             such = "the time that the run stands for, such as 2026-03-01T02:00:00Z"
             if text:
@@ -198,6 +227,9 @@ class _CaseReader:
             else:
                 self._reader.missing(key, such)
             return datetime.min.replace(tzinfo=UTC)
+        if not MINYEAR < at.year < MAXYEAR:  # windows and ticks lie before and after it
+            self._reader.problem(key, f"expected a year from {MINYEAR + 1} to {MAXYEAR - 1}, got {shorten(text)}")
+        return at
 
     # -- with ----------------------------------------------------------------------------------------------------------
 
@@ -245,8 +277,8 @@ class _CaseReader:
     def _world(reader: Reader, name: str, address: Address) -> World:
         default = World.MET if HTTP in address.name else World.REAL
         word = reader.choice(name, World, default)
-        if (word is not World.REAL) and HTTP not in address.name:
-            reader.problem(name, f"{word} is for an HTTP dependency; an instance is `real`, or has a result")
+        if word is not World.REAL and not address.name:  # instances are checked later (`case_checks`)
+            reader.problem(name, f"{word} is for an HTTP dependency or a command; a whole job can only be `real`")
         return word
 
     def _results(self, reader: Reader, name: str) -> tuple[Result, ...]:

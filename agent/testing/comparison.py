@@ -4,6 +4,7 @@
 - `null` expects nothing: no value, or an empty one.
 - `a..b` is a range of numbers, durations or times, with both ends. One of them can be left out.
 - `{has: X}`, `{lacks: X}` and `{text: X}` compare a text. For `text`, white space does not count at all.
+- A list has X if an item matches X. A text also matches as a part of an item's text.
 - In a mapping, only the named keys are compared. In a list, all items are.
 
 Actual values are those of JSON; times are texts in RFC 3339.
@@ -12,10 +13,12 @@ Actual values are those of JSON; times are texts in RFC 3339.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, Final
+from decimal import Decimal
+from typing import Any, Final, TypeGuard
 
 from agent.jobspec import duration
 from agent.jobspec.errors import Position
@@ -25,6 +28,7 @@ from agent.testing.case import in_folder
 OPERATORS: Final = ("has", "lacks", "text")
 SHOWN_MAX: Final = 300  # characters of a value in a message
 LINES_MAX: Final = 20  # of the difference between two texts
+_NOTHING: Final = "compares nothing"
 _MISSING: Final = object()
 _EMPTY: Final[tuple[object, ...]] = (None, "", [], {}, ())
 
@@ -44,11 +48,19 @@ class Difference:
     message: str
 
 
-def number_of(text: str) -> float:
-    """Return the number in a text. Raises ValueError."""
+def number_of(text: str) -> Decimal:
+    """Return the number in a text, with all its digits. Raises ValueError."""
     if not text[:1].isdigit() and not text[1:2].isdigit():  # no `nan` or `infinity`
         raise ValueError(text)
-    return float(text)
+    try:
+        return Decimal(text)
+    except ArithmeticError:
+        raise ValueError(text) from None
+
+
+def is_integer(text: str) -> bool:
+    """Return whether a number is written without a point or an exponent."""
+    return text.lstrip("+-").isdigit()
 
 
 def time_of(text: str) -> datetime:
@@ -117,7 +129,10 @@ class Comparison:
             self._compare_scalar(expected, actual, key)
 
     def _compare_mapping(self, expected: MappingNode, actual: object, key: str) -> None:
-        if isinstance(actual, Mapping):
+        if not expected.entries:
+            if actual != {}:
+                self.differ(expected, key, f"expected an empty mapping, got {shown(actual)}")
+        elif isinstance(actual, Mapping):
             for name, entry in expected.entries.items():
                 value, path = actual.get(name, _MISSING), f"{key}.{name}"
                 if value is _MISSING and not is_null(entry.value):
@@ -130,24 +145,42 @@ class Comparison:
             self.differ(expected, key, "there is none")
         else:
             for name, entry in expected.entries.items():
-                for value in entry.value.items if isinstance(entry.value, Sequence) else [entry.value]:
+                values = entry.value.items if isinstance(entry.value, Sequence) else [entry.value]
+                if not values:
+                    self.differ(entry.value, key, f"`{name}` with an empty list {_NOTHING}")
+                for value in values:
                     self._operate(name, value, actual, key)
 
     def _operate(self, operator: str, expected: Node, actual: object, key: str) -> None:
-        text = in_folder(expected.text, self._folder) if isinstance(expected, Scalar) else ""
-        if operator == "text":
-            if str(actual).split() != text.split():
-                self.differ(expected, key, f"differs:{_changes(text, str(actual))}")
-            return
-        if isinstance(actual, list):
-            found = any(self._matches(expected, item) or text in shown(item) for item in actual)
-        else:
-            found = text in str(actual)
+        text = in_folder(expected.text, self._folder) if isinstance(expected, Scalar) else None
+        if text == "" and operator != "text":
+            self.differ(expected, key, f"`{operator}` with an empty text {_NOTHING}")
+        elif isinstance(actual, list) and operator != "text":
+            found = any(self.matches(expected, item) or self._is_part(expected, item) for item in actual)
+            self._contained(operator, expected, actual, key, found=found)
+        elif text is None or not isinstance(actual, str):
+            self.differ(expected, key, f"`{operator}: {written(expected)}` cannot be compared with {shown(actual)}")
+        elif operator != "text":
+            self._contained(operator, expected, actual, key, found=text in actual)
+        elif actual.split() != text.split():
+            self.differ(expected, key, f"differs:{_changes(text, actual)}")
+
+    def _contained(self, operator: str, expected: Node, actual: object, key: str, *, found: bool) -> None:
         if found is (operator == "lacks"):
             wish = "to contain" if operator == "has" else "not to contain"
-            self.differ(expected, key, f"expected it {wish} {shown(text)}, got {shown(actual)}")
+            part = shown(in_folder(expected.text, self._folder)) if _is_text(expected) else written(expected)
+            self.differ(expected, key, f"expected it {wish} {part}, got {shown(actual)}")
 
-    def _matches(self, expected: Node, actual: object) -> bool:
+    def _is_part(self, expected: Node, item: object) -> bool:
+        """Return whether a value is a part of a text in an item. A number is not a part of a longer number."""
+        if not isinstance(expected, Scalar) or is_null(expected):
+            return False
+        part = re.escape(in_folder(expected.text, self._folder))
+        pattern = part if _is_text(expected) else rf"(?<!\d)(?<!\d\.){part}(?!\.?\d)"
+        return any(re.search(pattern, text) for text in _texts_in(item))
+
+    def matches(self, expected: Node, actual: object) -> bool:
+        """Return whether a value is as expected. No difference is added."""
         trial = Comparison(self._folder)
         trial.compare(expected, actual, "")
         return not trial.differences
@@ -173,6 +206,11 @@ class Comparison:
                 self.differ(expected, key, f"expected {wish}, got {shown(actual)}")
 
 
+def _is_text(node: Node) -> TypeGuard[Scalar]:
+    """Return whether an expected value is a text, and neither null nor a number."""
+    return isinstance(node, Scalar) and not is_null(node) and not (node.plain and _read(node.text, NUMBER) is not None)
+
+
 def _is_equal(text: str, actual: object, *, plain: bool) -> bool:
     """Return whether a scalar is as expected. plain: the expected text was written without quotes."""
     if isinstance(actual, str):
@@ -182,11 +220,19 @@ def _is_equal(text: str, actual: object, *, plain: bool) -> bool:
     elif isinstance(actual, bool):
         return plain and text == str(actual).lower()
     elif isinstance(actual, int | float):
-        if plain and _read(text, NUMBER) == actual:
+        if plain and _is_number(text, actual):
             return True
     else:
         return False
     return plain and ".." in text and _is_within(text, str(actual))
+
+
+def _is_number(text: str, actual: object) -> bool:
+    """Return whether a text is this int or float. An integer on either side must be equal in all digits."""
+    number = _read(text, NUMBER)
+    if number is not None and isinstance(actual, float) and not is_integer(text):
+        return float(number) == actual
+    return bool(number == Decimal(repr(actual)))
 
 
 def _is_within(text: str, actual: str) -> bool:
@@ -196,6 +242,24 @@ def _is_within(text: str, actual: str) -> bool:
             low, high = ends
             return (low is None or low <= value) and (high is None or value <= high)
     return False
+
+
+def written(node: Node) -> str:
+    """Return an expected value for a message, in the flow style of YAML."""
+    if isinstance(node, MappingNode):
+        return "{" + ", ".join(f"{name}: {written(entry.value)}" for name, entry in node.entries.items()) + "}"
+    if isinstance(node, Sequence):
+        return "[" + ", ".join(map(written, node.items)) + "]"
+    return node.text if node.plain else shown(node.text)
+
+
+def _texts_in(value: object) -> Iterator[str]:
+    """Yield the texts in a value, without the keys of its mappings."""
+    if isinstance(value, str):
+        yield value
+    elif isinstance(value, list | Mapping):
+        for inner in value.values() if isinstance(value, Mapping) else value:
+            yield from _texts_in(inner)
 
 
 def shown(value: object) -> str:

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import json
+import re
+from collections.abc import Mapping
 from dataclasses import replace
 from datetime import timedelta
 from functools import cached_property
 from typing import Final
 
 from agent.jobspec import params
-from agent.jobspec.bundle import Bundle, plan, with_upper_case
+from agent.jobspec.bundle import Bundle, before, plan, with_upper_case
 from agent.jobspec.compile import Compiled, compile_instance
 from agent.jobspec.errors import Problem, SpecError
 from agent.jobspec.for_each import items_of
+from agent.jobspec.given import item_number
 from agent.jobspec.intervals import interval_of
 from agent.jobspec.job_checks import relocate
 from agent.jobspec.resources import Resources, resources_of
@@ -21,9 +25,11 @@ from agent.jobspec.ticks import awaited_ticks, next_tick
 from agent.jobspec.yaml_document import MappingNode, Node, Sequence
 from agent.project.offline_checks import bundle_of
 from agent.runtable.gates import TICKS_MAX
-from agent.testing.case import Case, Expectation, World, advised, in_folder
+from agent.testing.case import Address, Case, Expectation, Result, advised, in_folder, with_texts
+from agent.testing.comparison import written
 from agent.testing.job_index import IndexedJob, JobIndex
 
+_OPEN_ITEM: Final = re.compile(r"\{\{[^}]*\.item\b")  # an action that reads the item
 _JUST: Final = timedelta(microseconds=1)
 
 
@@ -57,18 +63,30 @@ class Compilation:
     def __init__(self, index: JobIndex, case: Case, folder: str) -> None:
         self._index = index
         self._case = case
+        self._folder = folder
         self._secrets = Masked(frozenset(case.with_.secrets))
         self._job: IndexedJob = index.job(case.job)
         self._bundle = bundle_for(index, case, folder)
         self._instances: dict[str, Compiled] = {}
 
+    def parts(self, expectation: Expectation) -> list[Expectation]:
+        """Return what is expected of a task with `for_each` once for each item, and any other expectation as it is.
+
+        The task itself is compared if its items are not known, or if the test expects an action such as `{{ .item }}`.
+        """
+        address = expectation.address
+        if (
+            address is None
+            or address.name != self._bundle.job.task.name
+            or _OPEN_ITEM.search(written(expectation.value))
+        ):
+            return [expectation]
+        return expectation.of_items(self.item_count or 0)
+
     def value(self, expectation: Expectation) -> object:
         """Return the actual value for an expectation that needs no run."""
         if expectation.address is not None:
-            compiled = self._instance(expectation.address.name)
-            if expectation.key == "config":
-                return {**compiled.environment, **compiled.secrets}
-            return {path: data.decode(errors="replace") for path, data in compiled.files.items()}
+            return self._rendered(expectation.address, expectation.key)
         match expectation.key:
             case "window":
                 window = interval_of(self._bundle, self._case.at)
@@ -85,12 +103,24 @@ class Compilation:
         assert expectation.key == "problems", expectation.key
         return self.problems()
 
+    def _rendered(self, address: Address, key: str) -> dict[str, str] | None:
+        """Return the `config` or `assets` of an instance. None: it is of another job, or a task without items."""
+        if address.job != self._case.job or (address.name == self._bundle.job.task.name and self.item_count == 0):
+            return None
+        compiled = self._instance(address.name)
+        if key == "config":
+            return {**compiled.environment, **compiled.secrets}
+        return {path: data.decode(errors="replace") for path, data in compiled.files.items()}
+
     def problems(self) -> list[str]:
         """Return why instances of the job cannot be rendered."""
         found: dict[Problem, None] = {}
+        task = self._bundle.job.task.name
         for instance in plan(self._bundle):
             try:
                 self._instance(instance.name)
+                for number in range(len(self._items or ()) if instance.name == task else 0):
+                    self._instance(f"{task}.{number}")
             except SpecError as error:
                 found |= dict.fromkeys(error.problems)
         return [str(problem) for problem in found]
@@ -107,7 +137,7 @@ class Compilation:
                     started_at=case.at,
                     secrets=self._secrets,
                     assets=self._job.source.file.assets,
-                    outputs=self._outputs,
+                    outputs=self._outputs(instance),
                     item=item,
                 )
             except SpecError as error:
@@ -122,28 +152,65 @@ class Compilation:
 
     def _item(self, name: str) -> tuple[str, str | None]:
         """Return the instance to render, and its value if it is one of a task with `for_each`, such as `load.0`."""
-        task, (base, _dot, number) = self._bundle.job.task, name.rpartition(".")
-        if task.for_each is None or base != task.name:
+        task = self._bundle.job.task
+        number = item_number(name, task.name)
+        if task.for_each is None or number is None:
             return name, None
-        at = self._case.at
-        items = items_of(self._bundle, scheduled_at=at, started_at=at, outputs=self._outputs)
-        if items is None:
+        if self._items is None:
             raise ValueError(f"the values of task.for_each are known only in a run, so there is no {name}")
-        if int(number) >= len(items):
-            raise ValueError(f"task.for_each has {len(items)} values, so there is no {name}")
-        return base, items[int(number)]
+        if number >= len(self._items):
+            raise ValueError(f"task.for_each has {len(self._items)} values, so there is no {name}")
+        return task.name, self._items[number]
 
     @cached_property
-    def _outputs(self) -> dict[str, TaskOutputs] | None:
-        """The outputs that the test gives. None: it gives none, and texts keep the actions that read them."""
-        given = {
-            address.name: results[-1].outputs
-            for address, results in self._case.given.items()
-            if address.job == self._case.job and not isinstance(results, World)
-        }
-        if not any(given.values()):
+    def item_count(self) -> int | None:
+        """The number of values of `for_each`. None: as for `_items`, or the test gives too little to render them."""
+        try:
+            return None if self._items is None else len(self._items)
+        except SpecError:  # an error only for a test that names an item, or `problems`
             return None
-        return {planned.name: TaskOutputs(given.get(planned.name, {})) for planned in plan(self._bundle)}
+
+    @cached_property
+    def _items(self) -> tuple[str, ...] | None:
+        """The values of `for_each`, each as JSON. None: the task has none, or they are known only in a run."""
+        if self._bundle.job.task.for_each is None:
+            return None
+        try:
+            return items_of(self._bundle, scheduled_at=self._case.at, started_at=self._case.at, outputs=self._given)
+        except SpecError as error:
+            raise SpecError(map(self._placed, error.problems)) from error
+
+    @cached_property
+    def _given(self) -> dict[str, TaskOutputs] | None:
+        """The outputs that the test gives. None: it gives none, and texts keep the actions that read them."""
+        if not any(self._outputs_of(address.name) for address in self._case.given):
+            return None
+        return {planned.name: TaskOutputs(self._outputs_of(planned.name)) for planned in plan(self._bundle)}
+
+    def _outputs_of(self, name: str) -> Mapping[str, object]:
+        outputs: dict[str, object] = with_texts(self._result(name).outputs, lambda text: in_folder(text, self._folder))
+        return outputs
+
+    def _result(self, name: str) -> Result:
+        """Return the last result that the test gives to an instance, or to its task if it is an item."""
+        job, given = self._case.job, self._case.given
+        results = given.get(Address(job, name), given.get(Address(job, self._index.in_job(job, name))))
+        return results[-1] if isinstance(results, tuple) else Result()
+
+    def _outputs(self, instance: str) -> dict[str, TaskOutputs] | None:
+        """Return the outputs that an instance can read. A task with `for_each` has the results of its items."""
+        task = self._bundle.job.task.name
+        if self._given is None or task not in before(plan(self._bundle), instance) or self.item_count is None:
+            return self._given
+        results = []
+        for number, item in enumerate(self._items or ()):
+            name = f"{task}.{number}"
+            code = self._result(name).exit_code
+            state = "skipped" if code in self._bundle.job.task.skip_exit_code else "failed" if code else "success"
+            results.append(
+                {"item": json.loads(item), "state": state, "outputs": {} if code else self._outputs_of(name)}
+            )
+        return {**self._given, task: TaskOutputs({}, results=tuple(results))}
 
     @cached_property
     def _resources(self) -> Resources:

@@ -6,6 +6,7 @@ import time
 from typing import Final
 
 from agent.jobspec.errors import PluginError, SpecError
+from agent.testing.accidents import missing_items, out_of_scope
 from agent.testing.case import Case
 from agent.testing.comparison import Comparison
 from agent.testing.compilation import Compilation
@@ -22,12 +23,15 @@ def run_compiled(index: JobIndex, case: Case) -> Outcome:
         return Outcome(case, State.SKIPPED, reason=case.skip)
     comparison = Comparison(FOLDER)
     try:
+        if unused := out_of_scope(index, case):
+            return Outcome(case, State.FAILED, tuple(unused), took_s=time.perf_counter() - begin_s)
         compilation = Compilation(index, case, FOLDER)
-        for expectation in case.expect:
+        for expectation in (part for whole in case.expect for part in compilation.parts(whole)):
             comparison.compare(expectation.value, compilation.value(expectation), expectation.path)
+        comparison.differences += missing_items(index, case, lambda _job: compilation.item_count)
     except SpecError as error:
         return Outcome(case, State.ERROR, reason=errors_of(error), took_s=time.perf_counter() - begin_s)
-    except (PluginError, ValueError) as error:
+    except (PluginError, ValueError, OverflowError) as error:
         return Outcome(case, State.ERROR, reason=str(error), took_s=time.perf_counter() - begin_s)
     state = State.FAILED if comparison.differences else State.PASSED
     return Outcome(case, state, tuple(comparison.differences), took_s=time.perf_counter() - begin_s)

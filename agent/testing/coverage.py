@@ -33,7 +33,7 @@ def coverage_of(index: JobIndex, cases: Iterable[Case]) -> Coverage:
             continue
         tested.add(case.job)
         for address, given in case.given.items():
-            if not isinstance(given, World) and any(result.exit_code for result in given):
+            if given is World.FAILS or (not isinstance(given, World) and any(result.exit_code for result in given)):
                 failed.add(address)
         for expectation in case.expect:
             if expectation.address is not None and getattr(expectation.value, "text", "") == "failed":
@@ -48,5 +48,6 @@ def coverage_of(index: JobIndex, cases: Iterable[Case]) -> Coverage:
             instances = index.instances(name)
         except (SpecError, PluginError):
             continue
-        never_failed += [f"{name}/{one.name}" for one in instances if Address(name, one.name) not in failed]
+        names = {index.in_job(name, address.name) for address in failed if address.job == name}
+        never_failed += [f"{name}/{one.name}" for one in instances if one.name not in names]
     return Coverage(tuple(sorted(set(index.names) - tested)), tuple(never_failed))

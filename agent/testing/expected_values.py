@@ -17,6 +17,7 @@ from agent.jobspec.yaml_document import (
     shorten,
 )
 from agent.runtable.model import INSTANCE_FINAL, RUN_FINAL, Reason
+from agent.runtable.notification_rows import EventKind
 from agent.testing.comparison import NUMBER, OPERATORS, TIME, on_scale
 
 Check = Callable[[Node, str, Problems], None]
@@ -100,6 +101,29 @@ def _list_of(check: Check) -> Check:
     return check_list
 
 
+def _check_order(node: Node, key: str, problems: Problems) -> None:
+    items = node.items if isinstance(node, Sequence) else [node]
+    if not items:
+        problems.add(node.position, key, "compares nothing; name the instances that start one after another")
+    for item in items:
+        if not isinstance(item, Scalar):
+            problems.add(item.position, key, f"expected an address such as /INSTANCE, got {kind_of(item)}")
+
+
+def _check_notifications(node: Node, key: str, problems: Problems) -> None:
+    """Check notifications, also behind operators: one with a wrong key or event would be lacking in every run."""
+    if isinstance(node, Sequence):
+        for index, item in enumerate(node.items):
+            _check_notifications(item, f"{key}[{index}]", problems)
+    elif isinstance(node, MappingNode) and node.entries and node.entries.keys() <= set(OPERATORS):
+        for name, entry in node.entries.items():
+            _check_notifications(entry.value, f"{key}.{name}", problems)
+    elif isinstance(node, MappingNode):
+        _mapping_of(check_text, ("event", "endpoint", "instance"))(node, key, problems)
+        if "event" in node.entries and isinstance(event := node.entries["event"].value, Scalar):
+            _one_of(frozenset(map(str, EventKind)))(event, f"{key}.event", problems)
+
+
 _STATE_OF_RUN: Final = _one_of(frozenset(map(str, RUN_FINAL)))
 _REASON: Final = _one_of(frozenset(map(str, Reason)))
 
@@ -116,8 +140,8 @@ OF_RUN: Final[Mapping[str, Check]] = {"state": _STATE_OF_RUN, "reason": _REASON}
 OF_TEST: Final[Mapping[str, Check]] = {
     **OF_RUN,
     **COMPILED,
-    "order": _list_of(check_text),
-    "notifications": _list_of(_check_any),
+    "order": _check_order,
+    "notifications": _check_notifications,
 }
 COMPILED_INSTANCE: Final[Mapping[str, Check]] = {
     "config": _mapping_of(check_text),

@@ -11,6 +11,7 @@ from typing import Final
 
 from agent.jobspec.bundle import Planned, plan
 from agent.jobspec.errors import Position, SpecError, has_errors
+from agent.jobspec.given import item_number
 from agent.jobspec.job import parse_job
 from agent.jobspec.jobspec import JobSpec
 from agent.project.folder import JOB_FILE, Folder, FolderJob
@@ -55,6 +56,22 @@ class JobIndex:
     def of_folder(self, file: str) -> str:
         """Return the name of the job in the folder of a file, "" if there is none."""
         return self._by_path.get(str(PurePosixPath(file).parent / JOB_FILE), "")
+
+    def why_no_job(self, file: str) -> str:
+        """Return why the job.yaml in the folder of a file gives no job, "" if there is no such file."""
+        path = str(PurePosixPath(file).parent / JOB_FILE)
+        source = next((job for job in self._sources if job.file.path == path), None)
+        if source is None:
+            return f"{path} is in the folder of no namespace" if (self.folder.root / path).is_file() else ""
+        if name := _name_of(source):
+            return f"{path} has the same name as {self._by_name[name].file.path}"
+        problems = parse_job(source.file.text, path, source.file.parents).problems
+        return errors_of(SpecError([problem for problem in problems if problem.key == "name"] or problems))
+
+    def in_job(self, job: str, instance: str) -> str:
+        """Return the name of an item's task, and the own name of any other instance. Raises as `job`."""
+        task = self.job(job).spec.task
+        return task.name if task.for_each is not None and item_number(instance, task.name) is not None else instance
 
     def job(self, name: str) -> IndexedJob:
         """Return a job. Raises KeyError, or SpecError if it has errors."""

@@ -10,6 +10,8 @@ from typing import Any, Final
 
 from agent.client import Client, Refused, path
 from agent.testing.case import FILE, Address, Expectation, address_of
+from agent.testing.comparison import time_of
+from agent.testing.expected_values import OF_RUN
 
 OUTPUT_BYTES_MAX: Final = 10 * 1024 * 1024  # of one stream that is compared
 ONE_STREAM: Final = "kubernetes"  # the executor that merges stdout and stderr
@@ -26,9 +28,19 @@ class RunResults:
         state: the state of its run, or of the whole pipeline.
         runs: all runs, by job.
         folder: that of the test, "" if it has none.
+        is_real: returns whether an instance of a job has done its work.
     """
 
-    def __init__(self, client: Client, own: str, state: str, runs: Mapping[str, dict[str, Any]], folder: str) -> None:
+    def __init__(
+        self,
+        client: Client,
+        own: str,
+        state: str,
+        runs: Mapping[str, dict[str, Any]],
+        folder: str,
+        is_real: Callable[[str, str], bool],
+    ) -> None:
+        self._is_real = is_real
         self._client = client
         self._own = own
         self._state = state
@@ -36,6 +48,18 @@ class RunResults:
         self._folder = folder
         self._assets = cache(self._read_assets)
         self._outputs = cache(self._read_outputs)
+
+    def items_of(self, job: str) -> int | None:
+        """Return how many values the `for_each` of a job had, None if its list was never made."""
+        instances = self._runs.get(job, {}).get("instances", ())
+        return next((instance["items"] for instance in instances if instance["items"] is not None), None)
+
+    def parts(self, expectation: Expectation) -> list[Expectation]:
+        """Return what is expected of the work of a task with `for_each` once for each item. Others stay as they are."""
+        instance = self._instance(expectation.address) if expectation.address is not None else None
+        if instance is None or expectation.key in OF_RUN:
+            return [expectation]
+        return expectation.of_items(instance["items"] or 0)
 
     def value(self, expectation: Expectation) -> object:
         """Return the actual value for an expectation that needs a run."""
@@ -60,14 +84,17 @@ class RunResults:
         instance = self._instance(address)
         if instance is None:
             return None
-        attempts: Sequence[dict[str, Any]] = instance["attempts"]
-        errors = "stdout" if instance["executor"] == ONE_STREAM else "stderr"
+        # The attempt that has made an empty list has done no work.
+        attempts: Sequence[dict[str, Any]] = instance["attempts"] if instance["items"] is None else ()
+        started = bool(attempts) and attempts[-1]["started_at"] is not None
+        merged = instance["executor"] == ONE_STREAM and self._is_real(address.job, address.name)
+        errors = "stdout" if merged else "stderr"
         readers: dict[str, Callable[[], object]] = {
             "attempts": lambda: attempts[-1]["number"] if attempts else 0,
             "exit_code": lambda: attempts[-1]["exit_code"] if attempts else None,
-            "output": lambda: self._log(address, "stdout") if attempts else None,
-            "errors": lambda: self._log(address, errors) if attempts else None,
-            "outputs": lambda: self._outputs(address.job).get(address.name),
+            "output": lambda: self._whole_log(address, "stdout") if started else None,
+            "errors": lambda: self._whole_log(address, errors) if started else None,
+            "outputs": lambda: self._outputs(address.job).get(address.name) if attempts else None,
             "config": lambda: self._rendered(address, "envs", "secrets"),
             "assets": lambda: self._rendered(address, "assets"),
         }
@@ -77,14 +104,21 @@ class RunResults:
         instances = self._runs.get(address.job, {}).get("instances", ())
         return next((instance for instance in instances if instance["name"] == address.name), None)
 
-    def _log(self, address: Address, stream: str) -> str:
+    def _log(self, address: Address, stream: str) -> bytearray:
+        """Return the output of an instance, at most a little more than OUTPUT_BYTES_MAX. Raises Refused."""
         url = path("runs", self._runs[address.job]["id"], "instances", address.name, "logs")
         data = bytearray()
-        with suppress(Refused):  # an attempt that never started has no output
-            for piece in self._client.text(url, stream=stream):
-                data += piece
-                if len(data) > OUTPUT_BYTES_MAX:
-                    break
+        for piece in self._client.text(url, stream=stream):
+            data += piece
+            if len(data) > OUTPUT_BYTES_MAX:
+                break
+        return data
+
+    def _whole_log(self, address: Address, stream: str) -> str:
+        """Return the output of an instance. Raises Refused, and ValueError if it is too long to be compared."""
+        data = self._log(address, stream)
+        if len(data) > OUTPUT_BYTES_MAX:
+            raise ValueError(f"{address} has more than {OUTPUT_BYTES_MAX} bytes of {stream}, too many to compare")
         return data.decode(errors="replace")
 
     def _read_outputs(self, job: str) -> dict[str, Any]:
@@ -105,6 +139,8 @@ class RunResults:
             return file.read_text(errors="replace")
         except (FileNotFoundError, NotADirectoryError):
             return None
+        except OSError as error:
+            raise ValueError(f"{FILE}{name} cannot be read: {error.strerror}") from error
 
     # -- order ---------------------------------------------------------------------------------------------------------
 
@@ -114,16 +150,17 @@ class RunResults:
         if not address.name:
             found: str | None = self._runs.get(address.job, {}).get("started_at")
             return found
-        instance = self._instance(address)
-        started = [attempt["started_at"] for attempt in (instance or {}).get("attempts", ()) if attempt["started_at"]]
-        return min(started, default=None)
+        instances = self._runs.get(address.job, {}).get("instances", ())
+        working = (one for one in instances if address.name in (one["name"], one["item_of"]) and one["items"] is None)
+        started = [attempt["started_at"] for one in working for attempt in one["attempts"] if attempt["started_at"]]
+        return min(started, key=time_of, default=None)
 
     # -- reasons -------------------------------------------------------------------------------------------------------
 
-    def is_broken(self) -> bool:
-        """Return whether an instance has failed for a reason that is not the job's, such as a missing image."""
+    def breakdowns(self) -> set[str]:
+        """Return the reasons of failed instances that are not the job's, such as a missing image."""
         instances = (instance for run in self._runs.values() for instance in run["instances"])
-        return any(instance["state"] == "failed" and instance["reason"] in _NOT_OF_JOB for instance in instances)
+        return {instance["reason"] for instance in instances if instance["state"] == "failed"} & _NOT_OF_JOB
 
     def failures(self) -> Iterator[str]:
         """Yield a line for each instance that has failed, and the last lines of its errors."""
@@ -135,7 +172,9 @@ class RunResults:
                 attempt = instance["attempts"][-1] if instance["attempts"] else {}
                 code = f" {attempt['exit_code']}" if attempt.get("exit_code") else ""
                 message = f": {instance['message']}" if instance["message"] else ""
-                lines = self._log(address, "stderr").splitlines()[-LINES_MAX:] if attempt else []
+                lines = []
+                with suppress(Refused):  # an attempt that never started has no output
+                    lines = self._log(address, "stderr").decode(errors="replace").splitlines()[-LINES_MAX:]
                 yield "\n  ".join([f"{address} failed ({instance['reason']}{code}){message}", *lines])
             if run["state"] == "upstream_failed":
                 yield f"{job} did not start, because a job before it has failed"

@@ -10,9 +10,10 @@ from threading import Event
 from typing import Any, Final
 
 from agent.client import Client, Refused, path
-from agent.jobspec.errors import SpecError
+from agent.jobspec.errors import PluginError, SpecError
 from agent.jobspec.yaml_document import Node, Scalar, Sequence
-from agent.testing.case import Address, Case, EnvironmentVariable, Expectation, World, advised
+from agent.testing.accidents import expects_refusal, missing_items, not_compared, out_of_scope, unexpected_failure
+from agent.testing.case import Case, EnvironmentVariable, Expectation, advised
 from agent.testing.comparison import Comparison, Difference, time_of
 from agent.testing.compilation import Compilation
 from agent.testing.expected_values import COMPILED
@@ -52,6 +53,8 @@ def run_case(engine: Engine, index: JobIndex, case: Case) -> Outcome:
     """Run one test. Raises ClientError if the agent does not respond, or if no test may run there."""
     begin_s = time.monotonic()
     try:
+        if unused := out_of_scope(index, case):
+            return Outcome(case, State.FAILED, tuple(unused), took_s=time.monotonic() - begin_s)
         client = replace(engine.client, hosts=list(engine.client.hosts))
         with Sandbox(client, index, case) as sandbox:
             found = _carry_out(engine, index, case, sandbox, begin_s + case.timeout_s)
@@ -61,7 +64,7 @@ def run_case(engine: Engine, index: JobIndex, case: Case) -> Outcome:
                 found = replace(found, notes=(*found.notes, f"kept: project {sandbox.name}, folder {sandbox.folder}"))
     except SpecError as error:
         found = Outcome(case, State.ERROR, reason=errors_of(error))
-    except (NotPossible, ValueError) as error:
+    except (NotPossible, PluginError, ValueError, OverflowError) as error:
         found = Outcome(case, State.ERROR, reason=str(error))
     except Refused as error:
         if error.status in NOT_ALLOWED:
@@ -76,32 +79,41 @@ def _carry_out(engine: Engine, index: JobIndex, case: Case, sandbox: Sandbox, un
         sandbox.apply()
         submitted = sandbox.submit()
     except Refused as error:
-        return _of_refusal(case, error)
+        return _of_refusal(index, case, sandbox.folder, error)
     try:
         state, runs = _wait(engine, sandbox.client, submitted, until_s)
     except _TimedOut as error:
         return Outcome(case, State.FAILED, reason=f"the test has not ended within {case.timeout_s:g} s: {error}")
-    results = RunResults(sandbox.client, case.job, state, runs, sandbox.folder)
-    differences = _differences(index, case, sandbox.folder, results)
+    results = RunResults(sandbox.client, case.job, state, runs, sandbox.folder, sandbox.is_real)
+    differences = _differences(index, case, sandbox.folder, results) + unexpected_failure(case, state)
     executors, notes = _executors(index, sandbox, runs)
-    if not differences:
+    broken = results.breakdowns() - {_text_of(one.value) for one in case.expect if one.key == "reason"}
+    if not differences and not broken:
         return Outcome(case, State.PASSED, engine=executors, notes=tuple(notes))
-    state_of_test = State.ERROR if results.is_broken() else State.FAILED
+    state_of_test = State.ERROR if broken else State.FAILED
     return Outcome(case, state_of_test, tuple(differences), engine=executors, notes=(*results.failures(), *notes))
 
 
-def _of_refusal(case: Case, error: Refused) -> Outcome:
+def _of_refusal(index: JobIndex, case: Case, folder: str, error: Refused) -> Outcome:
     """Return the result of a test whose jobs an agent has refused: as expected, or not."""
     messages = [
         f"{problem['file']}:{problem['line']}:{problem['column']}: {problem['key']}: {advised(problem['message'])}"
         for problem in error.problems
         if problem["severity"] == "error"
     ] or [f"{error.detail} ({error.code})"]
-    expected = next((expectation for expectation in case.expect if expectation.key == "problems"), None)
-    if expected is None:
+    comparison = Comparison(folder)
+    problems = next((expectation for expectation in case.expect if expectation.key == "problems"), None)
+    if problems is None or (not expects_refusal(problems) and comparison.matches(problems.value, messages)):
         return Outcome(case, State.ERROR, reason="\n".join(messages))
-    comparison = Comparison()
-    comparison.compare(expected.value, messages, expected.path)
+    for expectation in case.expect:
+        if expectation is problems:
+            comparison.compare(expectation.value, messages, expectation.path)
+        elif expectation.is_default:
+            continue
+        elif expectation.address is None and expectation.key in COMPILED:
+            comparison.compare(expectation.value, Compilation(index, case, folder).value(expectation), expectation.path)
+        else:
+            comparison.differences.append(not_compared(expectation, "the job was refused, so nothing has run"))
     return Outcome(case, State.FAILED if comparison.differences else State.PASSED, tuple(comparison.differences))
 
 
@@ -138,7 +150,9 @@ def _waiting(client: Client, runs: Iterable[dict[str, Any]]) -> Iterator[str]:
 def _differences(index: JobIndex, case: Case, folder: str, results: RunResults) -> list[Difference]:
     comparison = Comparison(folder)
     compilation: Compilation | None = None
-    for expectation in case.expect:
+    missing = list(missing_items(index, case, results.items_of))
+    not_there = {difference.key for difference in missing}
+    for expectation in (part for whole in case.expect if whole.path not in not_there for part in results.parts(whole)):
         if expectation.key == "order":
             _compare_order(comparison, expectation, results)
         elif expectation.address is None and expectation.key in COMPILED:
@@ -146,7 +160,7 @@ def _differences(index: JobIndex, case: Case, folder: str, results: RunResults) 
             comparison.compare(expectation.value, compilation.value(expectation), expectation.path)
         else:
             comparison.compare(expectation.value, results.value(expectation), expectation.path)
-    return comparison.differences
+    return missing + comparison.differences
 
 
 def _compare_order(comparison: Comparison, expectation: Expectation, results: RunResults) -> None:
@@ -171,18 +185,18 @@ def _text_of(node: Node) -> str:
 
 def _executors(index: JobIndex, sandbox: Sandbox, runs: dict[str, dict[str, Any]]) -> tuple[str, list[str]]:
     """Return the executors of what has run for real, and notes on those that are not the ones of production."""
-    real = {address for address, given in sandbox.given.items() if given is World.REAL}
     used: dict[str, None] = {}
     notes = []
     for job in sandbox.jobs:
         wanted = {planned.name: planned.executor for planned in index.instances(job.spec.name)}
         for instance in runs.get(job.spec.name, {}).get("instances", ()):
             name, executor = instance["name"], instance["executor"]
-            if Address(job.spec.name, name) in real and instance["attempts"]:
+            if sandbox.is_real(job.spec.name, name) and instance["attempts"] and instance["items"] is None:
                 used[executor] = None
+                name = instance["item_of"] or name
                 if wanted.get(name, executor) != executor:
                     notes.append(f"note: {job.spec.name}/{name} ran with {executor}, not with {wanted[name]}")
-    return ", ".join(used), notes
+    return ", ".join(used), list(dict.fromkeys(notes))
 
 
 def _without_secrets(outcome: Outcome) -> Outcome:

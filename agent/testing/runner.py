@@ -114,7 +114,8 @@ class Runner:
             try:
                 given = given_for(self._index, jobs_of(self._index, case), case)
                 for address in (address for address, one in given.items() if one is World.REAL):
-                    found |= {one.executor for one in self._index.instances(address.job) if one.name == address.name}
+                    name = self._index.in_job(address.job, address.name)
+                    found |= {one.executor for one in self._index.instances(address.job) if one.name == name}
             except (SpecError, PluginError):
                 continue  # an error of the test, which tells it
         return found

@@ -14,7 +14,7 @@ from agent.errors import PrimeError
 from agent.project.folder import Folder
 from agent.project.requests import job_body, project_body
 from agent.runtable.dependencies import JobKey, reached
-from agent.testing.case import FILE, HTTP, Address, Case, Given, Result, Scope, Secret, World, in_folder
+from agent.testing.case import FILE, HTTP, Address, Case, Given, Result, Scope, Secret, World, in_folder, with_texts
 from agent.testing.job_index import IndexedJob, JobIndex
 
 KEEP_S: Final = 3600
@@ -43,11 +43,14 @@ def jobs_of(index: JobIndex, case: Case) -> list[IndexedJob]:
 def given_for(index: JobIndex, jobs: Iterable[IndexedJob], case: Case) -> dict[Address, Given]:
     """Return what a test says of the instances and HTTP dependencies of its jobs, each with its job.
 
-    The nearest address counts: that of an instance before that of its job, and `all` last.
+    The nearest address counts: that of an instance before that of its job, and `all` last. Items of
+    `for_each` are included only if the test names them.
     """
     found = {}
     for job in jobs:
         names = [planned.name for planned in index.instances(job.spec.name)]
+        named = (address.name for address in case.given if address.job == job.spec.name)
+        names += [name for name in named if index.in_job(job.spec.name, name) != name]
         names += [f"{HTTP}{one.http.name}" for one in job.spec.dependencies if one.http is not None]
         for name in names:
             addresses = [Address(job.spec.name, name), Address("", name)]
@@ -81,6 +84,11 @@ class Sandbox:
         """Delete the project, which ends its runs."""
         if not self.keeps:
             self.client.delete(path("tests", self.name))
+
+    def is_real(self, job: str, instance: str) -> bool:
+        """Return whether an instance does its work. An item that the test does not name behaves as its task."""
+        task = Address(job, self._index.in_job(job, instance))
+        return self.given.get(Address(job, instance), self.given.get(task)) is World.REAL
 
     def apply(self) -> None:
         """Apply the jobs of the test, with all that they need.
@@ -133,7 +141,7 @@ class Sandbox:
             "exit_code": result.exit_code,
             "output": self._text(result.output),
             "errors": self._text(result.errors),
-            "outputs": result.outputs,
+            "outputs": with_texts(result.outputs, self._text),
             "files": {name: self._text(text) for name, text in result.files.items()},
             "takes_s": result.takes_s,
         }

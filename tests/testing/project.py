@@ -65,6 +65,16 @@ def make_project(root: Path, tests: str = "") -> Path:
     return root
 
 
+def with_items(root: Path, values: str = "[de, fr]") -> None:
+    """Give the task of `orders` an item for each value, and let its hook read their results."""
+    job = root / "jobs/orders/job.yaml"
+    text = job.read_text().replace("  window:", f"  for_each: {{values: {values}}}\n  window:")
+    results = "range .tasks.load.results }}{{ .item }}={{ .outputs.rows }} {{ end"
+    job.write_text(
+        text.replace(".orders", ".{{ .item }}").replace(".tasks.load.outputs.rows }} rows", f"{results} }}}}rows")
+    )
+
+
 def commit(root: Path) -> None:
     """Put the project under git, and commit everything."""
     identity = ("-c", "user.name=me", "-c", "user.email=me@example.com")

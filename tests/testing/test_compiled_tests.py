@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.terminal import Answer, prime
-from tests.testing.project import make_project
+from tests.testing.project import make_project, with_items
 
 GIVEN = "with: {secrets: {PASSWORD: open sesame}}"
 
@@ -116,9 +116,68 @@ def test_an_instance_for_one_value_of_a_list_has_its_number(tmp_path: Path) -> N
         "  expect: {/load.1: {config: {TABLE: sales.fr}}, /load.0: {config: {TABLE: sales.de}}}\n"
         f"- name: b\n  scope: none\n  {GIVEN}\n  expect: {{/load.2: {{config: {{TABLE: x}}}}}}\n",
     )
-    job = tmp_path / "jobs/orders/job.yaml"
-    text = job.read_text().replace("  window:", "  for_each: {values: [de, fr]}\n  window:")
-    job.write_text(text.replace(".orders", ".{{ .item }}"))
+    with_items(tmp_path)
     one, two = prime("test", "-o", "json", folder=tmp_path).json()["tests"]
     assert (one["state"], two["state"]) == ("passed", "error"), one
     assert "2 values" in two["reason"]
+
+
+@pytest.mark.parametrize(
+    ("more", "keys"),
+    [
+        ("expect: {/load: {config: {TABLE: {has: sales}}}}", []),
+        ("expect: {/load: {config: {TABLE: {lacks: fr}}}}", ["/load.1.config.TABLE"]),
+        ("expect: {/load: {config: {TABLE: {has: '{{ .item }}'}}}}", []),
+        (
+            "given: {/load: {outputs: {rows: 1}}, /load.1: {outputs: {rows: 2}}}\n"
+            "  expect: {/shell: {config: {SCRIPT: echo de=1 fr=2 rows}}}",
+            [],
+        ),
+        ("given: {/load.2: {}}\n  expect: {problems: null}", ["given./load.2"]),
+        (
+            "given: {report/shell: {}, http:rates: met}\n  expect: {problems: null}",
+            ["given.report/shell", "given.http:rates"],
+        ),
+        ("expect: {report/shell: {config: {SCRIPT: {has: echo}}}}", ["report/shell.config"]),
+    ],
+)
+def test_all_that_a_test_names_is_used_also_of_items(tmp_path: Path, more: str, keys: list[str]) -> None:
+    with_items(make_project(tmp_path, f"- name: a\n  scope: none\n  {GIVEN}\n  {more}\n"))
+    [test] = prime("test", "-o", "json", folder=tmp_path).json()["tests"]
+    assert (test["state"], [found["key"] for found in test["differences"]]) == ("failed" if keys else "passed", keys)
+
+
+def test_an_item_that_cannot_be_rendered_is_a_problem(tmp_path: Path) -> None:
+    with_items(make_project(tmp_path, f"- name: a\n  scope: none\n  {GIVEN}\n  expect: {{problems: null}}\n"))
+    (tmp_path / "jobs/orders/assets/query.sql").write_text("{{ .item.name }}")
+    assert prime("test", "-o", "json", folder=tmp_path).json()["failed"] == 1
+
+
+@pytest.mark.parametrize("given", ["/load: fails", "/load.0: met", "/load.01: {}", "/shell.0: {}"])
+def test_a_given_that_no_instance_can_have_is_an_error_of_the_file(tmp_path: Path, given: str) -> None:
+    with_items(make_project(tmp_path, f"- {{name: a, given: {{{given}}}}}\n"))
+    [error] = prime("job", "validate", "jobs/orders/job.test.yaml", "-o", "json", folder=tmp_path).json()["errors"]
+    assert error["key"] == f"tests[0].given.{given.partition(':')[0]}"
+
+
+@pytest.mark.parametrize(
+    ("text", "place"),
+    [
+        ('{"version": 3, "name": "my orders!", "owner": "me", "task": {"name": "shell"}}', "job.yaml:1:24: name: "),
+        ('{"version": 3, "name": "orders"', "jobs/orders/job.yaml:2:1"),
+        ("{version: 3, name: report, owner: me, task: {name: shell}}", "jobs/report/job.yaml"),
+    ],
+)
+def test_a_job_without_a_usable_name_is_reported_with_its_own_error(tmp_path: Path, text: str, place: str) -> None:
+    make_project(tmp_path, "- {name: a}\n")
+    (tmp_path / "jobs/orders/job.yaml").write_text(text)
+    done = prime("test", folder=tmp_path)
+    assert (done.code, place in done.err) == (2, True), done.err
+
+
+@pytest.mark.parametrize(
+    ("at", "ticks"), [("0002-01-01T00:00:00Z", "2026-01-02T02:00:00Z"), ("9998-12-31T23:59:59Z", "null")]
+)
+def test_the_first_and_the_last_year_can_be_tested(tmp_path: Path, at: str, ticks: str) -> None:
+    test = outcome(tmp_path, f"{{ticks: {ticks}}}", f"at: {at}")
+    assert (test["state"], test["differences"]) == ("passed", []), test

@@ -16,10 +16,12 @@ import pytest
 from agent.client import Client
 from agent.project.folder import load_folder
 from agent.testing.case_files import read_tests
+from agent.testing.comparison import OPERATORS
+from agent.testing.expected_values import OF_INSTANCE, OF_RUN, OF_TEST
 from agent.testing.sandbox import NotPossible, Sandbox
 from tests.cli.terminal import prime
 from tests.e2e.agents import PROGRAM, AgentProcess
-from tests.testing.project import make_project
+from tests.testing.project import make_project, with_items
 
 pytestmark = pytest.mark.e2e
 SECRET = "with: {secrets: {PASSWORD: open sesame}}"
@@ -173,6 +175,21 @@ def test_a_job_that_the_agent_cannot_run_is_an_error_and_no_failure(folder: Path
     assert (done.code, done.json()["errors"]) == (1, 1), done.out
 
 
+def test_the_folder_of_the_test_is_known_in_given_outputs(folder: Path) -> None:
+    rows = "outputs: {rows: ['{{ .test.dir }}/a']}"
+    [found] = outcomes(
+        folder, f"- {{name: a, {SECRET}, given: {{/load: {{{rows}}}}}, expect: {{/load: {{{rows}}}}}}}\n"
+    )
+    assert (found["state"], found["differences"]) == ("passed", [])
+
+
+def test_a_breakdown_is_not_the_failure_that_a_test_expects(folder: Path) -> None:
+    tests = {"any": "expect: failed", "named": "expect: {state: failed, reason: queue_timeout}"}
+    write_tests(folder, tests, "given: {/load: real}")
+    append_to_job(folder, "behavior: {queue_timeout: 1s}\nmetadata: {scheduler: {constraints: {place: moon}}}\n")
+    assert results(folder) == {"any": ("error", []), "named": ("passed", [])}
+
+
 def test_a_secret_from_the_environment_is_used_and_never_shown(folder: Path) -> None:
     test = """
 - name: a
@@ -205,6 +222,159 @@ def test_an_agent_that_allows_no_tests_refuses_them(tmp_path: Path, tmp_path_fac
         assert (done.code, "tests_not_allowed" in done.err) == (4, True), done.err
     finally:
         agent.leave()
+
+
+# -- no test passes by accident ----------------------------------------------------------------------------------------
+
+RIGHT_AND_WRONG = {
+    "state": ("failed", "success"),
+    "reason": ("exit_code", "timeout"),
+    "window": ("{start: 2026-03-01}", "{start: 2026-03-02}"),
+    "ticks": ("2026-03-02T02:00:00Z", "2026-03-03T02:00:00Z"),
+    "awaits": ("null", "{report: 2026-03-02}"),
+    "sources": ("null", "[toy://raw]"),
+    "destination": ("toy://sales.orders", "toy://raw.orders"),
+    "problems": ("null", "{has: secret}"),
+    "order": ("[/load, /shell]", "[/shell, /load]"),
+    "notifications": ("{has: {event: failure}}", "{has: {event: success}}"),
+    "file:out": ("done", "undone"),
+    "orders.state": ("failed", "success"),
+    "orders.reason": ("exit_code", "null"),
+    "/load.state": ("success", "skipped"),
+    "/load.reason": ("null", "oom"),
+    "/load.exit_code": ("0", "1.."),
+    "/load.attempts": ("1", "2"),
+    "/load.outputs": (f"{{id: {10**30 + 1}}}", f"{{id: {10**30}}}"),
+    "/load.output": ("{has: loaded}", "{has: lost}"),
+    "/load.errors": ("{lacks: fatal}", "{lacks: slow}"),
+    "/load.config": ("{TABLE: {text: ' sales.orders'}}", "{TABLE: {text: orders}}"),
+    "/load.assets": ("{query.sql: {has: select}}", "{query.sql: null}"),
+}
+"""A value that holds and one that does not, for each key of `expect`."""
+
+
+def results(folder: Path) -> dict[str, tuple[str, list[str]]]:
+    """Return the state and the keys of the differences of all tests, by name."""
+    tests = prime("test", "-o", "json", folder=folder).json()["tests"]
+    return {test["name"]: (test["state"], keys(test)) for test in tests}
+
+
+def write_tests(folder: Path, tests: dict[str, str], defaults: str = "") -> None:
+    lines = "".join(f"- {{name: {name}, {text}}}\n" for name, text in tests.items())
+    make_project(folder, f"{lines}{SECRET}\n{defaults}\n")
+
+
+def append_to_job(folder: Path, text: str) -> None:
+    with (folder / "jobs/orders/job.yaml").open("a") as file:
+        file.write(text)
+
+
+def test_each_key_and_each_operator_has_a_wrong_value_here() -> None:
+    named = {*OF_TEST, *(f"orders.{key}" for key in OF_RUN), *(f"/load.{key}" for key in OF_INSTANCE), "file:out"}
+    assert RIGHT_AND_WRONG.keys() == named
+    assert [
+        name for name in OPERATORS if not any(f"{{{name}: " in wrong for _, wrong in RIGHT_AND_WRONG.values())
+    ] == []
+
+
+def test_each_key_and_each_operator_fails_for_a_wrong_value(folder: Path) -> None:
+    def expect(side: int) -> str:
+        found: dict[str, list[str]] = {"": [], "orders": [], "/load": []}
+        for path, values in RIGHT_AND_WRONG.items():
+            subject, _dot, key = path.rpartition(".")
+            found[subject].append(f"'{key}': {values[side]}")
+        own = found.pop("") + [f"{subject}: {{{', '.join(parts)}}}" for subject, parts in found.items()]
+        return f"expect: {{{', '.join(own)}}}"
+
+    load = f"{{output: loaded, errors: slow, outputs: {{rows: 1, id: {10**30 + 1}}}, files: {{out: done}}, takes: 5ms}}"
+    write_tests(folder, {"right": expect(0), "wrong": expect(1)}, f"given: {{/load: {load}, /shell: {{exit_code: 3}}}}")
+    append_to_job(folder, "behavior: {notify: [{on: failure, channels: ['slack://#alerts']}]}\n")
+    found = results(folder)
+    state, different = found["wrong"]
+    assert (found["right"], state) == (("passed", []), "failed")
+    assert [path for path in RIGHT_AND_WRONG if not any(key.startswith(path) for key in different)] == []
+
+
+def test_a_failed_run_fails_a_test_that_expects_no_failure_anywhere(folder: Path) -> None:
+    silent = ["/load: {output: loaded}", "/load: {exit_code: 0..3}", "notifications: {lacks: {event: success}}"]
+    aware = ["/load: failed", "/shell: upstream_failed", "/load: {exit_code: 3}", "reason: exit_code", "orders: failed"]
+    tests = {f"t{number}": f"expect: {{{text}}}" for number, text in enumerate(silent + aware)}
+    write_tests(folder, tests, "given: {/load: {output: loaded, exit_code: 3}}")
+    assert list(results(folder).values()) == [("failed", ["state"])] * len(silent) + [("passed", [])] * len(aware)
+
+
+def test_what_is_outside_the_scope_fails_a_test_unless_it_is_a_default(folder: Path) -> None:
+    tests = {
+        "default": "given: {all: real}",
+        "instance": "given: {report/shell: {exit_code: 1}}",
+        "request": "given: {http:rates: fails}",
+        "expectation": "expect: {report: {reason: null}, report/shell: {output: null}}",
+    }
+    write_tests(folder, tests, "given: {/load: {outputs: {rows: 1}}, report/shell: {}, http:rates: met}")
+    assert results(folder) == {
+        "default": ("passed", []),
+        "instance": ("failed", ["given.report/shell"]),
+        "request": ("failed", ["given.http:rates"]),
+        "expectation": ("failed", ["report.reason", "report/shell.output"]),
+    }
+
+
+def test_of_a_refused_job_only_what_needs_no_run_is_compared(folder: Path) -> None:
+    make_project(
+        folder,
+        """
+- {name: refused, expect: {problems: {has: PASSWORD}, ticks: 2026-03-02T02:00:00Z}}
+- {name: more, expect: {problems: {has: PASSWORD}, ticks: 2026-03-03, /load: {output: x}}}
+- {name: unaware, expect: {problems: {lacks: TABLE}}}
+""",
+    )
+    assert results(folder) == {
+        "refused": ("passed", []),
+        "more": ("failed", ["ticks", "/load.output"]),
+        "unaware": ("error", []),
+    }
+
+
+def test_items_are_given_and_expected_one_by_one_or_through_their_task(folder: Path) -> None:
+    real, replaced = "{output: {has: sales.de}}", "{output: replaced, outputs: {rows: 9}}"
+    tests = {
+        "one replaced": f"given: {{/load: real, /shell: real, /load.1: {replaced}}},"
+        f" expect: {{/load.0: {real}, /load.1: {replaced},"
+        " /shell: {output: de=3 fr=9 rows}, /load: {attempts: 1, exit_code: 0}, order: [/load, /shell]}",
+        "one real": f"given: {{/load.0: real}}, expect: {{/load.0: {real}, /load.1: {{output: usual}}}}",
+        "one fails": "given: {/load.1: {exit_code: 4}},"
+        " expect: {/load: failed, /load.0: success, /load.1: {exit_code: 4}, /load.2: {state: null}}",
+        "each": "given: {/load.1: {output: odd, outputs: {rows: 1}}}, expect: {/load: {output: {lacks: odd}}}",
+        "beyond": "given: {/load.2: {exit_code: 1}}, expect: {/load.3: {output: null}}",
+    }
+    write_tests(folder, tests, "given: {/load: {output: usual, outputs: {rows: 3}}}")
+    with_items(folder)
+    assert results(folder) == {
+        "one replaced": ("passed", []),
+        "one real": ("passed", []),
+        "one fails": ("passed", []),
+        "each": ("failed", ["/load.1.output"]),
+        "beyond": ("failed", ["given./load.2", "/load.3.output"]),
+    }
+
+
+def test_a_task_with_an_empty_list_has_done_nothing(folder: Path) -> None:
+    tests = {"a": "expect: {/load: {state: skipped, attempts: 0}}", "b": "expect: {/load: {output: {lacks: x}}}"}
+    write_tests(folder, tests)
+    with_items(folder, """'{{ "" }}'""")
+    assert results(folder) == {"a": ("passed", []), "b": ("failed", ["/load.output"])}
+
+
+def test_a_command_that_is_never_met_times_out_after_its_given_results(folder: Path) -> None:
+    tests = {
+        "fails": "given: {/export: fails}, expect: {state: skipped, /export: {reason: timeout, attempts: 1}}",
+        "twice": "given: {/export: [{exit_code: 1}, {exit_code: 2}]}, expect: {/export: {attempts: 2, exit_code: 2}}",
+        "late": "given: {/export: [{exit_code: 1}, {}]}, expect: {state: success, /export: {attempts: 2}}",
+        "met": "given: {/export: met}",
+    }
+    write_tests(folder, tests, "given: {/load: {outputs: {rows: 1}}}")
+    append_to_job(folder, "dependencies: [{command: {name: export, run: 'false'}, timeout: 6h, on_failure: skip}]\n")
+    assert results(folder) == dict.fromkeys(tests, ("passed", []))
 
 
 class Cluster:
@@ -255,6 +425,15 @@ def test_settings_of_other_agents_on_this_host_do_not_count(tmp_path: Path) -> N
     database = tmp_path / "runs.db"
     done = prime("test", folder=folder, env={"PRIME_DATABASE": f"sqlite:///{database}", "PRIME_SLOTS": "none"})
     assert (done.code, database.exists()) == (0, False), done.err
+
+
+def test_modules_in_the_project_folder_do_not_replace_those_of_prime(tmp_path: Path) -> None:
+    folder = make_project(tmp_path / "project", f"- name: a\n  job: report\n  {SECRET}\n")
+    (folder / "executors").mkdir()
+    for name in ("agent.py", "transport.py", "executors/__init__.py", "calendar.py"):
+        (folder / name).write_text("raise SystemExit(9)\n")
+    done = prime("test", folder=folder)
+    assert done.code == 0, done.err
 
 
 def test_an_agent_that_does_not_start_says_why(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
