@@ -50,7 +50,8 @@ class RunBody(Request, frozen=True):
     - `reason`: why, for the audit log of the run.
     - `given`: only for tests: the results of instances that are not executed, by `JOB/INSTANCE`. A list has one result
       for each attempt, and the last one is used for all further attempts. `real` executes the instance. Instances
-      without an entry succeed, or get the result of `all`. `JOB/http:NAME` can be `met`, `fails` or `real`.
+      without an entry succeed, or get the result of `all`. `JOB/http:NAME` and a command that the job
+      depends on can be `met`, `fails` or `real`. An item of `for_each`, `JOB/TASK.0`, takes precedence over its task.
     """
 
     scheduled_at: Moment | None = None

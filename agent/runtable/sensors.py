@@ -60,10 +60,10 @@ def after_try(run: Run, sensor: Instance, now_ms: int) -> tuple[InstanceState, R
     if verdict(run) in {InstanceState.UPSTREAM_FAILED, InstanceState.SKIPPED}:
         return InstanceState.SKIPPED, None, "another dependency of the run was not met"
     last = sensor.last
-    if now_ms < sensor.until_ms:
+    tries = sensor.number - sensor.clears
+    if now_ms < sensor.until_ms and not 0 < sensor.plan.sensor.tries_max <= tries:
         assert last is not None
         return InstanceState.UP_FOR_RETRY, last.reason, last.message
-    tries = sensor.number - sensor.clears
     found = f": {last.message}" if tries and last is not None and last.message else ""
     message = f"not met in time, after {tries} tr{'y' if tries == 1 else 'ies'}{found}"
     return InstanceState.SKIPPED if sensor.plan.sensor.skips else InstanceState.FAILED, Reason.TIMEOUT, message

@@ -313,3 +313,13 @@ def test_a_wait_of_a_task_is_explained_and_ends_with_the_time_of_its_run(driver:
     driver.pass_time(HOUR_MS)
     driver.pass_time(0)
     assert driver.run().reason is Reason.TIMEOUT
+
+
+def test_the_time_of_a_command_in_a_test_is_over_after_its_last_try(driver: Driver) -> None:
+    plan = SensorPlan(MINUTE_MS, HOUR_MS, tries_max=2)
+    driver.submit(InstancePlan("file", InstanceKind.SENSOR, "shell", executor="mock", sensor=plan), task())
+    driver.go("file", Reason.EXIT_CODE, exit_code=1)
+    assert driver.states()["file"] is InstanceState.UP_FOR_RETRY
+    driver.pass_time(MINUTE_MS)
+    driver.go("file", Reason.EXIT_CODE, exit_code=1)
+    assert (driver.run().state, driver.run().reason) == (RunState.UPSTREAM_FAILED, Reason.TIMEOUT)
