@@ -36,4 +36,6 @@ ALERT_DETAILS: Final = 4  # notifications have the exit code
 
 LONG_INTEGERS: Final = 4  # the default of an `integer` param may exceed 64 bits
 
+GIVEN_RESULTS: Final = 4  # tests give results to single items, and limit the tries of a command
+
 NEWEST: Final = 4  # the highest level that this program understands
