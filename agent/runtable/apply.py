@@ -207,6 +207,7 @@ def _touch(table: Table, *run_ids: str) -> tuple[FinishedRun, ...]:
             continue
         todo += past.settle(table, run)
         gates.settle(table, run)
+        todo += concurrency.settle(table, run)
         lifecycle.settle(table, run)
         notifications.check_slas(table, run)
         ended = lifecycle.finish_if_over(table, run)

@@ -16,6 +16,11 @@ exactly that run.
 
 A held run waits for its queue time-out at most (P1). Its own time begins when it becomes active, or once its gates are
 open if it has any. The first in the queue starts as soon as its own limit allows; later ones never overtake it.
+
+An active run that only waits for its dependencies *lends* its place (`Run.lends`), because it may wait for the result
+of another run of its job. It does not count against a run of an earlier tick, nor against a retried one, and these pass
+the queue to use its place. Its gates and sensors go on. If the place is in use when they are met, the run is held
+again, as the first in the queue. So the limit holds for hooks and tasks.
 """
 
 from __future__ import annotations
@@ -24,9 +29,10 @@ from collections.abc import Iterable, Sequence
 from itertools import takewhile
 from typing import Final
 
-from agent.runtable import gates, levels, lifecycle
+from agent.runtable import gates, levels, lifecycle, sensors
 from agent.runtable.dependencies import JobKey
 from agent.runtable.model import Audit, InstanceState, Overlap, Reason, Run, RunState
+from agent.runtable.places import Places
 from agent.runtable.table import Table
 from agent.util.text import listed
 
@@ -45,8 +51,11 @@ def job_of(run: Run) -> JobKey:
 
 def may_start(table: Table, run: Run) -> bool:
     """Return whether a run that is not in the table yet could start now."""
-    active, held = table.concurrency.active(job_of(run)), table.concurrency.held(job_of(run))
-    return not is_limited(run) or (not held and len(active) < run.max_active)
+    if not is_limited(run):
+        return True
+    places = Places(table, job_of(run))
+    cancels = run.overlap is Overlap.CANCEL_PREVIOUS and not run.retried
+    return places.is_free(run.max_active) or (not cancels and places.is_lent_to(run))
 
 
 def queue_is_full(table: Table, run: Run, *, returns: bool = False) -> bool:
@@ -79,27 +88,74 @@ def accept(table: Table, run: Run) -> list[str]:
 
 def bring_back(table: Table, run: Run) -> None:
     """Put a run that had ended back into the table. Gates that were not open wait again."""
-    run.held = False
+    run.held, run.lends, run.retried = False, False, table.rows.level >= levels.SENSORS_YIELD
     if run.behind or may_start(table, run):
         _start(table, run)
     else:
         _hold(table, run)
 
 
+def give_back(table: Table, run: Run) -> None:
+    """Take its place, or its place in the queue, from a run that waits for its past again."""
+    _start(table, run)
+
+
+def settle(table: Table, run: Run) -> list[str]:
+    """Let a run lend its place while it waits for its dependencies, and take it back for its work.
+
+    Returns the ids of the held runs that this has started.
+    """
+    if table.rows.level < levels.SENSORS_YIELD or run.behind:
+        return []
+    if run.held:
+        changed = Places(table, job_of(run)).is_lent_to(run)
+    elif run.lends:
+        changed = _is_met(run) and not _take_place(table, run)
+    else:
+        changed = run.lends = _only_waits(run)
+    return start_held(table, job_of(run)) if changed else []
+
+
+def _only_waits(run: Run) -> bool:
+    """Return whether a run waits for its dependencies, and has done no work since it was accepted or brought back."""
+    if run.ending or run.started_at_ms is not None:
+        return False
+    waits = any(gate.waits for gate in run.gates) or sensors.verdict(run) is InstanceState.PENDING
+    return waits and not is_at_work(run)
+
+
+def is_at_work(run: Run) -> bool:
+    """Return whether a hook or the task of a run is under way, or waits for a slot or a retry."""
+    return any(not (i.plan.sensor or i.final or i.state is InstanceState.PENDING) for i in run.instances)
+
+
+def _is_met(run: Run) -> bool:
+    return run.begun and sensors.verdict(run) is InstanceState.SUCCESS
+
+
+def _take_place(table: Table, run: Run) -> bool:
+    """Let a run that has lent its place begin its work, or hold it. Return whether it has its place."""
+    if not is_limited(run) or Places(table, job_of(run)).working < run.max_active:
+        run.lends = False
+        return True
+    if run.ending:  # its last command has succeeded while it was being stopped; there is nothing to tear down
+        lifecycle.end_early(table, run, Reason.CANCELLED, teardown=True)
+    else:
+        _hold(table, run)
+    return False
+
+
 def start_held(table: Table, job: JobKey) -> list[str]:
     """Start held runs of a job, in order, while there is room. Return their ids."""
     started = []
-    while (first := next(iter(table.concurrency.held(job)), None)) is not None:
-        run = table.rows.runs[first]
-        if len(table.concurrency.active(job)) >= run.max_active:
-            break
+    while table.concurrency.held(job) and (run := Places(table, job).next_held()) is not None:
         _start(table, run)
-        started.append(first)
+        started.append(run.id)
     return started
 
 
 def _start(table: Table, run: Run) -> None:
-    run.held = False
+    run.held = run.lends = False
     run.state = RunState.RUNNING if any(instance.attempts for instance in run.instances) else RunState.QUEUED
     gates.start_time(run, table.rows.time_ms)
     table.add_run(run)
@@ -132,6 +188,8 @@ def describe_limit(table: Table, run: Run) -> str:
 def _hold(table: Table, run: Run) -> None:
     run.held, run.state = True, RunState.QUEUED
     run.deadline_ms = table.rows.time_ms + run.queue_timeout_ms
+    if table.rows.level >= levels.SENSORS_YIELD:
+        table.rows.runs.pop(run.id, None)  # the row becomes the last, as a restart derives the queue from their order
     table.add_run(run)
 
 

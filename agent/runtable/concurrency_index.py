@@ -11,19 +11,27 @@ _EMPTY: Final[dict[str, None]] = {}
 
 
 class ConcurrencySlots:
-    """The ids of each job's unfinished runs, in order of acceptance. A run that was brought back comes last."""
+    """The ids of each job's unfinished runs, in order of acceptance. A run that was brought back comes last.
+
+    Held runs that have lent their place come before the other held ones.
+    """
 
     def __init__(self) -> None:
         """Create an empty index."""
         self._active: dict[JobKey, dict[str, None]] = {}
         self._held: dict[JobKey, dict[str, None]] = {}
         self._behind: dict[JobKey, dict[str, None]] = {}
+        self._owed: set[str] = set()  # the held runs that have lent their place
 
     def add(self, run: Run) -> None:
         """Add a run, or move it to its present kind. It becomes the last of that."""
         kind = self._behind if run.behind else self._held if run.held else self._active
         self._drop(run, besides=kind)
-        kind.setdefault((run.project, run.job), {}).setdefault(run.id)
+        key = (run.project, run.job)
+        kind.setdefault(key, {}).setdefault(run.id)
+        if run.held and run.lends and run.id not in self._owed:
+            self._owed.add(run.id)
+            kind[key] = dict.fromkeys(sorted(kind[key], key=lambda run_id: run_id not in self._owed))
 
     def remove(self, run: Run) -> None:
         """Remove a run that has left the table."""
@@ -31,6 +39,8 @@ class ConcurrencySlots:
 
     def _drop(self, run: Run, besides: dict[JobKey, dict[str, None]] | None = None) -> None:
         key = (run.project, run.job)
+        if besides is not self._held:
+            self._owed.discard(run.id)
         for kind in (self._active, self._held, self._behind):
             queue = kind.get(key)
             if queue is not None and kind is not besides:

@@ -27,6 +27,7 @@ from agent.runtable.model import (
     TableImage,
 )
 from agent.runtable.notification_rows import EventState
+from agent.runtable.places import Places
 from agent.runtable.ready_queue import need_of
 from agent.runtable.replay_index import Replaying
 from agent.runtable.replay_rows import PARALLEL_MAX, Replay
@@ -83,6 +84,7 @@ def _check_run(run: Run) -> None:
     any_attempt = any(i.attempts for i in run.instances)
     assert run.state is RunState.RUNNING or run.held or not any_attempt, f"{where}: queued, with attempts"
     _check_held(run)
+    assert not (run.lends and concurrency.is_at_work(run)), f"{where}: works, and lends its place (R2)"
     earlier: set[str] = set()
     for instance in run.instances:
         _check_instance(run, instance)
@@ -244,12 +246,10 @@ def _check_concurrency(table: Table, fresh: Table) -> None:
     for job in {(run.project, run.job) for run in table.rows.runs.values()}:
         active, held = table.concurrency.active(job), list(table.concurrency.held(job))
         assert held == list(fresh.concurrency.held(job)), f"{job}: the line has another order after a restart"
-        most = [
-            table.rows.runs[run_id].max_active for run_id in active if concurrency.is_limited(table.rows.runs[run_id])
-        ]
-        assert len(most) < len(active) or len(active) <= max(most, default=0), f"{job}: more than its limits allow (R2)"
-        if held:
-            assert len(active) >= table.rows.runs[held[0]].max_active, f"{job}: waits for a place that is free (P1)"
+        working = [table.rows.runs[run_id] for run_id in active if not table.rows.runs[run_id].lends]
+        most = [run.max_active for run in working if concurrency.is_limited(run)]
+        assert len(most) < len(working) or len(most) <= max(most, default=0), f"{job}: more than its limits allow (R2)"
+        assert Places(table, job).next_held() is None, f"{job}: waits for a place that is free or lent (P1)"
 
 
 def _check_waiting(table: Table) -> None:

@@ -395,6 +395,9 @@ class Run(Row):
         max_active, overlap: the concurrency limit of its job when it was accepted; 0 = none.
         held: it waits because its job has enough active runs (`concurrency.py`), until `deadline_ms` at most. The run's
             own time has not begun.
+        lends: it waits for its dependencies, and earlier and retried runs may use its place (`concurrency.py`). A held
+            run that lends waits to get its place back.
+        retried: an operator has brought it back after its end.
         gates: what it waits for before any of its instances starts.
         pipeline, replay: the pipeline it belongs to, and the replay that created it; "" = none.
         started_at_ms: when its first work began, counted from its last return if it had ended before.
@@ -449,6 +452,8 @@ class Run(Row):
     alarms: tuple[str, ...] = ()
     overtaken: bool = False
     unsent: tuple[Unsent, ...] = ()
+    lends: bool = False
+    retried: bool = False
 
     def instance(self, name: str) -> Instance | None:
         """Return the instance with this name."""

@@ -72,7 +72,7 @@ def close_again(table: Table, returned: Collection[Run]) -> list[str]:
         allowed = bool(later.gates) and later.gates[0].plan.kind is GateKind.PAST and not later.behind
         if allowed and not later.ending and (later.id in ids or not later.begun):
             gates.close(later, 0, table.rows.time_ms)
-            concurrency.bring_back(table, later)
+            concurrency.give_back(table, later)
             changed += [later.id, *concurrency.start_held(table, concurrency.job_of(later))]
     return changed
 

@@ -33,6 +33,8 @@ def late_from_ms(run: Run) -> int | None:
     """Return when a queued run counts as late, or None if it never does: no schedule has created it, or it waits."""
     if run.origin is not Origin.SCHEDULE or run.state is not RunState.QUEUED or _waits(run):
         return None
+    if run.lends:  # it has waited for its place only since its dependencies were met
+        return run.deadline_ms - run.queue_timeout_ms + LATE_MS
     could_start_ms = (instance.since_ms for instance in run.instances if instance.state is InstanceState.SCHEDULED)
     return next(could_start_ms, run.created_at_ms) + LATE_MS
 

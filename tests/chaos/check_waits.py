@@ -71,7 +71,7 @@ class WaitChecks:
     def _limit(self, table: Table, job: tuple[str, str]) -> None:
         runs = [run for run in table.rows.runs.values() if (run.project, run.job) == job]
         most = max((run.max_active for run in runs), default=0)
-        given = [run.id for run in runs if not run.held and any(one.attempts for one in run.instances)]
+        given = [run.id for run in runs if not (run.held or run.lends) and any(one.attempts for one in run.instances)]
         if len(given) > most:
             raise Violation(f"as many of a job as there may be (R2): {given} of {job}, which may have {most}")
 

@@ -27,6 +27,7 @@ from agent.runtable.model import (
     Reason,
     RetryPolicy,
     Run,
+    SensorPlan,
     TriggerRule,
 )
 from agent.runtable.notification_rows import NotificationRule
@@ -45,6 +46,14 @@ def task(name: str = "bq2bq", after: tuple[str, ...] = (), **fields: object) -> 
 def hook(name: str, kind: InstanceKind, after: tuple[str, ...] = (), **fields: object) -> InstancePlan:
     """A hook's plan."""
     return _plan(name, kind, after, fields)
+
+
+def sensor(
+    name: str = "file", every_ms: int = 60_000, within_ms: int = HOUR_MS, *, skips: bool = False
+) -> InstancePlan:
+    """A sensor's plan."""
+    plan = SensorPlan(every_ms, within_ms, skips)
+    return InstancePlan(name, InstanceKind.SENSOR, "shell", executor="mock", sensor=plan)
 
 
 def _plan(name: str, kind: InstanceKind, after: tuple[str, ...], fields: dict[str, object]) -> InstancePlan:

@@ -22,7 +22,7 @@ from agent.runtable.plan_validation import well_formed
 from agent.runtable.sensors import TRY_MS
 from agent.runtable.table import Table
 from agent.service.retry_selection import to_retry, with_companions
-from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, mentions, task
+from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, mentions, sensor, task
 from tests.runtable.scheduling import Scheduling
 
 MINUTE_MS = 60_000
@@ -31,13 +31,6 @@ MINUTE_MS = 60_000
 @pytest.fixture
 def driver() -> Driver:
     return Driver().found()
-
-
-def sensor(
-    name: str = "file", every_ms: int = MINUTE_MS, within_ms: int = HOUR_MS, *, skips: bool = False
-) -> InstancePlan:
-    plan = SensorPlan(every_ms, within_ms, skips)
-    return InstancePlan(name, InstanceKind.SENSOR, "shell", executor="mock", sensor=plan)
 
 
 def full_job() -> tuple[InstancePlan, ...]:
