@@ -26,6 +26,8 @@ from agent.replication.replica import Replica
 from agent.runtable import gates, levels, schedule_ticks
 from agent.runtable.commands import ScheduleTicks, SubmitRun
 from agent.runtable.dependencies import JobKey, in_order
+from agent.runtable.model import InstanceState, Run
+from agent.runtable.places import Places
 from agent.runtable.pools import replays_max
 from agent.runtable.schedule_rows import Missed, MissedReason, Schedule
 from agent.runtable.submission import room_for_schedules
@@ -206,14 +208,19 @@ class Scheduler:
         """Take steps for schedules that are behind, in turn, as long as their runs can begin."""
         if not self._behind:
             return []
-        begun = sum(
-            table.rows.runs[run_id].begun for runs in table.schedule_changes.catching_up.values() for run_id in runs
-        )
-        free = min(replays_max(table) - begun, room, AT_ONCE)
+        begun = {
+            key: [run for run_id in runs if (run := table.rows.runs[run_id]).begun]
+            for key, runs in table.schedule_changes.catching_up.items()
+        }
+        share = replays_max(table)
+        unused = share - sum(map(len, begun.values()))
+        free = min(share - sum(_wants_slots(run) for runs in begun.values() for run in runs), room, AT_ONCE)
         steps: list[_Step] = []
         for key in list(self._behind):
             if len(steps) >= free:
                 break
+            if len(steps) >= unused and begun.get(key):  # what waiting runs leave free is for jobs that have no run
+                continue
             step = self._step(table, key, now_ms)
             if step is None or not step.tick.catching_up:  # it was changed meanwhile, and is due again if necessary
                 del self._behind[key]
@@ -344,9 +351,14 @@ def _can_begin(table: Table, step: _Step) -> bool:
         return False
     if not all(gates.await_repair(table, run) for run in waiting):
         return False
-    job = (tick.project, tick.job)
-    active, held = table.concurrency.active(job), table.concurrency.held(job)
-    return not terms.at_once or (not held and len(active) < terms.at_once)
+    places = Places(table, (tick.project, tick.job))
+    return not terms.at_once or places.is_free(terms.at_once) or places.is_lent(terms.at_once, tick.at_ms)
+
+
+def _wants_slots(run: Run) -> bool:
+    """Return whether a run has a slot or waits for one. Between two tries of a sensor or a task it does neither."""
+    busy = {InstanceState.SCHEDULED, InstanceState.RUNNING}
+    return any(instance.state in busy and not instance.runs_items for instance in run.instances)
 
 
 def _fields(step: _Step, refusal: Refusal) -> dict[str, str]:

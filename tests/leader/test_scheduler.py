@@ -18,7 +18,7 @@ from agent.runtable.table import Table
 from agent.service.schedule_status import TickFinder
 from agent.util.timestamps import milliseconds
 from tests.leader.scheduling import Timeline, at
-from tests.runtable.builders import HOUR_MS, hook, task
+from tests.runtable.builders import HOUR_MS, hook, sensor, task
 from tests.runtable.replaying import job_of
 
 DAYS = ["03-02 02:00", "03-03 02:00", "03-04 02:00"]
@@ -188,6 +188,33 @@ def test_catching_up_delays_nobody_and_waits_in_no_queue() -> None:
     old, wide = line.given("old"), line.given("wide")
     assert (old, wide) == (hours[: len(old)], hours[: len(wide)])
     assert len(old) >= 4, "it gets its turns"
+
+
+def test_runs_that_wait_for_a_command_do_not_keep_another_job_from_catching_up() -> None:
+    line = Timeline(at("03-01 12:00"), ends=None, plans=(sensor(), task()))
+    line.apply("reads", "0 2 * * *", catch_up=True, start_date="2026-02-01")
+    line.settle()
+    line.plans = (task(),)
+    line.apply("writes", "0 2 * * *", catch_up=True, start_date="2026-02-01")
+    line.settle()
+    assert (len(line.given("reads")), line.given("writes")) == (4, [])
+    for run_id in list(line.driver.table.rows.runs):
+        line.driver.go("file", Reason.EXIT_CODE, run_id)
+    for count in range(1, 4):
+        line.settle()
+        assert (len(line.given("reads")), len(line.given("writes"))) == (4, count)
+        line.finish(next(run.id for run in line.driver.table.rows.runs.values() if run.job == "writes"))
+
+
+def test_a_job_catches_up_while_a_run_of_a_later_time_waits_for_a_command() -> None:
+    line = Timeline(at("03-01 12:00"), ends=None)
+    line.limits["j"] = (1, Overlap.QUEUE)
+    now_ms = line.driver.now_ms
+    line.driver.submit(sensor(), task(), run_id="today", scheduled_at_ms=now_ms, max_active=1, overlap=Overlap.QUEUE)
+    line.apply("j", "0 2 * * *", catch_up=True, start_date="2026-02-01", at_once=1)
+    line.settle()
+    assert len(line.given()) == 1
+    assert all(run.begun for run in line.driver.table.rows.runs.values())
 
 
 def test_a_failed_tick_of_an_upstream_does_not_stop_a_job_that_catches_up() -> None:
