@@ -16,8 +16,7 @@ from agent.runtable.explain_past import why_behind
 from agent.runtable.lifecycle import as_seen, tries
 from agent.runtable.model import Attempt, Audit, Instance, InstanceKind, InstanceState, Reason, Run, TriggerRule
 from agent.runtable.placement import adopts, fits, takes
-from agent.runtable.pools import PoolCapacity
-from agent.runtable.ready_queue import SchedulingKey, need_of
+from agent.runtable.ready_queue import InstanceKey, SchedulingKey, need_of
 from agent.runtable.table import Table
 from agent.util.text import listed
 from agent.util.timestamps import timestamp
@@ -159,7 +158,7 @@ def _why_open(table: Table, run: Run, instance: Instance) -> str:
     if attempt is not None:
         how = f"adopted from {attempt.earlier[-1]} by" if attempt.earlier else "assigned to"
         return f"attempt {attempt.number} was {how} {attempt.agent}, which has not reported its start yet"
-    return _why_not_assigned(table, need_of(run, instance))
+    return _why_not_assigned(table, need_of(run, instance), (run.id, instance.plan.name))
 
 
 def _why_unknown(table: Table, instance: Instance, attempt: Attempt) -> str:
@@ -271,7 +270,7 @@ def _why_pending(table: Table, run: Run, instance: Instance) -> str:
     return f"waits for {', '.join(awaited)}" + ("" if rule is TriggerRule.ALL_SUCCESS else f" (trigger rule {rule})")
 
 
-def _why_not_assigned(table: Table, need: SchedulingKey) -> str:
+def _why_not_assigned(table: Table, need: SchedulingKey, key: InstanceKey) -> str:
     """Return the first obstacle to an assignment: no engine, no label, no available agent, a full pool, no slot."""
     executor, constraints = need.executor, need.constraints
     agents = sorted(table.rows.agents.values(), key=lambda agent: agent.id)
@@ -293,9 +292,9 @@ def _why_not_assigned(table: Table, need: SchedulingKey) -> str:
             "waits: after a recovery or restore, former agents of the cluster may still run work; a new leader assigns "
             f"nothing for {table.rows.hold_ms / 1000:g} s"
         )
-    pool = PoolCapacity(table).full(need)
-    if pool is not None:
-        return why_no_room(table, need, pool)
+    no_room = why_no_room(table, need, key)
+    if no_room is not None:
+        return no_room
     if any(len(table.assigned.get(agent.id, ())) < agent.slots for agent in able):
         return "is about to be assigned"
     full = f"all {len(able)} agents {_with(need)} are full" if len(able) > 1 else f"agent {able[0].id} is full"

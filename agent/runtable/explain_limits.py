@@ -5,11 +5,12 @@ from __future__ import annotations
 from typing import Final
 
 from agent.runtable.audit import because
-from agent.runtable.concurrency import describe_limit
+from agent.runtable.concurrency import describe_limit, job_of
 from agent.runtable.model import Overlap, Run
 from agent.runtable.pool_index import required_slots
-from agent.runtable.pools import ALL_REPLAYS, ALL_TESTS, replays_max, slots_of, tests_max
-from agent.runtable.ready_queue import PoolKey, SchedulingKey, need_of
+from agent.runtable.pools import ALL_REPLAYS, ALL_TESTS, limits_of, replays_max, slots_of, tests_max
+from agent.runtable.ready_queue import InstanceKey, PoolKey, SchedulingKey, need_of
+from agent.runtable.reservations import Reservation, Reservations
 from agent.runtable.table import Table
 from agent.util.text import listed
 
@@ -18,11 +19,38 @@ HOLDERS_MAX: Final = 3  # in one message
 
 def why_held(table: Table, run: Run) -> str:
     """Explain a held run: the limit, and the active runs."""
+    if run.lends:
+        return f"its dependencies are met, and it waits for the place that it has lent: {describe_limit(table, run)}"
     ending = "; those are being cancelled" if run.overlap is Overlap.CANCEL_PREVIOUS else ""
-    return f"waits for its place: {describe_limit(table, run)}{ending}"
+    active = [table.rows.runs[run_id] for run_id in table.concurrency.active(job_of(run))]
+    shared = len(active) > run.max_active and any(other.lends for other in active)
+    lent = "; a run that waits for its dependencies shares its place with earlier and retried runs" if shared else ""
+    return f"waits for its place: {describe_limit(table, run)}{ending}{lent}"
 
 
-def why_no_room(table: Table, need: SchedulingKey, pool: PoolKey) -> str:
+def why_no_room(table: Table, need: SchedulingKey, key: InstanceKey) -> str | None:
+    """Explain why pools and shares have no room for a waiting instance. None = they have."""
+    if not limits_of(need):
+        return None
+    reservations = Reservations(table)
+    pool, kept = reservations.capacity.full(need), reservations.against(need)
+    if pool is None:
+        return None if kept is None else f"waits for {_name(kept.pool)}: {_kept_for(kept)}"
+    why = _why_full(table, need, pool)
+    if reservations.has_turn(need) and reservations.queue.head(need) == key:
+        return f"{why}; it is next, and free slots are kept for it"
+    return f"{why}; {_kept_for(kept)}" if kept is not None and kept.pool == pool else why
+
+
+def _name(pool: PoolKey) -> str:
+    return {ALL_REPLAYS: "a slot for replays", ALL_TESTS: "a slot for tests"}.get(pool, f"the pool {pool[1]}")
+
+
+def _kept_for(kept: Reservation) -> str:
+    return f"free slots are kept for {'/'.join(kept.instance)}, which is next and needs {kept.slots}"
+
+
+def _why_full(table: Table, need: SchedulingKey, pool: PoolKey) -> str:
     """Explain which pool is full, how many slots it has and which instances take them.
 
     Args:

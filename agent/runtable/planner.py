@@ -4,7 +4,8 @@ The work is proportional to what changed. Due deadlines come from the top of a h
 until the slots or the step are full. Instances that need the same kind of agent or the same pool are skipped together
 if none is free. A step looks at every agent and every kind of need, but never at every instance, run or job.
 
-Work that another agent can adopt is assigned first.
+Work that another agent can adopt is assigned first. Free slots of a pool are kept for the instance whose turn it is
+(`reservations.py`).
 """
 
 from __future__ import annotations
@@ -18,10 +19,9 @@ from typing import Final
 from agent.runtable.agent_rows import Agent
 from agent.runtable.codec import AnyCommand
 from agent.runtable.commands import Adopt, AdvanceTime, Assign
-from agent.runtable.fair_queue import FairQueue
 from agent.runtable.placement import adopts, fits, takes
-from agent.runtable.pools import PoolCapacity
-from agent.runtable.ready_queue import InstanceKey
+from agent.runtable.ready_queue import InstanceKey, SchedulingKey
+from agent.runtable.reservations import Reservations
 from agent.runtable.table import Table
 
 ASSIGN_MAX: Final = 256  # per step, to keep it short
@@ -78,21 +78,27 @@ def _assignments(table: Table, now_ms: int, silent: Container[int]) -> Iterator[
     Only needs that fit an agent with a free slot count.
     """
     free = _free_slots(table, silent)
-    agents, capacity, waiting = table.rows.agents, PoolCapacity(table), table.waiting
-    needs = waiting.needs if free else ()
-    candidates = {need: [agents[name] for name in free if fits(agents[name], need)] for need in needs}
-    open_needs = (need for need, able in candidates.items() if able and capacity.full(need) is None)
-    queue = FairQueue((need, waiting.in_turn(need)) for need in open_needs)
+    if not free or not table.waiting.needs:
+        return
+    agents, reservations = table.rows.agents, Reservations(table, silent)
+    queue = reservations.queue
+    candidates = {need: [agents[name] for name in free if fits(agents[name], need)] for need in table.waiting.needs}
+    for need, able in candidates.items():
+        if not able or not _has_room(reservations, need):
+            queue.drop(need)
     while (entry := queue.next()) is not None:
         need, key = entry
-        agent = _choose(table, candidates[need], free, key) if capacity.full(need) is None else None
+        agent = _choose(table, candidates[need], free, key) if _has_room(reservations, need) else None
         if agent is None:  # the instances behind it need the same
             queue.drop(need)
             continue
         free[agent.id] -= 1
-        capacity.take(need)
-        queue.served(need)
+        reservations.take(need)
         yield _assign(table, now_ms, key, agent)
+
+
+def _has_room(reservations: Reservations, need: SchedulingKey) -> bool:
+    return reservations.capacity.full(need) is None and reservations.against(need) is None
 
 
 def _assign(table: Table, now_ms: int, key: InstanceKey, agent: Agent) -> Assign:

@@ -13,6 +13,7 @@ All replays together take at most a part of all slots (`Limits.replay_percent`),
 
 from __future__ import annotations
 
+import math
 from typing import Final
 
 from agent.runtable.placement import takes
@@ -43,11 +44,20 @@ class PoolCapacity:
                 return key
             if most is not None and self._taken(key) + slots > most:
                 return key
-        if need.replay and self._table.taken.replays + self._assigned.replays >= self._most_replays():
+        if need.replay and self.free(ALL_REPLAYS) < 1:
             return ALL_REPLAYS
-        if need.test and self._table.taken.tests + self._assigned.tests >= tests_max(self._table):
+        if need.test and self.free(ALL_TESTS) < 1:
             return ALL_TESTS
         return None
+
+    def free(self, key: PoolKey) -> float:
+        """Return the free slots of a pool, `ALL_REPLAYS` or `ALL_TESTS`. An unknown pool has no limit here."""
+        if key == ALL_REPLAYS:
+            return self._most_replays() - self._table.taken.replays - self._assigned.replays
+        if key == ALL_TESTS:
+            return tests_max(self._table) - self._table.taken.tests - self._assigned.tests
+        most = slots_of(self._table, key)
+        return math.inf if most is None else most - self._taken(key)
 
     def take(self, need: SchedulingKey) -> None:
         """Take the slots for this need."""
@@ -60,6 +70,17 @@ class PoolCapacity:
         if self._replays_max is None:
             self._replays_max = replays_max(self._table)
         return self._replays_max
+
+
+def share_of(need: SchedulingKey) -> PoolKey | None:
+    """Return the share of all slots that a need counts towards, or None."""
+    return ALL_REPLAYS if need.replay else ALL_TESTS if need.test else None
+
+
+def limits_of(need: SchedulingKey) -> dict[PoolKey, int]:
+    """Return the slots that an attempt takes of each pool and share."""
+    share = share_of(need)
+    return dict(required_slots(need)) | ({share: 1} if share is not None else {})
 
 
 def slots_of(table: Table, key: PoolKey) -> int | None:

@@ -12,8 +12,9 @@ from typing import Final
 from agent.runtable.model import InstanceState, Run, RunState
 from agent.runtable.placement import fits, takes
 from agent.runtable.pool_index import required_slots
-from agent.runtable.pools import ALL_REPLAYS, PoolCapacity, slots_of
+from agent.runtable.pools import ALL_REPLAYS, slots_of
 from agent.runtable.ready_queue import PoolKey, SchedulingKey
+from agent.runtable.reservations import Reservations
 from agent.runtable.run_progress import Progress, progress_of
 from agent.runtable.table import Table
 
@@ -81,16 +82,17 @@ def instances_ready(table: Table) -> Mapping[str, int]:
     *agent*: an available one with their executor and labels. *pool*: room in a pool. *replays*: the share of all slots
     for replays. *slot*: a free slot of an agent.
     """
-    capacity, found = PoolCapacity(table), {"slot": 0, "pool": 0, "replays": 0, "agent": 0}
+    reservations, found = Reservations(table), {"slot": 0, "pool": 0, "replays": 0, "agent": 0}
     for need, queues in table.waiting.needs.items():
-        found[_waits_for(table, capacity, need)] += sum(len(queue.keys) for queue in queues.values())
+        found[_waits_for(table, reservations, need)] += sum(len(queue.keys) for queue in queues.values())
     return found
 
 
-def _waits_for(table: Table, capacity: PoolCapacity, need: SchedulingKey) -> str:
+def _waits_for(table: Table, reservations: Reservations, need: SchedulingKey) -> str:
     if not any(takes(agent) and fits(agent, need) for agent in table.rows.agents.values()):
         return "agent"
-    pool = capacity.full(need)
+    kept = reservations.against(need)
+    pool = reservations.capacity.full(need) or (kept.pool if kept is not None else None)
     return "slot" if pool is None else "replays" if pool == ALL_REPLAYS else "pool"
 
 

@@ -222,9 +222,15 @@ def test_what_was_tried_before_waits_since_its_retry_also_in_a_table_that_was_lo
 def calls_of_a_step(jobs: int) -> int:
     """How many functions a step calls to hand out two of so many instances."""
     driver = Driver().found(slots=2)
+    driver.say(c.PutProject(START_MS, "p", pools={"db": 2}))
+    driver.submit(task(pool="db"), run_id="first")
+    driver.plan()
+    driver.up(slots=3)
     for number in range(jobs):
-        driver.submit(task(executor="docker"), job=f"stuck{number}", run_id=f"stuck{number}")
-        driver.submit(job=f"j{number}", run_id=f"r{number}")
+        driver.submit(task(pool="db", pool_slots=2), job=f"wide{number}", run_id=f"wide{number}", checked=False)
+        driver.submit(task(pool="db"), job=f"small{number}", run_id=f"small{number}", checked=False)
+        driver.submit(task(executor="docker"), job=f"stuck{number}", run_id=f"stuck{number}", checked=False)
+        driver.submit(job=f"j{number}", run_id=f"r{number}", checked=False)
     calls = 0
 
     def count(_frame: object, event: str, _argument: object) -> None:

@@ -24,7 +24,7 @@ from agent.runtable.explain import explain
 from agent.runtable.explain_gates import explain_gates
 from agent.runtable.explain_replay import explain_replay
 from agent.runtable.gate_rows import GateKind, GatePlan, OnFailure
-from agent.runtable.levels import NEWEST
+from agent.runtable.levels import NEWEST, SENSORS_YIELD
 from agent.runtable.model import (
     AttemptState,
     InstanceKind,
@@ -41,16 +41,18 @@ from agent.runtable.model import (
     TriggerRule,
 )
 from agent.runtable.notification_rows import EventKind, NotificationRule
+from agent.runtable.placement import fits, takes
 from agent.runtable.planner import plan
+from agent.runtable.pools import PoolCapacity
 from agent.runtable.replay_rows import ReplayPlan, Reprocess
 from agent.runtable.table import Table, unpack_run
-from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, task
+from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, sensor, task
 from tests.runtable.replaying import Replaying, job_of, template
 from tests.runtable.scheduling import Scheduling
 
 pytestmark = pytest.mark.no_cover  # measured, it takes three times as long, and each rule has a test of its own
 
-NAMES = ("s", "a", "b", "t", "t.0", "t.2", "p", "f", "g", "d")
+NAMES = ("w", "s", "a", "b", "t", "t.0", "t.2", "p", "f", "g", "d")
 RULES = st.sampled_from([TriggerRule.ALL_SUCCESS, *TriggerRule])
 CODES = st.sampled_from([(), (), (1, 99)])
 AGENTS = st.sampled_from(["a1", "a2", "a3"])
@@ -69,7 +71,7 @@ Owned = tuple[str, str, int, str, int]  # run, instance, number, agent, epoch
 
 @st.composite
 def jobs(draw: st.DrawFn) -> tuple[InstancePlan, ...]:
-    """Some setup and pre hooks, a task, some post, fail and teardown hooks."""
+    """A sensor, some setup and pre hooks, a task, some post, fail and teardown hooks."""
     rules = draw(st.sampled_from([(), (RetryRule(1, False),), (RetryRule(1, True, 7),)]))
     retry = RetryPolicy(draw(st.integers(0, 2)), draw(st.sampled_from([0, 1, 60])), draw(st.booleans()), None, rules)
     timeout_ms = draw(st.sampled_from([None, 1000, HOUR_MS]))
@@ -90,6 +92,7 @@ def jobs(draw: st.DrawFn) -> tuple[InstancePlan, ...]:
             on_agent_lost=choice,
             labels=labels,
             pool=draw(st.sampled_from(["", "", "x"])),
+            pool_slots=draw(st.sampled_from([1, 1, 2, 3])),
             weight=draw(st.sampled_from([1, 1, 5])),
             allow_failure=allow,
             skip_exit_codes=codes,
@@ -107,7 +110,7 @@ def jobs(draw: st.DrawFn) -> tuple[InstancePlan, ...]:
     if draw(st.booleans()):
         names, down = tuple(one.name for one in plans), TriggerRule.ALL_DONE_SETUP_SUCCESS
         plans.append(hook("d", InstanceKind.TEARDOWN, names, rule=down, retry=retry, on_agent_lost=choice))
-    return tuple(plans)
+    return (sensor("w"), *plans) if draw(st.booleans()) else tuple(plans)
 
 
 @st.composite
@@ -143,7 +146,7 @@ class RunTableMachine(RuleBasedStateMachine):
         self.driver.found(slots=slots)
         self.driver.up("a2", 2, node=2, labels={"gpu": "yes"}, unfenceable=("mock",))
         self.driver.say(c.SetLimits(START_MS, Limits(runs_max=8, finished_max=6, held_max=3)))
-        self.driver.say(c.PutProject(START_MS, "p", pools={"x": 1}))
+        self.driver.say(c.PutProject(START_MS, "p", pools={"x": 2}))
         self.twin = Table()
         self.count = 0
         self.said: c.ReplayTicks | None = None
@@ -539,7 +542,26 @@ class RunTableMachine(RuleBasedStateMachine):
 
     @invariant()
     def no_pool_is_over_its_slots(self) -> None:
-        assert self.driver.table.taken.slots.get(("p", "x"), 0) <= 1
+        assert self.driver.table.taken.slots.get(("p", "x"), 0) <= 2
+
+    @invariant()
+    def kept_slots_never_stop_an_idle_cluster(self) -> None:
+        table = self.driver.table
+        if any(table.assigned.values()):
+            return
+        agents = [agent for agent in table.rows.agents.values() if takes(agent) and agent.slots]
+        needs = [need for need in table.waiting.needs if PoolCapacity(table).full(need) is None]
+        can_start = any(fits(agent, need) for need in needs for agent in agents)
+        assert any(isinstance(command, c.Assign) for command in plan(table, self.driver.now_ms)) is can_start
+
+    @invariant()
+    def no_run_is_held_only_by_later_runs_that_wait_for_their_dependencies(self) -> None:
+        rows = self.driver.table.rows
+        for run in rows.runs.values():
+            if run.held and rows.level >= SENSORS_YIELD:
+                active = [rows.runs[run_id] for run_id in self.driver.table.concurrency.active((run.project, run.job))]
+                later = [other for other in active if other.scheduled_at_ms > run.scheduled_at_ms and not other.ending]
+                assert not all(other in later and not other.begun for other in active), run.id
 
     @invariant()
     def everything_that_waits_is_explained_p11(self) -> None:
