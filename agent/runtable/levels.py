@@ -32,6 +32,6 @@ SENSORS_YIELD: Final = 4  # a run that waits for a command blocks no earlier run
 
 TABLE_NAMES: Final = 4  # resources are compared by the rules of their dialect
 
-ALERT_DETAILS: Final = 4  # notifications have the exit code
+ALERT_DETAILS: Final = 4  # notifications have exit code and item, and none is about a deadline before the apply
 
 NEWEST: Final = 4  # the highest level that this program understands

@@ -118,7 +118,9 @@ def delivered(table: Table, cmd: c.Delivered) -> str:
     if event.endpoint in table.outbox:
         held_ms = table.rows.time_ms + min(cmd.wait_ms, WAIT_MAX_MS)
         table.put_endpoint(event.endpoint, Endpoint(held_ms=held_ms) if cmd.wait_ms else None)
-    _keep(table, table.rows.delivered, replace(event, bundle="", place="", message="", error=""), DELIVERED_MAX)
+    _keep(
+        table, table.rows.delivered, replace(event, bundle="", place="", message="", error="", item=""), DELIVERED_MAX
+    )
     return "ok"
 
 

@@ -78,6 +78,9 @@ class Event(msgspec.Struct, array_like=True, gc=False, frozen=True):
         ended_ms: when it was delivered or given up.
         audit: who asked for another try.
         last_tick_ms, ticks: of missed ticks: the last one, and how many there are. `scheduled_at_ms` is the first one.
+        failed: the instance whose failure has caused the event; "" = none.
+        exit_code: of that instance, or of the task of a successful run.
+        item: that instance's value of `for_each`, as JSON. A long one is cut, and is a text then.
     """
 
     id: str
@@ -104,6 +107,9 @@ class Event(msgspec.Struct, array_like=True, gc=False, frozen=True):
     audit: tuple[Audit, ...] = ()
     last_tick_ms: Count = 0
     ticks: Count = 0
+    failed: str = ""
+    exit_code: int | None = None
+    item: str = ""
 
     @property
     def outcome(self) -> EventState:

@@ -11,11 +11,11 @@ without a run.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
-from agent.runtable import codec, notification_delivery, sla
+from agent.runtable import codec, items, levels, notification_causes, notification_delivery, sla
 from agent.runtable.model import Instance, InstancePlan, InstanceState, Origin, Run, RunState
 from agent.runtable.notification_rows import Event, EventKind, NotificationRule, Unsent
 from agent.runtable.replay_rows import Replay
@@ -24,6 +24,7 @@ from agent.util.timestamps import timestamp
 
 UNSENT_MAX: Final = 100  # notifications that a test keeps (P12)
 WANTED_MAX: Final = 100  # per run
+_BAD: Final = frozenset({InstanceState.FAILED, InstanceState.CANCELLED})
 _ENDED: Final = {
     RunState.SUCCESS: EventKind.SUCCESS,
     RunState.FAILED: EventKind.FAILURE,
@@ -72,8 +73,9 @@ def ended(table: Table, run: Run, by_hand: str = "", more: str = "") -> None:
     kind = _ENDED.get(run.state)
     if kind is None:
         return
-    subject, message = of_run(run), "; ".join(filter(None, (by_hand or _what_failed(run), more)))
-    notify(table, subject, run.wants, kind, state=run.state, reason=run.reason or "", message=message)
+    what, details = (by_hand, {}) if by_hand else _outcome(table, run)
+    subject, message = of_run(run), "; ".join(filter(None, (what, more)))
+    notify(table, subject, run.wants, kind, state=run.state, reason=run.reason or "", message=message, details=details)
     if kind is EventKind.FAILURE:
         run.alarmed = True
         return
@@ -89,7 +91,12 @@ def ended(table: Table, run: Run, by_hand: str = "", more: str = "") -> None:
 
 
 def retried(table: Table, run: Run, instance: Instance) -> None:
-    """Create notifications for an instance that has failed and waits for its retry."""
+    """Create notifications for an instance that has failed and waits for its retry.
+
+    The items of a task share the notifications of a plain task: the first item to need its n-th retry reports it.
+    """
+    if _has_details(table) and instance.plan.item_of and notification_causes.is_retry_known(run, instance):
+        return
     notify(
         table,
         of_run(run),
@@ -100,6 +107,7 @@ def retried(table: Table, run: Run, instance: Instance) -> None:
         instance=instance.plan.name,
         attempt=instance.number,
         message=instance.message,
+        details=notification_causes.of_failure(instance) if _has_details(table) else {},
     )
 
 
@@ -136,6 +144,8 @@ def check_slas(table: Table, run: Run) -> None:
             if rule.due_ms is None
             else f"the run is not done by {timestamp(rule.due_ms)}",
         }
+        if _has_details(table):
+            fields |= notification_causes.of_delay(run, rule.instance)
         add(table, of_run(run), rule, number, EventKind.SLA_MISS, fields)
     table.deadlines.add_slas(run)
 
@@ -152,11 +162,26 @@ def cleared(run: Run, names: Iterable[str]) -> None:
     run.missed = tuple(n for n in run.missed if n < len(run.wants) and run.wants[n].instance not in chosen)
 
 
-def _what_failed(run: Run) -> str:
-    bad = (InstanceState.FAILED, InstanceState.CANCELLED)
-    failed = next((i for i in run.instances if i.state in bad and not i.plan.allow_failure), None)
-    if run.state is RunState.SUCCESS or failed is None:
-        return ""
+def _has_details(table: Table) -> bool:
+    return table.rows.level >= levels.ALERT_DETAILS
+
+
+def _outcome(table: Table, run: Run) -> tuple[str, dict[str, str | int]]:
+    """Return the message and the details for a run that has ended. Of a task with items they name the failed item."""
+    if run.state is RunState.SUCCESS:
+        return "", notification_causes.of_success(run) if _has_details(table) else {}
+    failed = next((i for i in run.instances if i.state in _BAD and not i.plan.allow_failure), None)
+    if failed is None:
+        return "", {}
+    if not _has_details(table):
+        return _what_failed(failed), {}
+    item = notification_causes.first_failing(i for i in items.of_task(run, failed) if i.state in _BAD)
+    if item is None:
+        return _what_failed(failed), notification_causes.of_failure(failed)
+    return "; ".join(filter(None, (_what_failed(item), failed.message))), notification_causes.of_failure(item)
+
+
+def _what_failed(failed: Instance) -> str:
     why = f" ({failed.reason})" if failed.reason else ""
     return f"{failed.plan.name} {failed.state}{why}" + (f": {failed.message}" if failed.message else "")
 
@@ -188,6 +213,7 @@ def notify(
     instance: str = "",
     attempt: int = 0,
     message: str = "",
+    details: Mapping[str, str | int] | None = None,
 ) -> None:
     """Create a notification for every endpoint that wants this kind.
 
@@ -197,6 +223,7 @@ def notify(
         subject: what the notification is about.
         wants: the rules; those of `kind` apply.
         state, reason, instance, attempt, message: the content.
+        details: more content, by fields of `Event`.
     """
     fields: dict[str, str | int] = {
         "state": str(state),
@@ -204,6 +231,7 @@ def notify(
         "instance": instance,
         "attempt": attempt,
         "message": message,
+        **(details or {}),
     }
     for number, rule in enumerate(wants):
         if rule.on is kind:

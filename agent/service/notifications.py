@@ -15,7 +15,7 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.notifications import NotificationTarget
 from agent.jobspec.tick_deadlines import deadline_of
 from agent.runtable import commands as c
-from agent.runtable import levels
+from agent.runtable import items, levels
 from agent.runtable.model import Run, RunState, TableImage
 from agent.runtable.notification_delivery import as_seen
 from agent.runtable.notification_rows import Event, EventKind, NotificationRule
@@ -98,11 +98,17 @@ def threshold_ms(runs: list[Run], instance: str) -> int | None:
 
 
 def _took_ms(runs: list[Run], name: str) -> Iterator[int]:
+    """Yield how long an instance took in each run. A task with items takes from their first start to their last end."""
     for run in runs:
         instance = run.instance(name)
-        last = instance.last if instance is not None else None
-        if last is not None and last.started_at_ms is not None and last.finished_at_ms is not None:
-            yield max(0, last.finished_at_ms - last.started_at_ms)
+        if instance is None:
+            continue
+        workers = [instance] if instance.items is None else items.of_task(run, instance)
+        attempts = [worker.last for worker in workers if worker.last is not None]
+        starts = [attempt.started_at_ms for attempt in attempts if attempt.started_at_ms is not None]
+        ends = [attempt.finished_at_ms for attempt in attempts if attempt.finished_at_ms is not None]
+        if starts and ends:
+            yield max(0, max(ends) - min(starts))
 
 
 class Notifications:

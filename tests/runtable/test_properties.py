@@ -24,7 +24,7 @@ from agent.runtable.explain import explain
 from agent.runtable.explain_gates import explain_gates
 from agent.runtable.explain_replay import explain_replay
 from agent.runtable.gate_rows import GateKind, GatePlan, OnFailure
-from agent.runtable.levels import NEWEST
+from agent.runtable.levels import ALERT_DETAILS, NEWEST
 from agent.runtable.model import (
     AttemptState,
     InstanceKind,
@@ -536,6 +536,15 @@ class RunTableMachine(RuleBasedStateMachine):
         for index, data in enumerate(self.driver.log[self.twin.rows.index :], start=self.twin.rows.index + 1):
             apply(self.twin, index, data)
         assert self.twin.dump() == self.driver.table.dump()
+
+    @invariant()
+    def notifications_name_their_cause_only_where_all_agents_know_that(self) -> None:
+        rows = self.driver.table.rows
+        for event in rows.events.values():
+            if rows.level < ALERT_DETAILS:
+                assert (event.failed, event.exit_code, event.item) == ("", None, "")
+            elif event.kind is EventKind.RETRY:
+                assert event.failed == event.instance
 
     @invariant()
     def no_pool_is_over_its_slots(self) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.runtable import levels
+from agent.runtable import items, levels
 from agent.runtable.model import Attempt, Instance, InstanceKind, InstancePlan, Origin, Run
 from agent.service import RunRequest
 from agent.service.notifications import LEARN_MIN_MS, threshold_ms
@@ -51,6 +51,14 @@ def _run(ms: int) -> Run:
 def test_a_threshold_is_learned_from_what_it_took(durations_ms: tuple[int, ...], threshold: int | None) -> None:
     assert threshold_ms(took(*durations_ms), "t") == threshold
     assert threshold_ms(took(*durations_ms), "other") is None
+
+
+def test_a_task_with_items_takes_as_long_as_all_of_them() -> None:
+    run = _run(1)  # to find the list
+    items.add(run, run.instances[0], ["1", "2", "3"], 0)
+    for item, at_ms in zip(run.instances[1:], (2_000, 102_000), strict=False):
+        item.attempts = [Attempt(1, "a", 1, 0, started_at_ms=at_ms, finished_at_ms=at_ms + 100_000)]
+    assert threshold_ms([run] * 5, "t") == 400_000
 
 
 async def thresholds(agent: Prime) -> list[tuple[str, int | None, bool]]:
