@@ -2,7 +2,7 @@
 
 The deadline of a run is a row of the table, as every deadline. Here are the ticks that have no run to carry one: their
 schedule is disabled, the table is full, or the cluster was down. Only the latest tick of each deadline is looked at, so
-a long outage is one notification.
+a long outage is one notification. The same holds for ticks that get their runs after the outage (`without_superseded`).
 """
 
 from __future__ import annotations
@@ -13,6 +13,8 @@ from collections.abc import Awaitable, Callable
 from itertools import islice
 from typing import Final
 
+from msgspec.structs import replace
+
 from agent.errors import Refusal
 from agent.jobspec.tick_deadlines import deadline_of, latest_overdue, next_deadline
 from agent.leader.agenda import Agenda
@@ -21,6 +23,7 @@ from agent.leader.scheduler import AT_ONCE, RETRY_MS, WAIT_MAX_S, Tick, wait_for
 from agent.replication.replica import Replica
 from agent.runtable import levels
 from agent.runtable.commands import SubmitRun, TickOverdue
+from agent.runtable.notification_rows import NotificationRule
 from agent.runtable.schedule_rows import Schedule, Timetable
 from agent.runtable.table import Table
 from agent.runtable.tick_notifications import has_no_run
@@ -70,6 +73,20 @@ def first_overdue(table: Table, key: str, now_ms: int) -> Overdue | None:
             if due_ms > row.overdue_ms and has_no_run(table, project, job, tick_ms):
                 found.append((due_ms, tick_ms))
     return min(found, default=None)
+
+
+def without_superseded(
+    table: Table, tick: Tick, rules: tuple[NotificationRule, ...], now_ms: int
+) -> tuple[NotificationRule, ...]:
+    """Return the rules for the run of a tick, without the deadlines that have passed for a later tick too."""
+    passed = {rule.deadline for rule in rules if rule.due_ms is not None and rule.due_ms <= now_ms}
+    row = table.rows.schedules.get(f"{tick.project}/{tick.job}")
+    if not passed or row is None:
+        return rules
+    spec = spec_of(timetable_of(table, row))
+    latest = {deadline: latest_overdue(spec, deadline, moment(now_ms)) for deadline in passed if spec.interval}
+    superseded = {deadline for deadline, at in latest.items() if at is not None and milliseconds(at) > tick.at_ms}
+    return tuple(replace(rule, due_ms=None) if rule.deadline in superseded else rule for rule in rules)
 
 
 def timetable_of(table: Table, row: Schedule) -> Timetable:

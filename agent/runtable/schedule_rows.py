@@ -135,7 +135,8 @@ class Schedule(FrozenRow, frozen=True):
         skip_ms, skip_reason: ticks up to this time that are later than the mark get no run, for this reason.
         failures: how many runs in a row have failed, if `disable_after` counts them.
         pending: ticks of the job in `terms.after` that have succeeded and are not decided yet, in the order of success.
-        overdue_ms: the last deadline at which a tick had no run and a notification was sent.
+        overdue_ms: deadlines up to this time send no further notification. One was sent about a tick without a run, or
+            they had passed when they were applied.
         followed_ms: the latest tick of the job in `terms.after` that was decided.
     """
 

@@ -69,6 +69,8 @@ def apply_terms(
         row = _edited(old, terms, now_ms)
         if row.off is None and (before is None or (old.terms.obstacle and not terms.obstacle)):
             row = _resumed(row, now_ms)
+        if before is None or _deadline_terms(old.terms) != _deadline_terms(terms):
+            row = _with_new_deadlines(table, row)
         if row != old:
             table.put_schedule(key, replace(row, revision=old.revision + 1))
         return
@@ -78,7 +80,20 @@ def apply_terms(
     off = Off(OffReason.NOT_TAKEN_OVER, now_ms) if ran_elsewhere or external else None
     from_start = off is None and terms.timetable.catch_up and bool(terms.timetable.start_date)
     schedule_ticks.move(table, key, now_ms if off is None and not from_start else NEVER)
-    table.put_schedule(key, Schedule(terms, off=off, since_ms=NEVER if from_start else now_ms))
+    row = Schedule(terms, off=off, since_ms=NEVER if from_start else now_ms)
+    table.put_schedule(key, _with_new_deadlines(table, row))
+
+
+def _deadline_terms(terms: ScheduleTerms) -> tuple[object, ...]:
+    """Return the terms that decide when deadlines pass."""
+    return terms.deadlines, terms.timetable, terms.after
+
+
+def _with_new_deadlines(table: Table, row: Schedule) -> Schedule:
+    """Return a schedule whose deadlines count from now on: no run could have met those that have already passed."""
+    if table.rows.level < levels.ALERT_DETAILS or not row.terms.deadlines:
+        return row
+    return replace(row, overdue_ms=table.rows.time_ms)
 
 
 def _edited(old: Schedule, terms: ScheduleTerms, now_ms: int) -> Schedule:
@@ -147,6 +162,7 @@ def enable(table: Table, cmd: c.EnableSchedules) -> str:
             schedule_ticks.move(table, key, now_ms)
             revision = old.revision + 1 if old is not None else 0
             row = Schedule(old.terms if old is not None else terms, revision, since_ms=now_ms)
+            row = _with_new_deadlines(table, row)
         else:
             row = replace(_resumed(old, now_ms), off=None, revision=old.revision + 1)
         table.put_schedule(key, row)

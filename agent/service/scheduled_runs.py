@@ -18,6 +18,7 @@ from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.job_blob import JobBlob
 from agent.leader.scheduler import Tick, Unrunnable
+from agent.leader.tick_deadlines import without_superseded
 from agent.runtable import commands as c
 from agent.runtable.catalog_rows import Job, Plugin, Project
 from agent.runtable.dependencies import JobKey
@@ -123,13 +124,14 @@ class ScheduledRuns:
             except Exception as error:  # an error in one job must not stop the schedules of all others
                 log.exception("no gates for a scheduled run", extra={"project": tick.project, "job": tick.job})
                 return await self._with_rules(tick, Refusal("internal", f"{type(error).__name__}: {error}", 422))
+        now_ms, wants = self._context.now_ms(), with_deadlines(prepared.run.wants, tick.at_ms, prepared.location)
         run = replace(
             prepared.run,
-            time_ms=self._context.now_ms(),
+            time_ms=now_ms,
             run_id=new_id(),
             scheduled_at_ms=tick.at_ms,
             gates=gates,
-            wants=with_deadlines(prepared.run.wants, tick.at_ms, prepared.location),
+            wants=without_superseded(self._context.replica.table, tick, wants, now_ms),
         )
         return _patient(run) if tick.catching_up else run
 

@@ -158,3 +158,61 @@ def test_a_deleted_job_has_none_either(driver: Scheduling) -> None:
     driver.say(c.DeleteJob(driver.now_ms, "p", "n", "j"))
     driver.now_ms = hour(4)
     assert overdue(driver, 1, due(4)) == "stale"
+
+
+# -- deadlines that passed before they were applied --------------------------------------------------------------------
+
+CATCHING_UP = ScheduleTerms(Timetable("0 * * * *", start_date="2023-11-01", catch_up=True), deadlines=("3h",))
+
+
+def put(driver: Scheduling, terms: ScheduleTerms, *, external: bool = False) -> None:
+    job = driver.table.rows.jobs["p"]["j"]
+    assert driver.say(c.PutScheduledJobs(driver.now_ms, "p", {"k": job}, {}, {"k": terms}, external=external)).ok
+
+
+@pytest.mark.parametrize(("level", "late"), [(3, ["k1", "k2", "k3"]), (4, ["k3"])])
+@pytest.mark.parametrize(
+    "before",
+    [
+        None,
+        replace(CATCHING_UP, deadlines=()),
+        replace(CATCHING_UP, timetable=replace(CATCHING_UP.timetable, start_date="2023-11-10")),
+        replace(CATCHING_UP, after="p/j"),
+    ],
+)
+def test_a_deadline_that_passed_before_it_was_applied_sends_nothing(
+    level: int, late: list[str], before: ScheduleTerms | None
+) -> None:
+    driver = Scheduling(level=level).found()
+    if before is not None:
+        put(driver, before)
+    driver.now_ms = hour(5)
+    put(driver, CATCHING_UP)
+    for tick in (1, 2, 3):
+        assert driver.give(tick, job="k", wants=(due(tick + 3),)).ok
+    driver.pass_time(HOUR_MS)
+    assert [event.run_id for event in events(driver)] == late
+
+
+def test_applying_the_same_deadlines_again_hides_no_miss(driver: Scheduling) -> None:
+    put(driver, CATCHING_UP)
+    driver.now_ms = hour(5)
+    put(driver, replace(CATCHING_UP, at_once=2))
+    assert overdue(driver, 1, due(4), job="k") == "ok"
+
+
+def test_deadlines_of_a_job_that_was_deleted_count_from_its_return(driver: Scheduling) -> None:
+    put(driver, CATCHING_UP)
+    driver.say(c.DeleteJob(driver.now_ms, "p", "n", "k"))
+    driver.now_ms = hour(5)
+    put(driver, CATCHING_UP)
+    assert overdue(driver, 1, due(4), job="k") == "stale"
+    assert driver.give(1, job="k", wants=(due(4),)).ok
+    assert events(driver) == []
+
+
+def test_deadlines_of_a_job_that_is_taken_over_count_from_then(driver: Scheduling) -> None:
+    put(driver, CATCHING_UP, external=True)
+    driver.now_ms = hour(5)
+    assert driver.say(c.EnableSchedules(driver.now_ms, "p", {"k": CATCHING_UP})).ok
+    assert driver.table.rows.schedules["p/k"].overdue_ms == hour(5)

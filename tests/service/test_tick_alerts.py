@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from datetime import datetime
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -11,11 +11,12 @@ import pytest
 from agent.errors import Refusal
 from agent.jobspec.jobspec import ScheduleSpec
 from agent.leader import tick_deadlines
-from agent.leader.scheduler import run_schedules
+from agent.leader.scheduler import Tick, run_schedules
 from agent.leader.tick_deadlines import run_tick_deadlines
 from agent.runtable.notification_rows import Event
 from agent.service import scheduled_runs
 from agent.service.runs import Runs
+from agent.util.timestamps import milliseconds
 from tests.api.harness import Prime, in_loop, prime
 from tests.service.test_service import CALLER, file
 
@@ -102,3 +103,18 @@ async def test_an_error_in_one_job_stops_no_other(tmp_path: Path, monkeypatch: p
         watch = run_tick_deadlines(agent.replica, agent.service.tick_alerts.rules_of)
         agent.tasks.append(asyncio.create_task(watch))
         assert (await first_event(agent)).job == "told"
+
+
+@in_loop
+async def test_of_ticks_that_get_their_runs_too_late_only_the_latest_has_its_deadline(tmp_path: Path) -> None:
+    """As after an outage, or when the job that another one runs after catches up."""
+    schedule = '{start_date: 2020-01-01, end_date: 2020-01-03, interval: "@daily"}'
+    daily = JOB.replace('{start_date: 2026-01-01, interval: "@every 1s"}', schedule)
+    follower = daily.replace("told", "next").replace(schedule, "{after: told}")
+    async with prime(tmp_path) as agent:
+        await agent.service.catalog.put_jobs("p", "n", [file(text=daily), file("next", follower)], CALLER)
+        days = [milliseconds(datetime(2020, 1, day, tzinfo=UTC)) for day in (2, 3, 4)]
+        for name, job in agent.replica.table.rows.jobs["p"].items():
+            runs = await agent.service.scheduled_runs.make([Tick("p", name, at_ms, job.spec) for at_ms in days])
+            due = [[rule.due_ms for rule in run.wants if rule.deadline] for run in runs if not isinstance(run, Refusal)]
+            assert due == [[None], [None], [days[-1] + 1000]], name
