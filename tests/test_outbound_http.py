@@ -18,7 +18,7 @@ from agent.outbound_http import Proxy, ReservedAddress, check, checked_socket, r
 from tests.api.harness import in_loop
 from tests.leader.addresses import closed_port
 from tests.leader.proxy_server import proxying
-from tests.leader.test_notifier import receiver
+from tests.leader.receivers import receiver
 
 
 @pytest.mark.parametrize(

@@ -30,8 +30,11 @@ DEFAULT_HTTP: Final = "127.0.0.1:9100"
 DEFAULT_BIND: Final = "127.0.0.1:9101"
 DATABASE_EXAMPLE: Final = "sqlite:////var/lib/prime/runs.db"
 PAGERDUTY_URL: Final = "https://events.pagerduty.com/v2/enqueue"
+SLACK_URL: Final = "https://slack.com/api"
+PUBLIC_URL_EXAMPLE: Final = "https://prime.example.com"
 WILDCARDS: Final = frozenset({"*", "0.0.0.0", "::"})  # noqa: S104  compared with, not bound
 _ADDRESS: Final = f"expected HOST:PORT, such as {DEFAULT_HTTP}"
+_ORIGIN: Final = re.compile(r"https?://([\w.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?")
 _UNITS: Final = re.compile(r"_(bytes|s)$")
 
 
@@ -246,6 +249,15 @@ class AgentConfig:
     snapshot_every_bytes: int = _setting(
         64 * 1024**2, kinds.SIZE, "Growth of the log between two snapshots. There is also one after 10,000 entries."
     )
+    public_url: str = _setting(
+        "",
+        kinds.URL,
+        "Address at which users open the console, the same on all agents. Notifications link to it.",
+        example=PUBLIC_URL_EXAMPLE,
+    )
+    slack_url: str = _setting(
+        SLACK_URL, kinds.URL, "Slack Web API that receives the notifications for slack:// whose secret is a token."
+    )
     pagerduty_url: str = _setting(
         PAGERDUTY_URL, kinds.URL, "PagerDuty Events API that receives the notifications for pagerduty://."
     )
@@ -280,10 +292,7 @@ class AgentConfig:
         yield from self._cluster_faults(parse_address(self.bind))
         if self.database and "://" not in self.database:
             yield Fault(("database",), f"expected a URL, such as {DATABASE_EXAMPLE}")
-        if not self.pagerduty_url.startswith(("http://", "https://")):
-            yield Fault(("pagerduty_url",), f"expected a URL, such as {PAGERDUTY_URL}")
-        if self.proxy and not re.match(r"https?://[^/]", self.proxy):
-            yield Fault(("proxy",), "expected a URL, such as http://proxy.example.com:3128")
+        yield from self._notification_faults()
         if bool(self.tls_cert) != bool(self.tls_key):
             name, other = ("tls_cert", "tls_key") if self.tls_cert else ("tls_key", "tls_cert")
             yield Fault((name, other), f"needs {SETTINGS[other].flag} too: a certificate and its key go together")
@@ -297,6 +306,16 @@ class AgentConfig:
             if setting.kind.choices and getattr(self, setting.field) not in setting.kind.choices:
                 *others, last = setting.kind.choices
                 yield Fault((setting.field,), f"expected {', '.join(others)} or {last}")
+
+    def _notification_faults(self) -> Iterator[Fault]:
+        if self.public_url and not _ORIGIN.fullmatch(self.public_url):
+            yield Fault(("public_url",), f"expected a URL without a path or a user, such as {PUBLIC_URL_EXAMPLE}")
+        if not re.fullmatch(r"https?://[^/@?#\s]+(/[^?#\s]*)?", self.slack_url):
+            yield Fault(("slack_url",), f"expected a URL without a user or a query, such as {SLACK_URL}")
+        if not self.pagerduty_url.startswith(("http://", "https://")):
+            yield Fault(("pagerduty_url",), f"expected a URL, such as {PAGERDUTY_URL}")
+        if self.proxy and not re.match(r"https?://[^/]", self.proxy):
+            yield Fault(("proxy",), "expected a URL, such as http://proxy.example.com:3128")
 
     def _cluster_faults(self, bind: tuple[str, int] | None) -> Iterator[Fault]:
         if bind is not None and not is_loopback(bind[0]) and not self.cluster_key:  # P8

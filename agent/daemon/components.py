@@ -285,7 +285,15 @@ async def build(bootstrap: BootstrapResult, stack: AsyncExitStack) -> Components
             replica, link.peers, Metadata(link.address, bootstrap.listener.address, __version__, dict(config.labels))
         ),
         DivergenceMonitor(replica, link.calls, partial(intact.mark_differs, data)),
-        Notifier(replica, renderer, service.context.load, config.pagerduty_url, Proxy(config.proxy, config.no_proxy)),
+        Notifier(
+            replica,
+            renderer,
+            service.context.load,
+            config.pagerduty_url,
+            Proxy(config.proxy, config.no_proxy),
+            config.slack_url,
+            config.public_url,
+        ),
         outputs,
         Waits(link.calls, replica, worker.waits_of),
         keys,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import chain, islice
 from typing import Final
@@ -20,6 +20,7 @@ from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.jobspec import EndpointSpec, JobSpec, NotifySpec, SlaMissAlert
 from agent.jobspec.template import Budget, TemplateError, render
 from agent.jobspec.template_context import fixed_context
+from agent.jobspec.template_lookups import Masked
 from agent.jobspec.yaml_document import nearest
 
 EVENTS: Final = {
@@ -44,6 +45,8 @@ MAIL_ADDRESS: Final = re.compile(r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~.-]{1,64}@[A-Za-z
 TARGETS_MAX: Final = 100  # per job; the run table accepts no more for a run
 TOO_MANY: Final = f"has too many different notifications; the limit for a run is {TARGETS_MAX}"
 SHOWN_MAX: Final = 100  # characters of a channel or a host
+_SLACK_TOKEN: Final = re.compile(r"xox[a-z][-.][!-~]+")  # of a bot or a user
+_HTTP_URL: Final = re.compile(r"https?://[^/]")
 _HEADER: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _NOT_OURS: Final = frozenset({"host", "content-length", "transfer-encoding", "connection"})
 
@@ -114,7 +117,7 @@ class NotificationAddress:
 
     Attributes:
         url: "" = that of the service.
-        key: the key of the service, or the one that signs the body of a webhook.
+        key: the key or token of the service, or the one that signs the body of a webhook.
     """
 
     url: str
@@ -260,10 +263,14 @@ def _unknown_event(key: str, on: str) -> Iterator[tuple[str, str, Severity]]:
         yield f"{key}.on", f"there is no event {on!r}, so nothing is sent{nearest(on, EVENTS)}", Severity.WARNING
 
 
-def unresolved(bundle: Bundle, secrets: Mapping[str, str], file: str) -> list[Problem]:
+def unresolved(
+    bundle: Bundle, secrets: Mapping[str, str], file: str, check: Callable[[NotificationTarget], None] | None = None
+) -> list[Problem]:
     """Return a warning for each notification that lacks a secret, or whose template cannot be rendered.
 
     All of them together may take as many steps as one text (P12). More is an error.
+
+    check: raises NotificationError if the value of a channel's secret cannot work.
     """
     found: dict[str, Problem] = {}
     budget = Budget()
@@ -271,6 +278,8 @@ def unresolved(bundle: Bundle, secrets: Mapping[str, str], file: str) -> list[Pr
         key = target.place.partition(" for ")[0]
         try:
             resolve(bundle, target, secrets, budget)
+            if check is not None and target.webhook is None:
+                check(target)
         except NotificationError as error:
             if budget.used_up:
                 return [*found.values(), Problem(file, 1, 1, key, str(error))]
@@ -292,8 +301,9 @@ def resolve(
     """
     budget = budget or Budget()
     if target.webhook is None:
-        secret = _secret_of(target, secrets)
-        return NotificationAddress("", {}, secret) if target.scheme == PAGERDUTY else NotificationAddress(secret, {})
+        _name, secret = secret_of(target, secrets)
+        is_key = target.scheme == PAGERDUTY or (target.scheme == SLACK and _SLACK_TOKEN.fullmatch(secret))
+        return NotificationAddress("", {}, secret) if is_key else NotificationAddress(secret, {})
     headers, context = {}, fixed_context(bundle, secrets)
     for name, text in target.webhook.headers.items():
         if name.lower() in _NOT_OURS or not _HEADER.fullmatch(name):
@@ -306,15 +316,33 @@ def resolve(
     return NotificationAddress(url, headers, secrets.get("WEBHOOK_SECRET", ""))
 
 
-def _secret_of(target: NotificationTarget, secrets: Mapping[str, str]) -> str:
-    """Return the secret of the channel, or else that of all channels of its kind."""
-    general = SECRETS[target.scheme]
-    own = f"{general}_{re.sub('[^A-Za-z0-9]', '_', target.name).upper()}"
-    for name in (own, general):
-        if name in secrets:
-            return secrets[name].strip()
+def secret_of(target: NotificationTarget, secrets: Mapping[str, str]) -> tuple[str, str]:
+    """Return name and value of the secret of a channel, or else of all channels of its kind. Raises NotificationError.
+
+    In Optimus the key of a PagerDuty service is `notify_<service>`. For a service such as `slack` that is the name of
+    another channel's secret, which PagerDuty must not get.
+    """
+    general, channel = SECRETS[target.scheme], re.sub("[^A-Za-z0-9]", "_", target.name).upper()
+    in_optimus = (f"NOTIFY_{channel}",) if target.scheme == PAGERDUTY else ()
+    own = (f"{general}_{channel}", *in_optimus)
+    for name in (name for name in (*own, general) if name in secrets):
+        value = secrets[name].strip()
+        is_token = _SLACK_TOKEN.fullmatch(value)
+        if name in in_optimus and (is_token or "://" in value):
+            continue
+        if target.scheme == SLACK and not (is_token or _HTTP_URL.match(value) or isinstance(secrets, Masked)):
+            raise unusable(target, name, "expected a bot token (xoxb-...) or the URL of an incoming webhook")
+        return name, value
     raise NotificationError(
-        f"{target.channel} cannot be notified: there is no secret {general} (nor {own}); set it with `prime secret set`"
+        f"{target.channel} cannot be notified: there is no secret {general} (nor {' or '.join(own)}); "
+        "set it with `prime secret set`"
+    )
+
+
+def unusable(target: NotificationTarget, name: str, why: str) -> NotificationError:
+    """Return the error about a channel whose secret has a value that cannot work."""
+    return NotificationError(
+        f"{target.shown} cannot be notified with the secret {name}: {why}; set it again with `prime secret set`"
     )
 
 

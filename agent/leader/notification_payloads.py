@@ -1,4 +1,4 @@
-"""The payloads of notifications: (event, rule, target) -> a POST or a mail. No I/O.
+"""The payloads of notifications: (event, rule, target) -> a POST, a post for Slack's API or a mail. No I/O.
 
 docs/notifications.md has the formats.
 
@@ -14,8 +14,9 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
+from urllib.parse import quote
 
-from agent.config.settings import PAGERDUTY_URL
+from agent.config.settings import PAGERDUTY_URL, SLACK_URL
 from agent.jobspec.notifications import MAIL, SLACK, NotificationAddress, NotificationTarget
 from agent.runtable.explain_gates import replay_command
 from agent.runtable.notification_rows import Event, EventKind
@@ -30,7 +31,7 @@ SEVERITIES: Final = {
     "info": "info",
 }
 SLACK_CHARACTERS: Final = 4_000  # per text; Slack advises against more and truncates it at 40,000
-SLACK_PAUSE_MS: Final = 1_000  # a webhook accepts one message a second, with short bursts
+SLACK_PAUSE_MS: Final = 1_000  # a channel accepts one message a second, with short bursts
 SLACK_REFUSALS: Final = {
     400: "Slack does not accept this message",
     403: "the webhook may not post to this channel",
@@ -81,6 +82,20 @@ class Mail:
     text: str
 
 
+@dataclass(frozen=True, slots=True)
+class SlackPost:
+    """A message for Slack's Web API at `api`. to: `#channel`, `@group`, or the mail address of a person."""
+
+    api: str
+    token: str = field(repr=False)
+    to: str
+    event_id: str
+    text: str
+
+
+Payload = Message | Mail | SlackPost
+
+
 def message(
     event: Event,
     rule: NotificationTarget,
@@ -88,21 +103,45 @@ def message(
     *,
     now_ms: int,
     pagerduty_url: str = PAGERDUTY_URL,
-) -> Message | Mail:
-    """Return what to send. now_ms: the time of sending, which is part of the signature."""
+    slack_url: str = SLACK_URL,
+    public_url: str = "",
+) -> Payload:
+    """Return what to send.
+
+    Args:
+        now_ms: the time of sending, which is part of the signature.
+        public_url: where users open the console; "" = there is no link.
+    """
+    link = _link(event, public_url)
     if rule.webhook is not None:
-        return _webhook(event, rule, target, now_ms)
+        return _webhook(event, rule, target, now_ms, link)
     if rule.scheme == MAIL:
-        return _mail(event, rule, target)
+        return _mail(event, rule, target, link)
+    if rule.scheme == SLACK and target.key:
+        to = rule.name if "@" in rule.name and "://#" not in rule.channel else f"#{rule.name}"
+        return SlackPost(slack_url, target.key, to, event.id, _slack_text(event, _details(event, rule), link))
     if rule.scheme == SLACK:
-        body = json.dumps(_slack(event, rule)).encode()
+        body = json.dumps(_slack(event, rule, link)).encode()
         headers = {"Content-Type": "application/json", "Idempotency-Key": event.id}
         return Message(target.url, headers, body, SLACK_PAUSE_MS, SLACK_REFUSALS)
-    body = json.dumps(_pagerduty(event, rule, target.key)).encode()
+    body = json.dumps(_pagerduty(event, rule, target.key, link)).encode()
     return Message(pagerduty_url, {"Content-Type": "application/json"}, body, refusals=PAGERDUTY_REFUSALS)
 
 
-def described(event: Event, rule: NotificationTarget) -> dict[str, object]:
+def _link(event: Event, public_url: str) -> str:
+    """Return the page of the console for an event: its replay, its run with the log that matters, or else its job."""
+    if not public_url:
+        return ""
+    console = f"{public_url.rstrip('/')}/ui"
+    if not event.run_id:
+        return f"{console}/jobs/{quote(event.project, safe='')}/{quote(event.job, safe='')}"
+    if event.kind is EventKind.REPLAY:
+        return f"{console}/replays/{event.run_id}"
+    log = f"{event.instance}/{event.attempt}" if event.kind is EventKind.RETRY else event.failed
+    return f"{console}/runs/{event.run_id}" + (f"?instance={quote(log)}" if log else "")
+
+
+def described(event: Event, rule: NotificationTarget, link: str) -> dict[str, object]:
     """Return an event as JSON for a webhook. Fields may be added, but never removed or given another meaning."""
     return {
         "id": event.id,
@@ -121,6 +160,10 @@ def described(event: Event, rule: NotificationTarget) -> dict[str, object]:
         "severity": rule.severity[:LABEL_CHARACTERS] or None,
         "team": rule.team[:LABEL_CHARACTERS] or None,
         "missed": _missed(event),
+        "exit_code": event.exit_code,
+        "failed_instance": event.failed or None,
+        "item": json.loads(event.item) if event.item else None,
+        "url": link or None,
     }
 
 
@@ -142,8 +185,8 @@ def signature(key: str, timestamp: str, body: bytes) -> str:
     return "v1=" + hmac.new(key.encode(), timestamp.encode() + b"." + body, hashlib.sha256).hexdigest()
 
 
-def _webhook(event: Event, rule: NotificationTarget, target: NotificationAddress, now_ms: int) -> Message:
-    body = json.dumps(described(event, rule)).encode()
+def _webhook(event: Event, rule: NotificationTarget, target: NotificationAddress, now_ms: int, link: str) -> Message:
+    body = json.dumps(described(event, rule, link)).encode()
     timestamp = str(now_ms // 1000)
     ours = {
         "Content-Type": "application/json",
@@ -160,6 +203,10 @@ def _summary(event: Event) -> str:
     what = f"{event.project}/{event.job}" + (f" ({event.instance})" if event.instance else "")
     runs = f"{event.ticks} scheduled runs" if event.ticks > 1 else "a scheduled run"
     text = f"has missed {runs} ({event.reason})" if event.kind is EventKind.MISSED else _TEXTS[event.kind]
+    if event.exit_code:
+        text += f" {'with' if event.kind is EventKind.FAILURE else 'after'} exit code {event.exit_code}"
+    if event.item:
+        text += f" for the item {event.item}"
     return f"{what} {text}" + (f": {event.message}" if event.message else "")
 
 
@@ -173,9 +220,11 @@ def _details(event: Event, rule: NotificationTarget) -> list[str]:
     return details
 
 
-def _mail(event: Event, rule: NotificationTarget, target: NotificationAddress) -> Mail:
+def _mail(event: Event, rule: NotificationTarget, target: NotificationAddress, link: str) -> Mail:
     summary = _printable(_summary(event))
     lines = [summary, "", *map(_printable, _details(event, rule))]
+    if link:
+        lines += ["", link]
     if event.run_id and event.kind is not EventKind.REPLAY:
         lines += ["", f"prime run explain {event.run_id}"]
     subject = summary if len(summary) <= SUBJECT_CHARACTERS else f"{summary[:SUBJECT_CHARACTERS]}..."
@@ -187,20 +236,25 @@ def _printable(text: str) -> str:
     return "".join(character if character.isprintable() else " " for character in text)
 
 
-def _slack(event: Event, rule: NotificationTarget) -> dict[str, object]:
-    """Return a message for Slack. `&`, `<` and `>` are markup there, so they are escaped.
+def _slack_text(event: Event, details: list[str], link: str) -> str:
+    """Return the text of a message for Slack. `&`, `<` and `>` are markup there, so they are escaped."""
+    last_line = f"\n<{link}|Open in the console>" if link else ""
+    text = f"{_summary(event)}\n{', '.join(details)}"[: SLACK_CHARACTERS - len(last_line)]
+    return text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;") + last_line
+
+
+def _slack(event: Event, rule: NotificationTarget, link: str) -> dict[str, object]:
+    """Return a message for an incoming webhook of Slack.
 
     The webhook of an app has one fixed channel; a legacy integration uses the requested one. Neither can address people
     by their mail address, so the text names them.
     """
     by_mail = "@" in rule.name
-    about = [*_details(event, rule), *([f"for {rule.name}"] if by_mail else [])]
-    text = f"{_summary(event)}\n{', '.join(about)}"[:SLACK_CHARACTERS]
-    text = text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
+    text = _slack_text(event, [*_details(event, rule), *([f"for {rule.name}"] if by_mail else [])], link)
     return {"text": text} if by_mail else {"channel": f"#{rule.name}", "text": text}
 
 
-def _pagerduty(event: Event, rule: NotificationTarget, key: str) -> dict[str, object]:
+def _pagerduty(event: Event, rule: NotificationTarget, key: str, link: str) -> dict[str, object]:
     """Return an event for PagerDuty.
 
     The failures of a run share one incident, which its success resolves. So do the events about a range of missed
@@ -220,8 +274,10 @@ def _pagerduty(event: Event, rule: NotificationTarget, key: str) -> dict[str, ob
             "component": event.job,
             "group": event.project,
             "class": str(event.kind),
-            "custom_details": described(event, rule),
+            "custom_details": described(event, rule, link),
         }
+        if link:
+            sent["links"] = [{"href": link, "text": "Open in the console"}]
     return sent
 
 

@@ -16,14 +16,15 @@ from typing import Final
 
 import msgspec
 
-from agent.config.settings import PAGERDUTY_URL
+from agent.config.settings import PAGERDUTY_URL, SLACK_URL
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec import notifications
 from agent.jobspec.notifications import NotificationAddress, NotificationError, NotificationTarget
 from agent.leader.due_requests import CONCURRENT_MAX, Busy, DueRequests, Send
 from agent.leader.mail_client import MailClient
-from agent.leader.notification_payloads import Mail, Message, message
+from agent.leader.notification_payloads import Mail, Payload, SlackPost, message
+from agent.leader.slack_client import SlackClient
 from agent.leader.webhook_client import DeliveryResult, WebhookClient
 from agent.outbound_http import Proxy
 from agent.rendering.renderer import Renderer
@@ -36,7 +37,7 @@ from agent.store.errors import StoreError
 
 log = logging.getLogger(__name__)
 
-Transmit = Callable[[Message | Mail], Awaitable[DeliveryResult]]
+Transmit = Callable[[Payload], Awaitable[DeliveryResult]]
 
 REFUSED_WAIT_S: Final = 1.0
 UNEXPECTED_ERROR_MS: Final = 60_000
@@ -46,7 +47,11 @@ UNEXPECTED_ERROR_MS: Final = 60_000
 class Notifier:
     """The deliverer of notifications.
 
-    load: returns a blob from any agent. pagerduty_url: its Events API. proxy: for all but mail.
+    Args:
+        load: returns a blob from any agent.
+        pagerduty_url, slack_url: PagerDuty's Events API and Slack's Web API.
+        proxy: for all but mail.
+        public_url: where users open the console; "" = notifications have no link.
     """
 
     replica: Replica
@@ -54,13 +59,18 @@ class Notifier:
     load: Callable[[str], Awaitable[bytes]]
     pagerduty_url: str = PAGERDUTY_URL
     proxy: Proxy | None = None
+    slack_url: str = SLACK_URL
+    public_url: str = ""
 
     async def run_forever(self) -> None:
         """Deliver events while this agent leads. Ends when cancelled."""
         open_webhooks = WebhookClient.open(CONCURRENT_MAX, self.proxy)
         async with open_webhooks as webhooks, MailClient.open(CONCURRENT_MAX) as mails:
+            slack = SlackClient(webhooks)
 
-            async def transmit(request: Message | Mail) -> DeliveryResult:
+            async def transmit(request: Payload) -> DeliveryResult:
+                if isinstance(request, SlackPost):
+                    return await slack.send(request)
                 return await (mails.send(request) if isinstance(request, Mail) else webhooks.send(request))
 
             due = partial(self._due, transmit)
@@ -112,13 +122,21 @@ class Notifier:
             message = f"internal error ({type(error).__name__}); see the log of the agent"
             return DeliveryResult(message, wait_ms=UNEXPECTED_ERROR_MS)
 
-    async def _request(self, event: Event) -> Message | Mail:
+    async def _request(self, event: Event) -> Payload:
         """Return what to send. Raises what `_read` and `load` raise."""
         sealed = self.renderer.secrets(self.replica.table, event.project, event.namespace)
         data = await self.load(event.bundle)
         secrets = self.renderer.opened(sealed)
         rule, target = await self.renderer.in_thread(event.project, _read, data, event.place, secrets)
-        return message(event, rule, target, now_ms=self.replica.clock.now_ms(), pagerduty_url=self.pagerduty_url)
+        return message(
+            event,
+            rule,
+            target,
+            now_ms=self.replica.clock.now_ms(),
+            pagerduty_url=self.pagerduty_url,
+            slack_url=self.slack_url,
+            public_url=self.public_url,
+        )
 
 
 def _read(data: bytes, place: str, secrets: Mapping[str, str]) -> tuple[NotificationTarget, NotificationAddress]:

@@ -1,7 +1,7 @@
 """The client for endpoints that users name: sends one POST. `outbound_http.py` has the refused addresses.
 
-The response's body is not read: the status decides. Descriptions of a failure contain no part of the address, the
-headers or the response, because all of them may hold secrets.
+The status decides, and the response's body is only read on request. Descriptions of a failure contain no part of the
+address, the headers or the response, because all of them may hold secrets.
 """
 
 from __future__ import annotations
@@ -55,13 +55,21 @@ class WebhookClient:
 
     async def send(self, message: Message) -> DeliveryResult:
         """Try once. Raises only CancelledError."""
+        result, _body = await self.exchange(message, 0)
+        return result if result.error else DeliveryResult(wait_ms=message.pause_ms)
+
+    async def exchange(self, message: Message, bytes_max: int) -> tuple[DeliveryResult, bytes]:
+        """Try once, and return the first bytes of a successful response too. Raises only CancelledError."""
         try:
             url = _valid_url(message.url)
             async with self._client.request("POST", url, headers=message.headers, data=message.body) as response:
                 wait_ms = _wait_ms(response.headers.get("Retry-After", ""), response.headers.get("Date", ""))
-                return _result(response.status, wait_ms, message)
+                result, body = _result(response.status, wait_ms, message), bytearray()
+                while not result.error and len(body) < bytes_max and not response.content.at_eof():
+                    body += await response.content.read(bytes_max - len(body))
+                return result, bytes(body)
         except (aiohttp.ClientError, OSError, ValueError, TypeError) as error:
-            return DeliveryResult(describe(error), final=is_permanent(error))
+            return DeliveryResult(describe(error), final=is_permanent(error)), b""
 
 
 def _valid_url(text: str) -> URL:
@@ -77,7 +85,7 @@ def _valid_url(text: str) -> URL:
 
 def _result(status: int, wait_ms: int, message: Message) -> DeliveryResult:
     if 200 <= status < 300:
-        return DeliveryResult(wait_ms=message.pause_ms)
+        return DeliveryResult(wait_ms=wait_ms)
     if 300 <= status < 400:
         return DeliveryResult(f"HTTP {status}: redirects are not followed", final=True)
     if 400 <= status < 500 and status not in AGAIN:

@@ -92,6 +92,18 @@ def test_an_address_without_host_and_port_is_refused_by_its_flag(address: str) -
         assert faulty(**{flag: address}) == {(flag,)}
 
 
+@pytest.mark.parametrize("url", ["prime.example.com", "https://", "https://h/ui/", "https://u:p@h", "https://h|x>"])
+def test_the_public_url_is_a_scheme_and_a_host(url: str) -> None:
+    assert faulty(public_url=url) == {("public_url",)}
+    for good in ("https://prime.example.com/", "http://10.0.0.1:9100", "http://[::1]:9100"):
+        assert AgentConfig(data_dir=HERE, public_url=good).public_url == good
+
+
+@pytest.mark.parametrize("url", ["", "slack.example.com/api", "https://u:p@h/api", "https://h/api?x=1"])
+def test_the_url_of_slack_is_one_that_a_method_can_be_added_to(url: str) -> None:
+    assert faulty(slack_url=url) == {("slack_url",)}
+
+
 def test_an_address_is_split_at_its_last_colon() -> None:
     assert host_port("[::1]:80", "--http") == ("::1", 80)
     assert host_port("h:0", "--http") == ("h", 0)

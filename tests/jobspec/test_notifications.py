@@ -204,6 +204,49 @@ def test_a_channels_own_secret_comes_before_that_of_all() -> None:
     assert resolved(text, NOTIFY_MAIL="all", NOTIFY_MAIL_DATA_EXAMPLE_COM="own") == NotificationAddress("own", {})
 
 
+@pytest.mark.parametrize("token", ["xoxb-1-a", "xoxp-1-a", "xoxe.xoxb-1-a"])
+def test_a_secret_of_slack_can_be_a_token(token: str) -> None:
+    text = notify("{on: failure, channels: ['slack://#a']}")
+    assert resolved(text, NOTIFY_SLACK=f"{token}\n") == NotificationAddress("", {}, token)
+    assert resolved(text, NOTIFY_SLACK=token, NOTIFY_SLACK_A="http://own") == NotificationAddress("http://own", {})
+
+
+@pytest.mark.parametrize("value", ["hidden", "xapp-1-hidden", "Bearer xoxb-hidden", "xoxb-hidden\nX: y", "hidden/T/B"])
+def test_a_secret_of_slack_that_is_neither_token_nor_url_is_named_and_not_quoted_p8(value: str) -> None:
+    with pytest.raises(NotificationError, match="NOTIFY_SLACK") as found:
+        resolved(notify("{on: failure, channels: ['slack://#a']}"), NOTIFY_SLACK=value)
+    assert "hidden" not in str(found.value)
+
+
+def test_the_key_of_a_service_has_the_name_that_optimus_reads_too() -> None:
+    text = notify("{on: failure, channels: ['pagerduty://#data-team']}")
+    secrets = {"NOTIFY_PAGERDUTY": "all", "NOTIFY_DATA_TEAM": "optimus"}
+    assert resolved(text, **secrets).key == "optimus"
+    assert resolved(text, **secrets, NOTIFY_PAGERDUTY_DATA_TEAM="own").key == "own"
+
+
+@pytest.mark.parametrize(("service", "value"), [("slack", "xoxb-1"), ("slack", "https://h"), ("mail", "smtp://u:p@h")])
+def test_pagerduty_never_gets_the_secret_of_another_channel_p8(service: str, value: str) -> None:
+    text = notify(f"{{on: failure, channels: ['pagerduty://#{service}']}}")
+    assert resolved(text, NOTIFY_PAGERDUTY="all", **{f"NOTIFY_{service.upper()}": value}).key == "all"
+
+
+def test_the_check_of_values_gets_the_channels_that_have_a_secret() -> None:
+    def refuse(target: NotificationTarget) -> None:
+        raise NotificationError(target.channel)
+
+    made = bundle(
+        "behavior: {notify: [{on: failure, channels: ['slack://#a']}], "
+        "webhook: [{on: failure, endpoints: [{url: 'http://h'}]}]}\n"
+    )
+    (found,) = notifications.unresolved(made, Masked(frozenset({"NOTIFY_SLACK"})), "job.yaml", refuse)
+    assert (found.key, found.message, found.severity) == (
+        "behavior.notify[0].channels[0]",
+        "slack://#a",
+        Severity.WARNING,
+    )
+
+
 def test_addresses_and_headers_are_rendered_as_configs_are() -> None:
     text = webhook("http://{{.proj.REGION}}.example/{{.secret.P}}", "{A: '{{.GLOBAL__REGION}}', B: plain}")
     assert resolved(text, P="x") == NotificationAddress("http://eu.example/x", {"A": "eu", "B": "plain"}, "")

@@ -16,7 +16,7 @@ import pytest
 
 from agent.jobspec.jobspec import EndpointSpec
 from agent.jobspec.notifications import NotificationAddress, NotificationTarget
-from agent.leader.notification_payloads import PAGERDUTY_REFUSALS, SLACK_REFUSALS, Message, message
+from agent.leader.notification_payloads import PAGERDUTY_REFUSALS, SLACK_REFUSALS, Mail, Message, SlackPost, message
 from agent.leader.webhook_client import AGAIN
 from agent.runtable.notification_delivery import TEXT_MAX
 from agent.runtable.notification_rows import Event, EventKind
@@ -149,3 +149,73 @@ def test_a_range_of_missed_ticks_has_one_incident_which_its_replay_resolves() ->
 
     assert key(missed()) == key(missed(ticks=9)) == key(missed(EventKind.RESOLVED))
     assert key(missed()) != key(event())
+
+
+# -- exit codes and links ----------------------------------------------------------------------------------------------
+
+CONSOLE = "https://prime.example.com"
+TOKEN = NotificationAddress("", {}, "xoxb-1")
+
+
+def to_webhook(told: Event, public_url: str = CONSOLE) -> Any:
+    webhook = NotificationTarget(on="failure", place="p", webhook=EndpointSpec(url="https://x"))
+    return sent(message(told, webhook, NotificationAddress("https://x", {}), now_ms=0, public_url=public_url))
+
+
+@pytest.mark.parametrize("kind", [EventKind.FAILURE, EventKind.RETRY, EventKind.SLA_MISS])
+def test_every_channel_gets_exit_code_item_and_link(kind: EventKind) -> None:
+    told = msgspec.structs.replace(event(kind), failed="sql.1", exit_code=42, item="12345678901234567890")
+    body = to_webhook(told)
+    assert (body["exit_code"], body["failed_instance"], body["item"]) == (42, "sql.1", 12345678901234567890)
+    link = body["url"]
+    mail, post, hook, page = (
+        message(told, wish(channel), address, now_ms=0, public_url=CONSOLE)
+        for channel, address in (
+            ("mail://a@b", SLACK),
+            ("slack://#x", TOKEN),
+            ("slack://#x", SLACK),
+            ("pagerduty://#x", PAGERDUTY),
+        )
+    )
+    assert isinstance(mail, Mail)
+    assert isinstance(post, SlackPost)
+    for text in (mail.subject, post.text, sent(hook)["text"], sent(page)["payload"]["summary"]):
+        assert mentions(text, 42, 12345678901234567890)
+    assert link in mail.text.splitlines()
+    assert post.text == sent(hook)["text"]
+    assert f"<{link}|" in post.text
+    assert [one["href"] for one in sent(page)["links"]] == [link]
+    assert sent(page)["payload"]["custom_details"] == body
+
+
+@pytest.mark.parametrize(
+    ("told", "page"),
+    [
+        (event(EventKind.SUCCESS), "runs/0123456789abcdef"),
+        (msgspec.structs.replace(event(), failed="sql.1"), "runs/0123456789abcdef?instance=sql.1"),
+        (event(EventKind.RETRY), "runs/0123456789abcdef?instance=job/3"),
+        (event(EventKind.REPLAY), "replays/0123456789abcdef"),
+        (missed(), "jobs/job/job"),
+        (msgspec.structs.replace(event(EventKind.SLA_MISS), run_id=""), "jobs/job/job"),
+    ],
+)
+def test_the_link_leads_to_the_page_of_what_the_event_is_about(told: Event, page: str) -> None:
+    assert to_webhook(told)["url"] == to_webhook(told, f"{CONSOLE}/")["url"] == f"{CONSOLE}/ui/{page}"
+    assert to_webhook(told, "")["url"] is None
+
+
+def test_a_long_message_for_slack_keeps_its_link_and_an_item_stays_text() -> None:
+    told = msgspec.structs.replace(event(), item='"<!channel>"')
+    text = sent(message(told, wish("slack://#x", "s" * 9999), SLACK, now_ms=0, public_url=CONSOLE))["text"]
+    assert text.count("<") == 1
+    assert text.splitlines()[-1].startswith(f"<{CONSOLE}/ui/runs/")
+
+
+@pytest.mark.parametrize(
+    ("name", "to"), [("#a", "#a"), ("a", "#a"), ("#a@b", "#a@b"), ("@team", "@team"), ("a@b.org", "a@b.org")]
+)
+def test_a_token_posts_to_a_channel_a_group_or_a_person(name: str, to: str) -> None:
+    post = message(event(), wish(f"slack://{name}"), TOKEN, now_ms=0)
+    assert isinstance(post, SlackPost)
+    assert (post.api, post.to) == ("https://slack.com/api", to)
+    assert TOKEN.key not in repr(post)

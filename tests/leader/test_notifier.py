@@ -2,17 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 import hmac
 import json
 import socket
 import ssl
 import time
-from collections import defaultdict
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import partial
 from pathlib import Path
@@ -26,133 +21,34 @@ from aiohttp.test_utils import TestServer
 from agent import outbound_http
 from agent.leader import due_requests
 from agent.leader.notification_payloads import PAGERDUTY_REFUSALS, SLACK_REFUSALS, Message
-from agent.leader.notifier import Notifier
 from agent.leader.webhook_client import WebhookClient
 from agent.rendering.external_secrets import ExternalSecrets
 from tests import certificates
-from tests.api.harness import Prime, in_loop, prime
+from tests.api.harness import in_loop, prime
 from tests.leader.addresses import closed_port, reserve
 from tests.leader.mail_server import mail_server
+from tests.leader.receivers import (
+    Handler,
+    apply,
+    breaks,
+    delivering,
+    hangs,
+    hook_to,
+    job,
+    listed,
+    receiver,
+    run,
+    says,
+    secret,
+    taken,
+    waiting,
+)
 
-Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
+ROUTING_KEY = "0" * 32
 WEBHOOK = """  webhook:
     - on: success
       endpoints: [{{url: '{url}', headers: {{X-Token: '{{{{.secret.TOKEN}}}}'}}}}]
 """
-
-
-@dataclass
-class Receiver:
-    """Keeps what it is sent, by path. answers: of a path, one for each request, the last one for ever."""
-
-    url: str = ""
-    got: dict[str, list[tuple[dict[str, str], bytes]]] = field(default_factory=lambda: defaultdict(list))
-    times: dict[str, list[float]] = field(default_factory=lambda: defaultdict(list))
-    answers: dict[str, list[Handler]] = field(default_factory=dict)
-    news: asyncio.Event = field(default_factory=asyncio.Event)
-
-    async def handle(self, request: web.Request) -> web.StreamResponse:
-        self.got[request.path].append((dict(request.headers), await request.read()))
-        self.times[request.path].append(time.monotonic())
-        self.news.set()
-        answers = self.answers.get(request.path, [])
-        handler = answers.pop(0) if len(answers) > 1 else answers[0] if answers else says(200)
-        return await handler(request)
-
-    def keys(self, path: str) -> list[str]:
-        return [headers["Idempotency-Key"] for headers, _body in self.got[path]]
-
-    async def until(self, condition: Callable[[], object]) -> None:
-        while not condition():
-            self.news.clear()
-            await self.news.wait()
-
-
-def taken(server: Receiver, path: str, count: int) -> bool:
-    return len(server.got[path]) == count
-
-
-def says(status: int, **headers: str) -> Handler:
-    async def answer(_request: web.Request) -> web.StreamResponse:
-        return web.Response(status=status, headers={key.replace("_", "-"): value for key, value in headers.items()})
-
-    return answer
-
-
-async def hangs(_request: web.Request) -> web.StreamResponse:
-    await asyncio.Event().wait()
-    raise AssertionError
-
-
-async def breaks(request: web.Request) -> web.StreamResponse:
-    assert request.transport is not None
-    request.transport.close()
-    return web.Response()
-
-
-@asynccontextmanager
-async def receiver() -> AsyncIterator[Receiver]:
-    one = Receiver()
-    app = web.Application()
-    app.router.add_route("*", "/{path:.*}", one.handle)
-    runner = web.AppRunner(app, shutdown_timeout=0, handler_cancellation=True)
-    await runner.setup()
-    site = web.TCPSite(runner, "127.0.0.1", 0)
-    await site.start()
-    one.url = f"http://127.0.0.1:{runner.addresses[0][1]}"
-    try:
-        yield one
-    finally:
-        await runner.cleanup()
-
-
-@asynccontextmanager
-async def delivering(agent: Prime, **more: Any) -> AsyncIterator[Notifier]:
-    context = agent.service.context
-    one = Notifier(agent.replica, context.renderer, context.load, **more)
-    task = asyncio.create_task(one.run_forever())
-    try:
-        yield one
-    finally:
-        task.cancel()
-        (ended,) = await asyncio.gather(task, return_exceptions=True)
-        assert isinstance(ended, asyncio.CancelledError), ended
-
-
-def job(name: str, behavior: str, task: str = "", code: str = "0") -> dict[str, str]:
-    text = (
-        f"version: 2\nname: {name}\nowner: someone\nbehavior:\n{behavior}task:\n  name: container\n  executor: mock\n"
-        f"{task}  config: {{IMAGE: none, MOCK_EXIT_CODE: '{code}'}}\n"
-    )
-    return {"path": f"{name}/job.yaml", "yaml": text}
-
-
-async def apply(agent: Prime, *specs: dict[str, str]) -> list[str]:
-    answer = await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": list(specs)})
-    return [one["message"] for one in answer["warnings"]]
-
-
-def hook_to(url: str, on: str = "success") -> str:
-    return f"  webhook:\n    - on: {on}\n      endpoints: [{{url: '{url}'}}]\n"
-
-
-async def secret(agent: Prime, name: str, value: str) -> None:
-    await agent.service.catalog.put_secret("p", "", name, value)
-
-
-async def run(agent: Prime, name: str) -> str:
-    run_id: str = (await agent.submit(name))["id"]
-    await agent.ended(run_id)
-    return run_id
-
-
-def waiting(agent: Prime) -> int:
-    return len(agent.replica.table.rows.events)
-
-
-async def listed(agent: Prime) -> list[Any]:
-    found: list[Any] = (await agent.ok("GET", "/api/v1/events"))["events"]
-    return found
 
 
 # -- what is sent ------------------------------------------------------------------------------------------------------
@@ -188,7 +84,7 @@ async def test_slack_and_pagerduty_get_their_formats_and_a_success_resolves_the_
         await agent.ok("PUT", "/api/v1/projects/p", {})
         await secret(agent, "NOTIFY_SLACK", f"{server.url}/slack")
         await secret(agent, "NOTIFY_SLACK_ME_EXAMPLE_ORG", f"{server.url}/me")
-        await secret(agent, "NOTIFY_PAGERDUTY", "routing")
+        await secret(agent, "NOTIFY_PAGERDUTY", ROUTING_KEY)
         notify = (
             "  notify:\n    - {on: failure, channels: ['slack://#a<b', 'slack://me@example.org', 'pagerduty://#x'], "
             "severity: HIGH, team: t}\n"
@@ -201,10 +97,10 @@ async def test_slack_and_pagerduty_get_their_formats_and_a_success_resolves_the_
             [json.loads(body) for _headers, body in server.got[path]] for path in ("/slack", "/me", "/pd")
         )
         assert (slack["channel"], "channel" in me) == ("#a<b", False)
-        assert slack["text"].startswith("p/job has failed: container failed (exit_code)")
+        assert slack["text"].startswith("p/job has failed with exit code 3: container failed (exit_code)")
         assert f"run {run_id}" in slack["text"]
         assert "severity HIGH, team t" in slack["text"]
-        assert (alarm["routing_key"], alarm["event_action"]) == ("routing", "trigger")
+        assert (alarm["routing_key"], alarm["event_action"]) == (ROUTING_KEY, "trigger")
         assert (alarm["payload"]["severity"], alarm["payload"]["class"]) == ("critical", "failure")
         assert alarm["payload"]["custom_details"]["run"] == run_id
         await secret(agent, "CODE", "0")
@@ -249,7 +145,7 @@ async def test_pagerduty_gets_the_trigger_before_the_resolution_although_it_was_
     async with receiver() as server, prime(tmp_path) as agent, delivering(agent, pagerduty_url=f"{server.url}/pd"):
         server.answers["/pd"] = [says(429, Retry_After="1"), says(202)]
         await agent.ok("PUT", "/api/v1/projects/p", {})
-        await secret(agent, "NOTIFY_PAGERDUTY", "routing")
+        await secret(agent, "NOTIFY_PAGERDUTY", ROUTING_KEY)
         await secret(agent, "CODE", "3")
         notify = "  notify: [{on: failure, channels: ['pagerduty://#x']}]\n"
         await apply(agent, job("job", notify, code="{{.secret.CODE}}"))
@@ -269,7 +165,7 @@ async def test_a_trigger_that_was_given_up_is_not_sent_after_its_resolution(tmp_
     async with receiver() as server, prime(tmp_path) as agent, delivering(agent, pagerduty_url=f"{server.url}/pd"):
         server.answers["/pd"] = [says(400), says(202)]
         await agent.ok("PUT", "/api/v1/projects/p", {})
-        await secret(agent, "NOTIFY_PAGERDUTY", "routing")
+        await secret(agent, "NOTIFY_PAGERDUTY", ROUTING_KEY)
         await secret(agent, "CODE", "3")
         notify = "  notify: [{on: failure, channels: ['pagerduty://#x']}]\n"
         await apply(agent, job("job", notify, code="{{.secret.CODE}}"))

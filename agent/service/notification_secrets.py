@@ -1,0 +1,42 @@
+"""The check of `job apply` that the secrets of a job's channels can work. It sends nothing and quotes no value."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Final
+
+from agent.jobspec import notifications
+from agent.jobspec.notifications import NotificationTarget
+from agent.leader.mail_client import MailServer
+from agent.rendering.renderer import SecretUnread
+from agent.security.keyring import SecretError
+from agent.service.context import Context
+
+PAGERDUTY_KEY_CHARACTERS: Final = 32
+
+SecretCheck = Callable[[NotificationTarget], None]
+
+
+def secret_check(context: Context, project: str, namespace: str) -> SecretCheck:
+    """Return a function that raises NotificationError if the current secret of a channel cannot work."""
+    renderer = context.renderer
+    return partial(_check, renderer.opened(renderer.secrets(context.replica.table, project, namespace)))
+
+
+def _check(secrets: Mapping[str, str], target: NotificationTarget) -> None:
+    try:
+        name, value = notifications.secret_of(target, secrets)
+    except SecretUnread:  # an apply does not wait for the files and commands of external secrets
+        return
+    except SecretError as error:
+        raise notifications.NotificationError(f"{target.shown} cannot be notified: {error}") from None
+    if target.scheme == notifications.PAGERDUTY and len(value) != PAGERDUTY_KEY_CHARACTERS:
+        raise notifications.unusable(
+            target, name, f"expected an integration key of {PAGERDUTY_KEY_CHARACTERS} characters"
+        )
+    if target.scheme == notifications.MAIL:
+        try:
+            MailServer.parse(value)
+        except ValueError as error:
+            raise notifications.unusable(target, name, str(error)) from None
