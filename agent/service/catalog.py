@@ -51,6 +51,7 @@ from agent.runtable.table import Table
 from agent.service.context import ANONYMOUS, Accepted, Caller, Context, JobFile, not_found
 from agent.service.dependencies import broken_circles, dependency_rows, missing_jobs, refuse_circle, relative_name
 from agent.service.job_validation import Scope, invalid, kept_positions, refuse_newer_features, scope_of
+from agent.service.notification_secrets import SecretCheck, secret_check
 from agent.service.pools import size_notes
 from agent.service.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
 from agent.service.schedule_status import TickFinder
@@ -391,6 +392,7 @@ class Catalog:
         executors = known_executors(table)
         scope = scope_of(self._context, project, trial_namespace, plugins) if trial_namespace is not None else None
         now = moment(self._context.now_ms())
+        check_secret = secret_check(self._context, project, trial_namespace or "")
 
         def judge(file: JobFile) -> _Checked:
             parsed, resources = parse_job(file.text, file.path, file.parents), JobResources()
@@ -410,7 +412,7 @@ class Catalog:
             problems = [*parsed.problems, *unrelated(spec_problems, parsed.problems)]
             if scope is not None and can_be_tried([*parsed.problems, *spec_problems]):
                 launch = not has_errors(problems)
-                trial_problems, resources = _trial(scope, file, parsed, now, launch=launch)
+                trial_problems, resources = _trial(scope, file, parsed, now, check_secret, launch=launch)
                 problems += unrelated(without_reported(trial_problems, spec_problems), parsed.problems)
             problems += encoding_problems(file.assets, file.path)
             return _Checked(parsed, in_text_order(problems, file.path), resources)
@@ -499,7 +501,7 @@ def check_name(name: str) -> None:
 
 
 def _trial(
-    scope: Scope, file: JobFile, parsed: ParsedJob, now: datetime, *, launch: bool
+    scope: Scope, file: JobFile, parsed: ParsedJob, now: datetime, check_secret: SecretCheck, *, launch: bool
 ) -> tuple[list[Problem], JobResources]:
     """Return the problems of a trial rendering, and what the task reads and writes.
 
@@ -512,7 +514,7 @@ def _trial(
     bundle, at = scope.bundle(blob), trial_time(parsed.draft, now)
     trial = scope.attempt(bundle, blob, at, file.assets, launch=launch)
     missing = (replace(problem, severity=Severity.WARNING) for problem in trial.missing)
-    warnings = [*unresolved(bundle, scope.secrets, file.path)]
+    warnings = [*unresolved(bundle, scope.secrets, file.path, check_secret)]
     resources = JobResources()
     if trial.task is not None:
         found = lasting_resources(bundle, trial.task, at, scope.secrets, file.assets)
