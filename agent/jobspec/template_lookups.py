@@ -86,7 +86,7 @@ class TaskOutputs:
 
     Attributes:
         note: why there are none, or not all; "" = no remark.
-        results: of a task with `for_each`: for each value its item, state and outputs.
+        results: of a task with `for_each`: for each value its item, state and outputs, and what it has left.
         left: what its attempts have left, if it has not succeeded.
     """
 

@@ -16,11 +16,12 @@ from agent.store.blobs import BlobStore
 
 @dataclass(frozen=True, slots=True)
 class ItemOutputs:
-    """What has become of one value of a task's `for_each`. item: the value as JSON. digest: the blob of the outputs."""
+    """What has become of one value of a task's `for_each`. item: the value as JSON. digest, left: as below."""
 
     item: str
     state: str
     digest: str | None
+    left: str | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,21 +43,25 @@ class InstanceOutputs:
 
 def outputs_of_run(run: Run) -> dict[str, InstanceOutputs]:
     """Return the outputs of a run's instances, by name. Call it on the thread that owns the table."""
-    items: dict[str, list[ItemOutputs]] = {row.plan.name: [] for row in run.instances if row.items is not None}
+    items: dict[str, list[ItemOutputs]] = {row.plan.name: [] for row in run.instances if row.plan.at_once is not None}
     for row in run.instances:
         if row.plan.item_of and not row.dropped:
-            items[row.plan.item_of].append(ItemOutputs(row.plan.item, row.state.value, row.outputs))
+            items[row.plan.item_of].append(ItemOutputs(row.plan.item, row.state.value, row.outputs, _left(row)))
     return {
         name: InstanceOutputs(
             row.outputs,
             _note(row),
             tuple(items[name]) if name in items else None,
-            None if row.state is InstanceState.SUCCESS else row.left,
+            _left(row),
         )
         for row in run.instances
         if not row.plan.item_of
         for name in (row.plan.name,)
     }
+
+
+def _left(instance: Instance) -> str | None:
+    return None if instance.state is InstanceState.SUCCESS else instance.left
 
 
 def _note(instance: Instance) -> str:
@@ -85,8 +90,8 @@ class RunOutputs(Mapping[str, TaskOutputs]):
         return self._read(digest) if digest is not None else {}
 
     def _result(self, row: ItemOutputs) -> Mapping[str, object]:
-        outputs = _ReadLater(lambda: self._values(row.digest))
-        return {"item": msgspec.json.decode(row.item), "state": row.state, "outputs": outputs}
+        outputs, left = _ReadLater(lambda: self._values(row.digest)), _ReadLater(lambda: self._values(row.left))
+        return {"item": msgspec.json.decode(row.item), "state": row.state, "outputs": outputs, "left": left}
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._outputs)

@@ -170,7 +170,7 @@ def _outcome(table: Table, run: Run) -> tuple[str, dict[str, str | int]]:
     """Return the message and the details for a run that has ended. Of a task with items they name the failed item."""
     if run.state is RunState.SUCCESS:
         return "", notification_causes.of_success(run) if _has_details(table) else {}
-    failed = next((i for i in run.instances if i.state in _BAD and not i.plan.allow_failure), None)
+    failed = next((i for i in run.instances if i.state in _BAD and not (i.plan.allow_failure or i.dropped)), None)
     if failed is None:
         return "", {}
     if not _has_details(table):

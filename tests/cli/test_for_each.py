@@ -63,3 +63,32 @@ def test_a_run_is_shown_and_repaired_through_the_name_of_its_task(ask: Prime, tm
     diff = ask("run", "diff", other, run, "-o", "json").json()
     assert {"what": "shell.0.item", "before": '"a"', "after": '"c"'} in diff["changes"]
     assert diff["untold"] == {}
+
+
+TEARDOWN = """
+version: 3
+name: remote
+owner: me
+task:
+  name: shell
+  for_each: {values: "{{ .tasks.list.outputs.files }}"}
+  config:
+    SCRIPT: |
+      echo '{"query": "q{{ .item }}"}' > "$JOB_DIR/out/outputs.json"
+      test {{ .item }} = 1
+hooks:
+  - {name: shell, instance: list, hooktype: pre, config: {SCRIPT: "cp HERE/files $JOB_DIR/out/outputs.json"}}
+  - name: shell
+    instance: stop
+    hooktype: teardown
+    config:
+      SCRIPT: echo stops {{ range .tasks.shell.results }}{{ with index .left "query" }}{{ . }}{{ end }}{{ end }}
+"""
+
+
+def test_a_teardown_reads_what_failed_items_have_left_and_runs_without_a_list(ask: Prime, tmp_path: Path) -> None:
+    (tmp_path / "job.yaml").write_text(TEARDOWN.replace("HERE", str(tmp_path)))
+    for stopped in ("stops\n", "stops q2\n"):
+        run = ask("job", "run", "-f", tmp_path / "job.yaml", "--wait", "-o", "json").json()["run"]["id"]
+        assert ask("run", "logs", run, "--instance", "stop").out == stopped
+        (tmp_path / "files").write_text(json.dumps({"files": [1, 2]}))

@@ -430,6 +430,10 @@ class RunTableMachine(RuleBasedStateMachine):
     def mark(self, run_id: str, name: str, state: InstanceState, assume: bool) -> None:
         self.driver.mark(name, state, run_id, assume_stopped=assume)
 
+    @rule(values=st.lists(st.sampled_from(['"de"', '"fr"', "1"]), max_size=3))
+    def the_list_of_items_changes(self, values: list[str]) -> None:
+        self.driver.values = tuple(values)
+
     @rule(run_id=runs, names=st.lists(st.sampled_from(NAMES), max_size=3, unique=True), assume=st.booleans())
     def clear(self, run_id: str, names: list[str], assume: bool) -> None:
         record = next((f.record for f in reversed(self.driver.finished) if f.run.id == run_id), b"")
