@@ -126,9 +126,18 @@ class Preparing:
         """See Preparer."""
         intent = Intent(run.id, attempt.instance, attempt.number, attempt.epoch, attempt.executor, "", "")
         told = {"INTENT": msgspec.json.encode(intent).decode(), "WAITS": "yes" if attempt.outlives_loss else "no"}
+        instance = run.instance(attempt.instance)
+        assert instance is not None
+        once = not instance.plan.rerun and self._agent.host.cluster.chaos.schedules  # older releases repeat it
+        told["ONCE"] = f"{run.id}/{attempt.instance}/{instance.clears}" if once else ""
         not_after_s = self._agent.host.boottime_s() + SimulatedExecutor.start_window_s
         directory = self.directory(run.id, attempt.instance, attempt.number)
         return AttemptSpec(attempt.name, directory, NOWHERE, environment=told, not_after_s=not_after_s), ""
+
+    async def find_items(self, run: Run, outputs: object) -> tuple[str, ...]:
+        """See Preparer: the values change with each attempt of the run's first instance."""
+        first = run.instances[0].number
+        return tuple(str(first + number) for number in range(first % 4))
 
     def forget(self, run_id: str, instance: str, number: int) -> None:
         """See Preparer: there is nothing."""

@@ -47,7 +47,10 @@ class Site(Protocol):
 
 @dataclass(slots=True)
 class Work:
-    """One attempt that has begun. kill_s: when it is killed at the latest, by its host's clock."""
+    """One attempt that has begun. kill_s: when it is killed at the latest, by its host's clock.
+
+    once: names its instance since the last clear, if that must not run again after a loss.
+    """
 
     name: str
     intent: Intent
@@ -55,6 +58,7 @@ class Work:
     begun_ms: int
     stubborn: bool
     exit_code: int
+    once: str = ""
     outcome: Outcome | None = None
     stopped: bool = False  # a stop came while it ran
     kill_s: float = float("inf")
@@ -67,6 +71,7 @@ class World:
     def __init__(self, fail: Callable[[Violation], None]) -> None:
         self._fail = fail
         self.begun: set[str] = set()
+        self.lost: set[str] = set()
         self.running: dict[tuple[str, str], Work] = {}
         self.limits: dict[str, tuple[str, int]] = {}
         self.counts: Counter[str] = Counter()
@@ -79,6 +84,8 @@ class World:
             self._fail(Violation(f"one start (P3): {work.name} begins again, on {site.name}"))
         elif key in self.running:
             self._fail(Violation(f"one attempt at a time (P3): {work.name} begins, {self.running[key].name} runs"))
+        elif work.once in self.lost:
+            self._fail(Violation(f"never twice (P3): {work.name} begins, and an earlier attempt was lost"))
         elif entry is None or entry.payload is None or entry.refused is not None or entry.outcome is not None:
             self._fail(
                 Violation(f"intent before start (P3): {work.name} begins on {site.name}, whose journal: {entry}")
@@ -95,8 +102,11 @@ class World:
             if len(runs) > most:
                 self._fail(Violation(f"as many of a job as there may be (R2): {sorted(runs)} of {job} are at work"))
 
-    def end(self, work: Work) -> None:
+    def end(self, work: Work, outcome: Outcome) -> None:
         """An attempt has ended."""
+        if work.once and outcome.reason == "agent_lost":
+            self.lost.add(work.once)
+            self.counts["losses of work that must not run twice"] += 1
         key = (work.intent.run_id, work.intent.instance)
         if self.running.get(key) is work:
             del self.running[key]
@@ -129,7 +139,7 @@ class Engine:
         chance = zlib.crc32(spec.name.encode())
         exit_code = int(chance % 5 == 0)
         waits = spec.environment["WAITS"] == "yes"
-        work = Work(spec.name, intent, waits, self.site.wall_ms(), chance % 3 == 0, exit_code)
+        work = Work(spec.name, intent, waits, self.site.wall_ms(), chance % 3 == 0, exit_code, spec.environment["ONCE"])
         self.works[spec.name] = work
         self._begins(work)
         self.site.later(_duration_s(chance), self._ends_by_itself, work)
@@ -164,7 +174,7 @@ class Engine:
     def _ended(self, work: Work, outcome: Outcome) -> None:
         if work.outcome is not None:
             return
-        self.world.end(work)
+        self.world.end(work, outcome)
         work.outcome = Outcome(
             outcome.exit_code, outcome.reason, outcome.message, work.begun_ms, self.site.wall_ms(), {}, work.stopped
         )

@@ -15,7 +15,7 @@ from dataclasses import replace
 import pytest
 
 from tests.chaos.mutants import ALL
-from tests.chaos.plan import Chaos, led_anew, make, tense
+from tests.chaos.plan import Chaos, Strike, Trouble, led_anew, make, tense
 from tests.chaos.run import run
 
 pytestmark = pytest.mark.no_cover  # measured, a simulation takes three times as long
@@ -113,3 +113,10 @@ def test_a_bug_that_is_there_on_purpose_is_found(name: str) -> None:
     asked = subprocess.run(command, capture_output=True, text=True, check=False, timeout=100, env=one_order())
     assert asked.returncode == 0, asked.stdout + asked.stderr
     assert SAID.get(name, "(P2)" if name == "a repeated request is another one" else "(P3)") in asked.stdout
+
+
+def test_work_that_must_not_run_twice_is_not_begun_again_after_a_power_cut_p3() -> None:
+    cuts = tuple(Strike(at_ms, Trouble.REBOOT, at_ms) for at_ms in range(6_000, 60_000, 6_000))
+    outcome = run(replace(tense(0, 60.0), strikes=cuts, schedules=True))
+    assert outcome.failure is None
+    assert outcome.counts["losses of work that must not run twice"] > 3
