@@ -10,13 +10,17 @@ import hashlib
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from agent.jobspec.errors import Position, Problem, Severity
 from agent.jobspec.node_reader import Reader, Reading
 from agent.jobspec.template_lookups import MASK
 from agent.jobspec.yaml_document import MappingNode, Node, Problems, Scalar, compose, kind_of
 from agent.jobspec.yaml_document import Sequence as SequenceNode
+from agent.util.table_names import WILDCARD
+
+if TYPE_CHECKING:
+    from agent.jobspec.sql_tables import Table
 
 KEY: Final = "asset_parsers"
 CACHED_MAX: Final = 20_000
@@ -25,6 +29,11 @@ QUERIES_CHARACTERS_MAX: Final = 1024 * 1024  # of all queries of a task
 SOURCES_MAX: Final = 500  # P12: each agent keeps the names of all resources in memory
 NAME_CHARACTERS_MAX: Final = 1000  # P12: of a resource
 IN_FOLDER: Final = "/data/in/"
+RUN_VALUE: Final = re.compile(r"\{\{[^{}]*\.(item|tasks)\b[^{}]*\}\}", re.IGNORECASE)
+"""An action that stays in a rendered text, because its value exists only in a run."""
+_ACTION: Final = re.compile(r"\{\{[^{}]*\}\}")
+_UNKNOWN: Final = "prime_unknown_value"  # a word that replaces an action
+_WORDS: Final = re.compile(r"[^\W\d]+")
 _OPTIMUS: Final = {
     "bq": ("bigquery", "bigquery://<CATALOG>:<SCHEMA>.<TABLE>"),
     "maxcompute": ("hive", "maxcompute://<CATALOG>.<SCHEMA>.<TABLE>"),
@@ -105,16 +114,31 @@ def _parser(reader: Reader, key: str) -> AssetParser:
     return parser
 
 
-@dataclass(frozen=True, slots=True)
+class Read(NamedTuple):
+    """A resource that a task reads, with the rules for finding its writers. `TableRead` stores and describes it."""
+
+    name: str
+    any_case: bool = False
+    partitions: bool = False
+    spelled: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Sources:
     """What a task reads.
 
     Attributes:
         names: the names of the resources, sorted.
+        reads: the same resources with the rules of their dialects, sorted.
+        queries: those that were searched, each after the asset that it is in, "" for a config value.
+        unknown: the assets, or "", with a table whose name exists only in a run.
         problems: warnings about queries that cannot be read.
     """
 
     names: tuple[str, ...] = ()
+    reads: tuple[Read, ...] = ()
+    queries: tuple[tuple[str, str], ...] = ()
+    unknown: tuple[str, ...] = ()
     problems: tuple[Problem, ...] = ()
 
 
@@ -125,7 +149,9 @@ def sources_of(parsers: Sequence[AssetParser], files: Mapping[str, bytes], confi
         files: the task's rendered assets by path.
         config: its rendered config.
     """
-    names: set[str] = set()
+    found: set[tuple[str, Read]] = set()
+    queries: list[tuple[str, str]] = []
+    unknown: set[str] = set()
     problems = Problems()
     left = QUERIES_CHARACTERS_MAX
     for parser in parsers:
@@ -135,19 +161,50 @@ def sources_of(parsers: Sequence[AssetParser], files: Mapping[str, bytes], confi
                 continue
             left -= len(text)
             tables, error = _known_tables(text, parser.dialect)
-            names |= {name for table in tables if (name := _resource(parser.resource, table))}
+            found |= {
+                (name, _read(parser, table)) for table in tables if (name := _resource(parser.resource, table.parts))
+            }
+            queries.append((file, text))
+            if _has_unknown_table(text, parser.dialect):
+                unknown.add(file)
             if error:
                 problems.add(Position(file, 1, 1), "", error)
+    names = {name for name, _rules in found}
     if len(names) > SOURCES_MAX:
         problems.add(
             Position("", 1, 1), "", f"the task reads {len(names)} resources, and at most {SOURCES_MAX} are taken"
         )
-        names = set()
+        names, found = set(), set()
     warnings = (
         replace(problem, message=f"{problem.message}; {_STILL}", severity=Severity.WARNING)
         for problem in problems.listed()
     )
-    return Sources(tuple(sorted(names)), tuple(dict.fromkeys(warnings)))
+    return Sources(
+        names=tuple(sorted(names)),
+        reads=tuple(sorted({read for _name, read in found})),
+        queries=tuple(queries),
+        unknown=tuple(sorted(unknown)),
+        problems=tuple(dict.fromkeys(warnings)),
+    )
+
+
+def _read(parser: AssetParser, table: Table) -> Read:
+    from agent.jobspec.sql_tables import name_rules  # imported late: it takes a while, and few jobs need it
+
+    rules = name_rules(parser.dialect)
+    *before, last = table.parts
+    if rules.wildcards and last.endswith("*"):
+        last = last.removesuffix("*") + WILDCARD
+    words = tuple(word for part in table.spelled for word in _WORDS.findall(part))  # without numbers: they can be dates
+    return Read(_resource(parser.resource, (*before, last)), rules.any_case, rules.partitions, words)
+
+
+def _has_unknown_table(text: str, dialect: str) -> bool:
+    """Return whether the name of a table in a query has a value that exists only in a run."""
+    if "{{" not in text or not any(map(RUN_VALUE.fullmatch, _ACTION.findall(text))):
+        return False
+    tables, _error = _known_tables(_ACTION.sub(_UNKNOWN, text), dialect)
+    return any(_UNKNOWN in part for table in tables for part in table.parts)
 
 
 def _too_long(text: str) -> str:
@@ -248,7 +305,7 @@ def _all_below(node: Node) -> list[Node]:
 
 # -- tables ------------------------------------------------------------------------------------------------------------
 
-Tables = tuple[frozenset[tuple[str, ...]], str]  # names in their parts, and why there are none, if so
+Tables = tuple[frozenset["Table"], str]  # and why there are none, if so
 
 _cached: Final[dict[bytes, Tables]] = {}  # by hash of dialect and text
 

@@ -13,7 +13,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import cache
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import sqlglot
 from sqlglot.errors import SqlglotError
@@ -38,7 +38,6 @@ _ENDS_FROM: Final = frozenset(
         TokenType.FETCH,
         TokenType.GROUP_BY,
         TokenType.HAVING,
-        TokenType.INSERT,
         TokenType.INTERSECT,
         TokenType.INTO,
         TokenType.LIMIT,
@@ -57,16 +56,55 @@ _ENDS_FROM: Final = frozenset(
     }
 )
 # The statements with a FROM clause. In other places, such as `EXTRACT(DAY FROM x)`, the word has another meaning.
-_HAS_FROM: Final = frozenset({TokenType.SELECT, TokenType.UPDATE, TokenType.WITH})
+_HAS_FROM: Final = frozenset({TokenType.INSERT, TokenType.SELECT, TokenType.UPDATE, TokenType.WITH})
+_JOINS_QUERIES: Final = frozenset({TokenType.EXCEPT, TokenType.INTERSECT, TokenType.UNION})
+# The keywords after which a query can begin with FROM, as in `CREATE TABLE x AS FROM y |> ...`.
+_BEFORE_QUERY: Final = _JOINS_QUERIES | {TokenType.ALIAS, TokenType.BEGIN, TokenType.ELSE, TokenType.THEN}
 _OPENS: Final = frozenset({TokenType.L_PAREN, TokenType.L_BRACKET, TokenType.L_BRACE})
 _CLOSES: Final = frozenset({TokenType.R_PAREN, TokenType.R_BRACKET, TokenType.R_BRACE})
 _QUERY: Final = frozenset({TokenType.SELECT, TokenType.WITH, TokenType.VALUES, TokenType.FROM})
 _BEFORE_TABLE: Final = frozenset({TokenType.LATERAL, TokenType.ONLY, TokenType.TABLE})
 _COPIES: Final = frozenset({"CLONE", "COPY"})
+_NAMES: Final = frozenset({TokenType.VAR, TokenType.IDENTIFIER})
+_STRINGS: Final = frozenset({TokenType.STRING, TokenType.HEREDOC_STRING, TokenType.RAW_STRING})
+# The hints of T-SQL that can follow a table without WITH. In `x(NOLOCK)`, x is no function.
+_HINT: Final = re.compile(
+    r"NOLOCK|READ(UNCOMMITTED|COMMITTED|PAST)|REPEATABLEREAD|SERIALIZABLE|SNAPSHOT|NOWAIT|NOEXPAND"
+    r"|(HOLD|PAG|ROW|TAB|UPD|X)LOCK|TABLOCKX",
+    re.IGNORECASE,
+)
+_WITH_HINTS: Final = frozenset({"tsql", "fabric"})
+_WITH_PARTITIONS: Final = frozenset({"bigquery", "athena", "presto", "trino"})  # `t$20260301`, `"t$partitions"`
 
 
 class SqlError(ValueError):
     """A text whose tables cannot be found. The message says why."""
+
+
+class Table(NamedTuple):
+    """The name of a table in a query.
+
+    Attributes:
+        parts: without their quotes.
+        spelled: the parts whose quotes make their letter case count, as that of `"Orders"` in Postgres.
+    """
+
+    parts: tuple[str, ...]
+    spelled: tuple[str, ...] = ()
+
+
+class NameRules(NamedTuple):
+    """How a dialect compares the names of tables.
+
+    Attributes:
+        any_case: whether letter case makes no difference, except in `Table.spelled`.
+        wildcards: whether `*` at the end of a name stands for any text.
+        partitions: whether `$` begins the name of a part of a table.
+    """
+
+    any_case: bool
+    wildcards: bool
+    partitions: bool
 
 
 @dataclass(slots=True)
@@ -77,15 +115,19 @@ class _Level:
         has_from: whether the word FROM begins a clause here.
         in_from: whether a comma is followed by another table.
         aliases: the names of the tables in the FROM clause, in lower case.
+        derived: whether the brackets stand for a table. They cannot refer to the tables beside them.
+        cases: the CASE expressions of the FROM clause that have not ended.
     """
 
     has_from: bool = False
     in_from: bool = False
     aliases: set[str] = field(default_factory=set)
+    derived: bool = False
+    cases: int = 0
 
 
-def tables_read(text: str, dialect: str) -> frozenset[tuple[str, ...]]:
-    """Return the names of the tables that a text reads, each as its parts. Tables that it only writes are left out.
+def tables_read(text: str, dialect: str) -> frozenset[Table]:
+    """Return the names of the tables that a text reads. Tables that it only writes are left out.
 
     Names of common table expressions are included, as they cannot be told from other names with one part.
 
@@ -96,14 +138,16 @@ def tables_read(text: str, dialect: str) -> frozenset[tuple[str, ...]]:
     Raises:
         SqlError: a string, comment or bracket has no end, or too many brackets are in each other.
     """
-    text = text.replace(_BYTE_ORDER_MARK, " ")  # Windows' editors put one before the first word
-    try:
-        tokens = _tokenizer(dialect).tokenize(text)
-    except (SqlglotError, RecursionError) as error:
-        raise SqlError(f"the query cannot be read as {dialect}: {_first_line(error)}") from error
-    scan = _Scan(text, tokens, correlated=dialect == "bigquery")
-    scan.run()
-    return frozenset(scan.found)
+    scan = _scan(text.replace(_BYTE_ORDER_MARK, " "), dialect)  # Windows' editors put one before the first word
+    return frozenset(scan.found).union(*(_scan(query, dialect).found for query in scan.unloaded))
+
+
+@cache
+def name_rules(dialect: str) -> NameRules:
+    """Return how a dialect of `sqlglot` compares the names of tables."""
+    bigquery = dialect == "bigquery"  # it ignores the case of all names but those of tables
+    any_case = not bigquery and _case_rule(dialect) != "CASE_SENSITIVE"
+    return NameRules(any_case, wildcards=bigquery, partitions=dialect in _WITH_PARTITIONS)
 
 
 def unknown_dialect(dialect: str) -> str | None:
@@ -113,15 +157,45 @@ def unknown_dialect(dialect: str) -> str | None:
     return f"there is no SQL dialect {shorten(dialect)}{nearest(dialect, sqlglot.Dialect.classes)}"
 
 
+def _case_rule(dialect: str) -> str:
+    return str(sqlglot.Dialect.get_or_raise(dialect).NORMALIZATION_STRATEGY.name)
+
+
+def _scan(text: str, dialect: str) -> _Scan:
+    try:
+        tokens = _tokens(text, dialect)
+    except (SqlglotError, RecursionError) as error:
+        raise SqlError(f"the query cannot be read as {dialect}: {_first_line(error)}") from error
+    scan = _Scan(text, tokens, dialect)
+    scan.run()
+    return scan
+
+
+def _tokens(text: str, dialect: str) -> Sequence[Any]:
+    """Split a text into tokens. Athena has the syntax of Trino for queries and that of Hive for definitions."""
+    if dialect != "athena":
+        return _split(text, dialect)
+    try:
+        return _split(text, "trino", "`")
+    except SqlglotError:
+        return _split(text, "hive", '"')
+
+
+def _split(text: str, dialect: str, *quotes: str) -> Sequence[Any]:
+    tokens: Sequence[Any] = _tokenizer_class(dialect, *quotes)(dialect=dialect).tokenize(text)
+    return tokens
+
+
 @cache
-def _tokenizer_class(dialect: str) -> type[Any]:
-    """Return a tokenizer that also splits the statements that `sqlglot` keeps as one text, such as BEGIN ..."""
+def _tokenizer_class(dialect: str, *quotes: str) -> type[Any]:
+    """Return a tokenizer that also splits the statements that `sqlglot` keeps as one text, such as BEGIN ...
+
+    quotes: further characters that enclose names.
+    """
     base = sqlglot.Dialect.get_or_raise(dialect).tokenizer_class
-    return type("Tokenizer", (base,), {"COMMANDS": set()})
-
-
-def _tokenizer(dialect: str) -> Any:
-    return _tokenizer_class(dialect)(dialect=dialect)
+    strings = [quote for quote in base.QUOTES if quote not in quotes]
+    rules = {"COMMANDS": set(), "IDENTIFIERS": [*base.IDENTIFIERS, *quotes], "QUOTES": strings}
+    return type("Tokenizer", (base,), rules)
 
 
 def _first_line(error: Exception) -> str:
@@ -129,12 +203,19 @@ def _first_line(error: Exception) -> str:
 
 
 class _Scan:
-    """One pass over the tokens of a text."""
+    """One pass over the tokens of a text.
 
-    def __init__(self, text: str, tokens: Sequence[Any], *, correlated: bool) -> None:
-        self.found: set[tuple[str, ...]] = set()
+    Attributes:
+        unloaded: the queries that stand in strings, as in Redshift's `UNLOAD ('SELECT ...')`.
+    """
+
+    def __init__(self, text: str, tokens: Sequence[Any], dialect: str) -> None:
+        self.found: set[Table] = set()
+        self.unloaded: list[str] = []
         self._text, self._tokens = text, tokens
-        self._correlated = correlated  # whether a FROM clause can name an array of a table before it: `t, t.items`
+        self._correlated = dialect == "bigquery"  # a FROM clause can name an array of a table before it: `t, t.items`
+        self._hints = dialect in _WITH_HINTS
+        self._unquoted = {"UPPERCASE": str.upper, "LOWERCASE": str.lower}.get(_case_rule(dialect), str)
         self._levels = [_Level()]
 
     def run(self) -> None:
@@ -142,9 +223,9 @@ class _Scan:
         tokens = self._tokens
         place, expected, first = 0, False, True  # expected: a table comes next; first: this token begins a query
         while place < len(tokens):
-            kind, level = tokens[place].token_type, self._levels[-1]
+            kind, level = self._kind(place), self._levels[-1]
             if kind in _OPENS:
-                self._open(_Level(in_from=expected))
+                self._open(place, expected=expected)
                 place, first = place + 1, True
                 continue
             if expected and kind in _BEFORE_TABLE:
@@ -158,21 +239,44 @@ class _Scan:
                 self._close(place)
             elif kind is TokenType.SEMICOLON:
                 self._end_statement()
-            elif kind in _HAS_FROM:
-                level.has_from = True
-                level.in_from = level.in_from and kind is TokenType.WITH  # as in `unnest(x) WITH OFFSET`
-            elif kind in _ENDS_FROM:
-                level.in_from = False
-            elif level.in_from and kind in (TokenType.VAR, TokenType.IDENTIFIER):
-                self._note_alias(place, level)
+            else:
+                self._follow_clause(place, level)
             first = kind is TokenType.SEMICOLON
             place += 1
         self._end_statement()
 
-    def _open(self, level: _Level) -> None:
+    def _kind(self, place: int) -> TokenType | None:
+        """Return the type of a token, None outside the text. A keyword after a dot is a name, as in `t.limit`."""
+        if not 0 <= place < len(self._tokens):
+            return None
+        token = self._tokens[place]
+        kind: TokenType = token.token_type
+        named = place and self._tokens[place - 1].token_type is TokenType.DOT and token.text.isidentifier()
+        return TokenType.VAR if named else kind
+
+    def _follow_clause(self, place: int, level: _Level) -> None:
+        """Note what a token changes about the clause that it is in."""
+        kind = self._kind(place)
+        if kind is TokenType.SELECT or kind in _JOINS_QUERIES:
+            level.aliases.clear()  # they belong to the query before
+        if kind in _HAS_FROM:
+            level.has_from = True
+            level.in_from = level.in_from and kind is TokenType.WITH  # as in `unnest(x) WITH OFFSET`
+        elif kind is TokenType.CASE and level.in_from:
+            level.cases += 1
+        elif kind is TokenType.END and level.cases:
+            level.cases -= 1
+        elif kind in _ENDS_FROM and not level.cases:
+            level.in_from = False
+        elif level.in_from and kind in _NAMES:
+            self._note_alias(place, level)
+
+    def _open(self, place: int, *, expected: bool) -> None:
         if len(self._levels) > DEPTH_MAX:
             raise SqlError(f"the query has more than {DEPTH_MAX} brackets in each other")
-        self._levels.append(level)
+        self._levels.append(_Level(in_from=expected, derived=expected))
+        if place and self._kind(place + 1) in _STRINGS and self._tokens[place - 1].text.upper() == "UNLOAD":
+            self.unloaded.append(self._tokens[place + 1].text)
 
     def _close(self, place: int) -> None:
         if len(self._levels) == 1:
@@ -187,9 +291,12 @@ class _Scan:
 
     def _expects(self, place: int, level: _Level, *, first: bool) -> bool:
         """Return whether a table follows the token."""
-        kind, before = self._tokens[place].token_type, self._tokens[place - 1].token_type if place else None
+        kind, before = self._kind(place), self._kind(place - 1)
         if kind is TokenType.FROM:
-            if before in (TokenType.DELETE, TokenType.DISTINCT) or not (level.has_from or first):
+            if before in (TokenType.ALL, TokenType.DISTINCT) and self._kind(place - 2) in _JOINS_QUERIES:
+                before = TokenType.UNION
+            begins = level.has_from or first or before in _BEFORE_QUERY
+            if before in (TokenType.DELETE, TokenType.DISTINCT) or not begins:
                 return False  # `DELETE FROM x` writes x, and `x IS DISTINCT FROM y` compares
             level.has_from = level.in_from = True
             return True
@@ -205,28 +312,34 @@ class _Scan:
 
     def _table(self, place: int) -> int:
         """Read the name of a table that begins at a token. Return the place after it, or the same if there is none."""
-        name, end = self._name(place)
+        table, end = self._name(place)
+        name = table.parts
         if not name:
             return place
         level = self._levels[-1]
         level.in_from = True
-        following = self._tokens[end] if end < len(self._tokens) else None
-        if following is not None and following.token_type is TokenType.L_PAREN:
+        following = self._kind(end)
+        if following is TokenType.L_PAREN and not self._is_hint(end + 1):
             return end  # a function
         whole = self._tokens[place].token_type is TokenType.IDENTIFIER and end == place + 1
         array = self._correlated and not whole and self._is_alias(name[0])
         if not (array or self._is_ignored(place) or _SYSTEM in map(str.upper, name)):
-            self.found.add(name)
-        level.aliases.add(name[-1].lower())
+            self.found.add(table)
+        if following is not TokenType.ALIAS and following not in _NAMES:  # else it has another name
+            level.aliases.add(name[-1].lower())
         return end
 
-    def _name(self, place: int) -> tuple[tuple[str, ...], int]:
-        """Return the parts of the name at a token, and the place after it.
+    def _is_hint(self, place: int) -> bool:
+        return self._hints and any(_HINT.fullmatch(token.text) for token in self._tokens[place : place + 1])
+
+    def _name(self, place: int) -> tuple[Table, int]:
+        """Return the name at a token, and the place after it.
 
         Quotes can enclose a part or the whole name. In BigQuery, a project needs none for its hyphens: the tokens of
         such a name touch each other.
         """
         pieces: list[str] = []
+        spelled: list[str] = []
         end = place
         while end < len(self._tokens):
             token = self._tokens[end]
@@ -238,9 +351,11 @@ class _Scan:
             if token.token_type is TokenType.STRING or not (quoted or _WORD.fullmatch(piece)):
                 break
             pieces.append(piece)
+            if quoted and piece != self._unquoted(piece):
+                spelled.append(piece)
             end += 1
         parts = tuple("".join(pieces).split("."))
-        return (parts, end) if all(parts) else ((), place)
+        return (Table(parts, tuple(spelled)), end) if all(parts) else (Table(()), place)
 
     def _is_ignored(self, place: int) -> bool:
         """Return whether `/* @ignoreupstream */` stands before a token."""
@@ -248,9 +363,9 @@ class _Scan:
         return _IGNORED.search(self._text, start, self._tokens[place].start) is not None
 
     def _is_alias(self, name: str) -> bool:
-        return any(name.lower() in level.aliases for level in self._levels)
+        hidden = [*(level.derived for level in self._levels[1:]), False]  # by the brackets that are open in a level
+        return any(name.lower() in level.aliases for level, no in zip(self._levels, hidden, strict=True) if not no)
 
     def _note_alias(self, place: int, level: _Level) -> None:
-        before = self._tokens[place - 1].token_type
-        if before in (TokenType.ALIAS, TokenType.R_PAREN, TokenType.VAR, TokenType.IDENTIFIER):
+        if self._kind(place - 1) in (TokenType.ALIAS, TokenType.R_PAREN, *_NAMES):
             level.aliases.add(self._tokens[place].text.lower())

@@ -6,6 +6,7 @@ import re
 from enum import StrEnum
 from typing import Final
 
+from agent.runtable import levels
 from agent.runtable.base_row import Count, FrozenRow, Row
 
 SECRET_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,99}")
@@ -92,16 +93,40 @@ class Job(FrozenRow, frozen=True):
     dependencies: tuple[Dependency, ...] = ()
 
 
+class TableRead(FrozenRow, frozen=True):
+    """A resource that a job reads, with the rules of its dialect for finding the writers (`writers.py`).
+
+    Attributes:
+        name: it can have the marks of `util/table_names.py`.
+        any_case: whether letter case makes no difference.
+        partitions: whether `$` begins the name of a part of a table.
+        spelled: words that a writer's name must have in this letter case nevertheless.
+    """
+
+    name: str
+    any_case: bool = False
+    partitions: bool = False
+    spelled: tuple[str, ...] = ()
+
+
 class JobResources(FrozenRow, frozen=True):
     """What an applied job reads and writes. It connects jobs (`job_graph.py`).
 
     Attributes:
         destination: the name of the resource that it writes, "" if unknown.
-        sources: the names of the resources that it reads.
+        sources: the names of the resources that it reads. They are compared with `destination` as texts.
+        destinations: what it writes for all values of `for_each`; () = just `destination`.
+        reads: what it reads for all values. They are compared with `destinations` by their rules.
     """
 
     destination: str = ""
     sources: tuple[str, ...] = ()
+    destinations: tuple[str, ...] = ()
+    reads: tuple[TableRead, ...] = ()
+
+    def at_level(self, level: int) -> JobResources:
+        """Return the row as a cluster of a feature level stores it."""
+        return self if level >= levels.TABLE_NAMES else JobResources(self.destination, self.sources)
 
 
 class Plugin(FrozenRow, frozen=True):

@@ -271,7 +271,7 @@ class Table:
         """Set what a job reads and writes; None removes the row. Call this for each job that was changed or deleted."""
         resources = self.rows.resources
         if row is not None:
-            resources.setdefault(project, {})[job] = row
+            resources.setdefault(project, {})[job] = row = row.at_level(self.rows.level)
         elif job in resources.get(project, ()):
             del resources[project][job]
             if not resources[project]:

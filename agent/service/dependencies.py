@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Final
 
 from agent.jobspec.compile import spec_file
 from agent.jobspec.errors import Problem, Severity
@@ -11,10 +12,20 @@ from agent.jobspec.jobspec import DependencySpec, JobSpec
 from agent.jobspec.yaml_document import nearest_to_few
 from agent.runtable.catalog_rows import Dependency, DependencyKind, Job
 from agent.runtable.dependencies import JobKey, awaited_jobs, circle, edges_of
+from agent.runtable.gates import GATES_MAX
+from agent.runtable.job_graph import JobGraph
 from agent.runtable.projects_for_tests import tested_project
 from agent.runtable.table import Table
 from agent.service.job_validation import invalid, placed
 from agent.service.schedule_terms import followed_key
+
+ENTANGLED: Final = (
+    "more than 1000 dependencies form circles of jobs that read from each other, and it does not wait for them"
+)
+CROWDED: Final = (
+    f"it depends on more than {GATES_MAX} jobs, so its scheduled runs cannot start; "
+    "put /* @ignoreupstream */ before some tables, and name the jobs that matter under `dependencies`"
+)
 
 
 def job_key(project: str, dependency: DependencySpec) -> JobKey:
@@ -83,20 +94,21 @@ def missing_jobs(table: Table, project: str, blobs: Mapping[str, JobBlob]) -> tu
 
 
 def broken_circles(table: Table, project: str, blobs: Mapping[str, JobBlob]) -> tuple[Problem, ...]:
-    """Return a warning for each circle of inferred dependencies that has one of these jobs. blobs: by name."""
+    """Return warnings about the inferred dependencies of these jobs: circles, and too many. blobs: by name."""
     graph = table.graph
     found = []
     for cycle in graph.circles:
         names = [name for owner, name in cycle.jobs if owner == project and name in blobs]
         if names:
             found.append(_warning(blobs[names[0]], cycle.text(project)))
-    if not graph.circles:
-        names = sorted({name for (owner, name), _upstream in graph.dropped if owner == project and name in blobs})
-        text = (
-            "more than 1000 dependencies form circles of jobs that read from each other, and it waits for none of them"
-        )
-        found += [_warning(blobs[name], text) for name in names]
+    found += [_warning(blobs[name], ENTANGLED) for name in sorted(blobs) if (project, name) in graph.entangled]
+    found += [_warning(blobs[name], CROWDED) for name in sorted(blobs) if is_crowded(graph, (project, name))]
     return tuple(found)
+
+
+def is_crowded(graph: JobGraph, key: JobKey) -> bool:
+    """Return whether a job has more upstreams than a run can wait for."""
+    return len(graph.upstreams(key)) > GATES_MAX
 
 
 def _warning(blob: JobBlob, text: str) -> Problem:

@@ -18,7 +18,7 @@ VECTORS = json.loads((Path(__file__).parent.parent / "vectors/sql_upstreams.json
 
 
 def read(text: str, dialect: str = "bigquery") -> list[str]:
-    return sorted(".".join(parts) for parts in tables_read(text, dialect) if len(parts) == 3)
+    return sorted({".".join(table.parts) for table in tables_read(text, dialect) if len(table.parts) == 3})
 
 
 @pytest.mark.parametrize("vector", VECTORS, ids=lambda vector: vector["name"])
@@ -51,6 +51,18 @@ def test_maxcompute_reads_the_same_tables_except_for_comments_that_it_does_not_h
         ("begin if exists(select 1 from a.b.one) then insert into a.b.x select * from a.b.two; end if; end", "one two"),
         ("declare d date default '2026-03-01'; call a.b.p(d); select * from a.b.one where x = d", "one"),
         ("from a.b.one |> where x > 1 |> join a.b.two using (id) |> select a.b.x, a.b.y", "one two"),
+        ("select * from a.b.one x join a.b.two y on case when x.p then true end, a.b.three", "one three two"),
+        ("from a.b.one join t on case when case p when 1 then q end then r end, a.b.two group by p, a.b.x", "one two"),
+        ("merge a.b.x using a.b.one on case when p then q end when matched then delete, a.b.y", "one"),
+        ("select * from a.b.one x join t on x.limit = t.window and x.values = t.select, a.b.two", "one two"),
+        ("insert into a.b.x from a.b.one |> where p; insert a.b.x (p, q) from a.b.two |> select p, q", "one two"),
+        ("create table a.b.x as from a.b.one |> where p; if p then from a.b.two; end if", "one two"),
+        ("(from a.b.one) union all from a.b.two; select 1 except distinct from a.b.three", "one three two"),
+        ("select * from a.b.a union all select * from a.b.one", "a one"),
+        ("from t as a |> union all (from a.b.one)", "one"),
+        ("select * from a.b.a x join a.b.one using (id); select * from a.b.a as x, a.b.two", "a one two"),
+        ("select * from a.b.a join (select * from a.b.one) using (id)", "a one"),
+        ("select * from a.b.a, a.c.items where exists (select 1 from (select 1 from a.d.items))", "a"),
         ("select * from ml.predict(model a.b.m, table a.b.one)", "one"),
         ("select * from `a`.`b`.`one` join a.b.`two` using (id)", "one two"),
         ("select * from a . b\n.one", "one"),
@@ -94,6 +106,31 @@ def test_other_dialects_have_their_own_quotes() -> None:
     assert unknown_dialect("snowflake") is None
     assert "snowflake" in (unknown_dialect("snowflaek") or "")
     assert unknown_dialect("") is not None
+
+
+@pytest.mark.parametrize(
+    ("dialect", "text", "tables"),
+    [
+        ("redshift", "unload ('select * from a.b.one where p = ''from a.b.x'' ') to 's3://a/b' iam_role 'r'", "one"),
+        ("redshift", r"UNLOAD('select \'x\' from a.b.one join a.b.two using (id)') TO 's3://a'", "one two"),
+        ("redshift", "unload ($$ select 'x' from a.b.one $$) to 's3://a'; select * from a.b.two", "one two"),
+        ("redshift", "unload ('select * from /* @ignoreupstream */ a.b.x') to 's3://a'", ""),
+        ("redshift", "select f('select * from a.b.x'); copy a.b.y from 's3://a'", ""),
+        (
+            "tsql",
+            "select * from a.b.one(NOLOCK) join a.b.two (nolock) on 1 = 1, a.b.three with (nolock)",
+            "one three two",
+        ),
+        ("tsql", "select * from [a].[b].[one](READPAST), a.b.two t(nolock), a.b.f(1), a.b.g(day)", "one two"),
+        ("postgres", "select * from a.b.f(nolock)", ""),
+        ("athena", 'select * from `a`.`b`.`one` join "a"."b"."two" using (id)', "one two"),
+        ("athena", r"create table `a`.b.x as select * from a.b.`one` where p like 'x' escape '\'", "one"),
+        ("athena", r"alter table `x` set tblproperties ('c' = 'it\'s'); select * from `a`.b.one", "one"),
+        ("athena", "unload (select * from a.b.one) to 's3://a' with (format = 'JSON')", "one"),
+    ],
+)
+def test_statements_of_other_dialects(dialect: str, text: str, tables: str) -> None:
+    assert read(text, dialect) == [f"a.b.{table}" for table in tables.split()]
 
 
 @pytest.mark.parametrize("text", ["select (1", "select 1)", "select (1; select 2)", "select 'abc", "select 1 /* abc"])

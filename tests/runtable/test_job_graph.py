@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.runtable import commands as c
-from agent.runtable import job_graph
-from agent.runtable.catalog_rows import Dependency, DependencyKind, Job, JobResources
+from agent.runtable import job_graph, levels
+from agent.runtable.catalog_rows import Dependency, DependencyKind, Job, JobResources, TableRead
 from agent.runtable.dependencies import JobKey, circle, in_order
 from agent.runtable.job_graph import INFERRED_MAX, JobGraph
 from agent.runtable.table import Table
@@ -97,6 +97,89 @@ def test_a_resource_with_many_writers_is_bounded_p12() -> None:
     assert len(found.upstreams(("p", "m"))) == INFERRED_MAX
 
 
+# -- by the rules of a dialect -----------------------------------------------------------------------------------------
+
+
+def ruled(jobs: dict[str, Job] | None = None, **resources: str) -> JobGraph:
+    """Like `graph`, with rows that have the rules. The first of several destinations is that of the first value."""
+    rows = {}
+    for name, text in resources.items():
+        written, sources = _split(text)
+        first, *others = written.split() or [""]
+        reads = tuple(TableRead(source, any_case=True) for source in sources)
+        rows[name] = JobResources(first, sources, (first, *others) if others else (), reads)
+    return JobGraph({"p": {**dict.fromkeys(rows, job()), **(jobs or {})}}, {"p": rows})
+
+
+def test_only_a_reader_with_rules_finds_further_writers() -> None:
+    rows = {
+        "old_reader": JobResources("", ("a", "B", "c2")),
+        "new_reader": JobResources("", ("a", "B"), reads=tuple(TableRead(name, True) for name in ("a", "B", "c2"))),
+        "a": JobResources("a", (), ("a1", "a2")),
+        "b": JobResources("b"),
+        "c": JobResources("c1", (), ("c1", "c2")),
+    }
+    found = JobGraph({"p": dict.fromkeys(rows, job())}, {"p": rows})
+    assert names(found.upstreams(("p", "old_reader"))) == "a"
+    assert names(found.upstreams(("p", "new_reader"))) == "a b c"
+    assert [found.resource(("p", "new_reader"), ("p", name)) for name in "abcd"] == ["a", "b", "c2", ""]
+
+
+def test_a_wildcard_finds_neither_its_own_job_nor_a_writer_twice() -> None:
+    found = ruled({"r": job("named"), "m": job(interval="")}, r="t_all < t_… t_a", a="t_a t_b", named="t_c", m="t_m")
+    assert names(found.upstreams(("p", "r"))) == "named a"
+    assert names(found.unscheduled(("p", "r"))) == "m"
+    assert [found.resource(("p", "r"), ("p", name)) for name in ("named", "m")] == ["t_c", "t_m"]
+
+
+@pytest.mark.parametrize(("loose", "certain"), [("T_Z", "t_a"), ("t_…", "t_a"), ("t_…", "T_A")])
+def test_a_circle_loses_its_least_certain_dependency(loose: str, certain: str) -> None:
+    found = ruled(a=f"t_a < {loose}", z=f"t_z < {certain}")
+    assert found.dropped == {(("p", "a"), ("p", "z"))}
+    assert [one.resources for one in found.circles] == [("t_z", "t_a")]
+
+
+def test_a_circle_is_reported_once_and_wildcards_entangle_only_themselves(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(job_graph, "CIRCLE_EDGES_MAX", 2)
+    found = ruled(a="t_a < t_…", b="t_b < t_a t_…", c="t_c < t_b", x="x < y", y="y < x")
+    assert [names(found.upstreams(("p", name))) for name in "abcxy"] == ["", "a", "b", "y", ""]
+    assert (len(found.circles), names(sorted(found.entangled))) == (1, "a b")
+
+
+def test_a_wildcard_with_many_writers_displaces_no_other_upstream_p12() -> None:
+    found = ruled(r="< a_… z", z="z", **{f"j{number:03}": f"a_{number}" for number in range(300)})
+    assert len(found.upstreams(("p", "r"))) == INFERRED_MAX
+    assert ("p", "z") in found.upstreams(("p", "r"))
+
+
+NAME = st.sampled_from(["t0", "T0", "t1", "T1", "t_*", "t_2026"])
+READ = NAME | st.sampled_from(["t…", "t_20…"])
+APPLIED = st.dictionaries(
+    st.sampled_from("abcdef"),
+    st.tuples(st.lists(NAME, min_size=1, max_size=2), st.lists(READ, max_size=3), st.booleans()),
+)
+
+
+@given(APPLIED)
+def test_applying_jobs_again_removes_no_dependency_and_adds_only_their_own(
+    rows: dict[str, tuple[list[str], list[str], bool]],
+) -> None:
+    old = {name: JobResources(wrote[0], tuple(read[:2])) for name, (wrote, read, _) in rows.items()}
+    new = {
+        name: JobResources(wrote[0], tuple(read[:2]), tuple(wrote), tuple(TableRead(one, True) for one in read))
+        for name, (wrote, read, again) in rows.items()
+        if again
+    }
+    jobs = {"p": dict.fromkeys(rows, job())}
+    before, after = JobGraph(jobs, {"p": old}), JobGraph(jobs, {"p": old | new})
+    assert circle(after.upstreams, [("p", name) for name in rows]) is None
+    for name in rows:
+        was, now = (set(one.upstreams(("p", name))) for one in (before, after))
+        assert was <= now if name in new else was == now
+
+
+# -- any graph ---------------------------------------------------------------------------------------------------------
+
 TABLE = st.sampled_from(["", "t0", "t1", "t2", "t3", "t4"])
 ROWS = st.dictionaries(
     st.sampled_from("abcdefg"), st.tuples(TABLE, st.lists(TABLE, max_size=3), st.lists(st.sampled_from("abcdefg")))
@@ -142,3 +225,15 @@ def test_the_table_keeps_resources_with_their_jobs() -> None:
     assert driver.say(c.DeleteJob(START_MS, "p", "n", "b")).ok
     assert table.rows.resources == {}
     assert Table.load([table.dump()]).bytes_used == table.bytes_used
+
+
+@pytest.mark.parametrize(("level", "upstreams"), [(levels.TABLE_NAMES - 1, ""), (levels.TABLE_NAMES, "a")])
+def test_the_table_keeps_the_rules_only_if_all_agents_do(level: int, upstreams: str) -> None:
+    driver = Driver(level=level).found()
+    table = driver.table
+    rows = {"a": JobResources("t", (), ("t", "u")), "b": JobResources("", ("v",), (), (TableRead("u"),))}
+    assert driver.say(c.ApplyJobs(START_MS, "p", {"a": job(), "b": job()}, rows)).ok
+    assert table.rows.resources["p"] == (rows if upstreams else {"a": JobResources("t"), "b": JobResources("", ("v",))})
+    table.rows.level = levels.NEWEST
+    copy = Table.load([table.dump()])
+    assert (names(copy.graph.upstreams(("p", "b"))), copy.bytes_used) == (upstreams, table.bytes_used)
