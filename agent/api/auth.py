@@ -35,7 +35,12 @@ OPEN: Final = frozenset({*HEALTH, *console.PATHS, "/openapi.json"})  # routes th
 METRICS: Final = "/metrics"
 ADMINS: Final = frozenset({"/api/v1/cluster/snapshot", "/api/v1/cluster/audit"})  # reads that need an admin
 PLANS: Final = frozenset(
-    {"/api/v1/projects/{project}/namespaces/{namespace}/plan", "/api/v1/replay-plans", "/api/v1/runs/{run}/plans"}
+    {
+        "/api/v1/projects/{project}/namespaces/{namespace}/plan",
+        "/api/v1/projects/{project}/dependencies/plan",
+        "/api/v1/replay-plans",
+        "/api/v1/runs/{run}/plans",
+    }
 )
 """Routes that change nothing. They have POST because their input can be large."""
 PROXIED: Final = ("Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-IP")

@@ -38,21 +38,23 @@ async def _show_project(request: web.Request) -> web.Response:
 
 async def _put_project(request: web.Request) -> web.Response:
     sent = await body(request, c.ProjectBody)
-    namespaces = None
-    if sent.namespaces is not None:
-        namespaces = {name: Namespace(scope.config, scope.variables) for name, scope in sent.namespaces.items()}
-    presets = None
-    if sent.presets is not None:
-        presets = {name: msgspec.to_builtins(preset) for name, preset in sent.presets.items()}
     done = await context_of(request).service.catalog.put_project(
         request.match_info["project"],
         config=sent.config,
         variables=sent.variables,
-        presets=presets,
-        namespaces=namespaces,
+        presets=_presets(sent.presets),
+        namespaces=_namespaces(sent.namespaces),
         caller=caller(request),
     )
     return json_response(views.applied(done))
+
+
+def _presets(sent: dict[str, c.PresetBody] | None) -> dict[str, dict[str, str]] | None:
+    return None if sent is None else {name: msgspec.to_builtins(preset) for name, preset in sent.items()}
+
+
+def _namespaces(sent: dict[str, c.NamespaceBody] | None) -> dict[str, Namespace] | None:
+    return None if sent is None else {name: Namespace(scope.config, scope.variables) for name, scope in sent.items()}
 
 
 async def _list_plugins(request: web.Request) -> web.Response:
@@ -140,8 +142,32 @@ async def _put_jobs(request: web.Request) -> web.Response:
 async def _plan_jobs(request: web.Request) -> web.Response:
     sent = await body(request, c.PlanBody, JOBS_BODY_BYTES_MAX)
     info, files = request.match_info, [job_file(spec) for spec in sent.specs]
-    plans = await context_of(request).service.job_plans.plan(info["project"], info["namespace"], files, sent.config)
+    plans = await context_of(request).service.job_plans.plan(
+        info["project"],
+        info["namespace"],
+        files,
+        sent.config,
+        variables=sent.variables,
+        presets=_presets(sent.presets),
+        namespaces=_namespaces(sent.namespaces),
+    )
     return json_response(c.PlanView(jobs=[_planned(plan) for plan in plans]))
+
+
+async def _plan_dependencies(request: web.Request) -> web.Response:
+    sent = await body(request, c.DependencyPlanBody, JOBS_BODY_BYTES_MAX)
+    plans = context_of(request).service.job_plans
+    plan = await plans.dependencies(request.match_info["project"], sent.drafts, sent.deleted)
+    changes = [
+        c.PlannedDependencyView(
+            job="/".join(change.job),
+            on="/".join(change.on),
+            effect="added" if change.added else "removed",
+            resource=change.resource,
+        )
+        for change in plan.changes
+    ]
+    return json_response(c.DependencyPlanView(dependencies=changes, warnings=list(plan.warnings)))
 
 
 def _planned(plan: JobPlan) -> c.PlannedJobView:
@@ -153,6 +179,7 @@ def _planned(plan: JobPlan) -> c.PlannedJobView:
         next_tick=c.PlannedTickView(before=views.maybe(plan.next_ms[0]), after=views.maybe(plan.next_ms[1]))
         if plan.next_ms is not None
         else None,
+        draft=plan.draft,
     )
 
 
@@ -294,6 +321,17 @@ ROUTES = (
         handler=_plan_jobs,
         body=c.PlanBody,
         response=c.PlanView,
+        refusals=(422,),
+        body_bytes_max=JOBS_BODY_BYTES_MAX,
+    ),
+    Route(
+        method="POST",
+        path=f"{_P}/dependencies/plan",
+        name="planDependencies",
+        summary="The inferred dependencies that applying planned jobs would add or remove; stores nothing",
+        handler=_plan_dependencies,
+        body=c.DependencyPlanBody,
+        response=c.DependencyPlanView,
         refusals=(422,),
         body_bytes_max=JOBS_BODY_BYTES_MAX,
     ),

@@ -24,10 +24,24 @@ class JobsBody(Request, frozen=True):
 
 
 class PlanBody(Request, frozen=True):
-    """Jobs to compare with the applied ones. `config`: the project's config if it is going to change as well."""
+    """Jobs to compare with the applied ones. The other fields are the project's settings, if they change as well."""
 
     specs: Annotated[list[JobSpecFile], msgspec.Meta(max_length=10_000)]
     config: Config | None = None
+    variables: Config | None = None
+    presets: dict[str, PresetBody] | None = None
+    namespaces: dict[str, NamespaceBody] | None = None
+
+
+class DependencyPlanBody(Request, frozen=True):
+    """An apply whose effect on the inferred dependencies is wanted.
+
+    - `drafts`: the `draft` of each planned job, from any number of plans.
+    - `deleted`: the names of the jobs that it deletes.
+    """
+
+    drafts: list[bytes]
+    deleted: list[str] = []
 
 
 class PluginsBody(Request, frozen=True):
@@ -97,6 +111,7 @@ class PlannedJobView(View, frozen=True):
     - `changes`: the values that differ.
     - `texts`: unified diffs of assets and of values with several lines.
     - `next_tick`: null if the schedule does not change.
+    - `draft`: for the plan of dependencies. Its content is not specified.
     """
 
     name: str
@@ -104,12 +119,33 @@ class PlannedJobView(View, frozen=True):
     changes: list[PlannedValueView]
     texts: dict[str, str]
     next_tick: PlannedTickView | None
+    draft: bytes
 
 
 class PlanView(View, frozen=True):
     """What an apply would change, in the order of the request."""
 
     jobs: list[PlannedJobView]
+
+
+class PlannedDependencyView(View, frozen=True):
+    """An inferred dependency of `job` on `on`, both as `project/job`.
+
+    - `effect`: added or removed.
+    - `resource`: what one writes and the other reads.
+    """
+
+    job: str
+    on: str
+    effect: str
+    resource: str
+
+
+class DependencyPlanView(View, frozen=True):
+    """The inferred dependencies that an apply would change, in all projects. `warnings` are about new circles."""
+
+    dependencies: list[PlannedDependencyView]
+    warnings: list[str]
 
 
 class ProjectView(View, frozen=True):

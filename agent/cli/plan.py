@@ -52,15 +52,16 @@ def plan(client: Client, where: Path, prune: bool, form: str) -> None:  # noqa: 
     settings = list(_differences(before or {}, project_body(folder)))
     planned = _planned(client, folder, jobs)
     missing = missing_jobs(client, folder, where, names_in(folder))
-    changed = bool(before is None or settings or (prune and missing)) or any(
+    dependencies = _dependencies(client, folder.project.name, planned, missing if prune else {})
+    changed = bool(before is None or settings or dependencies or (prune and missing)) or any(
         job["effect"] != "unchanged" for job in planned
     )
     if form == "json":
         view = {"project": folder.project.name, "changed": changed, "settings": settings, "jobs": planned}
         gone = [{"name": name, "namespace": namespace} for namespace, names in missing.items() for name in names]
-        formatting.show_json({**view, "missing": gone})
+        formatting.show_json({**view, "missing": gone, "dependencies": dependencies})
     else:
-        _show(folder.project.name, settings, planned, missing, prune=prune)
+        _show(folder.project.name, settings, planned, missing, dependencies, prune=prune)
     if changed:
         raise SystemExit(CHANGES)
 
@@ -112,15 +113,39 @@ def _flat(key: str, value: Any) -> Iterator[tuple[str, Any]]:
 
 def _planned(client: Client, folder: Folder, jobs: Sequence[FolderJob]) -> list[dict[str, Any]]:
     """Return what the agent says about each job, with its namespace."""
-    from agent.client import path
+    from agent.client import Refused, path
 
     assert folder.project is not None
+    settings = project_body(folder)
     found = []
     for namespace, batch in batches_of(jobs):
         url = path("projects", folder.project.name, "namespaces", namespace, "plan")
-        response = post_jobs(client, url, {"specs": batch, "config": folder.project.config}, read_s=APPLY_S)
+        try:
+            response = post_jobs(client, url, {"specs": batch, **settings}, read_s=APPLY_S)
+        except Refused as error:
+            if error.code != "invalid" or "`variables`" not in error.detail:
+                raise
+            settings = {"config": settings["config"]}  # an agent of 0.4.0 knows no others
+            response = post_jobs(client, url, {"specs": batch, **settings}, read_s=APPLY_S)
         found += [{**job, "namespace": namespace} for job in response["jobs"]]
     return sorted(found, key=lambda job: str(job["name"]))
+
+
+def _dependencies(
+    client: Client, project: str, jobs: Sequence[dict[str, Any]], deleted: Mapping[str, Sequence[str]]
+) -> list[dict[str, Any]]:
+    """Return the inferred dependencies that would begin or end. Takes the drafts out of the planned jobs."""
+    from agent.client import path
+
+    drafts = [job.pop("draft", None) for job in jobs]
+    if None in drafts:
+        formatting.note("note: this agent is older than the command; the plan has no inferred dependencies")
+        return []
+    body = {"drafts": drafts, "deleted": [name for names in deleted.values() for name in names]}
+    response = client.post(path("projects", project, "dependencies", "plan"), body, read_s=APPLY_S)
+    for text in response["warnings"]:
+        formatting.note(f"warning: {plain(text)}")
+    return list(response["dependencies"])
 
 
 def _show(
@@ -128,6 +153,7 @@ def _show(
     settings: Sequence[Mapping[str, Any]],
     jobs: Sequence[Mapping[str, Any]],
     missing: Mapping[str, Sequence[str]],
+    dependencies: Sequence[Mapping[str, str]],
     *,
     prune: bool,
 ) -> None:
@@ -151,9 +177,15 @@ def _show(
         for name in names:
             fate = "would be deleted" if prune else "stays; `job apply --prune` deletes it"
             click.echo(f"- {name} is not in the folder of the namespace {namespace}: {fate}")
+    for change in dependencies:
+        reader, writer = (change[side].removeprefix(f"{project}/") for side in ("job", "on"))
+        mark, verb = ("+", "depends") if change["effect"] == "added" else ("-", "no longer depends")
+        click.echo(plain(f"{mark} {reader} {verb} on {writer}: {change['resource']}"))
     effects = [job["effect"] for job in jobs]
     counts = [f"{effects.count(effect)} {effect}" for effect in ("new", "changed", "unchanged")]
-    click.echo(f"{count(len(jobs), 'job')}: {', '.join(counts)}")
+    added = sum(change["effect"] == "added" for change in dependencies)
+    inferred = f"; inferred dependencies: {added} added, {len(dependencies) - added} removed" if dependencies else ""
+    click.echo(f"{count(len(jobs), 'job')}: {', '.join(counts)}{inferred}")
 
 
 def _show_values(changes: Sequence[Mapping[str, Any]]) -> None:

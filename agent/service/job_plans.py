@@ -2,29 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import datetime
 from enum import StrEnum
 from typing import Any, Final
 
+from agent.jobspec.bundle import variables_of
 from agent.jobspec.errors import has_errors
 from agent.jobspec.job import parse_job
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.job_dump import plain_job
 from agent.jobspec.project import runs_elsewhere
 from agent.leader.due_ticks import Upcoming
-from agent.runtable.catalog_rows import Job, Project
+from agent.runtable.catalog_rows import Job, Namespace, Project
 from agent.runtable.model import TableImage
 from agent.runtable.schedule_rows import ScheduleTerms
 from agent.runtable.schedules import key_of
 from agent.service.catalog import JOBS_AT_A_TIME, Catalog, check_assets, check_name
 from agent.service.context import Context, JobFile
-from agent.service.job_validation import invalid
+from agent.service.dependency_plans import DependencyPlan, draft_of, plan_dependencies
+from agent.service.job_validation import Scope, invalid, scope_of
 from agent.service.run_diff import NO_TEXT, unified
 from agent.service.schedule_status import TickFinder
 from agent.service.schedule_terms import terms_of
 from agent.store.blobs import name_of
 from agent.store.errors import BlobError
+from agent.util.timestamps import moment
 
 OF_PROJECT: Final = "of the project"  # the value of behavior.retry in a job that sets none
 APPLIED: Final = "applied"
@@ -47,6 +51,7 @@ class JobPlan:
         changes: (key, value before, value after) of an applied job; None means that there is no value.
         texts: unified diffs of texts with several lines, by key, and of assets, by `assets/PATH`.
         next_ms: the next tick (before, after) if the schedule is new or changes, else None. Each can be None.
+        draft: what `JobPlans.dependencies` needs to know about the job.
     """
 
     name: str
@@ -54,6 +59,7 @@ class JobPlan:
     changes: tuple[tuple[str, Any, Any], ...] = ()
     texts: Mapping[str, str] = field(default_factory=dict)
     next_ms: tuple[int | None, int | None] | None = None
+    draft: bytes = b""
 
 
 class JobPlans:
@@ -65,11 +71,19 @@ class JobPlans:
         self._ticks, self._upcoming = TickFinder(), Upcoming()
 
     async def plan(
-        self, project: str, namespace: str, files: Sequence[JobFile], config: Mapping[str, str] | None = None
+        self,
+        project: str,
+        namespace: str,
+        files: Sequence[JobFile],
+        config: Mapping[str, str] | None = None,
+        *,
+        variables: Mapping[str, str] | None = None,
+        presets: Mapping[str, Mapping[str, str]] | None = None,
+        namespaces: Mapping[str, Namespace] | None = None,
     ) -> list[JobPlan]:
         """Return what applying these files to a namespace would change, in their order. The project can be new.
 
-        config: the project's config if the same apply replaces it. It says whether another scheduler runs new jobs.
+        config, variables, presets, namespaces: the project's settings, if the same apply replaces them.
         Raises Refusal: "spec_invalid" for files with errors, "too_large" for assets beyond their limits.
         """
         check_name(project)
@@ -77,19 +91,40 @@ class JobPlans:
         for file in files:
             check_assets(file)
         row = self._context.replica.table.rows.projects.get(project, Project())
-        external = runs_elsewhere(row.config if config is None else config)
+        config = row.config if config is None else config
+        external = runs_elsewhere(config)
+        own = {**row.namespaces, **(namespaces or {})}.get(namespace, Namespace())
+        scope = replace(
+            scope_of(self._context, project, namespace, self._catalog.plugins(project)),
+            variables=variables_of(
+                config, own.config, row.variables if variables is None else variables, own.variables
+            ),
+            presets=dict(row.presets if presets is None else presets),
+        )
+        now = moment(self._context.now_ms())
         plans: list[JobPlan] = []
         for first in range(0, len(files), JOBS_AT_A_TIME):
             batch = files[first : first + JOBS_AT_A_TIME]
             blobs = await self._context.renderer.in_thread(project, _read, batch)
+            drafts = await self._context.renderer.in_thread(project, _drafts, scope, batch, blobs, now)
             rows = {blob.job.name: self._catalog.applied(project, blob.job.name) for blob in blobs}
             applied = await self._catalog.job_blobs([job for job in rows.values() if job is not None])
-            for file, blob in zip(batch, blobs, strict=True):
+            for file, blob, draft in zip(batch, blobs, drafts, strict=True):
                 before = rows[blob.job.name]
                 plan = await self._compare(project, namespace, file, blob, before, applied)
                 next_ms = self._next_ms(project, blob, before, external=external)
-                plans.append(JobPlan(plan.name, plan.effect, plan.changes, plan.texts, next_ms))
+                plans.append(replace(plan, next_ms=next_ms, draft=draft))
         return plans
+
+    async def dependencies(
+        self, project: str, drafts: Sequence[bytes], deleted: Collection[str] = ()
+    ) -> DependencyPlan:
+        """Return the inferred dependencies that would begin or end, in all projects. Raises Refusal("invalid").
+
+        drafts: those of the plans of all jobs to apply. deleted: the jobs that the same apply deletes.
+        """
+        check_name(project)
+        return await plan_dependencies(self._context.replica.table.rows, project, drafts, deleted)
 
     async def _compare(
         self,
@@ -177,6 +212,10 @@ def _read(files: Sequence[JobFile]) -> list[JobBlob]:
         for file, job in zip(files, parsed, strict=True)
         if job.job is not None
     ]
+
+
+def _drafts(scope: Scope, files: Sequence[JobFile], blobs: Sequence[JobBlob], now: datetime) -> list[bytes]:
+    return [draft_of(scope, blob, file.assets, now) for file, blob in zip(files, blobs, strict=True)]
 
 
 def _facts(namespace: str, blob: JobBlob) -> dict[str, Any]:

@@ -76,7 +76,12 @@ async def test_a_role_may_do_so_much_and_no_more(tmp_path: Path) -> None:
                     code = (await refusal(response))[1] if response.status in (401, 403) else ""
                     assert code in ("", "not_allowed")
                     may[role] |= set() if code else {route.name}
-        reads = {route.name for route in ROUTES if route.method in READS} | {"planJobs", "planReplay", "planRunAction"}
+        reads = {route.name for route in ROUTES if route.method in READS} | {
+            "planJobs",
+            "planDependencies",
+            "planReplay",
+            "planRunAction",
+        }
         cluster = {route.name for route in ROUTES if route.path.startswith("/api/v1/cluster")}
         assert may["viewer"] == reads - {"listTokens", "clusterSnapshot", "audit"}
         assert may["admin"] == {route.name for route in ROUTES}
