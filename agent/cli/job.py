@@ -442,9 +442,9 @@ def compile_(
     from agent.jobspec import params
     from agent.jobspec.bundle import instance_name, spec_of
     from agent.jobspec.intervals import on_clock_of_window
-    from agent.jobspec.resources import resources_of
+    from agent.jobspec.resources import run_resources
     from agent.jobspec.template_context import rfc3339
-    from agent.jobspec.template_lookups import MASK
+    from agent.jobspec.template_lookups import MASK, Masked
     from agent.jobspec.yaml_document import nearest
     from agent.project import offline_checks
 
@@ -473,7 +473,7 @@ def compile_(
         task = compiled
         if compiled.instance != spec.task.name:
             task = _checked(folder, lambda: offline_checks.compile_job(bundle, job, moment))
-        resources = resources_of(bundle, task)
+        resources = run_resources(bundle, task, moment, Masked(), job.file.assets)
         formatting.show_json(
             {
                 "job": name,

@@ -158,7 +158,8 @@ def _inferred_circles(
 
 def graph_of(project: str, jobs: Mapping[str, JobSpec], resources: Mapping[str, Resources]) -> JobGraph:
     """Return the dependencies between the jobs of a project, as an agent finds them. All arguments are by name."""
-    from agent.runtable.catalog_rows import Dependency, DependencyKind, Job, JobResources
+    from agent.project.resource_rows import resource_row
+    from agent.runtable.catalog_rows import Dependency, DependencyKind, Job
     from agent.runtable.job_graph import JobGraph
 
     rows: dict[str, Job] = {}
@@ -170,7 +171,7 @@ def graph_of(project: str, jobs: Mapping[str, JobSpec], resources: Mapping[str, 
         ]
         upstreams = tuple(Dependency(DependencyKind.JOB, *upstream.split("/")) for upstream in named)
         rows[name] = Job("", "", "", "", spec.schedule.text, "", 0, upstreams)
-    reads = {name: JobResources(found.destination, found.sources) for name, found in resources.items()}
+    reads = {name: resource_row(found) for name, found in resources.items()}
     return JobGraph({project: rows}, {project: reads})
 
 

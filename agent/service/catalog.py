@@ -32,7 +32,8 @@ from agent.jobspec.pools import QUEUE_LABEL, pools_of
 from agent.jobspec.project import runs_elsewhere, wrong_settings
 from agent.jobspec.resources import lasting_resources
 from agent.jobspec.window import NO_TRUNCATION
-from agent.runtable import codec
+from agent.project.resource_rows import resource_row
+from agent.runtable import codec, levels
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied
 from agent.runtable.audit import By
@@ -278,6 +279,11 @@ class Catalog:
                 "no upstreams are inferred from queries yet, because the cluster has agents of an older release: "
                 "upgrade them, then apply the jobs again"
             )
+        elif reads_queries and self._context.replica.table.rows.level < levels.TABLE_NAMES:
+            notes.append(
+                "names of tables are compared as texts, and only for the first value of for_each, because the cluster "
+                "has agents of an older release: upgrade them, then apply the jobs again"
+            )
         if empty:
             remedy = f"add `window: {{preset: {INCREMENTAL}}}` for the time since the previous tick"
             text = "without task.window a run covers no time, as in Optimus"
@@ -517,7 +523,7 @@ def _trial(
     if trial.task is not None:
         found = lasting_resources(bundle, trial.task, at, scope.secrets, file.assets)
         warnings += found.problems
-        resources = JobResources(found.destination, found.sources)
+        resources = resource_row(found)
     placed = (relocate(problem, file.path, parsed.positions, file.assets) for problem in warnings)
     return [*trial.problems, *missing, *trial.warnings, *placed], resources
 

@@ -14,7 +14,7 @@ from agent.jobspec.errors import Problem, SpecError
 from agent.jobspec.for_each import items_of
 from agent.jobspec.intervals import interval_of
 from agent.jobspec.job_checks import relocate
-from agent.jobspec.resources import Resources, resources_of
+from agent.jobspec.resources import Resources, run_resources
 from agent.jobspec.template_context import rfc3339
 from agent.jobspec.template_lookups import Masked, TaskOutputs
 from agent.jobspec.ticks import awaited_ticks, next_tick
@@ -147,7 +147,8 @@ class Compilation:
 
     @cached_property
     def _resources(self) -> Resources:
-        return resources_of(self._bundle, self._instance(self._bundle.job.task.name))
+        task, assets = self._instance(self._bundle.job.task.name), self._job.source.file.assets
+        return run_resources(self._bundle, task, self._case.at, self._secrets, assets, self._outputs)
 
     def _ticks(self, count: int) -> list[str]:
         """Return the first ticks from the time of the test on: as many as expected, and at least one."""

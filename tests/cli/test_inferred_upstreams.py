@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 from tests.cli.terminal import prime
@@ -44,3 +45,18 @@ def test_a_circle_of_queries_is_a_warning_with_the_tables(tmp_path: Path) -> Non
     for name in ("clean", "raw", "bigquery://shop:d.clean", "bigquery://shop:d.raw"):
         assert name in problems["jobs/raw/job.yaml"]
     assert prime("job", "validate", "jobs/raw", "-o", "json", folder=folder).json()["warnings"] == []
+
+
+def test_commands_without_an_agent_know_all_values_and_wildcards(tmp_path: Path) -> None:
+    folder = project(tmp_path, sums="select 1 from shop.d.{{ .item }}", t_de="", t_fr="select 1 from `shop.d.su*`")
+    job = folder / "jobs/sums/job.yaml"
+    job.write_text(job.read_text().replace("name: bq2bq,", "name: bq2bq, for_each: {values: [t_de, t_fr]},"))
+    sources = ["bigquery://shop:d.t_de", "bigquery://shop:d.t_fr"]
+    at = "2026-03-02T00:00:00Z"
+    assert prime("job", "compile", "sums", "--at", at, "-o", "json", folder=folder).json()["sources"] == sources
+    (circle,) = prime("job", "validate", "-o", "json", folder=folder).json()["warnings"]
+    assert circle["file"] == "jobs/t_fr/job.yaml"
+    expect = {"sources": sources, "awaits": {"t_de": [at], "t_fr": [at]}}
+    tests = {"version": 1, "at": at, "tests": [{"name": "reads both", "expect": expect}]}
+    (folder / "jobs/sums/job.test.yaml").write_text(json.dumps(tests))
+    assert [test["state"] for test in prime("test", "-o", "json", folder=folder).json()["tests"]] == ["passed"]

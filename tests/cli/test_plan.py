@@ -135,3 +135,25 @@ def test_on_a_terminal_the_user_is_asked_before_anything_is_changed(
     os.close(theirs)
     assert (done.returncode, names(applied)) == (code, left), done.stderr
     assert "old" in done.stderr
+
+
+def test_a_plan_has_new_dependencies_of_jobs_whose_files_are_unchanged(ask: Prime, folder: Path) -> None:
+    plugin = folder / "plugins/optimus-plugin-query.yaml"
+    text = "version: 1\nname: query\nplugin_versions: {default: {image: i, entrypoint: {script: s}}}\n"
+    plugin.write_text(f"{text}destination_urn_template: 'snowflake://shop.raw.<TABLE>'\n")
+    for name, query in (("orders", "select 1"), ("report", "select * from SHOP.RAW.ORDERS")):
+        (folder / "jobs" / name).mkdir()
+        task = f"task: {{name: query, config: {{TABLE: {name}, SQL: {query}}}}}\n"
+        (folder / "jobs" / name / "job.yaml").write_text(f"version: 2\nname: {name}\nowner: o\n{HOURLY}{task}")
+    assert ask("plugin", "apply").code == ask("job", "apply").code == 0
+    plugin.write_text(plugin.read_text() + "asset_parsers: {snowflake: [{env: SQL}]}\n")
+    assert ask("plugin", "apply").code == 0
+    code, view, jobs = plan(ask)
+    (change,) = view["dependencies"]
+    assert (code, view["changed"], jobs["report"]["effect"]) == (CHANGES, True, "unchanged")
+    assert (change["effect"], change["job"], change["on"]) == (
+        "added",
+        *(f"{view['project']}/{name}" for name in ("report", "orders")),
+    )
+    assert "snowflake://shop.raw.orders" in ask("job", "plan").out
+    assert ask("job", "apply").code == ask("job", "plan").code == 0

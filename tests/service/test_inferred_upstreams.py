@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from agent.runtable import levels
 from tests.api.harness import Prime, in_loop, prime
 from tests.api.test_downstream_replays import ran
 
@@ -22,9 +23,10 @@ plugin_versions: {default: {image: i}}
 DAY = 'schedule: {start_date: "2026-01-01", interval: "@daily"}\n'
 
 
-def job(name: str, query: str = "", table: str = "", more: str = DAY) -> dict[str, Any]:
+def job(name: str, query: str = "", table: str = "", more: str = DAY, values: str = "") -> dict[str, Any]:
     """A job that writes the table of its name."""
-    task = f"task: {{name: sql, window: {{size: 24h}}, config: {{TABLE: '{table or name}'}}}}\n"
+    each = f", for_each: {{values: [{values}]}}" if values else ""
+    task = f"task: {{name: sql, window: {{size: 24h}}, config: {{TABLE: '{table or name}'}}{each}}}\n"
     assets = {"query.sql": base64.b64encode(query.encode()).decode()}
     return {
         "path": f"{name}/job.yaml",
@@ -147,3 +149,80 @@ async def test_a_cluster_with_older_agents_infers_nothing_and_says_so(
         assert agent.replica.table.rows.resources == {}
         monkeypatch.undo()
         assert not any("older release" in note for note in (await apply(agent, job("raw")))["notes"])
+
+
+async def planned(agent: Prime, *batches: list[dict[str, Any]], deleted: str = "", **settings: object) -> Any:
+    """Plan each batch in a namespace of its own. Return the changes of dependencies, and the warnings."""
+    drafts = []
+    for number, specs in enumerate(batches):
+        plan = await agent.ok("POST", f"/api/v1/projects/p/namespaces/n{number}/plan", {"specs": specs, **settings})
+        drafts += [one["draft"] for one in plan["jobs"]]
+    told = await agent.ok(
+        "POST", "/api/v1/projects/p/dependencies/plan", {"drafts": drafts, "deleted": deleted.split()}
+    )
+    return [f"{one['effect']} {one['job']} {one['on']}" for one in told["dependencies"]], told["warnings"]
+
+
+@in_loop
+async def test_after_an_upgrade_dependencies_begin_with_the_apply_of_the_reader_as_planned(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    writers = job("sales", table="sales_{{ .item }}", values="de, fr"), job("events", table="events$20260301")
+    readers = [
+        job("first", reads("sales_de")),
+        job("second", reads("sales_fr")),
+        job("each", reads("{{ .item }}"), values="nobody, events"),
+        job("total", reads("sales_*"), table="sales_total"),
+    ]
+    async with prime(tmp_path) as agent:
+        monkeypatch.setattr(agent.replica.table.rows, "level", levels.TABLE_NAMES - 1)
+        told = await apply(agent, *writers, *readers)
+        assert any("older release" in note for note in told["notes"])
+        assert await planned(agent, readers) == ([], [])
+        monkeypatch.undo()
+        assert await planned(agent, list(writers)) == ([], [])
+        await apply(agent, *writers)
+        assert await edges(agent) == [("p/sales", "p/first", True, True)]
+        new = ["added p/each p/events", "added p/second p/sales", "added p/total p/sales"]
+        assert await planned(agent, readers) == (new, [])
+        assert (await apply(agent, *readers))["warnings"] == []
+        assert {f"added {job} {on}" for on, job, *_ in await edges(agent)} == {*new, "added p/first p/sales"}
+        assert await pipeline(agent, "total", "upstream") == ["sales", "total"]
+        assert await planned(agent, readers, list(writers)) == ([], [])
+
+
+@in_loop
+async def test_a_plan_has_the_dependencies_across_requests_and_projects(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, job("raw"), job("clean", reads("raw")))
+        await apply(agent, job("far", reads("new")), project="q")
+        new, report = job("new"), job("report", reads("{{ .GLOBAL__table }}"))
+        both = ["added p/report p/new", "added q/far p/new"]
+        assert await planned(agent, [report], [new], variables={"table": "new"}) == (both, [])
+        own = {"n0": {"variables": {"table": "raw"}}}
+        assert await planned(agent, [report], namespaces=own) == (["added p/report p/raw"], [])
+        assert await planned(agent, deleted="raw") == (["removed p/clean p/raw"], [])
+        assert await planned(agent, deleted="clean") == ([], [])
+        assert await planned(agent, [job("clean", more=f"{DAY}dependencies: [{{job: raw}}]\n")]) == ([], [])
+        for wrong in ("name: other", "name: sql, version: '9'"):
+            unknown = job("clean")
+            unknown["yaml"] = unknown["yaml"].replace("name: sql", wrong)
+            assert (await planned(agent, [unknown]))[1] == []
+        changes, (warning,) = await planned(agent, [job("raw", reads("cl*"))])
+        assert (changes, "bigquery://shop:d.clean" in warning) == ([], True)
+        assert await edges(agent) == [("p/raw", "p/clean", True, True)]
+        refused = await agent.refused("POST", "/api/v1/projects/p/dependencies/plan", {"drafts": ["AAAA"]})
+        assert refused == (422, "invalid")
+
+
+@in_loop
+async def test_plan_and_apply_warn_of_more_upstreams_than_a_run_can_wait_for(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with prime(tmp_path) as agent:
+        monkeypatch.setattr("agent.service.dependencies.GATES_MAX", 1)
+        await apply(agent, job("t_de"), job("t_fr"))
+        reader = job("total", reads("t_*"))
+        _changes, (warning,) = await planned(agent, [reader])
+        assert warning.startswith("total: ")
+        assert [one["file"] for one in (await apply(agent, reader))["warnings"]] == ["total/job.yaml"]
