@@ -27,6 +27,7 @@ from agent.cli.common import (
 )
 from agent.cli.project_settings import VALUE_CHARACTERS, Change, applied_settings, changes_of, counted, lines_of
 from agent.cli.streams import plain
+from agent.project.requests import project_body
 
 if TYPE_CHECKING:
     from agent.client import Client

@@ -25,17 +25,11 @@ TEST_PROJECTS: Final = 3
 
 # 0.5.0
 ITEMS: Final = 4  # a list of items is made again, and alerts and commands treat a task and its items as one
-
 NEVER_TWICE: Final = 4  # lost work with `on_agent_lost: wait`, and replaced runs, do not run again
-
 SENSORS_YIELD: Final = 4  # a run that waits for a command blocks no earlier run of its job
-
 TABLE_NAMES: Final = 4  # resources are compared by the rules of their dialect
-
 ALERT_DETAILS: Final = 4  # notifications have exit code and item, and none is about a deadline before the apply
-
 LONG_INTEGERS: Final = 4  # the default of an `integer` param may exceed 64 bits
-
 GIVEN_RESULTS: Final = 4  # tests give results to single items, and limit the tries of a command
 
 NEWEST: Final = 4  # the highest level that this program understands

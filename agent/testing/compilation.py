@@ -207,15 +207,15 @@ class Compilation:
             name = f"{task}.{number}"
             code = self._result(name).exit_code
             state = "skipped" if code in self._bundle.job.task.skip_exit_code else "failed" if code else "success"
-            results.append(
-                {"item": json.loads(item), "state": state, "outputs": {} if code else self._outputs_of(name)}
-            )
+            outputs, left = ({}, self._outputs_of(name)) if code else (self._outputs_of(name), {})
+            results.append({"item": json.loads(item), "state": state, "outputs": outputs, "left": left})
         return {**self._given, task: TaskOutputs({}, results=tuple(results))}
 
     @cached_property
     def _resources(self) -> Resources:
-        task, assets = self._instance(self._bundle.job.task.name), self._job.source.file.assets
-        return run_resources(self._bundle, task, self._case.at, self._secrets, assets, self._outputs)
+        name, assets = self._bundle.job.task.name, self._job.source.file.assets
+        task = self._instance(name)
+        return run_resources(self._bundle, task, self._case.at, self._secrets, assets, self._outputs(name))
 
     def _ticks(self, count: int) -> list[str]:
         """Return the first ticks from the time of the test on: as many as expected, and at least one."""
