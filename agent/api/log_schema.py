@@ -9,6 +9,7 @@ import msgspec
 from agent.api.schema import Moment, ReadQuery, View
 
 LineTime = Annotated[str, msgspec.Meta(pattern=r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?Z$")]
+SameTime = Annotated[int, msgspec.Meta(ge=0, le=100_000)]  # lines that are held in memory (P12)
 
 
 class LogLineEvent(View, frozen=True, omit_defaults=True):
@@ -48,6 +49,8 @@ class LogsQuery(ReadQuery, frozen=True):
     - `stream`: default: both.
     - `since`: leave out earlier lines.
     - `before`: only earlier lines than this one, by its `time`. With `tail` a client can page back.
+    - `skip`: with `before`, also the lines of that very time, except this many of the last ones. Lines that a task
+      writes at once share their time, so a client that pages back gives the number of those that it has.
     - `tail`: only this many of the last lines.
     - `follow`: continue with new output until the attempt ends.
     - `timestamps`: begin each line of text with its time and stream.
@@ -60,22 +63,39 @@ class LogsQuery(ReadQuery, frozen=True):
     tail: Annotated[int, msgspec.Meta(ge=0, le=10_000)] | None = None
     follow: bool = False
     timestamps: bool = False
+    skip: SameTime | None = None
 
 
 class LogSearchQuery(ReadQuery, frozen=True, kw_only=True):
     """What to search in the output of an attempt. `q` is text; upper and lower case are the same.
 
-    `attempt`, `stream`: as in `LogsQuery`. `limit`: how many matches to return.
+    - `attempt`, `stream`, `before`, `skip`: as in `LogsQuery`.
+    - `limit`: how many matches to return.
+    - `around`: also return the lines around the match with this number. The oldest match has the number 1.
     """
 
     q: Annotated[str, msgspec.Meta(min_length=1, max_length=500)]
     attempt: Annotated[int, msgspec.Meta(ge=1, le=2**31)] | None = None
     stream: Literal["stdout", "stderr"] | None = None
     limit: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 100
+    before: LineTime | None = None
+    skip: SameTime | None = None
+    around: Annotated[int, msgspec.Meta(ge=1)] | None = None
+
+
+class LogContextView(View, frozen=True):
+    """A matching line with up to 20 lines before and after it. `match` is its index in `lines`."""
+
+    lines: list[LogLineEvent]
+    match: int
 
 
 class LogSearchAnswer(View, frozen=True):
-    """The newest matching lines, oldest first, and how many there are in all."""
+    """The newest matching lines, oldest first, and how many there are in all.
+
+    `context` is null unless `around` is the number of a match.
+    """
 
     total: int
     matches: list[LogLineEvent]
+    context: LogContextView | None = None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import math
 import re
 from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable
@@ -19,6 +20,7 @@ from agent.api import log_location, log_tail, sse
 from agent.api.context import ApiContext
 from agent.api.log_location import Source
 from agent.api.log_schema import (
+    LogContextView,
     LogEndEvent,
     LogGapEvent,
     LogLineEvent,
@@ -26,6 +28,7 @@ from agent.api.log_schema import (
     LogSearchQuery,
     LogsQuery,
 )
+from agent.api.log_search import LogSearch
 from agent.api.log_tail import LogCursor, Marked
 from agent.api.remote_logs import OutputSelection
 from agent.api.routing import Route, context_of, json_response, read
@@ -42,7 +45,6 @@ EARLIER_LINES: Final = 10_000  # with `before`, unless `tail` says less (P12)
 LAST_LINE_BYTES: Final = 64 * 1024
 VARY: Final = {"Vary": "Accept"}
 _END_ID: Final = re.compile(r"(\d{1,9})\.end")  # the id of the event after an attempt's last line
-_ESCAPE: Final = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 Take = Callable[[list[Marked]], Awaitable[None]]
 
 
@@ -194,7 +196,7 @@ async def _await_attempt(output: _Output, watchers: RowWatchers, idle: Callable[
 def _batches(output: _Output) -> AsyncGenerator[list[Marked], None]:
     if output.query.before is None:
         return _read(output)
-    return _earlier(_read(output), _time_ns(output.query.before), output.query.tail)
+    return _last(_until(output), EARLIER_LINES if output.query.tail is None else output.query.tail)
 
 
 def _read(output: _Output) -> AsyncGenerator[list[Marked], None]:
@@ -220,16 +222,36 @@ def _read(output: _Output) -> AsyncGenerator[list[Marked], None]:
     )
 
 
-async def _earlier(
-    batches: AsyncGenerator[list[Marked], None], before_ns: int, tail: int | None
-) -> AsyncGenerator[list[Marked], None]:
-    """Yield the last lines before a time."""
-    found: deque[Marked] = deque(maxlen=EARLIER_LINES if tail is None else tail)
+async def _until(output: _Output) -> AsyncGenerator[list[Marked], None]:
+    """Yield the records up to the place that `before` and `skip` give, or all."""
+    before, skip = output.query.before, output.query.skip
+    before_ns = math.inf if before is None else _time_ns(before)
+    end_ns = before_ns if skip is None else before_ns + 1
+    held = deque[Marked]()  # the last lines of the time `before`
+    async with aclosing(_read(output)) as batches:
+        async for batch in batches:
+            found, is_last = [], False
+            for each in batch:
+                record = each[1]
+                if isinstance(record, Gap) or record.time_ns < before_ns:
+                    found.append(each)
+                elif record.time_ns >= end_ns:
+                    is_last = True
+                else:
+                    held.append(each)
+                    if len(held) > (skip or 0):
+                        found.append(held.popleft())
+            yield found
+            if is_last:
+                return
+
+
+async def _last(batches: AsyncGenerator[list[Marked], None], count: int) -> AsyncGenerator[list[Marked], None]:
+    """Yield the last records as one batch."""
+    found: deque[Marked] = deque(maxlen=count)
     async with aclosing(batches):
         async for batch in batches:
-            found.extend(each for each in batch if isinstance(each[1], Gap) or each[1].time_ns < before_ns)
-            if any(isinstance(record, LogLine) and record.time_ns >= before_ns for _mark, record in batch):
-                break
+            found.extend(batch)
     yield list(found)
 
 
@@ -311,22 +333,20 @@ async def _search(request: web.Request) -> web.Response:
     _instance, attempt = context.service.queries.find_attempt(run, name, sent.attempt)
     if attempt is None:
         return json_response(LogSearchAnswer(total=0, matches=[]))
-    output = _Output(context, run, name, attempt.number, LogsQuery(stream=sent.stream), None)
-    total, found, wanted = 0, deque[LogLine](maxlen=sent.limit), sent.q.lower()
+    selection = LogsQuery(stream=sent.stream, before=sent.before, skip=sent.skip)
+    output = _Output(context, run, name, attempt.number, selection, None)
+    search = LogSearch(sent.q, sent.limit, sent.around)
     async with AsyncExitStack() as stack:
         await stack.enter_async_context(request.app[sse.FOLLOWERS].place(request))
-        async with aclosing(_batches(await _locate(output, stack))) as batches:
+        async with aclosing(_until(await _locate(output, stack))) as batches:
             async for batch in batches:
                 for _mark, record in batch:
-                    if isinstance(record, LogLine) and wanted in _plain(record.data):
-                        total += 1
-                        found.append(record)
-    return json_response(LogSearchAnswer(total=total, matches=[_line(record) for record in found]))
-
-
-def _plain(data: bytes) -> str:
-    """Return a line as it is searched: without colours, in lower case."""
-    return _ESCAPE.sub("", data.decode(errors="replace")).lower()
+                    if isinstance(record, LogLine):
+                        search.add(record)
+    around = None
+    if search.after:
+        around = LogContextView(lines=[*map(_line, (*search.before, *search.after))], match=len(search.before))
+    return json_response(LogSearchAnswer(total=search.total, matches=[*map(_line, search.matches)], context=around))
 
 
 def _decoded(data: bytes) -> tuple[str, bool]:
