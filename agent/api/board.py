@@ -159,7 +159,7 @@ async def _grid(request: web.Request) -> web.Response:
     sent = await read(request, b.GridQuery)
     info, context = request.match_info, context_of(request)
     grid = await context.service.job_grids.of(
-        info["project"], info["job"], sent.limit, sent.around, replays=sent.replays
+        info["project"], info["job"], sent.limit, sent.around, replays=sent.replays, items=sent.items
     )
     now_ms = context.service.context.now_ms()
     return json_response(

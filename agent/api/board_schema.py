@@ -195,11 +195,15 @@ class OverviewAnswer(View, frozen=True):
 
 
 class GridQuery(ReadQuery, frozen=True):
-    """Which runs to show: the newest, or those `around` a run. `replays`: also those of replays."""
+    """Which runs to show: the newest, or those `around` a run. `replays`: also those of replays.
+
+    `items`: whether the items of a `for_each` get rows. If not, their task has the most attempts that one of them has.
+    """
 
     limit: Annotated[int, msgspec.Meta(ge=1, le=200)] = 48
     around: Name | None = None
     replays: bool = False
+    items: bool = True
 
 
 class GridRowView(View, frozen=True):

@@ -13,7 +13,8 @@ from aiohttp import web
 from agent.api.context import ApiContext
 from agent.api.logs import last_lines
 from agent.errors import Refusal
-from agent.runtable.model import InstanceState, Run
+from agent.runtable.model import Run
+from agent.service.overview import first_failed
 from agent.store.errors import LogsError
 
 log = logging.getLogger(__name__)
@@ -48,7 +49,7 @@ class LastLines:
         return {key[0]: self._known[key] for key in wanted if key in self._known}
 
     async def _read(self, key: Key, run: Run) -> None:
-        line, failed = "", next((one for one in run.instances if one.state is InstanceState.FAILED), None)
+        line, failed = "", first_failed(run)
         try:
             if failed is not None and failed.last is not None:
                 async with self._places, asyncio.timeout(READ_S):

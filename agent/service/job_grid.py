@@ -44,8 +44,11 @@ class JobGrids:
     def __init__(self, context: Context, catalog: Catalog, queries: Queries) -> None:
         self._context, self._catalog, self._queries = context, catalog, queries
 
-    async def of(self, project: str, job: str, limit: int, around: str | None, *, replays: bool) -> Grid:
-        """Return the newest runs of a job, or those around one. Raises Refusal("unknown_job", "unknown_run")."""
+    async def of(self, project: str, job: str, limit: int, around: str | None, *, replays: bool, items: bool) -> Grid:
+        """Return the newest runs of a job, or those around one. Raises Refusal("unknown_job", "unknown_run").
+
+        items: whether the items of a `for_each` get rows of their own.
+        """
         self._catalog.job(project, job)
         cursor = await self._after(project, job, limit, around) if around is not None else None
         runs: list[Run] = []
@@ -61,8 +64,9 @@ class JobGrids:
         for run in reversed(runs):  # the newest run has the order of today
             for instance in run.instances:
                 kind = instance.plan.kind
-                instances.setdefault(instance.plan.name, None if kind is InstanceKind.TASK else kind.value)
-        return Grid(instances, [self._column(run) for run in runs], more)
+                if items or not instance.plan.item_of:
+                    instances.setdefault(instance.plan.name, None if kind is InstanceKind.TASK else kind.value)
+        return Grid(instances, [self._column(run, items=items) for run in runs], more)
 
     async def _after(self, project: str, job: str, limit: int, around: str) -> str | None:
         """Return the cursor from which the runs around this one follow. None: it is among the newest."""
@@ -76,13 +80,17 @@ class JobGrids:
         skipped = len(page.runs) - limit // 2 - 1
         return encode_cursor(*key_of(page.runs[skipped - 1])) if skipped > 0 else None
 
-    def _column(self, run: Run) -> Column:
+    def _column(self, run: Run, *, items: bool) -> Column:
         state = run.state.value if run.final else progress_of(run, self._context.now_ms()).value
         failed = run.final and state in {"failed", "upstream_failed"}
+        attempts: dict[str, int] = {}
+        for instance in run.instances:
+            row = instance.plan.name if items else instance.plan.item_of or instance.plan.name
+            attempts[row] = max(attempts.get(row, 0), instance.number)
         return Column(
             run,
             state,
             ": ".join(filter(None, cause(run))) if failed else "",
             {instance.plan.name: instance.state.value for instance in run.instances},
-            {instance.plan.name: instance.number for instance in run.instances},
+            attempts,
         )

@@ -11,6 +11,8 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Final
 
+import msgspec
+
 from agent.errors import Refusal
 from agent.jobspec.schedules import schedule_of
 from agent.runtable.explain import explain
@@ -27,6 +29,7 @@ from agent.util.timestamps import moment
 ATTENTION_MAX: Final = 50  # jobs with their reasons (P12)
 WAITING_MAX: Final = 500  # waiting jobs whose reasons are looked at
 LISTED_MAX: Final = 8
+VALUE_MAX: Final = 120  # characters of an item's value
 FAILURES_MAX: Final = 100  # runs
 BLOCKED_MAX: Final = 20  # jobs that one job keeps waiting
 HOUR_MS: Final = 3_600_000
@@ -292,15 +295,35 @@ class Overviews:
         return found
 
 
+def first_failed(run: Run) -> Instance | None:
+    """Return the first instance that has failed. For a task with `for_each`, that is its first failed item."""
+    failed = [one for one in run.instances if one.state is InstanceState.FAILED]
+    if not failed:
+        return None
+    return next((one for one in failed if one.plan.item_of == failed[0].plan.name), failed[0])
+
+
 def cause(run: Run) -> tuple[str, str]:
     """Return the instance because of which a run has failed, and what happened; ("", "") if nothing has failed."""
-    failed = next((one for one in run.instances if one.state is InstanceState.FAILED), None)
+    failed = first_failed(run)
     if failed is not None:
-        return failed.plan.name, _how(failed)
+        return failed.plan.name, _which_item(run, failed) + _how(failed)
     shut_by = run.shut_by
     if shut_by is not None:
         return "", f"{shut_by.plan.kind} dependency: {shut_by.message or shut_by.state}"
     return "", run.reason or ""
+
+
+def _which_item(run: Run, failed: Instance) -> str:
+    """Return the value of a failed item and how many others have failed; "" for another instance."""
+    task = failed.plan.item_of
+    if not task:
+        return ""
+    value = msgspec.json.decode(failed.plan.item)
+    text = value if isinstance(value, str) and value else failed.plan.item
+    shown = text if len(text) <= VALUE_MAX else f"{text[: VALUE_MAX - 1]}…"
+    others = sum(one.plan.item_of == task and one.state is InstanceState.FAILED for one in run.instances) - 1
+    return f"for {shown} and {others} more: " if others else f"for {shown}: "
 
 
 def _how(instance: Instance) -> str:

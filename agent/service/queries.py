@@ -421,7 +421,8 @@ class Queries:
             bundle = await self.bundle(run) if run.bundle else None
         except Refusal as refusal:
             unavailable[SPEC] = refusal.message
-        attempts = [(instance.plan.name, instance.last) for instance in run.instances if instance.last is not None]
+        with_output = (instance for instance in run.instances if instance.items is None)  # or its items have it
+        attempts = [(instance.plan.name, instance.last) for instance in with_output if instance.last is not None]
         for name, attempt in attempts:
             try:
                 if attempt.compiled is not None:

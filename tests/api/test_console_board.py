@@ -197,3 +197,45 @@ async def test_a_client_learns_what_has_changed_and_what_it_has_missed(tmp_path:
             assert "jobs" in (await event(response))[2]["what"]
         async with agent.client.get("/api/v1/changes", headers={"Last-Event-ID": first_id}) as response:
             assert set((await event(response))[2]["what"]) >= {"runs", "jobs", "agents"}
+
+
+@in_loop
+async def test_a_match_has_its_context_and_a_place_divides_the_lines_of_one_time(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await agent.apply(MOCK_OUTPUT="".join(f"line {number}\n" for number in range(100)))
+        run = await agent.ended((await agent.submit())["id"])
+        search = f"/api/v1/runs/{run['id']}/instances/container/logs/search?q=7"
+        found = await agent.ok("GET", f"{search}&around=4")
+        assert [line["text"] for line in found["context"]["lines"]] == [f"line {one}" for one in range(17, 58)]
+        assert (found["total"], found["context"]["match"]) == (19, 20)
+        assert (await agent.ok("GET", f"{search}&around=1"))["context"]["match"] == 7
+        assert (await agent.ok("GET", f"{search}&around=20"))["context"] is None
+        before = f"{search}&before={found['matches'][3]['time']}"
+        totals = [(await agent.ok("GET", before + skip))["total"] for skip in ("", "&skip=0", "&skip=1", "&skip=2")]
+        assert totals == [3, 4, 3, 3]
+        assert await agent.refused("GET", f"{search}&before=2026-13-01T00:00:00Z") == (400, "invalid")
+
+
+async def failed_items(agent: Prime) -> str:
+    """Run a job whose items 3 and 4 fail with these exit codes, and return the id of the run."""
+    more = "  for_each: {values: '0,3,4'}\n"
+    await apply(agent, "each", more, MOCK_EXIT_CODE="{{ .item }}", MOCK_ERRORS="no file {{ .item }}\n")
+    run_id: str = (await agent.ended((await agent.submit("each"))["id"]))["id"]
+    return run_id
+
+
+@in_loop
+async def test_overview_and_grid_name_the_failed_item_of_a_task(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        run_id = await failed_items(agent)
+        (trouble,) = (await agent.ok("GET", OVERVIEW))["attention"]
+        assert (trouble["instance"], trouble["output"]) == ("container.1", "no file 3")
+        assert trouble["why"] == "for 3 and 1 more: exit code 3"
+        await agent.ok("POST", f"/api/v1/runs/{run_id}/retry", {})
+        await agent.ended(run_id)
+        assert len((await agent.ok("GET", f"{P}/jobs/each/grid"))["instances"]) == 4
+        (column,) = (await agent.ok("GET", f"{P}/jobs/each/grid?items=false"))["runs"]
+        assert (column["cells"], column["attempts"]) == (["failed"], [2])
+        assert column["why"] == f"container.1: {trouble['why']}"
+        again = await agent.ended((await agent.submit("each"))["id"])
+        assert (await agent.ok("GET", f"/api/v1/runs/{again['id']}/diff"))["untold"] == {}
