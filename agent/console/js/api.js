@@ -1,5 +1,6 @@
 // The HTTP API: requests and streams to the agent that served this page, or to another one when that agent is lost.
 import { compareClock } from "./format.js";
+import { parse, stringify } from "./json.js";
 
 /** @typedef {import("prime-api").components["schemas"]} Schemas */
 
@@ -99,7 +100,7 @@ async function call(method, path, body, more = {}) {
     let response;
     try {
       const sent = body === undefined ? more : { ...more, "Content-Type": "application/json" };
-      response = await ask(base, path, { method, headers: headers(sent), body: body === undefined ? undefined : JSON.stringify(body) }, method === "GET" ? PATIENCE_MS : 30_000);
+      response = await ask(base, path, { method, headers: headers(sent), body: body === undefined ? undefined : stringify(body) }, method === "GET" ? PATIENCE_MS : 30_000);
     } catch {
       const found = await reconnect();
       if (found && repeatable && tries < 3) continue;
@@ -108,7 +109,7 @@ async function call(method, path, body, more = {}) {
     }
     connected();
     compareClock(response.headers.get("Date"));
-    if (response.ok) return response.status === 204 ? null : response.json();
+    if (response.ok) return response.status === 204 ? null : parse(await response.text());
     const problem = await problemOf(response);
     if (problem.status === 401) {
       await connection.wanted(problem);
@@ -202,7 +203,7 @@ async function* eventsOf(body, signal) {
         /** @type {Record<string, string>} */
         const fields = {};
         for (const line of whole.split("\n")) fields[line.slice(0, line.indexOf(":"))] = line.slice(line.indexOf(":") + 2);
-        if (fields.data) yield { name: fields.event, id: fields.id ?? "", data: JSON.parse(fields.data) };
+        if (fields.data) yield { name: fields.event, id: fields.id ?? "", data: parse(fields.data) };
       }
     }
   } finally {

@@ -35,6 +35,8 @@ const STALE = MINUTE; // a screen is read again after this time, whatever happen
 let screen = null;
 let page = "/ui/";
 let opened = 0;
+/** Why the screen has nothing to show. @type {Error | null} */
+let failure = null;
 
 // ---- screens ----
 /** Show the screen of the current address. @param {number} [scroll] */
@@ -46,7 +48,7 @@ async function open(scroll = 0) {
   const main = at("main");
   main.setAttribute("aria-busy", "true");
   hideHint();
-  const shown = await read(next);
+  const error = await read(next);
   if (mine !== opened) return next.close?.();
   screen?.close?.();
   screen = next;
@@ -54,7 +56,9 @@ async function open(scroll = 0) {
   main.removeAttribute("aria-busy");
   draw(main);
   drawFrame();
-  drawScreen(shown);
+  failure = error;
+  notice("stale", null);
+  drawScreen();
   scrollTo(0, scroll);
 }
 /** @param {Screen} one @returns {Promise<Error | null>} */
@@ -66,13 +70,13 @@ async function read(one) {
     return /** @type {Error} */ (error);
   }
 }
-/** @param {Error | null} [error] */
-function drawScreen(error = null) {
+function drawScreen() {
   if (!screen) return;
+  const error = failure;
   if (!error) {
     draw(at("main"), screen.view());
     screen.drawn?.();
-  } else if (!at("main").firstChild || error instanceof Problem) {
+  } else {
     draw(at("main"), el("div", { class: "sheet" }, el("h1", {}, error instanceof Problem && error.status === 404 ? "Not found" : "Not available"), el("p", { class: "soft" }, error.message), el("p", {}, el("a", { href: "/ui/" }, "Overview"))));
   }
   document.title = `${session.failing ? `(${session.failing}) ` : ""}${screen.title()} – prime`;
@@ -96,7 +100,12 @@ async function readAgain() {
   [timer, reading, again] = [0, true, false];
   const error = one && (await read(one));
   [reading, lastRead, took] = [false, Date.now(), Date.now() - began];
-  if (one && one === screen) drawScreen(error);
+  if (one && one === screen) {
+    // The reader keeps what is shown, unless it no longer exists.
+    if (!error || failure || (error instanceof Problem && error.status === 404)) failure = error;
+    notice("stale", !failure && error instanceof Problem && `What you see may be out of date: ${error.message}`);
+    drawScreen();
+  }
   if (again) refresh();
 }
 /** Read it now: the user has done something, or the connection is back. */

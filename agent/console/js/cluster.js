@@ -46,13 +46,13 @@ export default function cluster() {
 }
 
 /** @param {Schemas["AuditView"][]} entries */
-const changes = (entries) => el("ul", { class: "list times audit" }, entries.length ? [...entries].reverse().map((entry) => el("li", {}, time(entry.at), el("span", {}, entry.what), el("span", { class: "quiet" }, entry.who))) : el("li", { class: "quiet" }, el("span", { class: "wide" }, "No changes yet")));
+const changes = (entries) => el("ul", { class: "list times audit" }, entries.length ? [...entries].reverse().map((entry) => el("li", { key: entry.at }, time(entry.at), el("span", {}, entry.what), el("span", { class: "quiet" }, entry.who))) : el("li", { class: "quiet" }, el("span", { class: "wide" }, "No changes yet")));
 
 /** @param {Agent} agent */
 function row(agent) {
   const [look, text] = STATES[agent.state] ?? ["none", agent.state];
   const labels = Object.entries(agent.labels).map(([name, value]) => `${name}=${value}`);
-  return el("tr", { key: agent.id }, el("td", {}, badge(look, text)), el("td", {}, el("b", { class: "nowrap" }, agent.id), " ", el("span", { class: "quiet spare" }, agent.http)), el("td", {}, agent.role), el("td", {}, `${agent.running} of ${agent.slots}`), el("td", { class: "spare" }, agent.lag ? agent.lag.toLocaleString("en-GB") : "0"), el("td", { class: "spare" }, agent.version), el("td", { class: "spare" }, agent.executors.join(", ") || "none"), el("td", { class: "soft spare" }, labels.join(", ")),
+  return el("tr", { key: agent.id }, el("td", {}, badge(look, text)), el("td", {}, el("b", { class: "nowrap" }, agent.id), " ", el("span", { class: "quiet spare" }, agent.http)), el("td", {}, agent.role), el("td", { class: "nowrap" }, `${agent.running} of ${agent.slots}`), el("td", { class: "spare" }, agent.lag ? agent.lag.toLocaleString("en-GB") : "0"), el("td", { class: "spare" }, agent.version), el("td", { class: "spare" }, agent.executors.join(", ") || "none"), el("td", { class: "soft spare" }, labels.join(", ")),
     session.mayManage && el("td", {}, el("button", { type: "button", disabled: agent.state === "lost", "aria-label": `${agent.state === "draining" ? "Give work again to" : "Drain"} ${agent.id}`, on: { click: () => drain(agent) } }, agent.state === "draining" ? "Undrain" : "Drain")));
 }
 /** @param {Agent} agent */

@@ -5,12 +5,15 @@
 /** @typedef {Record<string, any> & {on?: Handlers, key?: string}} Props */
 
 const SVG = "http://www.w3.org/2000/svg";
+const KEPT = new Set(["open", "tabindex"]); // attributes that the user or `roving` sets
 /** @type {WeakMap<Node, Handlers>} */
 const handlers = new WeakMap();
 /** @type {WeakMap<Node, string>} */
 const keys = new WeakMap();
 /** Nodes that manage their content themselves. @type {WeakSet<Node>} */
 const independent = new WeakSet();
+/** The node that each stand-in keeps a place for, until `draw` puts it there. @type {WeakMap<Node, Node>} */
+const standIns = new WeakMap();
 
 /** @param {Event} event */
 function dispatch(event) {
@@ -33,8 +36,15 @@ function made(node, props, children) {
     else if (name === "key") keys.set(node, value);
     else node.setAttribute(name, value === true ? "" : String(value));
   }
-  node.append(...nodesOf(children));
+  node.append(...nodesOf(children).map((child) => (independent.has(child) ? standIn(child) : child)));
   return node;
+}
+
+/** A node that leaves the document loses its focus and scroll position, even if it returns. @param {Node} node */
+function standIn(node) {
+  const place = document.createComment("");
+  standIns.set(place, node);
+  return place;
 }
 
 /** @param {Child[]} children @returns {Node[]} */
@@ -76,29 +86,50 @@ export function draw(parent, ...children) {
 
 /** @param {Node} parent @param {Node[]} wanted */
 function update(parent, wanted) {
-  const keyed = new Map();
-  for (const node of parent.childNodes) if (keys.has(node)) keyed.set(keys.get(node), node);
-  let next = parent.firstChild;
-  for (const node of wanted) {
-    const known = node.parentNode === parent ? node : keys.has(node) ? keyed.get(keys.get(node)) : next;
-    if (known && (known === node || alike(known, node))) {
-      if (known === next) next = next?.nextSibling ?? null;
-      else parent.insertBefore(known, next);
-      if (known !== node) adopt(known, node);
-    } else {
-      parent.insertBefore(node, next);
-    }
+  /** The present children of each kind, the last one first. @type {Map<unknown, Node[]>} */
+  const spare = new Map();
+  for (let node = parent.lastChild; node; node = node.previousSibling) {
+    const kind = kindOf(node);
+    if (!spare.get(kind)?.push(node)) spare.set(kind, [node]);
   }
-  while (next) {
-    const gone = next;
-    next = next.nextSibling;
-    parent.removeChild(gone);
+  const pairs = wanted.map((one) => standIns.get(one) ?? one).map((node) => [spare.get(kindOf(node))?.pop(), node]);
+  for (const node of [...spare.values()].flat()) parent.removeChild(node);
+  let next = parent.firstChild;
+  for (const [known, node] of /** @type {[Node | undefined, Node][]} */ (pairs)) {
+    if (known && (known === next || (inUse(known) && follows(known, next)))) next = known.nextSibling; // others move
+    else parent.insertBefore(known ?? node, next);
+    if (independent.has(node)) continue;
+    if (known) adopt(known, node);
+    else fill(node);
   }
 }
 
-/** @param {Node} known @param {Node} wanted */
-function alike(known, wanted) {
-  return known.nodeName === wanted.nodeName && keys.get(known) === keys.get(wanted) && !independent.has(known) && !independent.has(wanted);
+/**
+ * Return what a node must share with another to take over its content. Without a key, that is what it is for: a
+ * sibling that comes or goes must not turn a node into its neighbour.
+ * @param {Node} node
+ */
+function kindOf(node) {
+  if (independent.has(node)) return node;
+  if (!(node instanceof Element)) return node.nodeName;
+  if (keys.has(node)) return `${node.nodeName} key ${keys.get(node)}`;
+  const name = node.getAttribute(["INPUT", "SELECT"].includes(node.nodeName) ? "aria-label" : "aria-labelledby");
+  return `${node.nodeName} ${node.getAttribute("class")?.split(" ")[0]} ${name}`;
+}
+
+/** Whether a node has the focus or the selection, which moving it would end. @param {Node} node */
+const inUse = (node) => node.contains(document.activeElement) || node.contains(getSelection()?.anchorNode ?? null);
+
+/** @param {Node} node @param {Node | null} other */
+const follows = (node, other) => other?.compareDocumentPosition(node) === Node.DOCUMENT_POSITION_FOLLOWING;
+
+/** Replace the stand-ins in a new node. @param {Node} node */
+function fill(node) {
+  const comments = document.createNodeIterator(node, NodeFilter.SHOW_COMMENT);
+  for (let place = comments.nextNode(); place; place = comments.nextNode()) {
+    const real = standIns.get(place);
+    if (real) place.parentNode?.replaceChild(real, place);
+  }
 }
 
 /** Give a node the attributes, handlers and children of another. @param {Node} known @param {Node} wanted */
@@ -107,13 +138,26 @@ function adopt(known, wanted) {
     if (known.nodeValue !== wanted.nodeValue) known.nodeValue = wanted.nodeValue;
     return;
   }
+  adoptInput(known, wanted);
   for (const { name, value } of wanted.attributes) if (known.getAttribute(name) !== value) known.setAttribute(name, value);
   for (const { name } of [...known.attributes]) {
-    if (!wanted.hasAttribute(name) && !(name === "open" && known.nodeName === "DETAILS")) known.removeAttribute(name);
+    if (!wanted.hasAttribute(name) && !KEPT.has(name)) known.removeAttribute(name);
   }
-  if (known instanceof HTMLInputElement && wanted instanceof HTMLInputElement && known.type === "checkbox") known.checked = wanted.checked;
   if (handlers.has(wanted) || handlers.has(known)) listen(known, handlers.get(wanted) ?? {});
   update(known, [...wanted.childNodes]);
+}
+
+/**
+ * Show a field's new value. Its attribute alone has no effect once the user has changed the field.
+ * @param {Element} known @param {Element} wanted
+ */
+function adoptInput(known, wanted) {
+  if (known instanceof HTMLOptionElement && wanted instanceof HTMLOptionElement) {
+    if (known.defaultSelected !== wanted.defaultSelected) known.selected = wanted.defaultSelected;
+  } else if (known instanceof HTMLInputElement && wanted instanceof HTMLInputElement) {
+    if (known.type === "checkbox") known.checked = wanted.checked;
+    else if (known.defaultValue !== wanted.defaultValue && known !== document.activeElement) known.value = wanted.value;
+  }
 }
 
 /**

@@ -89,5 +89,10 @@ export function time(moment, text, zone) {
 
 /** "1 job", "3 jobs". @param {number} count @param {string} word @param {string} [several] */
 export const count = (count, word, several = `${word}s`) => `${count.toLocaleString("en-GB")} ${count === 1 ? word : several}`;
-/** "a, b and c". @param {string[]} names */
-export const listed = (names) => names.join(", ").replace(/, ([^,]*)$/, " and $1");
+/** "a, b and c", or "a, b and 7 more". @param {string[]} names @param {number} [most] */
+export function listed(names, most = Infinity) {
+  const all = names.length > most ? [...names.slice(0, most), count(names.length - most, "more", "more")] : names;
+  return all.length > 1 ? `${all.slice(0, -1).join(", ")} and ${all.at(-1)}` : all.join("");
+}
+/** Shorten a text to this many characters. @param {string} text @param {number} most */
+export const clipped = (text, most) => (text.length > most ? `${text.slice(0, most - 1)}…` : text);

@@ -1,6 +1,6 @@
 // The dependencies of a project's jobs, coloured by their states now or at an earlier time.
 import { get, part } from "./api.js";
-import { el, own, roving, svg } from "./dom.js";
+import { draw, el, own, roving, svg } from "./dom.js";
 import { DAY, count, now, when } from "./format.js";
 import { PAD, STEP, TALL, WIDE, place } from "./layout.js";
 import { parameters, remember, session } from "./session.js";
@@ -23,6 +23,7 @@ export default function graph() {
   let truncated = false;
   let zoom = 0;
   let drawn = "";
+  let unknown = ""; // the text of a search without a result
   const stage = own(el("div", { class: "stage" }));
 
   const chosen = () => items.get(`${project}/${parameters().get("job")}`) ?? null;
@@ -58,12 +59,23 @@ export default function graph() {
   const pick = (id) => {
     const item = id ? items.get(id) : null;
     if (item && item.project !== project) return session.go(`/ui/graph?project=${part(item.project)}&job=${part(item.job)}`);
+    unknown = "";
     change({ job: item?.job ?? null, only: item ? parameters().get("only") : null });
   };
+  /** Select the job with this name, or else the first whose name has the text. @param {string} text */
+  function find(text) {
+    if (!text) return pick(null);
+    const jobs = [...items.values()].filter((one) => one.project === project);
+    const item = items.get(`${project}/${text}`)
+      ?? jobs.find(({ job }) => job.toLowerCase().includes(text.toLowerCase()));
+    if (item) return pick(item.id);
+    unknown = text;
+    session.redraw();
+  }
 
   function drawStage() {
     const { job, near, only, shown } = selection();
-    const signature = JSON.stringify([shown.map((item) => [item.id, item.state]), job?.id, only]);
+    const signature = JSON.stringify([shown.map((item) => [item.id, item.state]), job?.id, only, edges]);
     if (signature === drawn || !stage.clientWidth) return;
     const moved = JSON.parse(drawn || "[[],null]");
     const fresh = moved[1] !== (job?.id ?? null) || moved[0].length !== shown.length;
@@ -94,11 +106,10 @@ export default function graph() {
       const spot = /** @type {import("./layout.js").Spot} */ (plan.spots.get(item.id));
       const label = item.name.length > LETTERS ? `${item.name.slice(0, LETTERS - 1)}…` : item.name;
       const told = item.applied ? word(item.state) : "Not applied";
-      return svg("g", { class: `node is-${looks(item.state)}${near && !only && !near.has(item.id) ? " dim" : ""}`, transform: `translate(${x(spot)} ${spot.y})`, role: "button", "data-id": item.id, "aria-current": item === job ? "true" : null, "aria-label": `${item.name}: ${told}`, "data-hint": `${item.job}\n${told}` },
+      return svg("g", { key: item.id, class: `node is-${looks(item.state)}${near && !only && !near.has(item.id) ? " dim" : ""}`, transform: `translate(${x(spot)} ${spot.y})`, role: "button", "data-id": item.id, "aria-current": item === job ? "true" : null, "aria-label": `${item.name}: ${told}`, "data-hint": `${item.job}\n${told}` },
         svg("rect", { class: "box", x: 0.5, y: 0.5, width: WIDE - 1, height: TALL - 1, rx: 5 }), icon(item.state || "none", { x: 7, y: 7, width: 14, height: 14 }), svg("text", { x: 28, y: 18.5 }, label));
     });
-    const held = /** @type {any} */ (document.activeElement)?.dataset?.id;
-    stage.replaceChildren(svg("svg", { viewBox: `0 0 ${width} ${plan.height}`, role: "group", "aria-label": "Dependency graph. The arrow keys follow dependencies." }, lanes, lines, nodes));
+    draw(stage, svg("svg", { viewBox: `0 0 ${width} ${plan.height}`, role: "group", "aria-label": "Dependency graph. The arrow keys follow dependencies." }, lanes, lines, nodes));
     if (fresh || !zoom) fit();
     else size(zoom);
     roving(stage, ".node", (from, way, all) => {
@@ -110,7 +121,6 @@ export default function graph() {
       while (next && !next.item) next = way === "left" ? next.from[0] : next.to[0];
       return all.find((one) => /** @type {any} */ (one).dataset.id === next?.item?.id);
     });
-    if (held) /** @type {any} */ ([...stage.querySelectorAll(".node")].find((one) => /** @type {any} */ (one).dataset.id === held))?.focus();
   }
   /** @param {number} to */
   function size(to) {
@@ -138,6 +148,9 @@ export default function graph() {
   return {
     title: () => "Graph",
     async read() {
+      if (!session.projects.length) { // the first one may have been applied since the page was opened
+        session.projects = (await get("/projects")).projects.map((/** @type {any} */ one) => one.name);
+      }
       project = session.chosen || parameters().get("project") || session.projects[0] || "";
       if (!project) return;
       const at = parameters().get("at");
@@ -157,7 +170,8 @@ export default function graph() {
       return el("div", { class: "sheet" },
         el("div", { class: "head" }, el("h1", {}, "Graph"), el("span", { class: "quiet", role: "status" }, `${only ? `${job?.job} and ${count(shown.length - 1, "related job")}` : count(shown.length, "job")}${lane && !job ? ` of ${lane}` : ""} in project ${project}${truncated ? ", the first 5,000" : ""}`)),
         el("form", { class: "filters", "aria-label": "Graph", on: { submit: (event) => event.preventDefault() } },
-          el("input", { type: "search", list: "names", value: job?.job ?? "", "aria-label": "Job", placeholder: "Find a job", autocomplete: "off", spellcheck: "false", on: { change: (event) => { if (!event.target.value || items.has(`${project}/${event.target.value}`)) pick(event.target.value ? `${project}/${event.target.value}` : null); } } }),
+          el("input", { type: "search", list: "names", value: job?.job ?? "", "aria-label": "Job", placeholder: "Find a job", autocomplete: "off", spellcheck: "false", on: { change: (event) => find(event.target.value.trim()) } }),
+          unknown && el("span", { class: "quiet", role: "status" }, `No job of this graph matches “${unknown}”.`),
           el("datalist", { id: "names" }, [...items.values()].filter((item) => item.project === project && item.kind === "job").map((item) => el("option", { value: item.job }))),
           lanes.length > 1 && !job && el("select", { "aria-label": "Namespace", on: { change: (event) => change({ namespace: event.target.value }) } }, el("option", { value: "" }, "All namespaces"), lanes.map((name) => el("option", { value: name, selected: name === lane }, name))),
           el("select", { "aria-label": "Time of the states", on: { change: (event) => { remember({ at: event.target.value }); session.refresh(); } } }, moments(given.get("at")).map(([value, text]) => el("option", { value, selected: value === (given.get("at") ?? "") }, text))),

@@ -1,7 +1,7 @@
 // A job: whether it fails and since when, its runs by instance, its next ticks, what it depends on, and its spec.
 import { Problem, get, part, post, postOnce } from "./api.js";
 import { ask } from "./dialogs.js";
-import { el, own, roving, svg } from "./dom.js";
+import { draw, el, own, roving, svg } from "./dom.js";
 import { DAY, HOUR, MINUTE, ZONE, clock, clockIn, count, date, day, listed, now, rough, span, time, when } from "./format.js";
 import { describeSchedule } from "./schedule.js";
 import { parameters, session } from "./session.js";
@@ -37,7 +37,7 @@ export default function job(project, name) {
     async read() {
       const around = parameters().get("around");
       const limit = Math.min(48, Math.max(12, Math.floor((Math.min(innerWidth, 1840) - (innerWidth > 1100 ? 520 : 160)) / COLUMN)));
-      const [found, ...rest] = await Promise.all([get("/jobs", { project, job: name, limit: 1 }), get(path), get(`${path}/grid`, { limit, around }), get(`${path}/ticks`, { next: 6, limit: 20 }), get(`/projects/${part(project)}/graph`, { job: name })]);
+      const [found, ...rest] = await Promise.all([get("/jobs", { project, job: name, limit: 1 }), get(path), get(`${path}/grid`, { limit, around, items: "false" }), get(`${path}/ticks`, { next: 6, limit: 20 }), get(`/projects/${part(project)}/graph`, { job: name })]);
       [detail, grid, ticks, graph] = rest;
       row = found.jobs[0];
       session.agent = found.meta.agent;
@@ -122,7 +122,7 @@ function drawGrid(place, { runs, instances }) {
   const brief = (tick) => { const at = Date.parse(tick); return near ? `${day(at) === "Today" ? "" : `${day(at).slice(0, 3)} `}${clock(at)}` : date(at); };
   const foot = el("tr", { "aria-hidden": "true" }, el("td", {}), spare > 0 && el("td", { colspan: spare }), runs.filter((_, column) => column >= spare && (column - spare) % 6 === 5).map((run) => el("td", { colspan: 6 }, brief(run.scheduled_at))));
   const table = el("table", {}, el("thead", {}, head), el("tbody", {}, body), el("tfoot", {}, foot));
-  place.replaceChildren(table);
+  draw(place, table);
   roving(place, "[data-cell]", (from, way, cells) => {
     const index = cells.indexOf(from);
     const column = index % runs.length;
@@ -185,6 +185,21 @@ function retry(row, failed) {
 
 /** The local time of a moment, for a field. @param {number} moment */
 const local = (moment) => new Date(moment - new Date(moment).getTimezoneOffset() * MINUTE).toISOString().slice(0, 16);
+/** What a parameter of each type accepts, as a pattern and in words. @type {Record<string, string[]>} */
+const FORMS = {
+  integer: [String.raw`\s*[+\-]?\d+\s*`, "A whole number"],
+  number: [String.raw`\s*[+\-]?(\d+(\.\d*)?|\.\d+)([eE][+\-]?\d+)?\s*`, "A number, such as 2.5"],
+};
+/**
+ * Return a field that keeps a value as it is: one for numbers would round, and one of a single line drops line ends.
+ * @param {string} name @param {{type: string, default: string | null}} param
+ */
+function paramField(name, param) {
+  const props = { name: `param ${name}`, required: param.default === null, autocomplete: "off" };
+  if (param.default?.includes("\n")) return el("textarea", { ...props, rows: 4 }, param.default);
+  const [pattern, title] = FORMS[param.type] ?? [];
+  return el("input", { ...props, value: param.default ?? "", pattern, title });
+}
 /** @param {Schemas["JobDetailView"]} detail @param {Job} row */
 function runNow(detail, row) {
   /** @type {[string, {type: string, default: string | null, description: string}][]} */
@@ -196,9 +211,11 @@ function runNow(detail, row) {
     const found = {};
     for (const [name, param] of params) {
       const field = form.elements.namedItem(`param ${name}`);
-      if (!(field instanceof HTMLInputElement)) continue;
-      if (param.type === "boolean") found[name] = field.checked;
-      else if (field.value !== "" || param.type === "string") found[name] = param.type === "string" ? field.value : Number(field.value);
+      if (!(field instanceof HTMLInputElement || field instanceof HTMLTextAreaElement)) continue;
+      const text = field.value.trim();
+      if (param.type === "boolean") found[name] = field.matches(":checked");
+      else if (param.type === "string") found[name] = field.value;
+      else if (text) found[name] = /^[+-]?\d+$/.test(text) ? BigInt(text) : text; // the agent reads the others
     }
     return found;
   };
@@ -208,7 +225,8 @@ function runNow(detail, row) {
       el("label", { class: "field" }, el("span", {}, "Scheduled time"), el("input", { type: "datetime-local", name: "at", value: local(Math.floor(now() / MINUTE) * MINUTE), required: true }), el("small", {}, `${ZONE}. Sets the data window of the run.`)),
       params.map(([name, param]) => (param.type === "boolean"
         ? el("label", { class: "tick" }, el("input", { type: "checkbox", name: `param ${name}`, checked: param.default === "true" }), el("span", {}, name), param.description && el("small", {}, param.description))
-        : el("label", { class: "field" }, el("span", {}, name), el("input", { name: `param ${name}`, type: param.type === "string" ? "text" : "number", step: param.type === "number" ? "any" : null, value: param.default ?? "", required: param.default === null, autocomplete: "off" }), param.description && el("small", {}, param.description)))),
+        : el("label", { class: "field" }, el("span", {}, name), paramField(name, param),
+          param.description && el("small", {}, param.description)))),
       !params.length && el("p", { class: "quiet" }, "This job has no parameters."),
       el("label", { class: "tick" }, el("input", { type: "checkbox", name: "wait" }), el("span", {}, "Wait for dependencies"), el("small", {}, "If not set, the run starts immediately")),
     ],

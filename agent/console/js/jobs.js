@@ -21,6 +21,8 @@ export default function jobs() {
   /** @type {Schemas["JobStatesAnswer"]} */
   let answer;
   let asked = 0;
+  /** The filters that the rows were read with. */
+  let filters = "";
   /** The selected jobs, by project and name. @type {Map<string, Job>} */
   const selected = new Map();
   const end = own(el("div", { class: "end", "aria-hidden": "true" }));
@@ -37,14 +39,23 @@ export default function jobs() {
   };
   async function read() {
     const mine = (asked += 1);
-    const found = await get("/jobs", { ...wanted(), limit: Math.min(1000, Math.max(PAGE, rows.length)) });
-    if (mine !== asked) return;
-    answer = found;
-    rows = found.jobs;
+    const given = wanted();
+    const most = JSON.stringify(given) === filters ? Math.max(PAGE, rows.length) : PAGE;
+    /** @type {Map<string, Job>} */
+    const all = new Map();
+    /** @type {Schemas["JobStatesAnswer"] | undefined} */
+    let found;
+    do {
+      const page = { limit: Math.min(1000, most - all.size), cursor: found?.next_cursor };
+      found = /** @type {Schemas["JobStatesAnswer"]} */ (await get("/jobs", { ...given, ...page }));
+      if (mine !== asked) return;
+      for (const job of found.jobs) all.set(`${job.project}/${job.name}`, job);
+    } while (found.next_cursor && all.size < most);
+    [answer, rows, filters] = [found, [...all.values()], JSON.stringify(given)];
     session.agent = answer.meta.agent;
   }
   async function more() {
-    if (!answer?.next_cursor || !at("rows")) return;
+    if (!answer?.next_cursor || !at("rows") || JSON.stringify(wanted()) !== filters) return;
     const mine = (asked += 1);
     const found = await get("/jobs", { ...wanted(), limit: PAGE, cursor: answer.next_cursor });
     if (mine !== asked) return;
@@ -58,9 +69,7 @@ export default function jobs() {
   /** @param {Record<string, string | null>} changes */
   async function change(changes) {
     remember(changes);
-    rows = [];
-    await read();
-    session.redraw();
+    await read().then(session.redraw, session.refresh); // which reports the failure if it lasts
   }
 
   return {

@@ -1,8 +1,10 @@
 // The output of an attempt: follows it live, keeps its position while the user reads, and searches all of it.
-import { Problem, download, follow, get, part, query } from "./api.js";
+import { download, follow, get, part, query } from "./api.js";
 import { pieces } from "./ansi.js";
+import { say } from "./dialogs.js";
 import { draw, el, own } from "./dom.js";
 import { SECOND, count, seconds } from "./format.js";
+import { hasLog, label } from "./items.js";
 import { word } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
@@ -10,6 +12,7 @@ import { word } from "./states.js";
 
 const PAGE = 2_000; // lines that are loaded at a time
 const LINES_MAX = 20_000; // in the page; the oldest go first
+const TYPING = 200; // milliseconds without a key before the agent is asked to search
 
 /** @param {(instance: string, attempt: number) => void} choose called when the user picks an attempt */
 export function logView(choose) {
@@ -25,9 +28,16 @@ export function logView(choose) {
   let following = true;
   let unseen = 0;
   let hasEarlier = false;
+  let complete = false; // the stream has ended
+  let unavailable = false;
+  let loading = false;
   let wanted = "";
-  let hit = 0;
-  let total = 0;
+  let pattern = /$^/g;
+  let hit = -1; // the current one among all matching lines, -1 = none
+  let older = 0; // matching lines before the loaded ones
+  let searches = 0; // a response to an earlier search is dropped
+  let waiting = 0; // requests of this search
+  let failure = "";
   let frame = 0;
   let before = 0;
   let touched = -Infinity; // when the reader last moved the text
@@ -35,10 +45,11 @@ export function logView(choose) {
   const text = el("div", { class: "lines", tabindex: 0, role: "log", "aria-live": "off", "aria-label": "Output", on: { scroll: scrolled } });
   const newer = el("button", { type: "button", class: "newer first", hidden: true, on: { click: () => setFollowing(true) } });
   const earlier = el("button", { type: "button", class: "link earlier", hidden: true, on: { click: () => loadEarlier() } }, "Show earlier lines");
-  const hits = el("span", { class: "small quiet nowrap", role: "status" });
+  const excerpt = el("figure", { class: "excerpt", hidden: true }); // the lines around an older match
+  const hits = el("span", { class: "small quiet", role: "status" });
   const attempts = el("select", { "aria-label": "Instance and attempt", on: { change: () => { const [name, number] = attempts.value.split("/"); choose(name, Number(number)); } } });
-  const search = el("input", { type: "search", "aria-label": "Search in the log", placeholder: "Search in the log", autocomplete: "off", spellcheck: "false", on: { input: () => look(), keydown: (event) => { if (event.key === "Enter") point(hit + (event.shiftKey ? -1 : 1)); } } });
-  const stream = el("select", { "aria-label": "Stream", on: { change: render } }, el("option", { value: "" }, "All output"), el("option", { value: "stdout" }, "stdout"), el("option", { value: "stderr" }, "stderr"));
+  const search = el("input", { type: "search", "aria-label": "Search in the log", placeholder: "Search in the log", maxlength: 500, autocomplete: "off", spellcheck: "false", on: { input: () => look(), keydown: (event) => { if (event.key === "Enter") point(hit + (event.shiftKey ? -1 : 1)); } } });
+  const stream = el("select", { "aria-label": "Stream", on: { change: look } }, el("option", { value: "" }, "All output"), el("option", { value: "stdout" }, "stdout"), el("option", { value: "stderr" }, "stderr"));
   const times = el("button", { type: "button", "aria-pressed": "true", on: { click: () => times.setAttribute("aria-pressed", String(!text.classList.toggle("bare"))) } }, "Timestamps");
   const followed = el("button", { type: "button", "aria-pressed": "true", on: { click: () => setFollowing(!following) } }, "Follow");
   const where = el("span", { class: "quiet" });
@@ -50,42 +61,70 @@ export function logView(choose) {
   /** @param {Line} line */
   const passes = (line) => !stream.value || line.stream === stream.value;
 
+  /** @param {{text: string}[]} parts */
+  const joined = (parts) => parts.map((piece) => piece.text).join("");
+  /** The parts of a line, with what a progress bar has overwritten: the agent searches that too. @param {Line} line */
+  const whole = (line) => pieces(line.text.replaceAll("\r", " "));
+  /** @param {Line} line */
+  const matches = (line) => Boolean(wanted && line.stream) && passes(line) && joined(whole(line)).search(pattern) >= 0;
+
   /** @param {Line} line */
   function written(line) {
-    const parts = pieces(line.text).map((piece) => {
-      const low = piece.text.toLowerCase();
+    const match = matches(line);
+    let visible = pieces(line.text);
+    if (match && joined(visible).search(pattern) < 0) visible = whole(line);
+    const places = match ? [...joined(visible).matchAll(pattern)] : [];
+    let start = 0;
+    const parts = visible.map((piece) => {
       const found = [];
       let place = 0;
-      for (let next = wanted ? low.indexOf(wanted) : -1; next >= 0; next = low.indexOf(wanted, place)) {
-        found.push(piece.text.slice(place, next), el("mark", {}, piece.text.slice(next, next + wanted.length)));
-        place = next + wanted.length;
+      for (const { index, 0: { length } } of places) { // a match can have several colours
+        const [from, to] = [Math.max(0, index - start), Math.min(piece.text.length, index + length - start)];
+        if (from >= to) continue;
+        found.push(piece.text.slice(place, from), el("mark", {}, piece.text.slice(from, to)));
+        place = to;
       }
+      start += piece.text.length;
       return el("span", { class: piece.classes || null }, found, piece.text.slice(place));
     });
     const error = line.stream === "stderr";
-    return el("div", { class: error ? "err" : line.stream === "" ? "gap" : null }, el("time", { datetime: line.time || null }, line.time && seconds(Date.parse(line.time))), el("i", {}, error ? "err" : ""), el("span", {}, parts));
+    return el("div", { class: error ? "err" : line.stream === "" ? "gap" : null, "data-match": match }, el("time", { datetime: line.time || null }, line.time && seconds(Date.parse(line.time))), el("i", {}, error ? "err" : ""), el("span", {}, parts));
   }
   function render() {
-    text.replaceChildren(earlier, ...lines.filter(passes).map(written));
+    excerpt.hidden = true;
+    text.replaceChildren(excerpt, earlier, ...lines.filter(passes).map(written));
     earlier.hidden = !hasEarlier;
-    if (!lines.length) text.append(el("div", { class: "quiet none" }, live ? "No output yet" : "No output"));
+    tellEmpty();
     tally();
     if (following) text.scrollTop = text.scrollHeight;
   }
+  function tellEmpty() {
+    text.querySelector(".none")?.remove();
+    if (earlier.nextElementSibling) return;
+    const none = `No output${stream.value && ` on ${stream.value}`}`;
+    const told = hasEarlier ? `${none} in the last lines` : complete ? none : live ? `${none} yet` : "Reading …";
+    text.append(el("div", { class: "quiet none" }, told));
+  }
   function flush() {
+    cancelAnimationFrame(frame);
     frame = 0;
     const added = fresh;
     fresh = [];
-    if (!lines.length) text.querySelector(".none")?.remove();
+    if (earlier.nextElementSibling?.matches(".none")) earlier.nextElementSibling.remove();
     lines.push(...added);
     text.append(...added.filter(passes).map(written));
     while (lines.length > LINES_MAX) {
-      const gone = lines.splice(0, PAGE).filter(passes).length;
-      for (let index = 0; index < gone; index += 1) earlier.nextElementSibling?.remove();
+      const gone = lines.splice(0, PAGE).filter(passes);
+      const [top, height] = [text.scrollTop, text.scrollHeight];
+      for (let index = 0; index < gone.length; index += 1) earlier.nextElementSibling?.remove();
+      older += gone.filter(matches).length;
       hasEarlier = true;
       earlier.hidden = false;
+      text.scrollTop = top + text.scrollHeight - height;
     }
-    tally();
+    if (!earlier.nextElementSibling) tellEmpty();
+    if (wanted && hit < 0 && !waiting && (live || complete)) point(0);
+    else tally();
     if (following) text.scrollTop = text.scrollHeight;
     else if (live) {
       unseen += added.length;
@@ -108,7 +147,8 @@ export function logView(choose) {
   function scrolled() {
     const end = text.scrollHeight - text.scrollTop - text.clientHeight < 4;
     const byReader = performance.now() - touched < SECOND;
-    if (following && !end && !byReader) text.scrollTop = text.scrollHeight;
+    if (complete) following &&= end; // whatever has moved it, such as the browser's own search
+    else if (following && !end && !byReader) text.scrollTop = text.scrollHeight;
     else if (following && text.scrollTop < before - 2 && !end) setFollowing(false);
     else if (!following && end && live && byReader) setFollowing(true);
     before = text.scrollTop;
@@ -121,53 +161,105 @@ export function logView(choose) {
   const size = new ResizeObserver(() => { if (following) text.scrollTop = text.scrollHeight; });
   size.observe(text);
 
+  /** Where the loaded lines begin. A time alone does not say it, as many lines can share one. @param {Line[]} some */
+  function beginning(some) {
+    const time = lines.find((line) => line.time)?.time;
+    return { before: time, skip: some.filter((line) => line.time === time).length };
+  }
   async function loadEarlier() {
-    const first = lines.find((line) => line.time);
-    if (!first) return;
-    earlier.disabled = true;
-    const found = await collect(`${path}&tail=${PAGE}&before=${part(first.time)}`);
-    const height = text.scrollHeight;
+    if (loading) return;
+    flush();
+    const [of, first] = [shown, lines[0]];
+    loading = true;
+    const found = await collect(`${path}&${query({ tail: PAGE, ...beginning(lines) }).slice(1)}`);
+    loading = false;
+    if (of !== shown || first !== lines[0]) return;
+    if (found instanceof Error) return say(`The earlier lines are not available: ${found.message}`);
+    const [top, height] = [text.scrollTop, text.scrollHeight];
     hasEarlier = found.length >= PAGE;
     lines = [...found, ...lines];
-    following = false;
+    older -= found.filter(matches).length;
+    setFollowing(false);
     earlier.after(...found.filter(passes).map(written));
     earlier.hidden = !hasEarlier;
-    earlier.disabled = false;
-    text.scrollTop += text.scrollHeight - height;
+    excerpt.hidden = true;
+    text.querySelector(".none")?.remove();
+    tellEmpty();
+    text.scrollTop = top + text.scrollHeight - height;
     tally();
   }
 
-  // ---- search ----
-  async function look() {
-    wanted = search.value.trim().toLowerCase();
-    hit = 0;
-    total = 0;
+  // ---- search: the page searches the loaded lines, and the agent those before them ----
+  function reset() {
+    searches += 1;
+    [hit, older, waiting, failure] = [-1, 0, 0, ""];
+  }
+  function look() {
+    reset();
+    wanted = search.value.trim();
+    pattern = new RegExp(wanted.replace(/[\\^$.*+?()[\]{}|/]/g, "\\$&"), "giu");
     if (wanted) setFollowing(false);
-    const asked = wanted;
     render();
-    point(0);
-    if (!wanted || !hasEarlier) return;
+    if (wanted && hasEarlier) countOlder();
+    else point(0);
+  }
+  /**
+   * Search the lines before the loaded ones. Returns null if that failed, or if another search has begun.
+   * @param {number} pause @param {number} [around] @returns {Promise<Schemas["LogSearchAnswer"] | null>}
+   */
+  async function searchOlder(pause, around) {
+    const mine = searches;
     const [run, instance, attempt] = shown.split("/");
-    const found = await get(`/runs/${run}/instances/${part(instance)}/logs/search`, { q: asked, attempt, stream: stream.value, limit: 1 });
-    while (asked === wanted && hasEarlier && marks().length < found.total && lines.length < LINES_MAX) await loadEarlier();
-    if (asked !== wanted) return;
-    total = found.total;
-    point(marks().length - 1);
+    const sent = { q: wanted, attempt, stream: stream.value, limit: 1, around, ...beginning(lines.filter(passes)) };
+    waiting += 1;
+    tally();
+    await new Promise((done) => setTimeout(done, pause));
+    if (mine !== searches) return null;
+    const found = await get(`/runs/${run}/instances/${part(instance)}/logs/search`, sent).catch((error) => error);
+    if (mine !== searches) return null;
+    waiting -= 1;
+    failure = found instanceof Error ? found.message : "";
+    tally();
+    return found instanceof Error ? null : found;
   }
-  const marks = () => [...text.querySelectorAll("mark")];
+  async function countOlder() {
+    const found = await searchOlder(TYPING);
+    if (!found) return;
+    older += found.total;
+    if (hit < 0) return point(-1);
+    hit += found.total;
+    tally();
+  }
+  const loadedMatches = () => text.querySelectorAll(":scope > [data-match]");
   function tally() {
-    const found = wanted ? marks().length : 0;
-    hits.textContent = !wanted ? "" : found ? `${hit + 1} of ${found}${total > found ? ` (${count(total, "line")} in the whole log)` : ""}` : "No matches";
+    const found = wanted ? older + loadedMatches().length : 0;
+    let told = found ? [Math.max(0, hit) + 1, found].map((one) => one.toLocaleString("en-GB")).join(" of ")
+      : "No matches";
+    if (failure) told = `The search failed: ${failure}`;
+    else if (waiting || !(live || complete)) told = "Searching …";
+    else if (!found && unavailable) told = "The output is not available";
+    else if (!found && live) told = "No matches yet";
+    draw(hits, wanted && told);
   }
-  /** @param {number} to */
-  function point(to) {
-    const all = marks();
-    text.querySelector("mark.here")?.classList.remove("here");
-    if (all.length) {
-      hit = (to + all.length) % all.length;
-      all[hit].classList.add("here");
-      text.scrollTop += all[hit].getBoundingClientRect().top - text.getBoundingClientRect().top - text.clientHeight / 2; // not the page
+  /** Show a matching line. @param {number} to its number, which wraps around */
+  async function point(to) {
+    if (failure) return look();
+    const loaded = loadedMatches();
+    const all = older + loaded.length;
+    if (!all) return tally();
+    const mine = (hit = (to + all) % all);
+    let line = loaded[hit - older];
+    if (!line) {
+      const found = await searchOlder(0, hit + 1);
+      if (!found?.context || hit !== mine) return;
+      excerpt.replaceChildren(...found.context.lines.map(written), written({ time: "", stream: "", text: "⋮" }));
+      line = excerpt.children[found.context.match];
     }
+    excerpt.hidden = line.parentNode !== excerpt;
+    text.querySelector(".here")?.classList.remove("here");
+    line.classList.add("here");
+    const middle = text.getBoundingClientRect().top + text.clientHeight / 2;
+    text.scrollTop += (line.querySelector("mark") ?? line).getBoundingClientRect().top - middle; // not the page
     tally();
   }
 
@@ -181,17 +273,23 @@ export function logView(choose) {
 
   return {
     node,
-    get following() { return following && live; },
+    /** Whether the user reads, searches or selects in the log, so that no other log should take its place. */
+    get inUse() {
+      const selection = getSelection();
+      const selects = selection?.isCollapsed === false && text.contains(selection.anchorNode);
+      return !following || Boolean(wanted) || selects;
+    },
     /** List the attempts. @param {Schemas["RunView"]} run */
     list(run) {
-      const all = run.instances.flatMap((instance) => instance.attempts.map((attempt) => el("option", { value: `${instance.name}/${attempt.number}` }, `${instance.name}${instance.attempts.length > 1 ? `, attempt ${attempt.number}` : ""} (${word(attempt.state).toLowerCase()})`)));
+      const all = run.instances.filter(hasLog).flatMap((instance) => instance.attempts.map((attempt) => el("option", { key: `${instance.name}/${attempt.number}`, value: `${instance.name}/${attempt.number}` }, `${label(instance)}${instance.attempts.length > 1 ? `, attempt ${attempt.number}` : ""} (${word(attempt.state).toLowerCase()})`)));
       draw(attempts, all);
-      attempts.value = shown.split("/").slice(1).join("/");
+      const value = shown.split("/").slice(1).join("/");
+      if (attempts.value !== value) attempts.value = value;
     },
     /** Show the output of an attempt. @param {string} run @param {string} instance @param {Schemas["AttemptView"]} attempt */
     show(run, instance, attempt) {
       const open = attempt.state === "running" || attempt.state === "assigned";
-      where.textContent = `on ${attempt.agent}`;
+      draw(where, `on ${attempt.agent}`);
       const next = `${run}/${instance}/${attempt.number}`;
       if (next === shown) {
         if (live && !open) { live = false; followed.hidden = true; newer.hidden = true; }
@@ -201,28 +299,38 @@ export function logView(choose) {
       shown = next;
       attempts.value = `${instance}/${attempt.number}`;
       [lines, fresh, unseen, hasEarlier, live] = [[], [], 0, false, open];
+      [complete, unavailable] = [false, false];
+      reset();
       followed.hidden = !open;
       path = `/runs/${run}/instances/${part(instance)}/logs?attempt=${attempt.number}`;
-      setFollowing(true);
+      setFollowing(!wanted);
       render();
       let first = 0;
       source = follow(`${path}&tail=${PAGE}&follow=${open}`, (event, data) => {
         if (event === "line") {
           first += 1;
-          if (first === PAGE) { hasEarlier = true; earlier.hidden = false; }
           add(data);
+          if (first !== PAGE) return;
+          [hasEarlier, earlier.hidden] = [true, false];
+          flush();
+          if (wanted) countOlder();
         } else if (event === "gap") add({ time: "", stream: "", text: "Output is missing here" });
-      }, (problem) => { if (problem) add({ time: "", stream: "", text: problem instanceof Problem ? problem.message : "The output is not available" }); });
+      }, (problem) => {
+        [complete, unavailable] = [true, problem !== null];
+        if (problem) add({ time: "", stream: "", text: problem.message });
+        flush();
+        tellEmpty();
+      });
     },
     close() { source?.close(); size.disconnect(); },
   };
 }
 
-/** Return all lines of a response. @param {string} path @returns {Promise<Line[]>} */
+/** Return all lines of a response. @param {string} path @returns {Promise<Line[] | Error>} */
 function collect(path) {
   return new Promise((resolve) => {
     /** @type {Line[]} */
     const found = [];
-    follow(path, (event, data) => { if (event === "line") found.push(data); }, () => resolve(found));
+    follow(path, (event, data) => { if (event === "line") found.push(data); }, (problem) => resolve(problem ?? found));
   });
 }

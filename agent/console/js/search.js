@@ -10,6 +10,8 @@ const results = at("found");
 const RUN = /^[0-9a-z]{4,16}$/;
 let chosen = 0;
 let asked = 0;
+/** The search for the text in the field. */
+let looking = Promise.resolve();
 
 async function look() {
   const mine = (asked += 1);
@@ -17,22 +19,32 @@ async function look() {
   if (!wanted) return show([], "");
   await new Promise((done) => setTimeout(done, 120));
   if (mine !== asked) return;
-  const [jobs, runs] = await Promise.all([
+  const [jobs, runs] = await Promise.allSettled([
     get("/jobs", { q: wanted, limit: 8, project: session.project, sort: "name" }),
     RUN.test(wanted.toLowerCase()) ? get("/runs", { id: wanted }) : null,
-  ]).catch(() => [null, null]);
-  if (mine !== asked || !jobs) return;
-  const found = jobs.jobs.map((/** @type {any} */ job) => ({ state: job.state, name: job.name, kind: session.projects.length > 1 ? job.project : "job", href: jobPath(job) }));
-  for (const run of runs?.runs ?? []) found.push({ state: run.state, name: `${run.job}, ${when(Date.parse(run.scheduled_at))}`, kind: "run", href: runPath(run.id) });
-  show(found, wanted);
+  ]);
+  if (mine !== asked) return;
+  if (jobs.status === "rejected") return show([], `The search failed: ${jobs.reason.message}`);
+  const found = jobs.value.jobs.map((/** @type {any} */ job) => ({
+    state: job.state, name: job.name, kind: session.projects.length > 1 ? job.project : "job", href: jobPath(job),
+  }));
+  if (runs.status === "rejected") return show(found, `The search for runs failed: ${runs.reason.message}`);
+  for (const run of runs.value?.runs ?? []) {
+    const name = `${run.job}, ${when(Date.parse(run.scheduled_at))}`;
+    found.push({ state: run.state, name, kind: "run", href: runPath(run.id) });
+  }
+  show(found, `No jobs${session.project ? ` of project ${session.project}` : ""} or runs match “${wanted}”.`);
 }
-/** @param {{state: string, name: string, kind: string, href: string}[]} found @param {string} wanted */
-function show(found, wanted) {
-  results.hidden = !wanted;
-  field.setAttribute("aria-expanded", String(Boolean(wanted)));
+/**
+ * @param {{state: string, name: string, kind: string, href: string}[]} found
+ * @param {string} otherwise the text if nothing was found; "" closes the list
+ */
+function show(found, otherwise) {
+  results.hidden = !otherwise;
+  field.setAttribute("aria-expanded", String(Boolean(otherwise)));
   draw(results, found.length
     ? found.map((one, index) => el("li", { role: "option", id: `found-${index}`, "data-href": one.href }, icon(one.state), el("span", {}, one.name), el("span", { class: "quiet small" }, one.kind)))
-    : el("li", { class: "none" }, `No jobs or runs match “${wanted}”.`));
+    : el("li", { class: "none" }, otherwise));
   point(0);
 }
 /** @param {number} index */
@@ -45,18 +57,21 @@ function point(index) {
 }
 /** @param {any} line */
 function open(line) {
-  if (!line?.dataset.href) return;
+  const href = line?.dataset.href;
+  if (!href) return;
   field.value = "";
-  show([], "");
   field.blur();
-  session.go(line.dataset.href);
+  session.go(href);
 }
-field.addEventListener("input", look);
-field.addEventListener("focus", look);
-field.addEventListener("blur", () => setTimeout(() => { results.hidden = true; }, 150));
-results.addEventListener("pointerdown", (/** @type {any} */ event) => open(event.target.closest("li")));
+for (const type of ["input", "focus"]) field.addEventListener(type, () => { looking = look(); });
+field.addEventListener("blur", () => { asked += 1; show([], ""); });
+results.addEventListener("mousedown", (/** @type {Event} */ event) => event.preventDefault()); // keeps the focus
+results.addEventListener("click", (/** @type {any} */ event) => open(event.target.closest("li")));
 field.addEventListener("keydown", (/** @type {KeyboardEvent} */ event) => {
   if (event.key === "ArrowDown" || event.key === "ArrowUp") { event.preventDefault(); point(chosen + (event.key === "ArrowDown" ? 1 : -1)); }
-  if (event.key === "Enter") open(results.querySelectorAll("[role=option]")[chosen]);
-  if (event.key === "Escape") { field.value = ""; look(); field.blur(); }
+  if (event.key === "Enter") {
+    const mine = asked; // the hits that are shown may be those of an earlier text
+    looking.then(() => mine === asked && open(results.querySelectorAll("[role=option]")[chosen]));
+  }
+  if (event.key === "Escape") { field.value = ""; field.blur(); }
 });

@@ -75,20 +75,22 @@ export function bars(runs) {
   const drawn = svg("svg", { class: "bars", viewBox: `0 0 ${COUNT * 7 - 2} 30`, role: "img", "aria-label": described(runs) },
     svg("path", { d: `M0 23.5H${COUNT * 7 - 2}`, class: "base" }), Object.entries(shapes).map(([state, d]) => svg("path", { class: `fill-${state}`, d })), under);
   if (!runs.length) return drawn;
+  /** Lead to the run under the pointer. Drawing the list again resets the link. @param {any} event */
+  const aim = (event) => {
+    const link = event.currentTarget;
+    const box = link.firstChild.getBoundingClientRect();
+    const index = Math.floor(((event.clientX - box.left) / box.width) * COUNT) - (COUNT - runs.length);
+    const run = runs[index];
+    if (!run) return;
+    link.href = runPath(run.id);
+    link.dataset.hint = hintOf(run);
+    link.firstChild.lastChild.setAttribute("x", String((COUNT - runs.length + index) * 7 - 1));
+    showHint(link);
+  };
   return el("a", {
     class: "strip", tabindex: -1, href: runPath(runs[runs.length - 1].id), "aria-label": described(runs),
     on: {
-      pointermove: (event) => {
-        const link = event.currentTarget;
-        const box = link.firstChild.getBoundingClientRect();
-        const index = Math.floor(((event.clientX - box.left) / box.width) * COUNT) - (COUNT - runs.length);
-        const run = runs[index];
-        if (!run) return;
-        link.href = runPath(run.id);
-        link.dataset.hint = hintOf(run);
-        link.firstChild.lastChild.setAttribute("x", String((COUNT - runs.length + index) * 7 - 1));
-        showHint(link);
-      },
+      pointermove: aim, pointerdown: aim, click: aim,
       pointerleave: (event) => event.currentTarget.firstChild.lastChild.setAttribute("x", "-9"),
     },
   }, drawn);
