@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -37,6 +38,36 @@ def chromium() -> Iterator[Browser]:
         browser = playwright.chromium.launch(executable_path=path, args=["--no-sandbox"])
         yield browser
         browser.close()
+
+
+def redraw(page: Page) -> None:
+    """Let ten seconds pass on a page whose clock is installed, and return when it was drawn again."""
+    page.evaluate("document.title = ''")  # each drawing sets it
+    page.clock.fast_forward(10_000)
+    expect(page).to_have_title(re.compile("prime$"))
+
+
+def reread(page: Page) -> None:
+    """Have a page read its data again, as after a change in the cluster, and return when it was drawn."""
+    page.evaluate("import('/ui/js/session.js').then(({ session }) => { document.title = ''; session.refresh(); })")
+    expect(page).to_have_title(re.compile("prime$"))
+
+
+def cramped(page: Page) -> list[str]:
+    """Return the texts that are broken into lines of a few letters, and "page" if it is wider than the window."""
+    found: list[str] = page.evaluate("""() => {
+      const found = document.documentElement.scrollWidth > innerWidth ? ['page'] : [];
+      const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT), range = new Range();
+      while (texts.nextNode()) {
+        const { data, parentElement } = texts.currentNode;
+        range.selectNode(texts.currentNode);
+        const lines = new Set([...range.getClientRects()].map((box) => box.top)).size;
+        const narrow = lines > 1 && range.getBoundingClientRect().width < 64;
+        if (narrow && parentElement.checkVisibility() && !parentElement.closest('pre, .sr')) found.push(data);
+      }
+      return found;
+    }""")
+    return found
 
 
 @contextmanager

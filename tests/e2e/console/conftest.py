@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Browser, Page
 
+from tests.e2e.agents import AgentProcess
 from tests.e2e.cluster import Cluster, cluster
 from tests.e2e.console.browser import chromium, clean_page
 
@@ -38,6 +39,15 @@ def agents(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         one.apply("sales.margin", "true", extra="dependencies: [{job: sales.import}]\n")
         one.apply("sales.long", LINES.format(count=600, pause=0.1))
         yield found
+
+
+@pytest.fixture(scope="module")
+def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
+    """One agent without jobs."""
+    found = AgentProcess(tmp_path_factory.mktemp("console") / "agent", "--executors", "process")
+    found.start()
+    yield found
+    found.leave()
 
 
 @pytest.fixture
