@@ -222,7 +222,7 @@ def _how(instance: Instance) -> str:
     """Return the reason and where it occurred; "" after a success."""
     if not instance.reason:
         return ""
-    if not instance.attempts:
+    if not instance.attempts or instance.items:  # the attempt of a task with items has only found their values
         return f" ({instance.reason})"
     last = instance.attempts[-1]
     code = f" {last.exit_code}" if instance.reason is Reason.EXIT_CODE else ""

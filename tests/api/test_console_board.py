@@ -12,7 +12,7 @@ import pytest
 from agent.leader.scheduler import run_schedules
 from agent.runtable import run_progress
 from agent.service import job_board, overview
-from tests.api.harness import Prime, in_loop, job_yaml, prime
+from tests.api.harness import AGENT, Prime, in_loop, job_yaml, prime
 from tests.api.test_logs import event
 
 P = "/api/v1/projects/p"
@@ -239,3 +239,12 @@ async def test_overview_and_grid_name_the_failed_item_of_a_task(tmp_path: Path) 
         assert column["why"] == f"container.1: {trouble['why']}"
         again = await agent.ended((await agent.submit("each"))["id"])
         assert (await agent.ok("GET", f"/api/v1/runs/{again['id']}/diff"))["untold"] == {}
+
+
+@in_loop
+async def test_the_explanation_of_a_task_leaves_exit_code_and_attempt_to_its_items(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        found = await agent.ok("GET", f"/api/v1/runs/{await failed_items(agent)}/explain")
+        why = {one["instance"]: one["why"] for one in found["explanations"]}
+        assert "None" not in why["container"]
+        assert (AGENT in why["container"], AGENT in why["container.1"]) == (False, True)
