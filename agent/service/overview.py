@@ -297,7 +297,7 @@ class Overviews:
 
 def first_failed(run: Run) -> Instance | None:
     """Return the first instance that has failed. For a task with `for_each`, that is its first failed item."""
-    failed = [one for one in run.instances if one.state is InstanceState.FAILED]
+    failed = [one for one in run.instances if one.state is InstanceState.FAILED and not one.dropped]
     if not failed:
         return None
     return next((one for one in failed if one.plan.item_of == failed[0].plan.name), failed[0])
@@ -322,7 +322,8 @@ def _which_item(run: Run, failed: Instance) -> str:
     value = msgspec.json.decode(failed.plan.item)
     text = value if isinstance(value, str) and value else failed.plan.item
     shown = text if len(text) <= VALUE_MAX else f"{text[: VALUE_MAX - 1]}…"
-    others = sum(one.plan.item_of == task and one.state is InstanceState.FAILED for one in run.instances) - 1
+    items = (one for one in run.instances if one.plan.item_of == task and not one.dropped)
+    others = sum(one.state is InstanceState.FAILED for one in items) - 1
     return f"for {shown} and {others} more: " if others else f"for {shown}: "
 
 

@@ -7,7 +7,8 @@ import { asText } from "./json.js";
 const URGENT = ["failed", "unknown", "running", "up_for_retry", "scheduled", "cancelled"];
 
 /** The value of an item, on one line. @param {Instance} item */
-export const valueOf = (item) => clipped(asText(item.item).replace(/\s+/g, " "), 120) || '""';
+export const valueOf = (item) =>
+  (clipped(asText(item.item).replace(/\s+/g, " "), 120) || '""') + (item.dropped ? ", dropped" : "");
 /** "shell", or "shell.1 (Italy)" for an item. @param {Instance} one */
 export const label = (one) => (one.item_of ? `${one.name} (${valueOf(one)})` : one.name);
 
@@ -20,7 +21,7 @@ export function labels(instances) {
 /** Return the items among the instances: those that failed first, then those that run. @param {Instance[]} instances */
 export function urgentItems(instances) {
   /** @param {Instance} one */
-  const rank = (one) => (URGENT.includes(one.state) ? URGENT.indexOf(one.state) : URGENT.length);
+  const rank = (one) => (URGENT.includes(one.state) && !one.dropped ? URGENT.indexOf(one.state) : URGENT.length);
   return instances.filter((one) => one.item_of).sort((one, other) => rank(one) - rank(other));
 }
 

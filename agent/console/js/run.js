@@ -56,7 +56,7 @@ export default function run(id) {
     const tried = items.length ? items : all;
     const named = tried.find((one) => one.name === name);
     const running = tried.filter((one) => one.state === "running");
-    const failed = tried.find((one) => one.state === "failed");
+    const failed = tried.find((one) => one.state === "failed" && !one.dropped);
     const instance = named ?? (failed?.item_of ? failed : null)
       ?? running.find((one) => one.item_of && followed.startsWith(`${one.name}/`)) ?? running.at(-1)
       ?? failed ?? tried.find((one) => one.type === "task") ?? tried[0];
@@ -192,7 +192,8 @@ function trouble({ run, explanations, gates }, plans, job, reveal) {
       gate.awaited.filter((one) => one.run && one.state !== "success").length > 0 && el("ul", {}, gate.awaited.filter((one) => one.run && one.state !== "success").slice(0, 8).map((one) => el("li", { class: "row" }, badge(one.state), el("a", { href: runPath(/** @type {string} */ (one.run)) }, `${one.job.split("/").at(-1)}${one.scheduled_at ? `, ${when(Date.parse(one.scheduled_at))}` : ""}`)))),
     ]));
   }
-  const failed = explanations.filter((one) => one.state === "failed");
+  const dropped = new Set(run.instances.filter((one) => one.dropped).map((one) => one.name));
+  const failed = explanations.filter((one) => one.state === "failed" && !dropped.has(one.instance));
   const retry = plans.retry && !plans.retry.refused && el("button", { class: "first", type: "button", on: { click: () => open("retry", run) } }, "Retry");
   const isRecent = job?.runs.some((one) => one.id === run.id);
   const all = job && el("a", { class: "button", href: `${jobPath(job)}${isRecent ? "" : `?around=${run.id}`}` }, "All runs of this job");
@@ -291,7 +292,7 @@ function open(action, run) {
  * @param {Schemas["RunView"]} run
  */
 function instanceChoice({ instances }) {
-  const boxes = [...instances.filter((one) => !one.item_of), ...urgentItems(instances)].map((one) => {
+  const boxes = [...instances.filter((one) => !one.item_of), ...urgentItems(instances).filter((one) => !one.dropped)].map((one) => {
     const disabled = UNFINISHED.has(one.state);
     const checked = one.type === "task" && !one.item_of && !disabled;
     const input = () => {

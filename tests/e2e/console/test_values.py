@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 
 from playwright.sync_api import Page, expect
 
@@ -107,3 +108,23 @@ def test_json_is_read_and_written_exactly_without_the_help_of_newer_browsers(age
     page.goto(f"{agent.url}/ui/cluster")
     again = "(texts) => import('/ui/js/json.js').then((json) => texts.map((text) => json.stringify(json.parse(text))))"
     assert [json.loads(text) for text in page.evaluate(again, [json.dumps(value) for value in values])] == values
+
+
+def test_a_failed_item_whose_value_has_left_the_list_is_no_failure(
+    agent: AgentProcess, page: Page, tmp_path: Path
+) -> None:
+    files = tmp_path / "files"
+    files.write_text('{"files": ["good", "bad"]}')
+    extra = '  for_each: {values: "{{ .tasks.list.outputs.files }}"}\nhooks:\n'
+    extra += f"  - {{name: shell, instance: list, hooktype: pre, config: {{SCRIPT: 'cat {files} {OUTPUTS}'}}}}\n"
+    agent.apply("files", "echo loads {{ .item }}; test {{ .item }} = good", extra=extra)
+    run = agent.wait_final(agent.submit("files"))["id"]
+    files.write_text('{"files": ["good"]}')
+    agent.client().post(f"/api/v1/runs/{run}/clear", {"instances": ["list"]})
+    agent.wait_final(run)
+    agent.client().post(f"/api/v1/runs/{run}/clear", {"instances": ["shell.0"]})
+    assert agent.wait_final(run)["state"] == "success"
+    page.goto(f"{agent.url}/ui/runs/{run}")
+    expect(page.get_by_role("log")).to_contain_text("loads good")
+    expect(page.locator(".timeline")).to_contain_text("bad, dropped")
+    expect(page.locator(".why").get_by_role("button", name="shell.1")).to_have_count(0)
