@@ -19,6 +19,7 @@ from agent.cli.apply import (
     removed_job_notes,
 )
 from agent.cli.common import (
+    REFUSED,
     RUN_FAILED,
     USAGE,
     count,
@@ -312,8 +313,10 @@ def apply(
     assert folder.project is not None
     name = folder.project.name
     jobs, notes = read_jobs(folder, where)
+    if prune and folder.unread:
+        fail(f"{folder.shown(folder.unread[0])} cannot be read, so it is unknown which jobs the folder has", REFUSED)
     stale = confirm_deletions(client, folder, where, yes=yes) if prune else {}
-    apply_project(client, folder)
+    settings = apply_project(client, folder)
     responses = apply_jobs(client, folder, jobs, move=move)
     drop_settled_warnings(responses, folder, jobs)
     applied = [job for response in responses for job in response["jobs"]]
@@ -321,7 +324,8 @@ def apply(
     for response in (*responses, {"notes": [*notes, *removed_job_notes(client, folder, where, applied)]}):
         show_applied(response, folder)
     if form == "json":
-        formatting.show_json({"project": name, "jobs": applied, **({"deleted": deleted} if prune else {})})
+        view = {"project": name, "jobs": applied, "settings": settings}
+        formatting.show_json({**view, **({"deleted": deleted} if prune else {})})
     else:
         click.echo(f"applied {count(len(applied), 'job')} to project {name}: {listed(applied)}{told(deleted)}")
 
@@ -442,17 +446,17 @@ def compile_(
     from agent.jobspec import params
     from agent.jobspec.bundle import instance_name, spec_of
     from agent.jobspec.intervals import on_clock_of_window
-    from agent.jobspec.resources import resources_of
+    from agent.jobspec.resources import run_resources
     from agent.jobspec.template_context import rfc3339
-    from agent.jobspec.template_lookups import MASK
+    from agent.jobspec.template_lookups import MASK, Masked
     from agent.jobspec.yaml_document import nearest
     from agent.project import offline_checks
 
+    folder, job, spec = _find(name)
     interval = interval_of(since, until)
     if at is None and interval is None:
         fail("expected --at TIME, or a data window with --from and --to", USAGE)
     moment = read_moment(at or "0s", "--at")
-    folder, job, spec = _find(name)
     job, spec = _changed(job, spec, config, assets_of(asset))
     values, invalid = params.values(spec.params, params_of(param))
     if invalid:
@@ -473,7 +477,7 @@ def compile_(
         task = compiled
         if compiled.instance != spec.task.name:
             task = _checked(folder, lambda: offline_checks.compile_job(bundle, job, moment))
-        resources = resources_of(bundle, task)
+        resources = run_resources(bundle, task, moment, Masked(), job.file.assets)
         formatting.show_json(
             {
                 "job": name,
@@ -556,6 +560,7 @@ def _find(name: str) -> tuple[Folder, FolderJob, JobSpec]:
     try:
         job, spec = _checked(folder, lambda: find_job(folder, name))
     except NoSuchJob as error:
+        show_problems([problem_view(problem) for problem in error.problems], folder)
         fail(str(error), USAGE)
     return folder, job, spec
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -25,6 +25,7 @@ from agent.cli.common import (
     problem_view,
     show_problems,
 )
+from agent.cli.project_settings import VALUE_CHARACTERS, Change, applied_settings, changes_of, counted, lines_of
 from agent.cli.streams import plain
 from agent.project.requests import project_body
 
@@ -32,7 +33,6 @@ if TYPE_CHECKING:
     from agent.client import Client
     from agent.project.folder import Folder, FolderJob
 
-VALUE_CHARACTERS: Final = 60  # of a value in the short form
 DIFF_LINES: Final = 20  # of each text in the short form
 MARKS: Final = {"new": "+", "changed": "~"}
 
@@ -48,19 +48,20 @@ def plan(client: Client, where: Path, prune: bool, form: str) -> None:  # noqa: 
     assert folder.project is not None
     jobs, _notes = read_jobs(folder, where)
     _check(folder, where)
-    before = _applied_project(client, folder)
-    settings = list(_differences(before or {}, project_body(folder)))
+    before = applied_settings(client, folder)
+    settings = changes_of(before, folder)
     planned = _planned(client, folder, jobs)
     missing = missing_jobs(client, folder, where, names_in(folder))
-    changed = bool(before is None or settings or (prune and missing)) or any(
+    dependencies = _dependencies(client, folder.project.name, planned, missing if prune else {})
+    changed = bool(before is None or settings or dependencies or (prune and missing)) or any(
         job["effect"] != "unchanged" for job in planned
     )
     if form == "json":
         view = {"project": folder.project.name, "changed": changed, "settings": settings, "jobs": planned}
         gone = [{"name": name, "namespace": namespace} for namespace, names in missing.items() for name in names]
-        formatting.show_json({**view, "missing": gone})
+        formatting.show_json({**view, "missing": gone, "dependencies": dependencies})
     else:
-        _show(folder.project.name, settings, planned, missing, prune=prune)
+        _show(folder.project.name, settings, planned, missing, dependencies, prune=prune)
     if changed:
         raise SystemExit(CHANGES)
 
@@ -77,63 +78,54 @@ def _check(folder: Folder, where: Path) -> None:
         fail(f"the jobs cannot be applied: {count(len(errors), 'error')}", REFUSED)
 
 
-def _applied_project(client: Client, folder: Folder) -> dict[str, Any] | None:
-    """Return the settings of the applied project, None if it is not applied."""
+def _planned(client: Client, folder: Folder, jobs: Sequence[FolderJob]) -> list[dict[str, Any]]:
+    """Return what the agent says about each job, with its namespace."""
     from agent.client import Refused, path
 
     assert folder.project is not None
-    try:
-        applied: dict[str, Any] = client.get(path("projects", folder.project.name))
-    except Refused as error:
-        if error.code != "unknown_project":
-            raise
-        return None
-    named = {namespace.name for namespace in folder.project.namespaces}  # an apply keeps the others
-    applied["namespaces"] = {name: scope for name, scope in applied["namespaces"].items() if name in named}
-    return applied
-
-
-def _differences(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
-    """Yield the values that differ, in the form of the API. Only the keys of `after` count."""
-    old = dict(_flat("", {key: before.get(key, {}) for key in after}))
-    new = dict(_flat("", after))
-    for key in sorted({*old, *new}):
-        if old.get(key) != new.get(key):
-            yield {"what": key, "before": old.get(key), "after": new.get(key)}
-
-
-def _flat(key: str, value: Any) -> Iterator[tuple[str, Any]]:
-    if isinstance(value, dict):
-        for name, inner in value.items():
-            yield from _flat(f"{key}.{name}" if key else name, inner)
-    else:
-        yield key, value
-
-
-def _planned(client: Client, folder: Folder, jobs: Sequence[FolderJob]) -> list[dict[str, Any]]:
-    """Return what the agent says about each job, with its namespace."""
-    from agent.client import path
-
-    assert folder.project is not None
+    settings = project_body(folder)
     found = []
     for namespace, batch in batches_of(jobs):
         url = path("projects", folder.project.name, "namespaces", namespace, "plan")
-        response = post_jobs(client, url, {"specs": batch, "config": folder.project.config}, read_s=APPLY_S)
+        try:
+            response = post_jobs(client, url, {"specs": batch, **settings}, read_s=APPLY_S)
+        except Refused as error:
+            if error.code != "invalid" or "`variables`" not in error.detail:
+                raise
+            settings = {"config": settings["config"]}  # an agent of 0.4.0 knows no others
+            response = post_jobs(client, url, {"specs": batch, **settings}, read_s=APPLY_S)
         found += [{**job, "namespace": namespace} for job in response["jobs"]]
     return sorted(found, key=lambda job: str(job["name"]))
 
 
+def _dependencies(
+    client: Client, project: str, jobs: Sequence[dict[str, Any]], deleted: Mapping[str, Sequence[str]]
+) -> list[dict[str, Any]]:
+    """Return the inferred dependencies that would begin or end. Takes the drafts out of the planned jobs."""
+    from agent.client import path
+
+    drafts = [job.pop("draft", None) for job in jobs]
+    if None in drafts:
+        formatting.note("note: this agent is older than the command; the plan has no inferred dependencies")
+        return []
+    body = {"drafts": drafts, "deleted": [name for names in deleted.values() for name in names]}
+    response = client.post(path("projects", project, "dependencies", "plan"), body, read_s=APPLY_S)
+    for text in response["warnings"]:
+        formatting.note(f"warning: {plain(text)}")
+    return list(response["dependencies"])
+
+
 def _show(
     project: str,
-    settings: Sequence[Mapping[str, Any]],
+    settings: list[Change],
     jobs: Sequence[Mapping[str, Any]],
     missing: Mapping[str, Sequence[str]],
+    dependencies: Sequence[Mapping[str, str]],
     *,
     prune: bool,
 ) -> None:
-    if settings:
-        click.echo(f"~ project {project}")
-        _show_values(settings)
+    for line in lines_of(project, settings):
+        click.echo(line)
     for job in jobs:
         if job["effect"] == "unchanged" and job["next_tick"] is None:
             continue
@@ -151,9 +143,15 @@ def _show(
         for name in names:
             fate = "would be deleted" if prune else "stays; `job apply --prune` deletes it"
             click.echo(f"- {name} is not in the folder of the namespace {namespace}: {fate}")
+    for change in dependencies:
+        reader, writer = (change[side].removeprefix(f"{project}/") for side in ("job", "on"))
+        mark, verb = ("+", "depends") if change["effect"] == "added" else ("-", "no longer depends")
+        click.echo(plain(f"{mark} {reader} {verb} on {writer}: {change['resource']}"))
     effects = [job["effect"] for job in jobs]
     counts = [f"{effects.count(effect)} {effect}" for effect in ("new", "changed", "unchanged")]
-    click.echo(f"{count(len(jobs), 'job')}: {', '.join(counts)}")
+    added = sum(change["effect"] == "added" for change in dependencies)
+    inferred = f"; inferred dependencies: {added} added, {len(dependencies) - added} removed" if dependencies else ""
+    click.echo(f"{count(len(jobs), 'job')}: {', '.join(counts)}{counted(settings)}{inferred}")
 
 
 def _show_values(changes: Sequence[Mapping[str, Any]]) -> None:

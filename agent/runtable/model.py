@@ -181,11 +181,13 @@ class SensorPlan(FrozenRow, frozen=True):
         every_ms: from the end of a try to the next one.
         within_ms: how long it waits at most, counted from the time at which it may first run.
         skips: whether its run ends as skipped if that is over, and not as upstream_failed.
+        tries_max: of a test: its time counts as over after this many tries; 0 = no limit.
     """
 
     every_ms: Count
     within_ms: Count
     skips: bool = False
+    tries_max: Count = 0
 
 
 class InstancePlan(FrozenRow, frozen=True):
@@ -401,6 +403,9 @@ class Run(Row):
         max_active, overlap: the concurrency limit of its job when it was accepted; 0 = none.
         held: it waits because its job has enough active runs (`concurrency.py`), until `deadline_ms` at most. The run's
             own time has not begun.
+        lends: it waits for its dependencies, and earlier and retried runs may use its place (`concurrency.py`). A held
+            run that lends waits to get its place back.
+        retried: an operator has brought it back after its end.
         gates: what it waits for before any of its instances starts.
         pipeline, replay: the pipeline it belongs to, and the replay that created it; "" = none.
         started_at_ms: when its first work began, counted from its last return if it had ended before.
@@ -455,6 +460,8 @@ class Run(Row):
     alarms: tuple[str, ...] = ()
     overtaken: bool = False
     unsent: tuple[Unsent, ...] = ()
+    lends: bool = False
+    retried: bool = False
 
     def instance(self, name: str) -> Instance | None:
         """Return the instance with this name."""

@@ -32,7 +32,8 @@ from agent.jobspec.pools import QUEUE_LABEL, pools_of
 from agent.jobspec.project import runs_elsewhere, wrong_settings
 from agent.jobspec.resources import lasting_resources
 from agent.jobspec.window import NO_TRUNCATION
-from agent.runtable import codec
+from agent.project.resource_rows import resource_row
+from agent.runtable import codec, levels
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied
 from agent.runtable.audit import By
@@ -50,7 +51,9 @@ from agent.runtable.catalog_rows import (
 from agent.runtable.table import Table
 from agent.service.context import ANONYMOUS, Accepted, Caller, Context, JobFile, not_found
 from agent.service.dependencies import broken_circles, dependency_rows, missing_jobs, refuse_circle, relative_name
+from agent.service.followed_jobs import FOLLOWED_MAX, follower_notes, follower_warnings
 from agent.service.job_validation import Scope, invalid, kept_positions, refuse_newer_features, scope_of
+from agent.service.notification_secrets import SecretCheck, secret_check
 from agent.service.pools import size_notes
 from agent.service.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
 from agent.service.schedule_status import TickFinder
@@ -62,7 +65,6 @@ from agent.worker.workspace import safe_path
 
 log: Final = logging.getLogger(__name__)
 
-FOLLOWED_MAX: Final = 100  # jobs that run after each other (P12)
 JOB_BLOBS_MAX: Final = 256  # cached in memory; fewer than a pipeline's jobs would make the cache useless for it
 JOBS_AT_A_TIME: Final = 16  # checked in a thread before other requests get their turn
 NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_\-.]{0,219}")
@@ -263,7 +265,9 @@ class Catalog:
         table = self._context.replica.table
         warnings += missing_jobs(table, project, by_name)
         warnings += broken_circles(table, project, by_name) if resources else ()
+        warnings += follower_warnings(table, project, by_name, self._ticks)
         notes = schedule_notes(table, project, before, self._ticks)
+        notes += follower_notes(table, project, names, self._ticks)
         notes += self._notes(empty, reads_queries=bool(resources))
         return Accepted(applied.index, names=tuple(names), warnings=warnings, notes=notes)
 
@@ -277,6 +281,11 @@ class Catalog:
             notes.append(
                 "no upstreams are inferred from queries yet, because the cluster has agents of an older release: "
                 "upgrade them, then apply the jobs again"
+            )
+        elif reads_queries and self._context.replica.table.rows.level < levels.TABLE_NAMES:
+            notes.append(
+                "names of tables are compared as texts, and only for the first value of for_each, because the cluster "
+                "has agents of an older release: upgrade them, then apply the jobs again"
             )
         if empty:
             remedy = f"add `window: {{preset: {INCREMENTAL}}}` for the time since the previous tick"
@@ -391,6 +400,7 @@ class Catalog:
         executors = known_executors(table)
         scope = scope_of(self._context, project, trial_namespace, plugins) if trial_namespace is not None else None
         now = moment(self._context.now_ms())
+        check_secret = secret_check(self._context, project, trial_namespace or "")
 
         def judge(file: JobFile) -> _Checked:
             parsed, resources = parse_job(file.text, file.path, file.parents), JobResources()
@@ -410,7 +420,7 @@ class Catalog:
             problems = [*parsed.problems, *unrelated(spec_problems, parsed.problems)]
             if scope is not None and can_be_tried([*parsed.problems, *spec_problems]):
                 launch = not has_errors(problems)
-                trial_problems, resources = _trial(scope, file, parsed, now, launch=launch)
+                trial_problems, resources = _trial(scope, file, parsed, now, check_secret, launch=launch)
                 problems += unrelated(without_reported(trial_problems, spec_problems), parsed.problems)
             problems += encoding_problems(file.assets, file.path)
             return _Checked(parsed, in_text_order(problems, file.path), resources)
@@ -499,7 +509,7 @@ def check_name(name: str) -> None:
 
 
 def _trial(
-    scope: Scope, file: JobFile, parsed: ParsedJob, now: datetime, *, launch: bool
+    scope: Scope, file: JobFile, parsed: ParsedJob, now: datetime, check_secret: SecretCheck, *, launch: bool
 ) -> tuple[list[Problem], JobResources]:
     """Return the problems of a trial rendering, and what the task reads and writes.
 
@@ -512,12 +522,12 @@ def _trial(
     bundle, at = scope.bundle(blob), trial_time(parsed.draft, now)
     trial = scope.attempt(bundle, blob, at, file.assets, launch=launch)
     missing = (replace(problem, severity=Severity.WARNING) for problem in trial.missing)
-    warnings = [*unresolved(bundle, scope.secrets, file.path)]
+    warnings = [*unresolved(bundle, scope.secrets, file.path, check_secret)]
     resources = JobResources()
     if trial.task is not None:
         found = lasting_resources(bundle, trial.task, at, scope.secrets, file.assets)
         warnings += found.problems
-        resources = JobResources(found.destination, found.sources)
+        resources = resource_row(found)
     placed = (relocate(problem, file.path, parsed.positions, file.assets) for problem in warnings)
     return [*trial.problems, *missing, *trial.warnings, *placed], resources
 

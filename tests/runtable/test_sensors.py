@@ -22,7 +22,7 @@ from agent.runtable.plan_validation import well_formed
 from agent.runtable.sensors import TRY_MS
 from agent.runtable.table import Table
 from agent.service.retry_selection import to_retry, with_companions
-from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, mentions, task
+from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, mentions, sensor, task
 from tests.runtable.scheduling import Scheduling
 
 MINUTE_MS = 60_000
@@ -31,13 +31,6 @@ MINUTE_MS = 60_000
 @pytest.fixture
 def driver() -> Driver:
     return Driver().found()
-
-
-def sensor(
-    name: str = "file", every_ms: int = MINUTE_MS, within_ms: int = HOUR_MS, *, skips: bool = False
-) -> InstancePlan:
-    plan = SensorPlan(every_ms, within_ms, skips)
-    return InstancePlan(name, InstanceKind.SENSOR, "shell", executor="mock", sensor=plan)
 
 
 def full_job() -> tuple[InstancePlan, ...]:
@@ -313,3 +306,13 @@ def test_a_wait_of_a_task_is_explained_and_ends_with_the_time_of_its_run(driver:
     driver.pass_time(HOUR_MS)
     driver.pass_time(0)
     assert driver.run().reason is Reason.TIMEOUT
+
+
+def test_the_time_of_a_command_in_a_test_is_over_after_its_last_try(driver: Driver) -> None:
+    plan = SensorPlan(MINUTE_MS, HOUR_MS, tries_max=2)
+    driver.submit(InstancePlan("file", InstanceKind.SENSOR, "shell", executor="mock", sensor=plan), task())
+    driver.go("file", Reason.EXIT_CODE, exit_code=1)
+    assert driver.states()["file"] is InstanceState.UP_FOR_RETRY
+    driver.pass_time(MINUTE_MS)
+    driver.go("file", Reason.EXIT_CODE, exit_code=1)
+    assert (driver.run().state, driver.run().reason) == (RunState.UPSTREAM_FAILED, Reason.TIMEOUT)
