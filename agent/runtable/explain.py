@@ -132,7 +132,7 @@ def _why(table: Table, run: Run, instance: Instance) -> str:
     if instance.final:
         return _why_final(run, instance)
     if instance.runs_items:
-        found = items.of_task(run, instance)
+        found = run.items_of(instance)
         return f"{sum(item.final for item in found)} of its {len(found)} items have ended"
     return _why_open(table, run, instance)
 

@@ -34,7 +34,7 @@ def put(run: Run, task: Instance, values: Sequence[str], now_ms: int) -> bool:
     """
     known = [instance for instance in run.instances if instance.plan.item_of == task.plan.name]
     unused: dict[str, deque[Instance]] = {}
-    for item in of_task(run, task):
+    for item in run.items_of(task):
         unused.setdefault(item.plan.item, deque()).append(item)
     items, number = [], len(known)
     for value in values:
@@ -62,11 +62,6 @@ def _new(task: Instance, number: int, value: str, now_ms: int) -> Instance:
     return Instance(plan, since_ms=now_ms)
 
 
-def of_task(run: Run, task: Instance) -> list[Instance]:
-    """Return the items of a task, without the dropped ones."""
-    return [item for item in run.instances if item.plan.item_of == task.plan.name and not item.dropped]
-
-
 def cleared(run: Run, instances: Iterable[Instance]) -> None:
     """Note that instances run again. Those before the task may give it another list."""
     relist = any(instance.plan.kind in _BEFORE_TASK for instance in instances)
@@ -79,12 +74,6 @@ def started(run: Run, instance: Instance, at_ms: int) -> None:
     task = run.instance(instance.plan.item_of) if instance.plan.item_of else None
     if task is not None and task.items_began_ms is None:
         task.items_began_ms = at_ms
-
-
-def ended_ms(run: Run, task: Instance) -> int | None:
-    """Return when the last work of an instance ended, that of its items included. None = it has had none."""
-    lasts = (instance.last for instance in (task, *(of_task(run, task) if task.items else ())))
-    return max((last.finished_at_ms for last in lasts if last and last.finished_at_ms is not None), default=None)
 
 
 def room(task: Instance, items: Sequence[Instance]) -> int:

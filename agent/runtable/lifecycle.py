@@ -165,7 +165,7 @@ def settle(table: Table, run: Run) -> None:
 
 def _settle_items(table: Table, run: Run, task: Instance) -> None:
     """Start the items of a task as far as it allows, and end the task after the last of them."""
-    found = items.of_task(run, task)
+    found = run.items_of(task)
     waiting = [item for item in found if item.state is InstanceState.PENDING]
     if task.final:
         for item in waiting:

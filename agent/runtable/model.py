@@ -470,6 +470,10 @@ class Run(Row):
                 return instance
         return None
 
+    def items_of(self, task: Instance) -> list[Instance]:
+        """Return the items of a task, without the dropped ones."""
+        return [item for item in self.instances if item.plan.item_of == task.plan.name and not item.dropped]
+
     @property
     def final(self) -> bool:
         """Whether it has ended (P4)."""

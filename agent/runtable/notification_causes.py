@@ -9,7 +9,6 @@ import json
 from collections.abc import Iterable
 from typing import Final
 
-from agent.runtable import items
 from agent.runtable.model import Attempt, Instance, InstanceKind, InstanceState, Reason, Run
 
 ITEM_MAX: Final = 200  # characters of an item's value
@@ -59,7 +58,7 @@ def is_retry_known(run: Run, item: Instance) -> bool:
     task = run.instance(item.plan.item_of)
     assert task is not None
     count = _retries(item, task.since_ms)
-    return any(other is not item and _retries(other, task.since_ms) >= count for other in items.of_task(run, task))
+    return any(other is not item and _retries(other, task.since_ms) >= count for other in run.items_of(task))
 
 
 def _retries(item: Instance, since_ms: int) -> int:

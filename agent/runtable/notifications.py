@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
-from agent.runtable import codec, items, levels, notification_causes, notification_delivery, sla
+from agent.runtable import codec, levels, notification_causes, notification_delivery, sla
 from agent.runtable.model import Instance, InstancePlan, InstanceState, Origin, Run, RunState
 from agent.runtable.notification_rows import Event, EventKind, NotificationRule, Unsent
 from agent.runtable.replay_rows import Replay
@@ -175,7 +175,7 @@ def _outcome(table: Table, run: Run) -> tuple[str, dict[str, str | int]]:
         return "", {}
     if not _has_details(table):
         return _what_failed(failed), {}
-    item = notification_causes.first_failing(i for i in items.of_task(run, failed) if i.state in _BAD)
+    item = notification_causes.first_failing(i for i in run.items_of(failed) if i.state in _BAD)
     if item is None:
         return _what_failed(failed), notification_causes.of_failure(failed)
     return "; ".join(filter(None, (_what_failed(item), failed.message))), notification_causes.of_failure(item)

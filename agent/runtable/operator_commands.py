@@ -119,7 +119,7 @@ def _to_mark(table: Table, cmd: c.MarkInstance) -> tuple[Run, list[Instance]] | 
     if run is not None and not cmd.instance:
         return run, run.instances
     found = find(table, cmd.run_id, cmd.instance)
-    return found if isinstance(found, str) else (found[0], [found[1], *items.of_task(*found)])
+    return found if isinstance(found, str) else (found[0], [found[1], *found[0].items_of(found[1])])
 
 
 def mark_run(table: Table, cmd: c.MarkRun) -> tuple[str, str, tuple[FinishedRun, ...]]:

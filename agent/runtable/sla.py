@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.runtable import items
 from agent.runtable.model import Run
 
 
@@ -59,4 +58,5 @@ def _ended(run: Run, name: str) -> int | None:
     instance = run.instance(name)
     if instance is None or not instance.final or instance.last is None:
         return None
-    return instance.last.finished_at_ms if instance.items_began_ms is None else items.ended_ms(run, instance)
+    lasts = (one.last for one in (instance, *(run.items_of(instance) if instance.items_began_ms is not None else ())))
+    return max((last.finished_at_ms for last in lasts if last and last.finished_at_ms is not None), default=None)

@@ -15,7 +15,7 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.notifications import NotificationTarget
 from agent.jobspec.tick_deadlines import deadline_of
 from agent.runtable import commands as c
-from agent.runtable import items, levels
+from agent.runtable import levels
 from agent.runtable.model import Run, RunState, TableImage
 from agent.runtable.notification_delivery import as_seen
 from agent.runtable.notification_rows import Event, EventKind, NotificationRule
@@ -103,7 +103,7 @@ def _took_ms(runs: list[Run], name: str) -> Iterator[int]:
         instance = run.instance(name)
         if instance is None:
             continue
-        workers = [instance] if instance.items is None else items.of_task(run, instance)
+        workers = [instance] if instance.items is None else run.items_of(instance)
         attempts = [worker.last for worker in workers if worker.last is not None]
         starts = [attempt.started_at_ms for attempt in attempts if attempt.started_at_ms is not None]
         ends = [attempt.finished_at_ms for attempt in attempts if attempt.finished_at_ms is not None]

@@ -57,7 +57,7 @@ def clear(driver: Driver, *names: str, downstream: bool = False) -> None:
 
 
 def values(driver: Driver) -> list[tuple[str, str]]:
-    return [(item.plan.name, item.plan.item) for item in items.of_task(driver.run(), driver.instance("sql"))]
+    return [(item.plan.name, item.plan.item) for item in driver.run().items_of(driver.instance("sql"))]
 
 
 def test_the_list_is_made_again_if_the_instance_that_gives_it_runs_again(driver: Driver) -> None:
