@@ -39,7 +39,7 @@ from weakref import WeakValueDictionary
 
 from executors.base import PULL_POLICIES, AttemptSpec, LogLine, Outcome, Started
 from executors.container_common import REORDER_NS, Reader, ReadPosition
-from executors.docker_parse import REMOVED, Container, Frames, Image, outcome_of
+from executors.docker_engine.docker_parse import REMOVED, Container, Frames, Image, outcome_of
 from executors.errors import (
     EngineUnreachable,
     ExecutorError,
@@ -54,8 +54,8 @@ from executors.exit_waiters import pause
 if TYPE_CHECKING:
     import requests
 
-    from executors.docker_client import DockerClient
-    from executors.docker_events import EndWatch
+    from executors.docker_engine.docker_client import DockerClient
+    from executors.docker_engine.docker_events import EndWatch
 
 DEFAULT_NETWORK = "bridge"
 NAME_TAKEN_S = 0.5  # another caller took the name: wait so long for its start before the next check
@@ -139,12 +139,12 @@ class DockerExecutor:
         settings = self._settings
 
         def connect() -> DockerClient:
-            from executors.docker_client import DockerClient
+            from executors.docker_engine.docker_client import DockerClient
 
             return DockerClient(settings.base_url, timeout_s=settings.timeout_s, connections=settings.threads + 1)
 
         self._client_or_none = await self._call(connect)
-        from executors.docker_events import EndWatch
+        from executors.docker_engine.docker_events import EndWatch
 
         self._watch_or_none = EndWatch(self._client_or_none)
 
@@ -223,7 +223,7 @@ class DockerExecutor:
         return None if started_ns is None else Started(name, started_ns // 1_000_000, found.facts)
 
     async def _create(self, spec: AttemptSpec, image: Image) -> str | None:
-        from executors.docker_client import NameTaken
+        from executors.docker_engine.docker_client import NameTaken
 
         settings = self._settings
         try:

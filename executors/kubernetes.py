@@ -50,14 +50,14 @@ from executors.errors import (
     Unsettled,
 )
 from executors.exit_waiters import pause
-from executors.kubernetes_files import bring_outputs, pod_template, read_manifests
-from executors.kubernetes_logs import LOGS_MAX, PodLogs
-from executors.kubernetes_manifest import TOMBSTONE, object_name, selector, tombstone, whole_seconds
-from executors.kubernetes_parse import REMOVED, Pod, assumed_outcome, outcome_of
+from executors.pods.kubernetes_files import bring_outputs, pod_template, read_manifests
+from executors.pods.kubernetes_logs import LOGS_MAX, PodLogs
+from executors.pods.kubernetes_manifest import TOMBSTONE, object_name, selector, tombstone, whole_seconds
+from executors.pods.kubernetes_parse import REMOVED, Pod, assumed_outcome, outcome_of
 
 if TYPE_CHECKING:
-    from executors.kubernetes_client import KubernetesClient
-    from executors.kubernetes_watch import PodWatch
+    from executors.pods.kubernetes_client import KubernetesClient
+    from executors.pods.kubernetes_watch import PodWatch
 
 TIMEOUT_S: Final = 60.0  # for one response of the API server
 THREADS: Final = 8  # concurrent requests
@@ -135,7 +135,7 @@ class KubernetesExecutor:
         """Connect. Raises EngineUnreachable."""
 
         def connect() -> tuple[KubernetesClient, str]:
-            from executors.kubernetes_client import KubernetesClient
+            from executors.pods.kubernetes_client import KubernetesClient
 
             client = KubernetesClient(self._settings.context, timeout_s=TIMEOUT_S, connections=THREADS + LOGS_MAX)
             try:
@@ -146,7 +146,7 @@ class KubernetesExecutor:
             return client, f"kubernetes-{sha256(''.join(uids).encode()).hexdigest()[:16]}"
 
         client, self.engine_id = await self._call(connect)
-        from executors.kubernetes_watch import PodWatch
+        from executors.pods.kubernetes_watch import PodWatch
 
         self._client_or_none, self._watch_or_none = client, PodWatch(client, self._namespaces)
 

@@ -25,19 +25,19 @@ from pathlib import Path
 from typing import Final, Self
 
 from executors import procfs
-from executors.attempt_socket import address
 from executors.base import AttemptSpec, LogLine, Outcome, Started
-from executors.cgroups import CgroupParent, NoCgroups, find_parent, remove_cgroup
 from executors.errors import DiskFull, EngineUnreachable, ExecutorError, StartRefused, StateLost
 from executors.exit_waiters import Waiters
+from executors.local.attempt_socket import address
+from executors.local.cgroups import CgroupParent, NoCgroups, find_parent, remove_cgroup
+from executors.local.process_records import End, Record, as_executor_errors, load, load_if_valid
+from executors.local.supervisor_order import Order
 from executors.log_segments import Cursor
 from executors.pidfd import open_pidfd, send_signal
 from executors.privileges import User, let_through, look_up
-from executors.process_records import End, Record, as_executor_errors, load, load_if_valid
 from executors.process_state import EXIT, RECORD, STOP, write_json
 from executors.supervisor import DECIDED, DISK_FULL
 from executors.supervisor_client import SupervisorClient, readable
-from executors.supervisor_order import Order
 
 _log = logging.getLogger(__name__)
 

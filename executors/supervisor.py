@@ -29,11 +29,11 @@ from typing import Final
 if __name__ == "__main__":  # isolated mode leaves this file's package out of the path
     sys.path.append(str(Path(__file__).resolve().parents[1]))
 
+from executors.local.reaper import Reaper
+from executors.local.supervised_attempt import SupervisedAttempt
+from executors.local.supervisor_order import Order, receive_order
 from executors.process_state import EXIT, LOCK, NO_SPACE, RECORD
 from executors.procfs import boot_id
-from executors.reaper import Reaper
-from executors.supervised_attempt import SupervisedAttempt
-from executors.supervisor_order import Order, receive_order
 
 # Answers to an order. Any other answer is the reason why the start failed.
 DECIDED: Final = b"decided"  # the result of the start is in the files

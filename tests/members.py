@@ -11,11 +11,11 @@ from typing import Any
 
 from agent.replication.driver import Driver
 from agent.replication.peers import Peers
-from consensus.durable_log import DurableLog
-from consensus.filesystem import RealFileSystem
+from consensus.disk.durable_log import DurableLog
+from consensus.disk.filesystem import RealFileSystem
+from consensus.disk.wal_identity import Identity
 from consensus.messages import ConfState, Entry, EntryKind, HardState, SnapshotMeta
 from consensus.ready import Role
-from consensus.wal_identity import Identity
 from transport.frames import Envelope
 from transport.memory import Network, Transport
 

@@ -18,11 +18,11 @@ from agent.errors import Refusal
 from agent.replication.peers import Peers
 from agent.runtable import codec
 from agent.runtable import commands as c
-from agent.runtable.model import TableImage
-from consensus.durable_log import DurableLog
+from agent.runtable.rows.model import TableImage
+from consensus.disk.durable_log import DurableLog
+from consensus.disk.wal_identity import Identity
 from consensus.messages import ConfState, Entry, EntryKind, HardState, Message, MessageType, SnapshotMeta
 from consensus.snapshot_chunks import ChunkAnswer, make_chunk
-from consensus.wal_identity import Identity
 from tests.api.harness import in_loop
 from tests.runtable.builders import START_MS, Driver, task
 from transport.frames import Codec, Envelope, Frame, Kind, Lane

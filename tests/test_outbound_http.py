@@ -10,7 +10,7 @@ import pytest
 from yarl import URL
 
 from agent import outbound_http
-from agent.jobspec.http_dependency import HttpRequest
+from agent.jobspec.render.http_dependency import HttpRequest
 from agent.leader.http_sensors import get
 from agent.leader.notification_payloads import Message
 from agent.leader.webhook_client import DeliveryResult, WebhookClient

@@ -13,33 +13,29 @@ from typing import Final
 import msgspec
 from aiohttp import web
 
-from agent.api import (
-    agent_origins,
-    auth,
+from agent.api import views
+from agent.api.context import ApiContext
+from agent.api.routes import (
     board,
     catalog,
     changes,
     cluster,
-    console,
     logs,
     notifications,
     pipelines,
     pools,
-    problems,
     replays,
     run_plans,
     runs,
     schedules,
-    sse,
     tests,
-    views,
 )
-from agent.api.context import ApiContext
-from agent.api.last_lines import LAST_LINES, LastLines
-from agent.api.openapi import document
-from agent.api.routing import BODY_BYTES_MAX, CONTEXT, LATE_BODY, READS, Route, catch_up, context_of, query
+from agent.api.routes.last_lines import LAST_LINES, LastLines
 from agent.api.row_watchers import ROW_WATCHERS, RowWatchers
-from agent.api.schema import NoQuery
+from agent.api.schemas.schema import NoQuery
+from agent.api.server import agent_origins, auth, console, problems, sse
+from agent.api.server.openapi import document
+from agent.api.server.routing import BODY_BYTES_MAX, CONTEXT, LATE_BODY, READS, Route, catch_up, context_of, query
 from agent.errors import Refusal
 from agent.util.shares import Shares
 

@@ -19,11 +19,11 @@ from agent.api.context import ApiContext
 from agent.api.metric_definitions import MEASURES, Kind
 from agent.maintenance.log_archiver import Archiver
 from agent.replication.replica import Replica
-from agent.runtable import statistics
-from agent.runtable.model import INSTANCE_FINAL
-from agent.runtable.pools import replays_max
-from agent.runtable.schedule_rows import MissedReason
-from agent.service.schedule_statistics import ScheduleStatistics
+from agent.runtable.assignment.pools import replays_max
+from agent.runtable.rows.model import INSTANCE_FINAL
+from agent.runtable.rows.schedule_rows import MissedReason
+from agent.runtable.views import statistics
+from agent.service.jobs.schedule_statistics import ScheduleStatistics
 from agent.store.mirrored_rows import MirrorStatus
 from agent.worker import engine_retry
 from agent.worker.worker import Worker

@@ -11,7 +11,7 @@ from prometheus_client.registry import Collector
 
 from agent.api.metric_definitions import MEASURES
 from agent.replication.replica import Replica
-from agent.runtable.model import Origin, Run
+from agent.runtable.rows.model import Origin, Run
 from agent.store.logs import LogStore
 from agent.worker.attempt import LocalAttempt
 from agent.worker.worker import Worker

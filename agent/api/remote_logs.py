@@ -18,7 +18,7 @@ from agent.api.log_tail import LogCursor, Looks, Marked
 from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.errors import Refusal
 from agent.replication.replica import Replica
-from agent.runtable.agent_rows import Agent
+from agent.runtable.rows.agent_rows import Agent
 from agent.store.errors import LogsError
 from executors.base import LogLine, Stream
 from executors.log_segments import Gap

@@ -16,10 +16,10 @@ from typing import Annotated, Final
 import msgspec
 from aiohttp import web
 
-from agent.api import problems
-from agent.api import schema as s
 from agent.api.context import ApiContext
-from agent.api.routing import CONTEXT, decode, json_response, receive
+from agent.api.schemas import schema as s
+from agent.api.server import problems
+from agent.api.server.routing import CONTEXT, decode, json_response, receive
 from agent.errors import Refusal
 from agent.jobspec.errors import SpecError
 from agent.security.keyring import SecretError

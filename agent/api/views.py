@@ -7,22 +7,22 @@ from datetime import datetime
 
 import msgspec
 
-from agent.api import catalog_schema as c
-from agent.api import run_schema as r
-from agent.api import schedule_schema
-from agent.api import schema as s
 from agent.api.context import ApiContext
+from agent.api.schemas import catalog_schema as c
+from agent.api.schemas import run_schema as r
+from agent.api.schemas import schedule_schema
+from agent.api.schemas import schema as s
 from agent.jobspec.errors import Problem
-from agent.runtable.audit import Audit
-from agent.runtable.catalog_rows import Job, Project
 from agent.runtable.commands import InstanceEnded, InstanceStarted
-from agent.runtable.explain import Explanation
-from agent.runtable.explain_gates import GateExplanation, what_of
-from agent.runtable.model import Attempt, Gate, Instance, InstanceKind, Run
-from agent.runtable.notification_rows import Event
-from agent.runtable.schedule_rows import Missed
+from agent.runtable.rows.audit import Audit
+from agent.runtable.rows.catalog_rows import Job, Project
+from agent.runtable.rows.model import Attempt, Gate, Instance, InstanceKind, Run
+from agent.runtable.rows.notification_rows import Event
+from agent.runtable.rows.schedule_rows import Missed
+from agent.runtable.views.explain import Explanation
+from agent.runtable.views.explain_gates import GateExplanation, what_of
 from agent.service import Accepted
-from agent.service.schedule_status import ScheduleStatus, State
+from agent.service.jobs.schedule_status import ScheduleStatus, State
 from agent.util.timestamps import moment
 from consensus.messages import NONE
 

@@ -10,8 +10,8 @@ from typing import Final
 from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.errors import Refusal
 from agent.replication.replica import Replica
-from agent.runtable.explain import Explanation, Unproven
-from agent.runtable.model import Run
+from agent.runtable.rows.model import Run
+from agent.runtable.views.explain import Explanation, Unproven
 from agent.worker.engine_retry import UNPROVEN
 
 ASK_S: Final = 2.0

@@ -38,7 +38,7 @@ from agent.replication.replica import found
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.apply import apply
-from agent.runtable.model import TableImage
+from agent.runtable.rows.model import TableImage
 from agent.runtable.table import Table
 from agent.security.keyring import Keyring, create_key_file, key_file_text
 from agent.store import data_dir as intact
@@ -48,9 +48,9 @@ from agent.store.identity import FILE as IDENTITY
 from agent.store.identity import Identity, load_identity, save_identity
 from agent.store.journal import Journal
 from agent.util.files import sync_directory
-from consensus.durable_log import DurableLog
+from consensus.disk.durable_log import DurableLog
+from consensus.disk.wal_identity import Identity as NodeIdentity
 from consensus.messages import NONE, ConfState, HardState, SnapshotMeta
-from consensus.wal_identity import Identity as NodeIdentity
 
 MAKING: Final = "recovering"  # in a data directory: the unfinished parts
 SEGMENT_BYTES: Final = 1024 * 1024  # of the log's first segment; an agent uses its own size for the next one

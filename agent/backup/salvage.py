@@ -36,9 +36,9 @@ from agent.backup.restore import (
 )
 from agent.replication.history_writer import rows_of
 from agent.runtable import codec
-from agent.runtable.agent_rows import Agent
 from agent.runtable.apply import apply
-from agent.runtable.model import TableImage
+from agent.runtable.rows.agent_rows import Agent
+from agent.runtable.rows.model import TableImage
 from agent.runtable.table import Table
 from agent.store import data_dir as intact
 from agent.store.blob_references import blob_references
@@ -48,11 +48,11 @@ from agent.store.identity import Identity, load_identity
 from agent.store.journal import Journal, JournalEntry
 from agent.util.files import sync_directory
 from agent.worker.attempt import EndNote, Intent, LocalAttempt
-from consensus.filesystem import REAL, LogDisk
+from consensus.disk.filesystem import REAL, LogDisk
+from consensus.disk.wal_scan import LOCK_NAME, snapshot_name
+from consensus.disk.wal_snapshot import SnapshotReader
+from consensus.disk.wal_verify import Report, verify
 from consensus.messages import EntryKind
-from consensus.wal_scan import LOCK_NAME, snapshot_name
-from consensus.wal_snapshot import SnapshotReader
-from consensus.wal_verify import Report, verify
 
 MADE: Final = "recovered"
 ENDED: Final = "ended.db"  # runs for the history, in that directory

@@ -19,7 +19,7 @@ import msgspec
 
 from agent.backup import snapshot_file as form
 from agent.backup.snapshot_file import Header, Kind, SnapshotError
-from agent.runtable.model import TableImage
+from agent.runtable.rows.model import TableImage
 from agent.runtable.table import Table, TableLoader
 from agent.security.keyring import sealed_with
 from agent.service.context import Context

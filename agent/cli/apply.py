@@ -13,7 +13,7 @@ from agent.project.requests import EXECUTABLE, job_body, project_body
 
 if TYPE_CHECKING:
     from agent.client import Client, Refused
-    from agent.jobspec.job import ParsedJob
+    from agent.jobspec.files.job import ParsedJob
     from agent.jobspec.jobspec import JobSpec
     from agent.project.folder import Folder, FolderJob
 
@@ -29,7 +29,7 @@ def read_jobs(folder: Folder, where: Path) -> tuple[list[FolderJob], list[str]]:
     An agent makes the same checks. Checking first reports the problems of all jobs at once.
     """
     from agent.jobspec.errors import Severity, has_errors
-    from agent.jobspec.job import parse_job
+    from agent.jobspec.files.job import parse_job
     from agent.project.offline_checks import duplicate_names, folder_problems, validate
 
     selection = where if where.resolve() != folder.root.resolve() else None
@@ -52,7 +52,7 @@ def read_jobs(folder: Folder, where: Path) -> tuple[list[FolderJob], list[str]]:
 
 def _not_retried(folder: Folder, jobs: Sequence[ParsedJob]) -> list[str]:
     """Return a note if there are scheduled jobs that Optimus would retry and prime does not."""
-    from agent.jobspec.project import retry_of
+    from agent.jobspec.files.project import retry_of
 
     assert folder.project is not None
     scheduled = [job for job in jobs if job.job is not None and job.job.schedule.text]
@@ -203,7 +203,7 @@ def _names_by_position(
     jobs: Sequence[FolderJob], names: Callable[[JobSpec], dict[str, str]]
 ) -> dict[tuple[str, str], str]:
     """Return the names that jobs refer to, by (file, key). names: returns those of one job, by key."""
-    from agent.jobspec.job import parse_job
+    from agent.jobspec.files.job import parse_job
 
     named = {}
     for folder_job in jobs:

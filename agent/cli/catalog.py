@@ -240,7 +240,7 @@ def _read_env(text: str, file: str) -> dict[str, str]:
 
     from dotenv.parser import parse_stream
 
-    from agent.runtable.catalog_rows import SECRET_BYTES_MAX, SECRET_NAME
+    from agent.runtable.rows.catalog_rows import SECRET_BYTES_MAX, SECRET_NAME
 
     values: dict[str, str] = {}
     problems: list[str] = []

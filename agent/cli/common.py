@@ -284,7 +284,7 @@ def read_clock(text: str, flag: str) -> datetime:
     """Parse a time as `read_moment`, but leave one without an offset as it is."""
     from datetime import UTC, datetime
 
-    from agent.jobspec import duration
+    from agent.jobspec.timing import duration
 
     try:
         if AGO.fullmatch(text):

@@ -40,7 +40,7 @@ def folder_jobs(_ctx: click.Context, _param: click.Parameter, incomplete: str) -
     """Return the names of the jobs in the current project folder."""
     from pathlib import Path
 
-    from agent.jobspec.job import parse_job
+    from agent.jobspec.files.job import parse_job
     from agent.project.folder import find_folder, load_project
 
     root = find_folder(Path.cwd())

@@ -61,8 +61,8 @@ from agent.project.requests import job_body
 
 if TYPE_CHECKING:
     from agent.client import Client
-    from agent.jobspec.config_names import ConfigNames
-    from agent.jobspec.job import JobSpec
+    from agent.jobspec.files.job import JobSpec
+    from agent.jobspec.render.config_names import ConfigNames
     from agent.project.folder import Folder, FolderJob
 
 T = TypeVar("T")
@@ -443,11 +443,11 @@ def compile_(
 
     With the same options as for `job run` it shows what that run would find.
     """
-    from agent.jobspec import params
     from agent.jobspec.bundle import instance_name, spec_of
+    from agent.jobspec.files import params
     from agent.jobspec.intervals import on_clock_of_window
-    from agent.jobspec.resources import run_resources
-    from agent.jobspec.template_context import rfc3339
+    from agent.jobspec.render.resources import run_resources
+    from agent.jobspec.render.template_context import rfc3339
     from agent.jobspec.template_lookups import MASK, Masked
     from agent.jobspec.yaml_document import nearest
     from agent.project import offline_checks
@@ -531,7 +531,7 @@ def next_(name: str, after: str | None, number: int, form: str) -> None:
     """Show the next ticks of a job's schedule. A job without a schedule has none. Needs no agent."""
     from datetime import UTC, datetime
 
-    from agent.jobspec.template_context import rfc3339
+    from agent.jobspec.render.template_context import rfc3339
     from agent.jobspec.ticks import next_ticks
 
     moment = datetime.now(UTC) if after is None else read_moment(after, "--after")

@@ -54,7 +54,8 @@ def limits(client: Client, changes: tuple[str, ...], form: str) -> None:
 
 
 def _change(text: str) -> tuple[str, int]:
-    from agent.jobspec import duration, quantity
+    from agent.jobspec import quantity
+    from agent.jobspec.timing import duration
     from agent.jobspec.yaml_document import nearest
 
     name, equals, value = text.partition("=")

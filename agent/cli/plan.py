@@ -179,7 +179,7 @@ def _ticks(tick: Mapping[str, Any] | None) -> str:
 
 def names_in(folder: Folder) -> set[str]:
     """Return the names of all jobs in the folder. Exits if a job has errors, because its name may be wrong."""
-    from agent.jobspec.job import parse_job
+    from agent.jobspec.files.job import parse_job
 
     names = set()
     for job in folder.jobs():

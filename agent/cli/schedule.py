@@ -76,7 +76,7 @@ def list_schedules(client: Client, form: str, due: str | None, limit: int, **sel
 
 
 def _seconds(due: str) -> float:
-    from agent.jobspec import duration
+    from agent.jobspec.timing import duration
 
     try:
         seconds = duration.parse(due).total_seconds()
@@ -102,7 +102,7 @@ def next_of(status: Mapping[str, Any]) -> str | None:
 def _late(status: Mapping[str, Any]) -> str | None:
     from datetime import timedelta
 
-    from agent.jobspec import duration
+    from agent.jobspec.timing import duration
 
     return duration.format(timedelta(seconds=int(status["late_s"]))) if status["late_s"] >= 1 else None
 

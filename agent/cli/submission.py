@@ -17,8 +17,8 @@ from agent.cli.common import USAGE, fail, read_clock, show_applied
 
 if TYPE_CHECKING:
     from agent.client import Client
-    from agent.jobspec.config_names import ConfigNames
-    from agent.jobspec.window import Interval
+    from agent.jobspec.render.config_names import ConfigNames
+    from agent.jobspec.timing.window import Interval
 
 F = TypeVar("F", bound=Callable[..., Any])
 KEY_CHARACTERS_MAX: Final = 256
@@ -49,7 +49,7 @@ def interval_of(since: str | None, until: str | None) -> Interval | None:
 
     Times without an offset are on the clock of the job's window.
     """
-    from agent.jobspec.window import Interval
+    from agent.jobspec.timing.window import Interval
 
     if since is None and until is None:
         return None
@@ -121,7 +121,7 @@ def _request_key(request_id: str | None) -> str:
 
 def applied_names(client: Client, job_url: str) -> ConfigNames:
     """Return the names by which a run can override the config of an applied job."""
-    from agent.jobspec.config_names import ConfigNames, reads_more
+    from agent.jobspec.render.config_names import ConfigNames, reads_more
 
     job = client.get(job_url)
     if "config_names" not in job:  # an agent of 0.2.0 or older
@@ -158,7 +158,7 @@ def _check_new_name(name: str, option: str, names: ConfigNames, *, alone: bool) 
 
     alone: whether the option has no comma that could begin another pair.
     """
-    from agent.jobspec.config_names import COMPUTED
+    from agent.jobspec.render.config_names import COMPUTED
     from agent.jobspec.yaml_document import closest, nearest
 
     known = names.config | (names.variables or frozenset())

@@ -122,7 +122,7 @@ def _write(out: Path, text: str) -> None:
 
 
 def _seconds(text: str) -> float:
-    from agent.jobspec import duration
+    from agent.jobspec.timing import duration
 
     try:
         seconds = duration.parse(text).total_seconds()

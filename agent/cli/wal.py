@@ -12,8 +12,8 @@ from agent.cli.common import RUN_FAILED, USAGE, count, fail, format_option
 from agent.cli.lazy import LazyGroup
 
 if TYPE_CHECKING:
+    from consensus.disk.wal_verify import Report
     from consensus.errors import LogError
-    from consensus.wal_verify import Report
 
 DIR = click.argument("directory", metavar="DIR", type=click.Path(exists=True, file_okay=False, path_type=Path))
 
@@ -63,8 +63,8 @@ def verify(directory: Path, form: str) -> None:
 
 def _report(directory: Path) -> Report:
     """Read and check a whole log. Exits with code 2 if there is none."""
+    from consensus.disk.wal_verify import verify as check
     from consensus.errors import LogError
-    from consensus.wal_verify import verify as check
 
     inner = directory / "log"
     log_directory = inner if inner.is_dir() else directory

@@ -25,7 +25,7 @@ from agent.cluster.bootstrap_promises import PromiseFile
 from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.errors import AgentStopped, ConfigError, Refusal
 from agent.runtable import levels
-from agent.runtable.model import Level
+from agent.runtable.rows.model import Level
 from consensus.errors import LogError
 from transport.base import Transport
 from transport.zmq import has_name

@@ -1,6 +1,6 @@
 """The file with this agent's promises, which `bootstrap_protocol` needs on disk before they are sent.
 
-It has one value in two slots (`consensus.vote_file`) and is bound to the agent's id: the file of another agent is
+It has one value in two slots (`consensus.disk.vote_file`) and is bound to the agent's id: the file of another agent is
 refused. It is created with the data directory and stays as long as that exists. An agent that has lost the file must
 not continue under its id: its promises to other agents would be forgotten (P9).
 """
@@ -14,9 +14,9 @@ from typing import Final
 import msgspec
 
 from agent.cluster.bootstrap_messages import Record
+from consensus.disk.filesystem import REAL, FileSystem, LogDisk
+from consensus.disk.vote_file import SlotFile
 from consensus.errors import LogDamaged
-from consensus.filesystem import REAL, FileSystem, LogDisk
-from consensus.vote_file import SlotFile
 
 FILE: Final = "promises"
 MAGIC: Final = b"prime.pr"

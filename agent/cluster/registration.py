@@ -12,8 +12,8 @@ from agent.cluster.connections import removed
 from agent.errors import AgentStopped, Refusal
 from agent.replication.replica import Replica
 from agent.runtable import commands as c
-from agent.runtable.agent_rows import Agent
 from agent.runtable.apply import REFUSALS
+from agent.runtable.rows.agent_rows import Agent
 
 log = logging.getLogger(__name__)
 

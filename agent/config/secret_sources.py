@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from agent.config.sources import TomlError, read_toml
 from agent.errors import ConfigError
-from agent.runtable.catalog_rows import SECRET_NAME
+from agent.runtable.rows.catalog_rows import SECRET_NAME
 
 ALL: Final = "*"
 FILE: Final = "file"

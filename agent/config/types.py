@@ -8,8 +8,8 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final
 
-from agent.jobspec import duration
 from agent.jobspec.quantity import size_bytes
+from agent.jobspec.timing import duration
 
 _YES_OR_NO: Final = {
     "true": True,

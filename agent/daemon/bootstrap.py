@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from agent import __version__
-from agent.api.listener import Listener, build_waiting_app
+from agent.api.server.listener import Listener, build_waiting_app
 from agent.api.tls import certificate
 from agent.cluster.bootstrap import Bootstrap, JoinedCluster
 from agent.cluster.bootstrap_events import Membership

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Final
 
 from agent import __version__
 from agent.api.access_policy import Access
-from agent.api.log_location import missing
-from agent.api.logs import nothing_more_comes
 from agent.api.metrics import Metrics
 from agent.api.remote_logs import RemoteLogs
+from agent.api.routes.log_location import missing
+from agent.api.routes.logs import nothing_more_comes
 from agent.api.wait_reasons import Waits
 from agent.cluster.blob_replication import BlobReplication
 from agent.cluster.bootstrap import Join, Welcome
@@ -47,8 +47,8 @@ from agent.rendering.renderer import Renderer
 from agent.replication.replica import Replica, found
 from agent.runtable import commands as c
 from agent.runtable import levels
-from agent.runtable.agent_rows import Agent
 from agent.runtable.apply import REFUSALS
+from agent.runtable.rows.agent_rows import Agent
 from agent.security.keyring import Keyring
 from agent.service import Context, Service
 from agent.store import data_dir as intact
@@ -62,10 +62,10 @@ from agent.worker.engine_retry import DISK_FULL
 from agent.worker.orphans import CLUSTER_LABEL
 from agent.worker.preparation import ROOM_BYTES
 from agent.worker.worker import Settings, Worker
-from consensus.durable_log import DurableLog
+from consensus.disk.durable_log import DurableLog
+from consensus.disk.wal_identity import Identity as NodeIdentity
 from consensus.errors import LogError
 from consensus.messages import NONE
-from consensus.wal_identity import Identity as NodeIdentity
 from executors.base import Adoptable
 from executors.procfs import boot_id, boottime_s
 from transport.gossip import Metadata

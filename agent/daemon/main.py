@@ -21,7 +21,7 @@ from agent import __version__
 from agent.api.access_policy import Access
 from agent.api.app import build_app
 from agent.api.context import ApiContext
-from agent.api.listener import Listener
+from agent.api.server.listener import Listener
 from agent.api.task_callback import build_callback_app
 from agent.cluster.registration import AgentRegistration
 from agent.config.settings import AgentConfig, host_port, is_loopback

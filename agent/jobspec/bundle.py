@@ -14,11 +14,11 @@ from typing import Final, TypeVar
 import msgspec
 
 from agent.jobspec.errors import PluginError
+from agent.jobspec.files.params import Value
+from agent.jobspec.files.plugin import BUILTIN, SHELL, Plugin
 from agent.jobspec.given import GivenResult
 from agent.jobspec.jobspec import DependencySpec, DependencyType, HookSpec, JobSpec, TaskSpec, TriggerRule, WindowSpec
-from agent.jobspec.params import Value
-from agent.jobspec.plugin import BUILTIN, SHELL, Plugin
-from agent.jobspec.window import Interval
+from agent.jobspec.timing.window import Interval
 from agent.jobspec.yaml_document import nearest
 
 DEFAULT_EXECUTOR: Final = "docker"

@@ -6,11 +6,11 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from zoneinfo import ZoneInfo
 
-from agent.jobspec import schedules, window
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.cron import Schedule, load_location
 from agent.jobspec.jobspec import JobSpec, WindowSpec
-from agent.jobspec.window import Interval
+from agent.jobspec.timing import schedules, window
+from agent.jobspec.timing.cron import Schedule, load_location
+from agent.jobspec.timing.window import Interval
 
 
 def interval_of(bundle: Bundle, scheduled_at: datetime) -> Interval:

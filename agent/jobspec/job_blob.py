@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from agent.jobspec.errors import Position
-from agent.jobspec.job import JobSpec
+from agent.jobspec.files.job import JobSpec
 
 
 class JobBlob(msgspec.Struct, frozen=True):

@@ -7,10 +7,11 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import Final, Protocol
 
-from agent.jobspec import notifications
-from agent.jobspec.asset_parsers import IN_FOLDER
 from agent.jobspec.bundle import INCREMENTAL, find_preset, hooks_before, instance_name, place_of
 from agent.jobspec.errors import PluginError, Position, Problem, Severity
+from agent.jobspec.files.asset_parsers import IN_FOLDER
+from agent.jobspec.files.plugin import BUILTIN, CONTAINER, SHELL, Plugin, PluginKind, script_asset
+from agent.jobspec.files.pools import DEFAULT_QUEUE, QUEUE_LABEL, pool_of
 from agent.jobspec.jobspec import (
     BehaviorSpec,
     HookSpec,
@@ -21,11 +22,10 @@ from agent.jobspec.jobspec import (
     TaskSpec,
     TriggerRule,
 )
-from agent.jobspec.launch import OWN_VARIABLES
 from agent.jobspec.limits import argument_problem, asset_problems
-from agent.jobspec.plugin import BUILTIN, CONTAINER, SHELL, Plugin, PluginKind, script_asset
-from agent.jobspec.pools import DEFAULT_QUEUE, QUEUE_LABEL, pool_of
-from agent.jobspec.text_assets import encoding_warnings
+from agent.jobspec.render import notifications
+from agent.jobspec.render.launch import OWN_VARIABLES
+from agent.jobspec.render.text_assets import encoding_warnings
 from agent.jobspec.yaml_document import Problems, nearest
 
 _START: Final = (1, 1)

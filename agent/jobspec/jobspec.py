@@ -1,4 +1,4 @@
-"""The types of a job: `agent.jobspec.job` reads them from `job.yaml`, and a run's bundle stores them as JSON.
+"""The types of a job: `agent.jobspec.files.job` reads them from `job.yaml`, and a run's bundle stores them as JSON.
 
 They consist only of `str int float bool None tuple dict[str, str]`, dataclasses and `StrEnum`, so msgspec encodes and
 decodes them without help. Durations are seconds, in fields named `*_s`; dates are `YYYY-MM-DD`. The keys of the YAML

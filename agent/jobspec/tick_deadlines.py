@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
-from agent.jobspec import duration
-from agent.jobspec.cron import load_location
 from agent.jobspec.jobspec import ScheduleSpec
 from agent.jobspec.ticks import latest_tick, next_tick
+from agent.jobspec.timing import duration
+from agent.jobspec.timing.cron import load_location
 
 _JUST = timedelta(microseconds=1)
 _LONGEST_DAY = timedelta(hours=26)  # longer than a day on which clocks are set back

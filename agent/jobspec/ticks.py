@@ -9,12 +9,12 @@ from functools import lru_cache
 from itertools import islice
 from typing import Final
 
-from agent.jobspec import schedules
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.cron import NoTick, Schedule, load_location
 from agent.jobspec.intervals import schedule_of, span_before
 from agent.jobspec.jobspec import JobSpec, ScheduleSpec
-from agent.jobspec.schedules import within
+from agent.jobspec.timing import schedules
+from agent.jobspec.timing.cron import NoTick, Schedule, load_location
+from agent.jobspec.timing.schedules import within
 
 _JUST: Final = timedelta(microseconds=1)
 _NEVER: Final = datetime.max.replace(tzinfo=UTC)

@@ -6,7 +6,7 @@
 - a duplicate key is an error, and so is a second document in the text;
 - aliases and merge keys (`<<`) are expanded within limits: a few lines of YAML can name billions of nodes (P12).
 
-`agent.jobspec.node_reader` reads values from the nodes.
+`agent.jobspec.files.node_reader` reads values from the nodes.
 """
 
 from __future__ import annotations

@@ -12,9 +12,9 @@ from itertools import islice
 from typing import Final
 
 from agent.leader.due_ticks import Upcoming, due_ms
-from agent.runtable import schedule_ticks
-from agent.runtable.schedule_rows import Schedule
+from agent.runtable.rows.schedule_rows import Schedule
 from agent.runtable.table import Table
+from agent.runtable.ticks import schedule_ticks
 
 AHEAD_MS: Final = 600_000  # how long before its tick a run is prepared
 READ_AT_ONCE: Final = 100  # schedules in one step, to keep it short

@@ -13,7 +13,7 @@ from collections.abc import Callable, Container
 
 from agent.errors import Refusal
 from agent.replication.replica import Replica
-from agent.runtable.planner import next_deadline_ms, plan
+from agent.runtable.assignment.planner import next_deadline_ms, plan
 
 log = logging.getLogger(__name__)
 

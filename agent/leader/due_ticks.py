@@ -12,11 +12,12 @@ from datetime import datetime, timedelta
 from functools import lru_cache
 from typing import Final
 
-from agent.jobspec import schedules, ticks
-from agent.jobspec.cron import load_location
+from agent.jobspec import ticks
 from agent.jobspec.jobspec import ScheduleSpec
-from agent.runtable.model import NEVER
-from agent.runtable.schedule_rows import Missed, MissedReason, Schedule, Timetable
+from agent.jobspec.timing import schedules
+from agent.jobspec.timing.cron import load_location
+from agent.runtable.rows.model import NEVER
+from agent.runtable.rows.schedule_rows import Missed, MissedReason, Schedule, Timetable
 from agent.util.timestamps import milliseconds, moment
 
 MEMO_MAX: Final = 10_000

@@ -20,15 +20,15 @@ from yarl import URL
 from agent import outbound_http
 from agent.errors import PrimeError, Refusal
 from agent.jobspec.errors import SpecError
-from agent.jobspec.http_dependency import HttpRequest
+from agent.jobspec.render.http_dependency import HttpRequest
 from agent.leader.due_requests import CONCURRENT_MAX, Busy, DueRequests, Send
 from agent.leader.request_errors import describe
 from agent.outbound_http import Proxy
 from agent.rendering.renderer import Renderer
 from agent.replication.replica import Replica
 from agent.runtable import commands as c
-from agent.runtable.gate_index import GateKey
-from agent.runtable.model import Run
+from agent.runtable.indexes.gate_index import GateKey
+from agent.runtable.rows.model import Run
 from agent.security.keyring import SecretError
 from agent.store.errors import BlobError
 

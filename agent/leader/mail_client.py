@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 from yarl import URL
 
 from agent import outbound_http
-from agent.jobspec.notifications import MAIL_ADDRESS
+from agent.jobspec.render.notifications import MAIL_ADDRESS
 from agent.leader.notification_payloads import Mail
 from agent.leader.webhook_client import DeliveryResult
 from agent.outbound_http import ReservedAddress, Resolver

@@ -17,9 +17,9 @@ from typing import Final
 from urllib.parse import quote
 
 from agent.config.settings import PAGERDUTY_URL, SLACK_URL
-from agent.jobspec.notifications import MAIL, SLACK, NotificationAddress, NotificationTarget
-from agent.runtable.explain_gates import replay_command
-from agent.runtable.notification_rows import Event, EventKind
+from agent.jobspec.render.notifications import MAIL, SLACK, NotificationAddress, NotificationTarget
+from agent.runtable.rows.notification_rows import Event, EventKind
+from agent.runtable.views.explain_gates import replay_command
 from agent.util.timestamps import timestamp
 
 SEVERITIES: Final = {

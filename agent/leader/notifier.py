@@ -19,8 +19,8 @@ import msgspec
 from agent.config.settings import PAGERDUTY_URL, SLACK_URL
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
-from agent.jobspec import notifications
-from agent.jobspec.notifications import NotificationAddress, NotificationError, NotificationTarget
+from agent.jobspec.render import notifications
+from agent.jobspec.render.notifications import NotificationAddress, NotificationError, NotificationTarget
 from agent.leader.due_requests import CONCURRENT_MAX, Busy, DueRequests, Send
 from agent.leader.mail_client import MailClient
 from agent.leader.notification_payloads import Mail, Payload, SlackPost, message
@@ -29,9 +29,10 @@ from agent.leader.webhook_client import DeliveryResult, WebhookClient
 from agent.outbound_http import Proxy
 from agent.rendering.renderer import Renderer
 from agent.replication.replica import Replica
-from agent.runtable import codec, notification_delivery
+from agent.runtable import codec
 from agent.runtable import commands as c
-from agent.runtable.notification_rows import Event
+from agent.runtable.notify import notification_delivery
+from agent.runtable.rows.notification_rows import Event
 from agent.security.keyring import SecretError
 from agent.store.errors import StoreError
 

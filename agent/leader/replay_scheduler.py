@@ -14,14 +14,14 @@ from itertools import islice
 from typing import Final
 
 from agent.errors import Refusal
-from agent.jobspec import schedules
+from agent.jobspec.timing import schedules
 from agent.replication.replica import Replica
 from agent.runtable.commands import ReplayTicks
-from agent.runtable.gate_rows import Gate, GatePlan, GateState
-from agent.runtable.gates import verdict
-from agent.runtable.replay_rows import Replay, ReplayPlan
-from agent.runtable.replay_ticks import Tick, TickDecision, decide_tick, is_ahead
+from agent.runtable.rows.gate_rows import Gate, GatePlan, GateState
+from agent.runtable.rows.replay_rows import Replay, ReplayPlan
+from agent.runtable.runs.gates import verdict
 from agent.runtable.table import Table
+from agent.runtable.ticks.replay_ticks import Tick, TickDecision, decide_tick, is_ahead
 from agent.store.errors import BlobError
 from agent.util.timestamps import milliseconds, moment
 

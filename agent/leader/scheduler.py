@@ -23,15 +23,17 @@ from agent.errors import Refusal
 from agent.leader.agenda import Agenda
 from agent.leader.due_ticks import Decision, decide
 from agent.replication.replica import Replica
-from agent.runtable import gates, levels, schedule_ticks
+from agent.runtable import levels
+from agent.runtable.assignment.pools import replays_max
 from agent.runtable.commands import ScheduleTicks, SubmitRun
-from agent.runtable.dependencies import JobKey, in_order
-from agent.runtable.model import InstanceState, Run
-from agent.runtable.places import Places
-from agent.runtable.pools import replays_max
-from agent.runtable.schedule_rows import Missed, MissedReason, Schedule
-from agent.runtable.submission import room_for_schedules
+from agent.runtable.handlers.submission import room_for_schedules
+from agent.runtable.indexes.dependencies import JobKey, in_order
+from agent.runtable.rows.model import InstanceState, Run
+from agent.runtable.rows.schedule_rows import Missed, MissedReason, Schedule
+from agent.runtable.runs import gates
+from agent.runtable.runs.places import Places
 from agent.runtable.table import Table
+from agent.runtable.ticks import schedule_ticks
 
 log: Final = logging.getLogger(__name__)
 
@@ -59,7 +61,7 @@ class Tick:
 
 
 class RunMaker(Protocol):
-    """Makes the runs of ticks (`agent.service.scheduled_runs`)."""
+    """Makes the runs of ticks (`agent.service.submit.scheduled_runs`)."""
 
     async def prepare(self, keys: Collection[JobKey]) -> Mapping[JobKey, Refusal]:
         """Prepare the next runs of jobs."""

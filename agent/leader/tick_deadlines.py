@@ -23,10 +23,10 @@ from agent.leader.scheduler import AT_ONCE, RETRY_MS, WAIT_MAX_S, Tick, wait_for
 from agent.replication.replica import Replica
 from agent.runtable import levels
 from agent.runtable.commands import SubmitRun, TickOverdue
-from agent.runtable.notification_rows import NotificationRule
-from agent.runtable.schedule_rows import Schedule, Timetable
+from agent.runtable.notify.tick_notifications import has_no_run
+from agent.runtable.rows.notification_rows import NotificationRule
+from agent.runtable.rows.schedule_rows import Schedule, Timetable
 from agent.runtable.table import Table
-from agent.runtable.tick_notifications import has_no_run
 from agent.store.errors import BlobError
 from agent.util.timestamps import milliseconds, moment
 

@@ -15,9 +15,9 @@ from agent.leases.protocol import Grant, LeaseHolder, Lessor
 from agent.leases.watchdog import NoWatchdog, Watching
 from agent.replication.replica import Replica
 from agent.runtable import commands as c
-from agent.runtable.agent_rows import Agent, LeaseTerms
-from agent.runtable.agents import attempts_to_stop
-from agent.runtable.model import Attempt, Instance
+from agent.runtable.handlers.agents import attempts_to_stop
+from agent.runtable.rows.agent_rows import Agent, LeaseTerms
+from agent.runtable.rows.model import Attempt, Instance
 from agent.util.ids import AttemptKey
 from agent.util.notify import Notify
 

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 
 import msgspec
 
+from agent.jobspec.files.project import KEEP_LOGS, seconds_of
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.project import KEEP_LOGS, seconds_of
 from agent.replication.replica import Replica
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobError

@@ -23,8 +23,8 @@ from typing import TYPE_CHECKING, Final
 from agent.jobspec.errors import Problem, Severity
 
 if TYPE_CHECKING:
-    from agent.jobspec.plugin import Plugin
-    from agent.jobspec.project import ProjectConfig, WindowPreset
+    from agent.jobspec.files.plugin import Plugin
+    from agent.jobspec.files.project import ProjectConfig, WindowPreset
 
 PROJECT_FILE: Final = "optimus.yaml"
 JOB_FILE: Final = "job.yaml"
@@ -304,7 +304,7 @@ def find_folder(start: Path) -> Path | None:
 
 def load_project(root: Path) -> Folder:
     """Read only optimus.yaml. That is enough for commands that need the name of the project or its host."""
-    from agent.jobspec.project import parse_project
+    from agent.jobspec.files.project import parse_project
 
     folder = Folder(root, is_project=True)
     text = folder.read(root / PROJECT_FILE)
@@ -326,7 +326,7 @@ def load_folder(start: Path) -> Folder:
 
 
 def _load_presets(folder: Folder) -> None:
-    from agent.jobspec.project import parse_presets
+    from agent.jobspec.files.project import parse_presets
 
     if folder.project is None or not folder.project.preset_path:
         return
@@ -344,7 +344,7 @@ def _load_presets(folder: Folder) -> None:
 
 
 def _load_plugins(folder: Folder) -> None:
-    from agent.jobspec.plugin import parse_plugin
+    from agent.jobspec.files.plugin import parse_plugin
 
     names: dict[str, str] = {}
     base = folder.root / PLUGINS

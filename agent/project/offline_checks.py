@@ -11,27 +11,27 @@ from typing import TYPE_CHECKING, Final
 
 from agent.errors import PrimeError
 from agent.jobspec import bundle as bundles
-from agent.jobspec import params
 from agent.jobspec.bundle import EXECUTOR_KEY, Bundle
-from agent.jobspec.compile import Compiled, compile_instance, render_instance
-from agent.jobspec.config_names import ConfigNames, config_names
-from agent.jobspec.dry_run import can_be_tried, try_bundle, unrelated, without_reported
 from agent.jobspec.errors import PluginError, Position, Problem, Severity, SpecError, has_errors, in_text_order
-from agent.jobspec.job import JobSpec, ParsedJob, parse_job
+from agent.jobspec.files import params
+from agent.jobspec.files.job import JobSpec, ParsedJob, parse_job
+from agent.jobspec.files.params import Value
+from agent.jobspec.files.plugin import BUILTIN, script_asset
+from agent.jobspec.files.pools import pools_of
+from agent.jobspec.files.project import project_positions
 from agent.jobspec.job_checks import check_job, dependency_key, encoding_problems, relocate, without_schedule
 from agent.jobspec.limits import size_problems
-from agent.jobspec.params import Value
-from agent.jobspec.plugin import BUILTIN, script_asset
-from agent.jobspec.pools import pools_of
-from agent.jobspec.project import project_positions
-from agent.jobspec.resources import Resources, lasting_resources
+from agent.jobspec.render.compile import Compiled, compile_instance, render_instance
+from agent.jobspec.render.config_names import ConfigNames, config_names
+from agent.jobspec.render.dry_run import can_be_tried, try_bundle, unrelated, without_reported
+from agent.jobspec.render.resources import Resources, lasting_resources
 from agent.jobspec.template_lookups import Masked
 from agent.jobspec.yaml_document import nearest, nearest_to_few
 from agent.project.folder import ASSETS, PROJECT_FILE, Folder, FolderJob, JobOnDisk
 from agent.util.text import listed
 
 if TYPE_CHECKING:
-    from agent.runtable.job_graph import JobGraph
+    from agent.runtable.indexes.job_graph import JobGraph
 
 TRIAL_AT: Final = datetime(2026, 1, 1, tzinfo=UTC)  # any time will do: the trial checks whether the texts compile
 
@@ -140,7 +140,7 @@ def _between(project: str, jobs: Iterable[tuple[str, ParsedJob]], unreadable: Co
             # No error: it may be applied from elsewhere.
             yield replace(dependencies[name], message=message, severity=Severity.WARNING)
     if any(awaited.values()):
-        from agent.runtable.dependencies import circle
+        from agent.runtable.indexes.dependencies import circle
 
         cycle = circle(
             lambda key: [(project, name) for name in awaited.get(key[1], ())], [(project, k) for k in awaited]
@@ -177,8 +177,8 @@ def _inferred_circles(
 def graph_of(project: str, jobs: Mapping[str, JobSpec], resources: Mapping[str, Resources]) -> JobGraph:
     """Return the dependencies between the jobs of a project, as an agent finds them. All arguments are by name."""
     from agent.project.resource_rows import resource_row
-    from agent.runtable.catalog_rows import Dependency, DependencyKind, Job
-    from agent.runtable.job_graph import JobGraph
+    from agent.runtable.indexes.job_graph import JobGraph
+    from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job
 
     rows: dict[str, Job] = {}
     for name, spec in jobs.items():

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from agent.jobspec.resources import Resources
-from agent.runtable.catalog_rows import JobResources, TableRead
+from agent.jobspec.render.resources import Resources
+from agent.runtable.rows.catalog_rows import JobResources, TableRead
 
 
 def resource_row(found: Resources) -> JobResources:

@@ -18,7 +18,7 @@ from typing import Final
 
 from agent.config.secret_sources import COMMAND, FILE, SecretSource, Sources, read_sources, sources_of
 from agent.errors import ConfigError
-from agent.runtable.catalog_rows import SECRET_BYTES_MAX
+from agent.runtable.rows.catalog_rows import SECRET_BYTES_MAX
 from agent.util.text import file_text
 
 log = logging.getLogger(__name__)

@@ -20,17 +20,17 @@ import msgspec
 from agent.errors import AgentStopped
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.compile import Compiled, compile_instance, with_secrets_apart
 from agent.jobspec.errors import Problem, SecretsNeeded, SpecError
-from agent.jobspec.for_each import items_of
-from agent.jobspec.http_dependency import HttpRequest, http_request
-from agent.jobspec.template_context import rfc3339
+from agent.jobspec.render.compile import Compiled, compile_instance, with_secrets_apart
+from agent.jobspec.render.for_each import items_of
+from agent.jobspec.render.http_dependency import HttpRequest, http_request
+from agent.jobspec.render.template_context import rfc3339
 from agent.jobspec.template_lookups import MASK, Masked
 from agent.rendering import task_outputs
 from agent.rendering.external_secrets import ExternalSecret, ExternalSecrets
 from agent.rendering.task_outputs import InstanceOutputs
-from agent.runtable.catalog_rows import Secret
-from agent.runtable.model import Run
+from agent.runtable.rows.catalog_rows import Secret
+from agent.runtable.rows.model import Run
 from agent.runtable.table import Table
 from agent.security.keyring import Keyring, SecretError
 from agent.store.blobs import BlobStore, name_of

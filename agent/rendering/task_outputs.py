@@ -10,7 +10,7 @@ import msgspec
 
 from agent.jobspec.task_outputs import decode_outputs
 from agent.jobspec.template_lookups import TaskOutputs
-from agent.runtable.model import Instance, InstanceState, Run
+from agent.runtable.rows.model import Instance, InstanceState, Run
 from agent.store.blobs import BlobStore
 
 

@@ -20,7 +20,7 @@ from typing import Final
 
 import msgspec
 
-from agent.runtable.model import TableImage
+from agent.runtable.rows.model import TableImage
 from agent.runtable.table import Table
 
 EVERY: Final = 4096  # entries

@@ -35,7 +35,7 @@ from agent.replication.state_machine import Machine
 from agent.replication.tick_clock import TickClock
 from consensus import configuration
 from consensus.configuration import ConfChange
-from consensus.durable_log import DurableLog
+from consensus.disk.durable_log import DurableLog
 from consensus.errors import ConfigError, LogFull, ProposalDropped, UnknownPeer
 from consensus.messages import NONE, ConfState, Entry, EntryKind, Message, MessageType, Snapshot, SnapshotMeta
 from consensus.node import Config, Node, Status

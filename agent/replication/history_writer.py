@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
 
-from agent.runtable.lifecycle import FinishedRun
-from agent.runtable.model import Origin, Run
+from agent.runtable.rows.model import Origin, Run
+from agent.runtable.runs.lifecycle import FinishedRun
 from agent.store.errors import HistoryFull
 from agent.store.history import History, HistoryRow
 from agent.store.run_records import history_row

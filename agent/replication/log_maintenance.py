@@ -12,7 +12,7 @@ from typing import Final
 
 from agent.replication.io_thread import LogThread
 from agent.replication.state_machine import Machine
-from consensus.durable_log import DurableLog
+from consensus.disk.durable_log import DurableLog
 from consensus.errors import Compacted, LogFull
 from consensus.messages import SnapshotMeta
 

@@ -23,13 +23,13 @@ from agent.replication.network import Network
 from agent.replication.pending import PROPOSALS_MAX
 from agent.runtable import codec, levels
 from agent.runtable import commands as c
-from agent.runtable.agent_rows import Agent
 from agent.runtable.apply import Applied, apply
-from agent.runtable.model import Run, TableImage
+from agent.runtable.rows.agent_rows import Agent
+from agent.runtable.rows.model import Run, TableImage
 from agent.runtable.table import Table, TableLoader, parts_of
 from agent.store.history import History
 from agent.util.notify import Notify
-from consensus.durable_log import DurableLog
+from consensus.disk.durable_log import DurableLog
 from consensus.messages import NONE, ConfState, Entry, EntryKind, HardState, SnapshotMeta
 from consensus.ready import Role
 

@@ -23,11 +23,11 @@ from crc32c import crc32c
 from agent.replication.io_thread import LogThread
 from agent.replication.network import ChunkNetwork
 from agent.replication.state_machine import Loader
-from consensus.durable_log import DurableLog
+from consensus.disk.durable_log import DurableLog
+from consensus.disk.wal_snapshot import SnapshotHead, SnapshotReader, head_of
 from consensus.errors import LogFull, SnapshotMismatch, SnapshotTemporarilyUnavailable
 from consensus.messages import Message
 from consensus.snapshot_chunks import GIVE_UP_TICKS, Chunk, ChunkAnswer, Outgoing, is_whole, make_chunk
-from consensus.wal_snapshot import SnapshotHead, SnapshotReader, head_of
 
 log = logging.getLogger(__name__)
 

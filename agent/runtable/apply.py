@@ -11,45 +11,28 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, cast
 
-from agent.runtable import (
-    agents,
-    awaited_ticks,
-    catalog,
-    codec,
-    concurrency,
-    external_runs,
-    gates,
-    items,
-    levels,
-    lifecycle,
-    new_generation,
-    notification_delivery,
-    notifications,
-    operator_commands,
-    past,
-    projects_for_tests,
-    replays,
-    requests,
-    submission,
-    tick_notifications,
-)
+from agent.runtable import codec, levels
 from agent.runtable import commands as c
-from agent.runtable.deadlines import EVENT, FINISHED, GATE, INSTANCE, PROJECT, REQUEST, RUN, SLA, START
-from agent.runtable.lifecycle import FinishedRun
-from agent.runtable.model import (
-    Attempt,
-    AttemptState,
-    Instance,
-    InstanceState,
-    Reason,
-    Run,
-    RunState,
+from agent.runtable.assignment.placement import fits, takes
+from agent.runtable.assignment.pools import PoolCapacity
+from agent.runtable.handlers import (
+    agents,
+    catalog,
+    external_runs,
+    new_generation,
+    operator_commands,
+    projects_for_tests,
+    submission,
 )
-from agent.runtable.operator_commands import find
-from agent.runtable.placement import fits, takes
-from agent.runtable.pools import PoolCapacity
-from agent.runtable.ready_queue import need_of
+from agent.runtable.handlers.operator_commands import find
+from agent.runtable.indexes.deadlines import EVENT, FINISHED, GATE, INSTANCE, PROJECT, REQUEST, RUN, SLA, START
+from agent.runtable.indexes.ready_queue import need_of
+from agent.runtable.notify import notification_delivery, notifications, tick_notifications
+from agent.runtable.rows.model import Attempt, AttemptState, Instance, InstanceState, Reason, Run, RunState
+from agent.runtable.runs import concurrency, gates, items, lifecycle, past, replays, requests
+from agent.runtable.runs.lifecycle import FinishedRun
 from agent.runtable.table import Table
+from agent.runtable.ticks import awaited_ticks
 
 FIRED_MAX: Final = 1000  # deadlines per AdvanceTime; the rest fires with the next one (P12)
 

@@ -17,7 +17,7 @@ import msgspec
 
 from agent.runtable import commands as c
 from agent.runtable import levels
-from agent.runtable.replay_rows import ReplayJob
+from agent.runtable.rows.replay_rows import ReplayJob
 
 AnyCommand = (
     c.Found

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import msgspec
 
-from agent.runtable.agent_rows import Agent, LeaseTerms
-from agent.runtable.audit import ITSELF, By
-from agent.runtable.base_row import FrozenRow
-from agent.runtable.catalog_rows import Job, JobResources, Namespace, Plugin, Secret, Token
-from agent.runtable.gate_rows import GatePlan
-from agent.runtable.model import (
+from agent.runtable.rows.agent_rows import Agent, LeaseTerms
+from agent.runtable.rows.audit import ITSELF, By
+from agent.runtable.rows.base_row import FrozenRow
+from agent.runtable.rows.catalog_rows import Job, JobResources, Namespace, Plugin, Secret, Token
+from agent.runtable.rows.gate_rows import GatePlan
+from agent.runtable.rows.model import (
     Count,
     FinishedRow,
     InstancePlan,
@@ -25,9 +25,9 @@ from agent.runtable.model import (
     Reason,
     RunState,
 )
-from agent.runtable.notification_rows import NotificationRule
-from agent.runtable.replay_rows import ReplayPlan
-from agent.runtable.schedule_rows import Missed, ScheduleTerms
+from agent.runtable.rows.notification_rows import NotificationRule
+from agent.runtable.rows.replay_rows import ReplayPlan
+from agent.runtable.rows.schedule_rows import Missed, ScheduleTerms
 
 
 class Command(msgspec.Struct, array_like=True, frozen=True, tag=True, gc=False):

@@ -7,12 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from agent.runtable import concurrency, notification_delivery, past, schedule_ticks
-from agent.runtable.audit import AUDIT_MAX
-from agent.runtable.deadlines import SPARE
-from agent.runtable.gate_rows import GateKind, GatePlan, GateState
-from agent.runtable.gates import verdict
-from agent.runtable.model import (
+from agent.runtable.indexes.deadlines import SPARE
+from agent.runtable.indexes.ready_queue import need_of
+from agent.runtable.indexes.replay_index import Replaying
+from agent.runtable.notify import notification_delivery
+from agent.runtable.rows.audit import AUDIT_MAX
+from agent.runtable.rows.gate_rows import GateKind, GatePlan, GateState
+from agent.runtable.rows.model import (
     INSTANCE_FINAL,
     WAITED_KEPT,
     Attempt,
@@ -26,14 +27,15 @@ from agent.runtable.model import (
     RunState,
     TableImage,
 )
-from agent.runtable.notification_rows import EventState
-from agent.runtable.places import Places
-from agent.runtable.ready_queue import need_of
-from agent.runtable.replay_index import Replaying
-from agent.runtable.replay_rows import PARALLEL_MAX, Replay
-from agent.runtable.replay_ticks import key_of
-from agent.runtable.replays import ACTIVE_MAX, KEPT_MAX
+from agent.runtable.rows.notification_rows import EventState
+from agent.runtable.rows.replay_rows import PARALLEL_MAX, Replay
+from agent.runtable.runs import concurrency, past
+from agent.runtable.runs.gates import verdict
+from agent.runtable.runs.places import Places
+from agent.runtable.runs.replays import ACTIVE_MAX, KEPT_MAX
 from agent.runtable.table import Table
+from agent.runtable.ticks import schedule_ticks
+from agent.runtable.ticks.replay_ticks import key_of
 
 OPEN_STATES = frozenset({InstanceState.SCHEDULED, InstanceState.RUNNING, InstanceState.UNKNOWN})
 

@@ -20,7 +20,7 @@ from typing import Any, Final, get_args, get_origin
 
 import msgspec
 
-from agent.runtable.model import TableImage
+from agent.runtable.rows.model import TableImage
 
 PIECE_BYTES: Final = 64 * 1024
 _RECORD: Final = struct.Struct("<IB")

@@ -12,16 +12,21 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from agent.runtable.agent_rows import Agent
-from agent.runtable.base_row import Row
-from agent.runtable.catalog_rows import JobResources
-from agent.runtable.change_list import ChangeList
-from agent.runtable.concurrency_index import ConcurrencySlots
-from agent.runtable.deadlines import Deadlines
-from agent.runtable.gate_index import Awaiting
-from agent.runtable.job_graph import JobGraph
-from agent.runtable.listing import Listing
-from agent.runtable.model import (
+from agent.runtable.indexes.change_list import ChangeList
+from agent.runtable.indexes.concurrency_index import ConcurrencySlots
+from agent.runtable.indexes.deadlines import Deadlines
+from agent.runtable.indexes.gate_index import Awaiting
+from agent.runtable.indexes.job_graph import JobGraph
+from agent.runtable.indexes.listing import Listing
+from agent.runtable.indexes.past_index import PastTicks
+from agent.runtable.indexes.pool_index import Taken
+from agent.runtable.indexes.ready_queue import Waiting, need_of
+from agent.runtable.indexes.replay_index import Replaying
+from agent.runtable.indexes.schedule_index import ScheduleChanges
+from agent.runtable.rows.agent_rows import Agent
+from agent.runtable.rows.base_row import Row
+from agent.runtable.rows.catalog_rows import JobResources
+from agent.runtable.rows.model import (
     EARLIER_MAX,
     Attempt,
     FinishedRow,
@@ -32,14 +37,9 @@ from agent.runtable.model import (
     TableImage,
     tick_key,
 )
-from agent.runtable.notification_rows import Endpoint, Event
-from agent.runtable.past_index import PastTicks
-from agent.runtable.pool_index import Taken
-from agent.runtable.ready_queue import Waiting, need_of
-from agent.runtable.replay_index import Replaying
-from agent.runtable.replay_rows import Replay
-from agent.runtable.schedule_index import ScheduleChanges
-from agent.runtable.schedule_rows import Schedule, shared
+from agent.runtable.rows.notification_rows import Endpoint, Event
+from agent.runtable.rows.replay_rows import Replay
+from agent.runtable.rows.schedule_rows import Schedule, shared
 from agent.runtable.snapshot import Image, ImageReader
 
 _encoder: Final = msgspec.msgpack.Encoder()

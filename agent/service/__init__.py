@@ -7,30 +7,30 @@ Everything that a run needs is checked and stored before the run is proposed, so
 from __future__ import annotations
 
 from agent.jobspec.job_blob import JobBlob
+from agent.service.actions.period_clears import PeriodClears
+from agent.service.actions.repairs import Repairs
+from agent.service.actions.run_actions import RunActions
+from agent.service.actions.run_plans import RunPlans
 from agent.service.agents import Agents
-from agent.service.catalog import Catalog
+from agent.service.board.job_board import JobBoard
+from agent.service.board.job_grid import JobGrids
+from agent.service.board.job_search import JobSearch
+from agent.service.board.overview import Overviews
 from agent.service.context import Accepted, Caller, Context, JobFile, RunRequest
-from agent.service.graph import Graphs
-from agent.service.job_board import JobBoard
-from agent.service.job_grid import JobGrids
-from agent.service.job_plans import JobPlans
-from agent.service.job_search import JobSearch
+from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.graph import Graphs
+from agent.service.jobs.job_plans import JobPlans
+from agent.service.jobs.schedules import Schedules
 from agent.service.notifications import Notifications
-from agent.service.overview import Overviews
-from agent.service.period_clears import PeriodClears
 from agent.service.pipelines import Pipelines
 from agent.service.pools import Pools
 from agent.service.queries import Page, Queries
-from agent.service.repairs import Repairs
-from agent.service.replay_request import ReplayRequest
-from agent.service.replays import Replays
-from agent.service.run_actions import RunActions
-from agent.service.run_plans import RunPlans
-from agent.service.runs import Runs
-from agent.service.scheduled_runs import ScheduledRuns
-from agent.service.schedules import Schedules
+from agent.service.submit.replay_request import ReplayRequest
+from agent.service.submit.replays import Replays
+from agent.service.submit.runs import Runs
+from agent.service.submit.scheduled_runs import ScheduledRuns
+from agent.service.submit.tick_alerts import TickAlerts
 from agent.service.tests import Tests
-from agent.service.tick_alerts import TickAlerts
 from agent.service.tokens import Tokens
 
 __all__ = ["Accepted", "Caller", "Context", "JobBlob", "JobFile", "Page", "ReplayRequest", "RunRequest", "Service"]

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 
 from agent.errors import Refusal
 from agent.runtable import commands as c
-from agent.runtable.agent_rows import Agent, LeaseTerms
-from agent.runtable.model import Limits
+from agent.runtable.rows.agent_rows import Agent, LeaseTerms
+from agent.runtable.rows.model import Limits
 from agent.service.context import Accepted, Caller, Context, not_found
 
 

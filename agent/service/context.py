@@ -15,15 +15,15 @@ from typing import Final
 from agent.errors import Refusal
 from agent.jobspec.errors import Problem
 from agent.jobspec.given import GivenResult
-from agent.jobspec.window import Interval
+from agent.jobspec.timing.window import Interval
 from agent.jobspec.yaml_document import nearest
 from agent.rendering.renderer import Renderer
 from agent.replication.replica import Replica
 from agent.runtable import codec, levels
 from agent.runtable.apply import REFUSALS, Applied
-from agent.runtable.audit import By
-from agent.runtable.catalog_rows import Role
-from agent.runtable.model import Origin, Run
+from agent.runtable.rows.audit import By
+from agent.runtable.rows.catalog_rows import Role
+from agent.runtable.rows.model import Origin, Run
 from agent.security.keyring import Keyring
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobMissing

@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final
 
-from agent.jobspec import notifications
-from agent.jobspec.notifications import NotificationTarget
+from agent.jobspec.render import notifications
+from agent.jobspec.render.notifications import NotificationTarget
 from agent.leader.mail_client import MailServer
 from agent.rendering.renderer import SecretUnread
 from agent.security.keyring import SecretError

@@ -10,15 +10,15 @@ from typing import Final
 from msgspec.structs import replace
 
 from agent.errors import Refusal
-from agent.jobspec import notifications
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.notifications import NotificationTarget
+from agent.jobspec.render import notifications
+from agent.jobspec.render.notifications import NotificationTarget
 from agent.jobspec.tick_deadlines import deadline_of
 from agent.runtable import commands as c
 from agent.runtable import levels
-from agent.runtable.model import Run, RunState, TableImage
-from agent.runtable.notification_delivery import as_seen
-from agent.runtable.notification_rows import Event, EventKind, NotificationRule
+from agent.runtable.notify.notification_delivery import as_seen
+from agent.runtable.rows.model import Run, RunState, TableImage
+from agent.runtable.rows.notification_rows import Event, EventKind, NotificationRule
 from agent.service.context import Accepted, Caller, Context
 from agent.store.errors import HistoryError
 from agent.store.history import RunFilter

@@ -14,19 +14,19 @@ from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS
-from agent.runtable.dependencies import JobKey, in_order, reached
-from agent.runtable.gate_rows import GateKind
-from agent.runtable.model import RUN_FINAL, Run, RunState
-from agent.runtable.submission import PIPELINE_RUNS_MAX
-from agent.service.catalog import Catalog
+from agent.runtable.handlers.submission import PIPELINE_RUNS_MAX
+from agent.runtable.indexes.dependencies import JobKey, in_order, reached
+from agent.runtable.rows.gate_rows import GateKind
+from agent.runtable.rows.model import RUN_FINAL, Run, RunState
+from agent.service.actions.retry_selection import nothing_to_retry, to_retry, with_companions
+from agent.service.actions.run_actions import RunActions
 from agent.service.context import Caller, Context, RunRequest, naming_job, new_id, refuse_large
-from agent.service.dependencies import relative_name
-from agent.service.gates import run_gates
-from agent.service.job_validation import Scope as NamespaceScope
+from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.dependencies import relative_name
+from agent.service.jobs.job_validation import Scope as NamespaceScope
 from agent.service.queries import CANDIDATES_MAX, Queries
-from agent.service.retry_selection import nothing_to_retry, to_retry, with_companions
-from agent.service.run_actions import RunActions
-from agent.service.runs import Prepared, Runs, check_request, request_key, this_second
+from agent.service.submit.gates import run_gates
+from agent.service.submit.runs import Prepared, Runs, check_request, request_key, this_second
 from agent.util.ids import PIPELINE
 from agent.util.timestamps import milliseconds
 

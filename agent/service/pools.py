@@ -9,8 +9,8 @@ from typing import Final
 from agent.errors import Refusal
 from agent.jobspec.yaml_document import nearest
 from agent.runtable import commands as c
-from agent.runtable.catalog_rows import PoolSize, Project
-from agent.runtable.statistics import waiting_for_pools
+from agent.runtable.rows.catalog_rows import PoolSize, Project
+from agent.runtable.views.statistics import waiting_for_pools
 from agent.service.context import Accepted, Caller, Context, not_found
 
 NAME_CHARACTERS_MAX: Final = 220

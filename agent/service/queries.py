@@ -12,18 +12,18 @@ from typing import Any, Final
 
 from agent.errors import Refusal
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.files.params import Value
 from agent.jobspec.intervals import interval_of
-from agent.jobspec.params import Value
 from agent.jobspec.task_outputs import decode_outputs
-from agent.jobspec.window import Interval
+from agent.jobspec.timing.window import Interval
 from agent.jobspec.yaml_document import nearest
 from agent.runtable import commands as c
-from agent.runtable.explain import Explanation, Unproven, explain
-from agent.runtable.explain_gates import GateExplanation, explain_gates
-from agent.runtable.gate_rows import GateKind
-from agent.runtable.listing import Key, key_of
-from agent.runtable.model import WAITED_KEPT, Attempt, AttemptState, FinishedRow, Instance, Origin, Run, RunState
-from agent.runtable.replay_rows import Replay
+from agent.runtable.indexes.listing import Key, key_of
+from agent.runtable.rows.gate_rows import GateKind
+from agent.runtable.rows.model import WAITED_KEPT, Attempt, AttemptState, FinishedRow, Instance, Origin, Run, RunState
+from agent.runtable.rows.replay_rows import Replay
+from agent.runtable.views.explain import Explanation, Unproven, explain
+from agent.runtable.views.explain_gates import GateExplanation, explain_gates
 from agent.service.context import Context, not_found
 from agent.service.run_diff import SPEC, Side, compare, log_of, rendered_of
 from agent.store.errors import BlobError, HistoryError, LogsError

@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.job_dump import dump_job
-from agent.runtable.model import Run
+from agent.jobspec.files.job_dump import dump_job
+from agent.runtable.rows.model import Run
 
 DIFF_LINES_MAX: Final = 2000
 TEXT_CHARACTERS_MAX: Final = 512 * 1024  # longer texts are not compared line by line, which could take too long (P12)

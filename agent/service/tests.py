@@ -11,8 +11,8 @@ from typing import Final
 
 from agent.errors import Refusal
 from agent.runtable import commands as c
-from agent.service.catalog import check_name
 from agent.service.context import Accepted, Caller, Context, new_id
+from agent.service.jobs.catalog import check_name
 
 log = logging.getLogger(__name__)
 

@@ -15,7 +15,7 @@ from typing import Final
 
 from agent.errors import Refusal
 from agent.runtable import commands as c
-from agent.runtable.catalog_rows import Role, Token
+from agent.runtable.rows.catalog_rows import Role, Token
 from agent.service.context import Accepted, Caller, Context, not_found
 
 PREFIX: Final = "prime_"  # lets people and secret scanners recognise a token

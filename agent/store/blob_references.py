@@ -9,7 +9,7 @@ import msgspec
 
 from agent.jobspec import bundle as bundles
 from agent.jobspec.job_blob import JobBlob
-from agent.runtable.model import Run
+from agent.runtable.rows.model import Run
 from agent.store.finished_blobs import Root
 
 

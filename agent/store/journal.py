@@ -24,7 +24,7 @@ from crc32c import crc32c
 
 from agent.store.errors import AlreadyJournaled, JournalDamaged, JournalError, JournalFull
 from agent.util.files import sync_directory
-from consensus.filesystem import Closeable
+from consensus.disk.filesystem import Closeable
 
 SCHEMA_VERSION: Final = 1
 APPLICATION_ID: Final = 0x70726D6A  # "prmj"

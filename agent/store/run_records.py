@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from agent.runtable.lifecycle import FinishedRun
-from agent.runtable.model import Run
+from agent.runtable.rows.model import Run
+from agent.runtable.runs.lifecycle import FinishedRun
 from agent.runtable.table import unpack_run
 from agent.store import history
 from agent.store.errors import HistoryError

@@ -7,8 +7,8 @@ from typing import Final
 
 from agent.jobspec.given import item_number
 from agent.jobspec.yaml_document import MappingNode, Node, Scalar, Sequence, is_null
-from agent.runtable.model import RunState
-from agent.runtable.notification_rows import EventKind
+from agent.runtable.rows.model import RunState
+from agent.runtable.rows.notification_rows import EventKind
 from agent.testing.case import HTTP, Case, Expectation
 from agent.testing.comparison import Comparison, Difference
 from agent.testing.job_index import JobIndex

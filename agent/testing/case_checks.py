@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from agent.jobspec import params
 from agent.jobspec.bundle import Place, with_upper_case
 from agent.jobspec.errors import PluginError, Problem, SpecError
+from agent.jobspec.files import params
 from agent.jobspec.yaml_document import MappingNode, Node, Scalar, Sequence, closest, nearest, shorten
 from agent.project.offline_checks import names_of_config
 from agent.testing.case import HTTP, Address, Case, World, address_of

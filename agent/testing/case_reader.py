@@ -9,8 +9,8 @@ from datetime import MAXYEAR, MINYEAR, UTC, datetime
 from typing import Final
 
 from agent.jobspec.errors import Position, Problem
-from agent.jobspec.job import JOB_NAME
-from agent.jobspec.node_reader import Reader, Reading
+from agent.jobspec.files.job import JOB_NAME
+from agent.jobspec.files.node_reader import Reader, Reading
 from agent.jobspec.yaml_document import (
     Entry,
     MappingNode,

@@ -12,7 +12,7 @@ from typing import Final
 
 from agent.errors import PrimeError
 from agent.jobspec.errors import SpecError, has_errors
-from agent.jobspec.plugin import BUILTIN, parse_plugin
+from agent.jobspec.files.plugin import BUILTIN, parse_plugin
 from agent.project.folder import ASSETS, JOB_FILE, PARENT_FILE, PLUGINS, PROJECT_FILE, Folder, load_folder
 from agent.project.offline_checks import plugins_named
 from agent.testing.case import Case, Scope

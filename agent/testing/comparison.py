@@ -20,8 +20,8 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any, Final, TypeGuard
 
-from agent.jobspec import duration
 from agent.jobspec.errors import Position
+from agent.jobspec.timing import duration
 from agent.jobspec.yaml_document import MappingNode, Node, Scalar, Sequence, is_null, nearest
 from agent.testing.case import in_folder
 

@@ -10,21 +10,21 @@ from datetime import timedelta
 from functools import cached_property
 from typing import Final
 
-from agent.jobspec import params
 from agent.jobspec.bundle import Bundle, before, plan, with_upper_case
-from agent.jobspec.compile import Compiled, compile_instance
 from agent.jobspec.errors import Problem, SpecError
-from agent.jobspec.for_each import items_of
+from agent.jobspec.files import params
 from agent.jobspec.given import item_number
 from agent.jobspec.intervals import interval_of
 from agent.jobspec.job_checks import relocate
-from agent.jobspec.resources import Resources, run_resources
-from agent.jobspec.template_context import rfc3339
+from agent.jobspec.render.compile import Compiled, compile_instance
+from agent.jobspec.render.for_each import items_of
+from agent.jobspec.render.resources import Resources, run_resources
+from agent.jobspec.render.template_context import rfc3339
 from agent.jobspec.template_lookups import Masked, TaskOutputs
 from agent.jobspec.ticks import awaited_ticks, next_tick
 from agent.jobspec.yaml_document import MappingNode, Node, Sequence
 from agent.project.offline_checks import bundle_of
-from agent.runtable.gates import TICKS_MAX
+from agent.runtable.runs.gates import TICKS_MAX
 from agent.testing.case import Address, Case, Expectation, Result, advised, in_folder, with_texts
 from agent.testing.comparison import written
 from agent.testing.job_index import IndexedJob, JobIndex

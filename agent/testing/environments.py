@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from agent.jobspec.errors import Problem
-from agent.jobspec.node_reader import Reader, Reading
+from agent.jobspec.files.node_reader import Reader, Reading
 from agent.jobspec.yaml_document import Problems, compose
 from agent.project.folder import Folder
 from agent.testing.case import Case, Secret

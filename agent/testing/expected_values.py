@@ -16,8 +16,8 @@ from agent.jobspec.yaml_document import (
     nearest,
     shorten,
 )
-from agent.runtable.model import INSTANCE_FINAL, RUN_FINAL, Reason
-from agent.runtable.notification_rows import EventKind
+from agent.runtable.rows.model import INSTANCE_FINAL, RUN_FINAL, Reason
+from agent.runtable.rows.notification_rows import EventKind
 from agent.testing.comparison import NUMBER, OPERATORS, TIME, on_scale
 
 Check = Callable[[Node, str, Problems], None]

@@ -11,12 +11,12 @@ from typing import Final
 
 from agent.jobspec.bundle import Planned, plan
 from agent.jobspec.errors import Position, SpecError, has_errors
+from agent.jobspec.files.job import parse_job
 from agent.jobspec.given import item_number
-from agent.jobspec.job import parse_job
 from agent.jobspec.jobspec import JobSpec
 from agent.project.folder import JOB_FILE, Folder, FolderJob
 from agent.project.offline_checks import bundle_of, graph_of, resources_of_job
-from agent.runtable.job_graph import JobGraph
+from agent.runtable.indexes.job_graph import JobGraph
 
 _NAME: Final = re.compile(r"""^name:[ \t]*(?:"([^"\n]*)"|'([^'\n]*)'|([^\s#"']+))[ \t]*(?:#.*)?$""", re.MULTILINE)
 FOLLOWED_MAX: Final = 100  # jobs that run after each other, followed to the one with a timetable

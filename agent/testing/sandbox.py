@@ -13,7 +13,7 @@ from agent.client import Client, path
 from agent.errors import PrimeError
 from agent.project.folder import Folder
 from agent.project.requests import job_body, project_body
-from agent.runtable.dependencies import JobKey, reached
+from agent.runtable.indexes.dependencies import JobKey, reached
 from agent.testing.case import FILE, HTTP, Address, Case, Given, Result, Scope, Secret, World, in_folder, with_texts
 from agent.testing.job_index import IndexedJob, JobIndex
 

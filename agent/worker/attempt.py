@@ -13,7 +13,7 @@ import msgspec
 from agent.rendering.renderer import SealedSecrets
 from agent.runtable import commands as c
 from agent.runtable import levels
-from agent.runtable.model import Reason
+from agent.runtable.rows.model import Reason
 from agent.runtable.table import Table
 from agent.store.blobs import name_of
 from agent.store.journal import JournalEntry

@@ -17,7 +17,7 @@ from agent.leases.interface import Guarded, LeaseGuard
 from agent.leases.watchdog import fenceable, how_to_end
 from agent.replication.replica import Replica
 from agent.runtable import levels
-from agent.runtable.model import Attempt, AttemptState, Reason
+from agent.runtable.rows.model import Attempt, AttemptState, Reason
 from agent.store.journal import JournalEntry
 from agent.worker.attempt import EndNote, Intent, LocalAttempt, StartNote
 from agent.worker.attempt_records import AttemptRecords

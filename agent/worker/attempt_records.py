@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from agent.errors import AgentStopped
-from agent.runtable.model import Reason
+from agent.runtable.rows.model import Reason
 from agent.store.errors import JournalError
 from agent.store.journal import Journal, JournalEntry
 from agent.worker.attempt import EndNote, Intent, LocalAttempt, StartNote

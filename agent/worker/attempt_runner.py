@@ -23,7 +23,7 @@ from agent.jobspec.errors import PluginError, SpecError
 from agent.leases.interface import FOREVER, LeaseGuard
 from agent.rendering.task_outputs import outputs_of_run
 from agent.replication.replica import Replica
-from agent.runtable.model import Reason
+from agent.runtable.rows.model import Reason
 from agent.store.errors import BlobDamaged, BlobMissing, StoreError, is_full
 from agent.store.journal import JournalEntry
 from agent.store.logs import LogStore

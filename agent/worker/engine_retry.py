@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final, TypeVar
 
-from agent.runtable.explain import Unproven
+from agent.runtable.views.explain import Unproven
 from agent.util.ids import AttemptKey
 from executors.errors import ExecutorError, Unsettled
 

@@ -19,7 +19,7 @@ import msgspec
 from agent.errors import Refusal
 from agent.leases.interface import LeaseGuard
 from agent.replication.replica import Replica
-from agent.runtable.model import Run
+from agent.runtable.rows.model import Run
 from agent.store.errors import StoreError
 from agent.store.history import RunFilter
 from agent.store.journal import Journal

@@ -16,17 +16,17 @@ from typing import Final, NoReturn
 import msgspec
 
 from agent.jobspec.bundle import Bundle, executor_of, spec_of
-from agent.jobspec.compile import Compiled, spec_file
 from agent.jobspec.errors import PluginError, Problem, SecretsNeeded, SpecError
 from agent.jobspec.given import result_of, results_of
 from agent.jobspec.jobspec import KubernetesSpec
-from agent.jobspec.launch import Launch, instance_environment, launch
 from agent.jobspec.quantity import cores, size_bytes
+from agent.jobspec.render.compile import Compiled, spec_file
+from agent.jobspec.render.launch import Launch, instance_environment, launch
 from agent.rendering.external_secrets import ExternalSecret
 from agent.rendering.renderer import Renderer, SealedSecrets
 from agent.rendering.task_outputs import InstanceOutputs
-from agent.runtable.lifecycle import TEARDOWN_MS
-from agent.runtable.model import Run
+from agent.runtable.rows.model import Run
+from agent.runtable.runs.lifecycle import TEARDOWN_MS
 from agent.runtable.table import Table
 from agent.security.keyring import SecretError
 from agent.store.errors import StoreError

@@ -26,7 +26,7 @@ from agent.leases.interface import LeaseGuard
 from agent.rendering.renderer import Renderer
 from agent.rendering.task_outputs import outputs_of_run
 from agent.replication.replica import Replica
-from agent.runtable.model import Attempt, Instance, InstanceKind, Run
+from agent.runtable.rows.model import Attempt, Instance, InstanceKind, Run
 from agent.store.errors import JournalFull, LogsError
 from agent.store.journal import Journal
 from agent.store.logs import LogStore

@@ -10,9 +10,9 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-from agent.jobspec.compile import Compiled
-from agent.jobspec.launch import SCRIPT_FILE
 from agent.jobspec.limits import leaves_folder
+from agent.jobspec.render.compile import Compiled
+from agent.jobspec.render.launch import SCRIPT_FILE
 from agent.util.files import write_all
 
 log = logging.getLogger(__name__)

@@ -17,10 +17,10 @@ import msgspec
 
 from agent.replication.driver import Driver
 from agent.replication.peers import Peers
-from consensus.durable_log import DurableLog
+from consensus.disk.durable_log import DurableLog
+from consensus.disk.wal_identity import Identity
 from consensus.messages import ConfState, Entry, HardState, SnapshotMeta
 from consensus.ready import Role
-from consensus.wal_identity import Identity
 from scripts.bench_consensus.measure import COMMAND_BYTES, load_of, resident_mb
 from scripts.bench_consensus.prime_state import LargeTable, Probe, Seen
 from scripts.bench_consensus.processes import MemberConfig, member_config, say

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from agent.replication.peers import Peers
-from agent.runtable.model import (
+from agent.runtable.rows.model import (
     Attempt,
     AttemptState,
     FinishedRow,

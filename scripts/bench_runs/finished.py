@@ -11,14 +11,14 @@ from typing import Final
 from msgspec.structs import replace
 
 from agent.runtable.apply import apply as apply_command
-from agent.runtable.model import Request
+from agent.runtable.rows.model import Request
 from agent.runtable.table import Table, pack_run
 from agent.store.history import History
 from agent.store.identity import load_identity
 from agent.store.run_records import run_of
-from consensus.durable_log import DurableLog
+from consensus.disk.durable_log import DurableLog
+from consensus.disk.wal_identity import Identity as NodeIdentity
 from consensus.messages import Entry, EntryKind, HardState, SnapshotMeta
-from consensus.wal_identity import Identity as NodeIdentity
 from scripts.bench_runs.measure import SETTLE_S
 from scripts.bench_runs.prime import Prime
 from scripts.bench_runs.system import SHORT, memory_mib

@@ -20,11 +20,11 @@ from aiohttp.test_utils import TestClient, TestServer
 from agent.api.access_policy import Access
 from agent.api.app import build_app
 from agent.api.context import ApiContext
-from agent.api.http_server import Runner
-from agent.api.log_location import missing
-from agent.api.logs import nothing_more_comes
 from agent.api.metrics import Metrics
 from agent.api.remote_logs import RemoteLogs
+from agent.api.routes.log_location import missing
+from agent.api.routes.logs import nothing_more_comes
+from agent.api.server.http_server import Runner
 from agent.api.task_callback import build_callback_app
 from agent.api.wait_reasons import Waits
 from agent.cluster.gossip import GossipService
@@ -38,7 +38,7 @@ from agent.replication.peers import Peers
 from agent.replication.replica import Replica, found
 from agent.runtable import commands as c
 from agent.runtable import levels
-from agent.runtable.agent_rows import Agent
+from agent.runtable.rows.agent_rows import Agent
 from agent.security.keyring import Keyring
 from agent.service import Context, Service
 from agent.store.blobs import BlobStore
@@ -47,8 +47,8 @@ from agent.store.journal import Journal
 from agent.store.logs import LogStore
 from agent.store.mirror import MirrorStatus
 from agent.worker.worker import Settings, Worker
-from consensus.durable_log import DurableLog
-from consensus.wal_identity import Identity
+from consensus.disk.durable_log import DurableLog
+from consensus.disk.wal_identity import Identity
 from executors.given import GivenExecutor
 from executors.mock import MockEngine, MockExecutor
 from executors.procfs import boottime_s

@@ -18,7 +18,7 @@ from agent.api.remote_logs import OutputSelection, Part, ReadLog, RemoteLogs
 from agent.cluster.rpc import Sender
 from agent.errors import Refusal
 from agent.runtable import commands as c
-from agent.runtable.agent_rows import Agent
+from agent.runtable.rows.agent_rows import Agent
 from agent.store.errors import LogsError
 from agent.store.logs import LogStore
 from executors.base import LogLine, Stream

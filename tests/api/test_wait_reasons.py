@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from agent.api import wait_reasons as module
 from agent.api.wait_reasons import Waits
 from agent.runtable import commands as c
-from agent.runtable.model import Run
+from agent.runtable.rows.model import Run
 from agent.worker.engine_retry import UNPROVEN
 from executors.mock import MockExecutor
 from tests.api import harness

@@ -25,11 +25,11 @@ from agent.errors import ConfigError
 from agent.leader.dispatcher import lead
 from agent.runtable import commands as c
 from agent.runtable import invariants
-from agent.runtable.agent_rows import LeaseTerms
-from agent.runtable.explain import explain
-from agent.runtable.model import InstanceState, OnAgentLost
-from agent.runtable.planner import plan
+from agent.runtable.assignment.planner import plan
+from agent.runtable.rows.agent_rows import LeaseTerms
+from agent.runtable.rows.model import InstanceState, OnAgentLost
 from agent.runtable.table import Table
+from agent.runtable.views.explain import explain
 from agent.security.key_file import KeyFileError
 from agent.security.keyring import Keyring
 from agent.service.tokens import digest_of, new_token
@@ -39,9 +39,9 @@ from agent.store.history import START, History
 from agent.store.identity import load_identity
 from agent.store.journal import Journal
 from agent.worker.attempt import EndNote, Intent, StartNote
-from consensus.durable_log import DurableLog
+from consensus.disk.durable_log import DurableLog
+from consensus.disk.wal_identity import Identity as NodeIdentity
 from consensus.errors import LogError, LogLocked
-from consensus.wal_identity import Identity as NodeIdentity
 from tests.api.harness import in_loop, job_yaml
 from tests.api.harness import prime as agent_in_loop
 from tests.cluster.left_behind import NOW_MS, Left, left_behind

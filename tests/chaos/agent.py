@@ -28,8 +28,8 @@ from agent.leases.manager import Leases
 from agent.rendering.renderer import Renderer
 from agent.replication import replica as replica_module
 from agent.replication.peers import Peers
-from agent.runtable.agent_rows import Agent
-from agent.runtable.model import Run
+from agent.runtable.rows.agent_rows import Agent
+from agent.runtable.rows.model import Run
 from agent.security.keyring import Keyring
 from agent.service import Context, Service
 from agent.worker import cleanup as cleanup_module

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from agent.runtable import codec
 from agent.runtable import commands as c
-from agent.runtable.model import RunState
-from agent.runtable.notification_rows import Event, EventKind
+from agent.runtable.rows.model import RunState
+from agent.runtable.rows.notification_rows import Event, EventKind
 from agent.runtable.table import Table
 from tests.chaos.machine import Step
 from tests.simulator.invariants import Violation

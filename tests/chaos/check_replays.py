@@ -8,8 +8,8 @@ from typing import Final
 
 from agent.runtable import codec
 from agent.runtable import commands as c
-from agent.runtable.model import RUN_FINAL, RunState, tick_key
-from agent.runtable.replay_rows import Replay, ReplayState, Reprocess
+from agent.runtable.rows.model import RUN_FINAL, RunState, tick_key
+from agent.runtable.rows.replay_rows import Replay, ReplayState, Reprocess
 from agent.runtable.table import Table
 from tests.chaos.check_waits import Tick, TickState
 from tests.chaos.jobs import HOUR_MS, PROJECT, SOURCE

@@ -11,12 +11,12 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from agent.jobspec.template_context import rfc3339
+from agent.jobspec.render.template_context import rfc3339
 from agent.runtable import codec
 from agent.runtable import commands as c
-from agent.runtable.agent_rows import Agent
-from agent.runtable.gate_rows import Gate, GateKind, GateState, TriggerRule
-from agent.runtable.model import Instance, InstanceState, Origin, Overlap, Run, RunState
+from agent.runtable.rows.agent_rows import Agent
+from agent.runtable.rows.gate_rows import Gate, GateKind, GateState, TriggerRule
+from agent.runtable.rows.model import Instance, InstanceState, Origin, Overlap, Run, RunState
 from agent.runtable.table import Table
 from tests.chaos.machine import Step
 from tests.simulator.invariants import Violation

@@ -10,7 +10,7 @@ from agent.replication.replica import REPEATABLE
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied
-from agent.runtable.model import Origin, RunState, tick_key
+from agent.runtable.rows.model import Origin, RunState, tick_key
 from agent.runtable.table import Table
 from consensus.messages import Entry, EntryKind
 from tests.chaos.check_notifications import NotificationChecks

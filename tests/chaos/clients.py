@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from agent.errors import PrimeError
 from agent.runtable import codec
 from agent.runtable import commands as c
-from agent.runtable.gate_rows import GateKind, GatePlan
-from agent.runtable.model import InstanceKind, InstancePlan, OnAgentLost, Origin, RetryPolicy
+from agent.runtable.rows.gate_rows import GateKind, GatePlan
+from agent.runtable.rows.model import InstanceKind, InstancePlan, OnAgentLost, Origin, RetryPolicy
 from tests.chaos.cluster import ChaosCluster, Host
 from tests.chaos.jobs import PROJECT
 from tests.chaos.pods import KIND

@@ -12,10 +12,10 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Final, cast
 
-from agent.runtable.agent_rows import Agent, Leases
-from agent.runtable.catalog_rows import Project
 from agent.runtable.levels import NEWEST
-from agent.runtable.model import Run, TableImage
+from agent.runtable.rows.agent_rows import Agent, Leases
+from agent.runtable.rows.catalog_rows import Project
+from agent.runtable.rows.model import Run, TableImage
 from agent.runtable.table import Table
 from consensus.configuration import decode
 from consensus.messages import ConfState, EntryKind, HardState, Snapshot, SnapshotMeta

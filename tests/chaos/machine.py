@@ -9,7 +9,7 @@ from typing import Final, Protocol
 
 from agent.runtable import invariants
 from agent.runtable.apply import Applied, apply
-from agent.runtable.model import Run
+from agent.runtable.rows.model import Run
 from agent.runtable.table import Table, unpack_run
 from consensus.messages import Entry, EntryKind
 

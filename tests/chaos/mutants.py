@@ -22,12 +22,14 @@ from agent.leader.replay_scheduler import ticks_after
 from agent.leader.webhook_client import DeliveryResult, WebhookClient
 from agent.leases.manager import Leases
 from agent.runtable import commands as c
-from agent.runtable import concurrency, gates, planner, pools, replays, submission
-from agent.runtable.agent_rows import LeaseTerms
-from agent.runtable.gate_rows import TriggerRule
-from agent.runtable.notification_rows import Event
+from agent.runtable.assignment import planner, pools
+from agent.runtable.handlers import submission
+from agent.runtable.rows.agent_rows import LeaseTerms
+from agent.runtable.rows.gate_rows import TriggerRule
+from agent.runtable.rows.notification_rows import Event
+from agent.runtable.runs import concurrency, gates, replays
+from agent.runtable.runs.trigger_rules import decide
 from agent.runtable.table import Table
-from agent.runtable.trigger_rules import decide
 from agent.worker.attempt import LocalAttempt
 from agent.worker.attempt_finder import AttemptFinder
 from agent.worker.orphans import OrphanCleaner

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Final
 
-from agent.runtable.agent_rows import LeaseTerms
+from agent.runtable.rows.agent_rows import LeaseTerms
 from tests.simulator.plan import SCHEDULED, Event, Fault, Limits, Plan
 
 ELECTION_TICKS: Final = 6  # as `agent.replication.driver` has it

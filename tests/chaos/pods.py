@@ -13,7 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from agent.runtable.model import Attempt
+from agent.runtable.rows.model import Attempt
 from executors.base import AttemptSpec, Outcome, Started
 from tests.chaos.engine import Engine, SimulatedExecutor, Work, World
 from tests.chaos.loop import SimulatedLoop

@@ -13,7 +13,8 @@ from unittest.mock import patch
 
 from agent import outbound_http
 from agent.cluster import gossip
-from agent.runtable import invariants, notification_delivery
+from agent.runtable import invariants
+from agent.runtable.notify import notification_delivery
 from agent.runtable.table import Table
 from agent.service import context
 from tests.chaos import check_progress

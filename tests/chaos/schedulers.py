@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
 from agent.runtable import commands as c
-from agent.runtable.audit import By
+from agent.runtable.rows.audit import By
 from agent.service import Service
-from agent.service.schedule_terms import terms_of
+from agent.service.jobs.schedule_terms import terms_of
 from tests.chaos.cluster import ChaosCluster
 from tests.chaos.jobs import PROJECT, SCHEDULED, scheduled
 from tests.chaos.requests import Answer, Asking, Request

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from agent.runtable.lifecycle import FinishedRun
-from agent.runtable.model import Run
+from agent.runtable.rows.model import Run
+from agent.runtable.runs.lifecycle import FinishedRun
 from agent.store.blobs import name_of
 from agent.store.errors import BlobMissing
 from agent.store.history import START, HistoryRow, Position

@@ -9,8 +9,8 @@ from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from agent.runtable.model import Origin, tick_key
-from agent.runtable.replay_rows import Reprocess
+from agent.runtable.rows.model import Origin, tick_key
+from agent.runtable.rows.replay_rows import Reprocess
 from agent.service import Caller, ReplayRequest, RunRequest, Service
 from agent.service.pipelines import Scope
 from tests.chaos.cluster import ChaosCluster

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from agent.cli.submission import config_of
-from agent.jobspec.config_names import ConfigNames, config_names
-from agent.jobspec.job import parse_job
-from agent.jobspec.plugin import SHELL, parse_plugin
+from agent.jobspec.files.job import parse_job
+from agent.jobspec.files.plugin import SHELL, parse_plugin
+from agent.jobspec.render.config_names import ConfigNames, config_names
 
 SPEC = """\
 version: 3

@@ -15,7 +15,7 @@ import pytest
 from agent.cli import catalog, dev
 from agent.cli.run import ORIGINS, STATES
 from agent.client import Client
-from agent.runtable.model import Origin, RunState
+from agent.runtable.rows.model import Origin, RunState
 from tests.cli.project import SHELL, Prime, shell_job
 from tests.cli.terminal import SHOP, UNUSED_URL, prime
 from tests.cli.test_client import problem, says, serving

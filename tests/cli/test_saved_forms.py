@@ -56,7 +56,7 @@ def moved_and_linked(name: str) -> Change:
 
 def read(root: Path) -> tuple[list[tuple[str, str, dict[str, bytes]]], list[str], list[str]]:
     """The jobs with their owners and assets; the files with errors; those with warnings."""
-    from agent.jobspec.job import parse_job
+    from agent.jobspec.files.job import parse_job
 
     folder = load_folder(root / "p")
     report = validate(folder)
@@ -134,7 +134,7 @@ task:
 
 def saved(root: Path, text: str, encoding: str = "utf-8") -> tuple[dict[str, str] | None, list[tuple[int, str]]]:
     """The task's config, and the places of the problems, of a job that was saved like this."""
-    from agent.jobspec.job import parse_job
+    from agent.jobspec.files.job import parse_job
 
     (root / LOAD / "job.yaml").write_bytes(text.encode(encoding))
     folder = load_folder(root / "p")

@@ -17,7 +17,7 @@ HEAVY = {"aiohttp", "asyncio", "cryptography", "docker", "kubernetes", "msgspec"
 AGENTS = {
     "agent.config.settings",
     "agent.daemon.main",
-    "agent.jobspec.job",
+    "agent.jobspec.files.job",
     "agent.jobspec.jobspec",
     "agent.jobspec.template",
     "executors",

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from consensus.durable_log import DurableLog
+from consensus.disk.durable_log import DurableLog
+from consensus.disk.wal import Wal
+from consensus.disk.wal_identity import Identity
 from consensus.messages import ConfState, HardState, SnapshotMeta
-from consensus.wal import Wal
-from consensus.wal_identity import Identity
 from tests.cli.terminal import prime
 from tests.consensus.durable_model import entries
 
@@ -159,7 +159,7 @@ def test_a_directory_that_may_not_be_read_says_so(data: Path, monkeypatch: pytes
     def refuse(_path: object) -> list[str]:
         raise PermissionError(13, "Permission denied")
 
-    monkeypatch.setattr("consensus.filesystem.os.listdir", refuse)
+    monkeypatch.setattr("consensus.disk.filesystem.os.listdir", refuse)
     answer = prime("wal", "verify", data)
     assert answer.code == 1
     assert "could not list" in answer.err

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from agent.jobspec.resources import Resources
+from agent.jobspec.render.resources import Resources
 from agent.project.folder import load_folder
 from agent.project.offline_checks import check, validate
 from tests.cli.test_examples import EXAMPLES

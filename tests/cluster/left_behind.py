@@ -10,14 +10,14 @@ from agent.backup.snapshot_file import End, Header, Kind, Runs, Writer
 from agent.cluster.bootstrap_promises import PromiseFile
 from agent.replication.history_writer import rows_of
 from agent.runtable import commands as c
-from agent.runtable.model import OnAgentLost
+from agent.runtable.rows.model import OnAgentLost
 from agent.runtable.table import Table
 from agent.store import data_dir
 from agent.store.history import START, History, end_of, pack
 from agent.store.journal import Journal
-from consensus.durable_log import DurableLog
+from consensus.disk.durable_log import DurableLog
+from consensus.disk.wal_identity import Identity as NodeIdentity
 from consensus.messages import Entry, HardState
-from consensus.wal_identity import Identity as NodeIdentity
 from tests.runtable.builders import START_MS, Driver, task
 
 NOW_MS = START_MS + 3_600_000

@@ -16,11 +16,11 @@ from agent.replication.peers import Peers
 from agent.replication.replica import Replica, found
 from agent.runtable import codec
 from agent.runtable import commands as c
-from agent.runtable.agent_rows import Agent
+from agent.runtable.rows.agent_rows import Agent
 from agent.store.history import History
 from consensus.configuration import Change, ConfChange, ConfChangeKind
-from consensus.durable_log import DurableLog
-from consensus.wal_identity import Identity
+from consensus.disk.durable_log import DurableLog
+from consensus.disk.wal_identity import Identity
 from tests.members import UnsyncedFiles
 from tests.runtable.builders import START_MS, Driver, task
 from transport.frames import Envelope

@@ -20,7 +20,7 @@ from agent.cluster.bootstrap_promises import PromiseFile
 from agent.cluster.rpc import Calls, Sender
 from agent.errors import AgentStopped, ConfigError, Refusal
 from agent.replication.peers import Peers
-from consensus.filesystem import RealFileSystem
+from consensus.disk.filesystem import RealFileSystem
 from tests.api.harness import in_loop
 from transport.frames import Envelope
 from transport.memory import Network, Transport

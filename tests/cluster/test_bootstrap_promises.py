@@ -11,9 +11,9 @@ import pytest
 
 from agent.cluster.bootstrap_messages import FOUNDERS_MAX, Founder, FoundingSet, Record
 from agent.cluster.bootstrap_promises import FILE, MAGIC, PromiseFile
+from consensus.disk.filesystem import REAL, LogDisk
+from consensus.disk.vote_file import SLOT_BYTES, SlotFile
 from consensus.errors import LogDamaged, LogFailed
-from consensus.filesystem import REAL, LogDisk
-from consensus.vote_file import SLOT_BYTES, SlotFile
 from tests.consensus.faulty_disk import FaultyDisk, PowerLoss
 
 DIRECTORY = Path("/data")

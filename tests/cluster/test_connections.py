@@ -14,7 +14,7 @@ from agent.cluster import connections as module
 from agent.cluster.connections import Connections, Knock, Known
 from agent.errors import AgentRemoved
 from agent.runtable import commands as c
-from agent.runtable.agent_rows import Agent
+from agent.runtable.rows.agent_rows import Agent
 from tests.api.harness import in_loop
 from tests.cluster.replicas import Cluster, Member, cluster
 from tests.refusals import refused

@@ -13,8 +13,8 @@ from agent.errors import AgentStopped, Refusal
 from agent.replication.divergence import SKEW_MS
 from agent.runtable import codec
 from agent.runtable import commands as c
-from agent.runtable.agent_rows import Agent
 from agent.runtable.apply import Applied, apply
+from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.table import Table
 from tests.api.harness import in_loop
 from tests.cluster.replicas import Cluster, Member, cluster

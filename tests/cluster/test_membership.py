@@ -14,7 +14,7 @@ from agent.cluster import membership as module
 from agent.cluster.membership import AskComplete, Complete, MembershipController
 from agent.errors import Refusal
 from agent.runtable import commands as c
-from agent.runtable.agent_rows import Agent
+from agent.runtable.rows.agent_rows import Agent
 from tests.api.harness import in_loop
 from tests.cluster.replicas import Cluster, Member, cluster
 from tests.runtable.builders import START_MS

@@ -15,7 +15,7 @@ from agent.cluster import registration as module
 from agent.cluster.registration import AgentRegistration
 from agent.errors import AgentRemoved, AgentStopped
 from agent.runtable import commands as c
-from agent.runtable.agent_rows import Agent
+from agent.runtable.rows.agent_rows import Agent
 from tests.api.harness import in_loop
 from tests.cluster.replicas import Cluster, Member, cluster
 from tests.runtable.builders import START_MS

@@ -13,11 +13,11 @@ from typing import TypeVar
 
 from crc32c import crc32c
 
-from consensus.durable_log import DurableLog
+from consensus.disk.durable_log import DurableLog
+from consensus.disk.wal_identity import Identity
+from consensus.disk.wal_snapshot import SnapshotHead
 from consensus.errors import LogFull
 from consensus.messages import ConfState, Entry, EntryKind, HardState, SnapshotMeta
-from consensus.wal_identity import Identity
-from consensus.wal_snapshot import SnapshotHead
 from tests.consensus.faulty_disk import FaultyDisk, ticking
 from tests.consensus.storing import stored
 

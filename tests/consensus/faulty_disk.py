@@ -1,4 +1,4 @@
-"""A simulated disk for `consensus.filesystem.FileSystem`: what is not synced may be lost, sector by sector.
+"""A simulated disk for `consensus.disk.filesystem.FileSystem`: what is not synced may be lost, sector by sector.
 
 Each file has what reads see (the page cache) and what the platter holds. A write goes to the cache and is pending;
 `fdatasync` brings the file's pending writes to the platter. Names are the same for directories and `fsync_dir`.

@@ -9,9 +9,9 @@ import pytest
 from agent.daemon import components
 from agent.replication.replica import found
 from agent.store.identity import Identity
-from consensus.durable_log import DurableLog
+from consensus.disk.durable_log import DurableLog
+from consensus.disk.wal_identity import Identity as NodeIdentity
 from consensus.messages import Entry, HardState, SnapshotMeta
-from consensus.wal_identity import Identity as NodeIdentity
 
 
 def test_p9_damage_that_was_made_good_is_told_with_the_file(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:

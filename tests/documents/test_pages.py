@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.api.metric_definitions import MEASURES
-from agent.jobspec.job import parse_job
+from agent.jobspec.files.job import parse_job
 from agent.jobspec.template import render
 from agent.jobspec.template.functions import FUNCTIONS
 from tests import reference

@@ -14,7 +14,7 @@ from typing import Any
 
 from agent.client import Client, Unreachable, path
 from executors import procfs
-from executors.process_records import Record, load
+from executors.local.process_records import Record, load
 from executors.process_state import EXIT, RECORD
 from tests.e2e import preloaded
 from tests.e2e.preloaded import Forked

@@ -14,7 +14,7 @@ import pytest
 import urllib3
 
 from agent.client import Refused, path
-from consensus import vote_file
+from consensus.disk import vote_file
 from tests.e2e.agents import JOB, AgentProcess
 from tests.e2e.cluster import until
 from tests.e2e.conftest import Start

@@ -23,9 +23,9 @@ from executors import kubernetes
 from executors.base import AttemptSpec, Resources, Stream
 from executors.errors import NoRoom, StartRefused
 from executors.kubernetes import KubernetesExecutor, create
-from executors.kubernetes_client import KubernetesClient
-from executors.kubernetes_manifest import object_name
-from executors.kubernetes_parse import ENDED_ANNOTATION
+from executors.pods.kubernetes_client import KubernetesClient
+from executors.pods.kubernetes_manifest import object_name
+from executors.pods.kubernetes_parse import ENDED_ANNOTATION
 from tests.docker_engine import IMAGE
 from tests.e2e.agents import AgentProcess
 from tests.e2e.conftest import Start
@@ -46,7 +46,7 @@ from tests.executors.contract import (
     until_seen,
 )
 from tests.executors.kubernetes_api import SETTINGS, Cluster
-from tests.executors.test_kubernetes import RIGHTS, until
+from tests.executors.pods.test_kubernetes import RIGHTS, until
 from tests.kubernetes_cluster import NoCluster, RunningCluster, real_cluster, without_cluster
 
 pytestmark = pytest.mark.docker

@@ -1,6 +1,6 @@
 """A Kubernetes API server with one node, for tests: it keeps pods and secrets as the real one does, and can fail.
 
-It answers what `executors/kubernetes_client.py` asks, by the rules of the real server (apiserver's `BeforeDelete`,
+It answers what `executors/pods/kubernetes_client.py` asks, by the rules of the real server (apiserver's `BeforeDelete`,
 pod's `CheckGracefulDelete`, strategic merge patches as far as they are used). Its node runs a pod as a local process,
 with the files and the environment that the pod's spec and Secret give it; a test may be the node (`node_works`, `say`).
 """
@@ -25,7 +25,7 @@ from typing import Any, TypeVar
 
 from aiohttp import web
 
-from agent.api.listener import accept_no_more
+from agent.api.server.listener import accept_no_more
 from agent.config.settings import AgentConfig
 from agent.executor_registry import executor_settings
 from executors.container_common import NAME_LABEL

@@ -11,8 +11,8 @@ from pathlib import Path
 
 from executors import procfs, supervisor
 from executors.base import AttemptSpec
+from executors.local.process_records import Record, load
 from executors.process import ProcessExecutor, create
-from executors.process_records import Record, load
 from tests.executors.contract import Work, attempts_root, shell_spec
 
 

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from agent.jobspec.job import parse_job
+from agent.jobspec.files.job import parse_job
 from agent.jobspec.jobspec import JobSpec
 
 DATA = Path(__file__).parent / "data"

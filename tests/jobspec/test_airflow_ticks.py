@@ -15,7 +15,7 @@ import pytest
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.intervals import interval_of
-from agent.jobspec.template_context import rfc3339
+from agent.jobspec.render.template_context import rfc3339
 from agent.jobspec.ticks import next_ticks
 from tests.jobspec.airflow_year import BEGIN, DATA, END, TICKS, read_jobs, ticks_of, times
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from agent.jobspec.errors import Position, Problem
-from agent.jobspec.job import parse_job
+from agent.jobspec.files.job import parse_job
+from agent.jobspec.files.plugin import parse_plugin
 from agent.jobspec.job_checks import HOOKS_MAX, check_job, relocate
-from agent.jobspec.plugin import parse_plugin
 
 POSITIONS = {
     "task.config.A": Position("n/j/job.yaml", 7, 5),

@@ -12,8 +12,11 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from agent.jobspec.errors import Problem, has_errors
-from agent.jobspec.inherit import inherit
-from agent.jobspec.job import JobSpec, dump_job, parse_job
+from agent.jobspec.files.inherit import inherit
+from agent.jobspec.files.job import JobSpec, dump_job, parse_job
+from agent.jobspec.files.params import DIGITS_MAX
+from agent.jobspec.files.plugin import parse_plugin
+from agent.jobspec.files.project import parse_presets, parse_project
 from agent.jobspec.jobspec import (
     AlertSpec,
     BehaviorSpec,
@@ -46,9 +49,6 @@ from agent.jobspec.jobspec import (
     WhenDisabled,
     WindowSpec,
 )
-from agent.jobspec.params import DIGITS_MAX
-from agent.jobspec.plugin import parse_plugin
-from agent.jobspec.project import parse_presets, parse_project
 from agent.jobspec.yaml_document import Problems, compose
 
 T = TypeVar("T")

@@ -8,11 +8,11 @@ import pytest
 
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle, before, plan
-from agent.jobspec.compile import Compiled, compile_instance
-from agent.jobspec.dry_run import try_bundle
 from agent.jobspec.errors import Problem, SpecError
+from agent.jobspec.render.compile import Compiled, compile_instance
+from agent.jobspec.render.dry_run import try_bundle
 from agent.jobspec.template_lookups import Masked, TaskOutputs
-from tests.jobspec.test_compile import AT, STARTED, job, plugin
+from tests.jobspec.render.test_compile import AT, STARTED, job, plugin
 
 HOOKS = {"make": "setup", "check": "pre", "tell": "post", "alarm": "fail", "drop": "teardown"}
 JOB = """

@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.intervals import schedule_of
 from agent.jobspec.jobspec import JobSpec, ScheduleSpec, TaskSpec, WindowSpec
-from agent.jobspec.schedules import within
 from agent.jobspec.ticks import affected_ticks, awaited_ticks, last_tick, next_ticks
+from agent.jobspec.timing.schedules import within
 
 AT = datetime(2022, 10, 2, 23, tzinfo=UTC)
 MANY = 10_000

@@ -14,12 +14,12 @@ from agent.leader.scheduler import Scheduler, Tick
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied
-from agent.runtable.catalog_rows import Job, JobResources
-from agent.runtable.dependencies import JobKey
-from agent.runtable.gate_rows import GateKind, GatePlan
+from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.levels import NEWEST
-from agent.runtable.model import InstancePlan, Origin, Overlap, RunState
-from agent.runtable.schedule_rows import MissedReason, Schedule, ScheduleTerms, Timetable
+from agent.runtable.rows.catalog_rows import Job, JobResources
+from agent.runtable.rows.gate_rows import GateKind, GatePlan
+from agent.runtable.rows.model import InstancePlan, Origin, Overlap, RunState
+from agent.runtable.rows.schedule_rows import MissedReason, Schedule, ScheduleTerms, Timetable
 from agent.util.timestamps import milliseconds, moment
 from tests.runtable.builders import HOUR_MS, Driver, task
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from agent.leader.due_ticks import Upcoming, decide, due_ms
-from agent.runtable.schedule_rows import Schedule
-from agent.service.schedule_terms import terms_of
+from agent.runtable.rows.schedule_rows import Schedule
+from agent.service.jobs.schedule_terms import terms_of
 from agent.util.timestamps import milliseconds
 from tests.jobspec.airflow_year import BEGIN, END, read_jobs, ticks_of
 

@@ -15,10 +15,10 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 
 from agent import outbound_http
-from agent.jobspec.http_dependency import HttpRequest
+from agent.jobspec.render.http_dependency import HttpRequest
 from agent.leader import due_requests, http_sensors
 from agent.leader.http_sensors import HttpGates, get
-from agent.service import gates as gating
+from agent.service.submit import gates as gating
 from tests import certificates
 from tests.api.harness import Prime, in_loop, prime
 from tests.leader.addresses import closed_port, reserve

@@ -9,12 +9,12 @@ from urllib.parse import quote
 
 import pytest
 
-from agent.jobspec.notifications import NotificationAddress, NotificationTarget
+from agent.jobspec.render.notifications import NotificationAddress, NotificationTarget
 from agent.leader import mail_client
 from agent.leader.mail_client import MailClient, MailServer
 from agent.leader.notification_payloads import SUBJECT_CHARACTERS, Mail, message
 from agent.leader.webhook_client import DeliveryResult
-from agent.runtable.notification_rows import Event, EventKind
+from agent.runtable.rows.notification_rows import Event, EventKind
 from tests.api.harness import in_loop
 from tests.leader.addresses import reserve
 from tests.leader.mail_server import mail_server

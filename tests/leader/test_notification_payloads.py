@@ -15,11 +15,11 @@ import msgspec
 import pytest
 
 from agent.jobspec.jobspec import EndpointSpec
-from agent.jobspec.notifications import NotificationAddress, NotificationTarget
+from agent.jobspec.render.notifications import NotificationAddress, NotificationTarget
 from agent.leader.notification_payloads import PAGERDUTY_REFUSALS, SLACK_REFUSALS, Mail, Message, SlackPost, message
 from agent.leader.webhook_client import AGAIN
-from agent.runtable.notification_delivery import TEXT_MAX
-from agent.runtable.notification_rows import Event, EventKind
+from agent.runtable.notify.notification_delivery import TEXT_MAX
+from agent.runtable.rows.notification_rows import Event, EventKind
 from tests.runtable.builders import mentions
 
 LONGEST = "n" * 220  # of a project, a job, an instance

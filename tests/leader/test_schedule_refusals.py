@@ -7,11 +7,12 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from agent.runtable import change_list, schedule_index, schedule_ticks
 from agent.runtable import commands as c
-from agent.runtable.catalog_rows import JobResources
-from agent.runtable.model import Origin, RunState
-from agent.runtable.schedule_rows import OffReason
+from agent.runtable.indexes import change_list, schedule_index
+from agent.runtable.rows.catalog_rows import JobResources
+from agent.runtable.rows.model import Origin, RunState
+from agent.runtable.rows.schedule_rows import OffReason
+from agent.runtable.ticks import schedule_ticks
 from agent.util.timestamps import milliseconds
 from tests.leader.scheduling import Timeline, at
 from tests.runtable.builders import task

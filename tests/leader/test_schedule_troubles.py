@@ -10,9 +10,9 @@ import pytest
 from agent.errors import Refusal
 from agent.leader.scheduler import RETRY_MS_MAX, Tick
 from agent.runtable import commands as c
-from agent.runtable.catalog_rows import JobResources
-from agent.runtable.model import OnAgentLost, RunState
-from agent.runtable.schedule_rows import MissedReason
+from agent.runtable.rows.catalog_rows import JobResources
+from agent.runtable.rows.model import OnAgentLost, RunState
+from agent.runtable.rows.schedule_rows import MissedReason
 from tests.leader.scheduling import Timeline, at
 from tests.runtable.builders import HOUR_MS, task
 

@@ -8,14 +8,14 @@ from msgspec.structs import replace
 from agent.errors import Refusal
 from agent.leader.tick_deadlines import first_overdue, next_look_ms
 from agent.runtable import commands as c
-from agent.runtable import schedules
-from agent.runtable.catalog_rows import JobResources
-from agent.runtable.model import InstanceKind, InstanceState, Limits, Origin, Overlap, Reason, RunState
-from agent.runtable.replay_rows import ReplayPlan, Reprocess
-from agent.runtable.schedule_rows import MissedReason, OffReason
-from agent.runtable.schedules import STRETCHES_MAX
+from agent.runtable.rows.catalog_rows import JobResources
+from agent.runtable.rows.model import InstanceKind, InstanceState, Limits, Origin, Overlap, Reason, RunState
+from agent.runtable.rows.replay_rows import ReplayPlan, Reprocess
+from agent.runtable.rows.schedule_rows import MissedReason, OffReason
 from agent.runtable.table import Table
-from agent.service.schedule_status import TickFinder
+from agent.runtable.ticks import schedules
+from agent.runtable.ticks.schedules import STRETCHES_MAX
+from agent.service.jobs.schedule_status import TickFinder
 from agent.util.timestamps import milliseconds
 from tests.leader.scheduling import Timeline, at
 from tests.runtable.builders import HOUR_MS, hook, sensor, task

@@ -6,7 +6,7 @@ import random
 
 from agent.jobspec.ticks import next_tick
 from agent.leader.due_ticks import Upcoming, spec_of
-from agent.runtable.schedule_rows import Timetable
+from agent.runtable.rows.schedule_rows import Timetable
 from agent.util.timestamps import milliseconds, moment
 
 INTERVALS = ("0 2 * * *", "*/5 * * * *", "30 1 * * *", "@monthly", "@every 7h", "@once", "0 6 * * MON#2", "0 0 29 2 *")

@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from agent.leases.protocol import Grant, LeaseHolder, Lessor
-from agent.runtable.agent_rows import Leases, LeaseTerms
+from agent.runtable.rows.agent_rows import Leases, LeaseTerms
 
 pytestmark = pytest.mark.no_cover  # measured, a simulation takes three times as long
 

@@ -11,10 +11,10 @@ import pytest
 from agent.errors import Refusal
 from agent.leases import protocol
 from agent.leases.manager import Leases
-from agent.runtable import agent_rows
 from agent.runtable import commands as c
-from agent.runtable.agent_rows import LeaseTerms
-from agent.runtable.model import InstanceState, OnAgentLost, Origin
+from agent.runtable.rows import agent_rows
+from agent.runtable.rows.agent_rows import LeaseTerms
+from agent.runtable.rows.model import InstanceState, OnAgentLost, Origin
 from executors.procfs import boottime_s
 from tests.api.harness import in_loop
 from tests.cluster.replicas import Member, cluster

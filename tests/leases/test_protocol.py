@@ -7,7 +7,7 @@ from dataclasses import dataclass
 import pytest
 
 from agent.leases.protocol import RENEWALS, REQUESTS_MAX, STOP_CONFIRM_S, Grant, LeaseHolder, Lessor
-from agent.runtable.agent_rows import LeaseTerms
+from agent.runtable.rows.agent_rows import LeaseTerms
 
 TTL_S = 10.0
 STOP_S = 3.0

@@ -16,7 +16,7 @@ from agent.errors import Refusal
 from agent.maintenance import key_rotation
 from agent.replication.peers import Peers
 from agent.runtable import commands as c
-from agent.runtable.catalog_rows import Secret
+from agent.runtable.rows.catalog_rows import Secret
 from agent.security.keyring import Keyring, SecretError, sealed_with
 from agent.util.files import write_whole
 from tests.api.harness import Prime, in_loop, prime

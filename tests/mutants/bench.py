@@ -27,10 +27,10 @@ CORE: Final = (
     *("test_configuration_at_apply", "test_refused_votes"),
 )
 DISK: Final = (
-    *("test_durable_rules", "test_vote_file", "test_durable_snapshots"),
-    *("test_durable_damage", "test_durable_log"),
+    *("disk/test_durable_rules", "disk/test_vote_file", "disk/test_durable_snapshots"),
+    *("disk/test_durable_damage", "disk/test_durable_log"),
 )
-WAL: Final = ("test_wal_verify", "test_wal")
+WAL: Final = ("disk/test_wal_verify", "disk/test_wal")
 CORE_MODULES: Final = (
     *("node", "raft", "leader", "follower", "log"),
     *("progress", "quorum", "configuration", "read_index", "snapshot_chunks"),

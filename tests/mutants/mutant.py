@@ -39,7 +39,8 @@ class Mutant:
 
 def path_of(module: str) -> Path:
     """Return the path of a module of `consensus`, relative to the project."""
-    return Path("consensus") / f"{module}.py"
+    core = Path("consensus") / f"{module}.py"
+    return core if (ROOT / core).exists() else Path("consensus", "disk", core.name)
 
 
 def source_of(module: str, root: Path = ROOT) -> str:

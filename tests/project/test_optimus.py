@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from agent.jobspec.compile import BREAK_MARKER
+from agent.jobspec.render.compile import BREAK_MARKER
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from agent.api.app import ROUTES
-from agent.api.openapi import EVERY_ROUTE, document
+from agent.api.server.openapi import EVERY_ROUTE, document
 from agent.runtable.apply import REFUSALS
 from agent.service.context import STATUS
 

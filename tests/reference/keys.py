@@ -14,9 +14,10 @@ from datetime import timedelta
 from enum import StrEnum
 from typing import Final, TypeVar
 
-from agent.jobspec import duration, job, project
 from agent.jobspec.errors import Position, Severity
-from agent.jobspec.node_reader import Reader, Reading
+from agent.jobspec.files import job, project
+from agent.jobspec.files.node_reader import Reader, Reading
+from agent.jobspec.timing import duration
 from agent.jobspec.yaml_document import MappingNode, Node
 
 D = TypeVar("D")

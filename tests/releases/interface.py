@@ -15,7 +15,7 @@ import click
 
 from agent.api import metric_definitions
 from agent.api.app import ROUTES
-from agent.api.openapi import document
+from agent.api.server.openapi import document
 from agent.cli.main import cli
 from agent.cluster.rpc import Request
 from agent.config.sources import BY_KEY

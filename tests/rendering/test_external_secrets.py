@@ -13,7 +13,7 @@ from agent.config.secret_sources import SecretSource, read_sources
 from agent.errors import ConfigError
 from agent.rendering import external_secrets
 from agent.rendering.external_secrets import ExternalSecret, ExternalSecrets, SourceError, failures, read_source
-from agent.runtable.catalog_rows import SECRET_BYTES_MAX
+from agent.runtable.rows.catalog_rows import SECRET_BYTES_MAX
 from tests.api.harness import Prime, in_loop, prime
 
 SECRET = "hunter2 and a half"

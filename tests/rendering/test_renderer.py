@@ -16,9 +16,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.jobspec.compile import Compiled, compile_instance
 from agent.jobspec.errors import SpecError
-from agent.jobspec.window import Interval
+from agent.jobspec.render.compile import Compiled, compile_instance
+from agent.jobspec.timing.window import Interval
 from agent.rendering import renderer
 from agent.rendering.renderer import OpenedSecrets, encrypted_secrets
 from agent.store.errors import BlobMissing

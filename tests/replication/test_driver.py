@@ -20,12 +20,12 @@ from agent.replication.pending import CommitTimer, Proposals, Reads
 from agent.replication.tick_clock import TICK_S, TICKS_MAX
 from consensus import snapshot_chunks
 from consensus.configuration import Change, ConfChange, ConfChangeKind
-from consensus.durable_log import DurableLog
+from consensus.disk.durable_log import DurableLog
+from consensus.disk.wal_identity import Identity
+from consensus.disk.wal_snapshot import SnapshotHead
 from consensus.errors import LogFull
 from consensus.messages import NONE, ConfState, Entry, Message, MessageType, SnapshotMeta
 from consensus.snapshot_chunks import GIVE_UP_TICKS, make_chunk
-from consensus.wal_identity import Identity
-from consensus.wal_snapshot import SnapshotHead
 from tests.members import Cluster, Member, Pages, agree, cluster
 from tests.refusals import refused
 

@@ -19,13 +19,13 @@ from agent.replication.replica import Replica
 from agent.replication.replica import found as found_log
 from agent.runtable import codec, levels
 from agent.runtable import commands as c
-from agent.runtable.agent_rows import Agent
-from agent.runtable.model import RunState
+from agent.runtable.rows.agent_rows import Agent
+from agent.runtable.rows.model import RunState
 from agent.store.history import History
-from consensus.durable_log import DurableLog
-from consensus.filesystem import RealFileSystem
+from consensus.disk.durable_log import DurableLog
+from consensus.disk.filesystem import RealFileSystem
+from consensus.disk.wal_identity import Identity
 from consensus.messages import ConfState, SnapshotMeta
-from consensus.wal_identity import Identity
 from tests.refusals import refused
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, task
 

@@ -9,13 +9,12 @@ import pytest
 
 from agent.runtable import codec, invariants, levels
 from agent.runtable import commands as c
-from agent.runtable.agent_rows import Agent
 from agent.runtable.apply import Applied, apply
-from agent.runtable.explain import explain
-from agent.runtable.gate_rows import GatePlan
+from agent.runtable.assignment.planner import plan
 from agent.runtable.invariants import check_replay_step
-from agent.runtable.lifecycle import FinishedRun
-from agent.runtable.model import (
+from agent.runtable.rows.agent_rows import Agent
+from agent.runtable.rows.gate_rows import GatePlan
+from agent.runtable.rows.model import (
     Attempt,
     Instance,
     InstanceKind,
@@ -30,9 +29,10 @@ from agent.runtable.model import (
     SensorPlan,
     TriggerRule,
 )
-from agent.runtable.notification_rows import NotificationRule
-from agent.runtable.planner import plan
+from agent.runtable.rows.notification_rows import NotificationRule
+from agent.runtable.runs.lifecycle import FinishedRun
 from agent.runtable.table import Table, pack_run, unpack_run
+from agent.runtable.views.explain import explain
 
 START_MS = 1_700_000_000_000
 HOUR_MS = 3_600_000

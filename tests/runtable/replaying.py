@@ -14,9 +14,9 @@ from agent.leader.replay_scheduler import ReplayPlanner, ticks_after
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied
-from agent.runtable.gate_rows import GateKind, GatePlan, OnFailure, TriggerRule
-from agent.runtable.model import InstancePlan, Origin, Reason
-from agent.runtable.replay_rows import Replay, ReplayJob, ReplayPlan, Reprocess
+from agent.runtable.rows.gate_rows import GateKind, GatePlan, OnFailure, TriggerRule
+from agent.runtable.rows.model import InstancePlan, Origin, Reason
+from agent.runtable.rows.replay_rows import Replay, ReplayJob, ReplayPlan, Reprocess
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, task
 
 T = TypeVar("T")

@@ -8,12 +8,12 @@ from msgspec.structs import replace
 
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied
-from agent.runtable.catalog_rows import Job
-from agent.runtable.gate_rows import GatePlan
 from agent.runtable.levels import NEWEST
-from agent.runtable.model import InstancePlan, Origin, Overlap, RunState
-from agent.runtable.notification_rows import NotificationRule
-from agent.runtable.schedule_rows import ScheduleTerms, Timetable
+from agent.runtable.rows.catalog_rows import Job
+from agent.runtable.rows.gate_rows import GatePlan
+from agent.runtable.rows.model import InstancePlan, Origin, Overlap, RunState
+from agent.runtable.rows.notification_rows import NotificationRule
+from agent.runtable.rows.schedule_rows import ScheduleTerms, Timetable
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, task
 
 SPEC = "0" * 64

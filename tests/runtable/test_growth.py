@@ -6,12 +6,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from agent.runtable import codec, deadlines
+from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied, apply
-from agent.runtable.deadlines import SPARE
-from agent.runtable.model import Limits, Origin
-from agent.runtable.requests import RECHECK_MS
+from agent.runtable.indexes import deadlines
+from agent.runtable.indexes.deadlines import SPARE
+from agent.runtable.rows.model import Limits, Origin
+from agent.runtable.runs.requests import RECHECK_MS
 from agent.runtable.table import Table
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, task
 

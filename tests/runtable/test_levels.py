@@ -9,8 +9,8 @@ import pytest
 
 from agent.runtable import codec, levels
 from agent.runtable import commands as c
-from agent.runtable.agent_rows import Agent
 from agent.runtable.apply import apply
+from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.table import Table
 from tests.runtable.builders import START_MS, Driver, at_level_2
 

@@ -17,15 +17,15 @@ from hypothesis.stateful import Bundle, MultipleResults, RuleBasedStateMachine, 
 
 from agent.runtable import codec
 from agent.runtable import commands as c
-from agent.runtable.agent_rows import LeaseTerms
 from agent.runtable.apply import REFUSALS, apply
-from agent.runtable.catalog_rows import Secret
-from agent.runtable.explain import explain
-from agent.runtable.explain_gates import explain_gates
-from agent.runtable.explain_replay import explain_replay
-from agent.runtable.gate_rows import GateKind, GatePlan, OnFailure
+from agent.runtable.assignment.placement import fits, takes
+from agent.runtable.assignment.planner import plan
+from agent.runtable.assignment.pools import PoolCapacity
 from agent.runtable.levels import ALERT_DETAILS, NEWEST, SENSORS_YIELD
-from agent.runtable.model import (
+from agent.runtable.rows.agent_rows import LeaseTerms
+from agent.runtable.rows.catalog_rows import Secret
+from agent.runtable.rows.gate_rows import GateKind, GatePlan, OnFailure
+from agent.runtable.rows.model import (
     AttemptState,
     InstanceKind,
     InstancePlan,
@@ -40,12 +40,12 @@ from agent.runtable.model import (
     RunState,
     TriggerRule,
 )
-from agent.runtable.notification_rows import EventKind, NotificationRule
-from agent.runtable.placement import fits, takes
-from agent.runtable.planner import plan
-from agent.runtable.pools import PoolCapacity
-from agent.runtable.replay_rows import ReplayPlan, Reprocess
+from agent.runtable.rows.notification_rows import EventKind, NotificationRule
+from agent.runtable.rows.replay_rows import ReplayPlan, Reprocess
 from agent.runtable.table import Table, unpack_run
+from agent.runtable.views.explain import explain
+from agent.runtable.views.explain_gates import explain_gates
+from agent.runtable.views.explain_replay import explain_replay
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, sensor, task
 from tests.runtable.replaying import Replaying, job_of, template
 from tests.runtable.scheduling import Scheduling

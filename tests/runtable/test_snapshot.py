@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from agent.runtable import commands as c
 from agent.runtable import snapshot
-from agent.runtable.catalog_rows import Job, Namespace, Plugin, Secret
-from agent.runtable.model import FinishedRow, Origin, RunState
+from agent.runtable.rows.catalog_rows import Job, Namespace, Plugin, Secret
+from agent.runtable.rows.model import FinishedRow, Origin, RunState
 from agent.runtable.snapshot import PIECE_BYTES
 from agent.runtable.table import FREED_AT_ONCE, Table, TableLoader, parts_of
 from tests.runtable.builders import START_MS, Driver, job_with_hooks

@@ -11,9 +11,9 @@ from collections.abc import Callable
 import pytest
 
 from agent.runtable import commands as c
-from agent.runtable import notification_delivery
-from agent.runtable.model import InstanceKind, InstanceState, OnAgentLost, Overlap, Reason, Run
-from agent.runtable.notification_rows import EventKind, NotificationRule
+from agent.runtable.notify import notification_delivery
+from agent.runtable.rows.model import InstanceKind, InstanceState, OnAgentLost, Overlap, Reason, Run
+from agent.runtable.rows.notification_rows import EventKind, NotificationRule
 from tests.runtable.builders import HOUR_MS, Driver, hook, task
 
 WAIT = OnAgentLost.WAIT

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.runtable import items, levels
-from agent.runtable.model import Attempt, Instance, InstanceKind, InstancePlan, Origin, Run
+from agent.runtable import levels
+from agent.runtable.rows.model import Attempt, Instance, InstanceKind, InstancePlan, Origin, Run
+from agent.runtable.runs import items
 from agent.service import RunRequest
 from agent.service.notifications import LEARN_MIN_MS, threshold_ms
 from tests.api.harness import Prime, in_loop, prime

@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from agent.runtable import commands as c
-from agent.runtable.model import Limits
-from agent.runtable.submission import PIPELINE_RUNS_MAX
+from agent.runtable.handlers.submission import PIPELINE_RUNS_MAX
+from agent.runtable.rows.model import Limits
 from agent.service import context
 from agent.service import pipelines as service
-from agent.service.catalog import JOB_BLOBS_MAX
 from agent.service.context import Caller
+from agent.service.jobs.catalog import JOB_BLOBS_MAX
 from tests.api.harness import Prime, in_loop, prime
 
 

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.job import parse_job
-from agent.jobspec.params import Value
-from agent.runtable.model import Attempt, AttemptState, Instance, InstanceState, Origin, Run, RunState
+from agent.jobspec.files.job import parse_job
+from agent.jobspec.files.params import Value
+from agent.runtable.rows.model import Attempt, AttemptState, Instance, InstanceState, Origin, Run, RunState
 from agent.service import run_diff
 from agent.service.run_diff import SPEC, Side, compare, log_of, rendered_of, unified
 from tests.api.harness import job_yaml

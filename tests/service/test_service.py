@@ -14,9 +14,9 @@ from agent.errors import Refusal
 from agent.jobspec import limits
 from agent.jobspec.jobspec import BehaviorSpec, Overlap
 from agent.runtable import commands as c
-from agent.runtable.model import Limits
+from agent.runtable.rows.model import Limits
 from agent.service import Caller, JobFile, RunRequest
-from agent.service.schedule_terms import limits_of
+from agent.service.jobs.schedule_terms import limits_of
 from agent.store.history import RunFilter
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from agent.leases.interface import FOREVER, LeaseGuard
-from agent.runtable.model import Attempt
+from agent.runtable.rows.model import Attempt
 from agent.store.journal import Journal, JournalEntry
 from agent.util.ids import AttemptKey
 from agent.worker.attempt import attempt_name

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from agent.runtable import codec
 from agent.runtable import commands as c
-from agent.runtable.model import AttemptState
+from agent.runtable.rows.model import AttemptState
 from agent.worker import orphans as orphans_module
 from executors.base import AttemptSpec
 from executors.errors import StartRefused, StateLost

@@ -12,7 +12,7 @@ import pytest
 from agent.rendering.external_secrets import ExternalSecrets
 from agent.rendering.renderer import THREADS, encrypted_secrets
 from agent.rendering.task_outputs import outputs_of_run
-from agent.runtable.model import Run
+from agent.runtable.rows.model import Run
 from agent.worker.attempt import LocalAttempt
 from agent.worker.preparation import Blocked, Preparer, Settings
 from tests.api.harness import Prime, in_loop, prime

@@ -11,9 +11,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from agent.jobspec.schedules import schedule_of
-from agent.runtable.lifecycle import FinishedRun
-from agent.runtable.model import (
+from agent.jobspec.timing.schedules import schedule_of
+from agent.runtable.rows.model import (
     Attempt,
     AttemptState,
     Instance,
@@ -25,6 +24,7 @@ from agent.runtable.model import (
     Run,
     RunState,
 )
+from agent.runtable.runs.lifecycle import FinishedRun
 from agent.runtable.table import pack_run
 from agent.store.history import History, HistoryRow
 from agent.store.run_records import history_row

@@ -13,8 +13,8 @@ from typing import Any
 from playwright.sync_api import Page, expect
 
 from agent.runtable import commands as c
-from agent.runtable.catalog_rows import Job, JobResources
-from agent.runtable.schedule_rows import ScheduleTerms, Timetable
+from agent.runtable.rows.catalog_rows import Job, JobResources
+from agent.runtable.rows.schedule_rows import ScheduleTerms, Timetable
 from tests.api.harness import Prime, in_loop, prime
 from tests.e2e.console import past
 from tests.e2e.console.browser import chromium, clean_page

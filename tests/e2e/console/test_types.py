@@ -7,8 +7,8 @@ import subprocess
 from pathlib import Path
 
 from agent.api.app import ROUTES
-from agent.api.console import FOLDER
-from agent.api.openapi import document
+from agent.api.server.console import FOLDER
+from agent.api.server.openapi import document
 from tests.e2e.console.node_packages import node_packages
 
 OPTIONS = {

@@ -1,0 +1,218 @@
+"""Routes for the states of jobs, the overview, and the runs of a job as a grid."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from aiohttp import web
+
+from agent.api import views
+from agent.api.routes.last_lines import LAST_LINES
+from agent.api.schemas import board_schema as b
+from agent.api.server.routing import Route, context_of, json_response, read
+from agent.runtable.rows.model import Run
+from agent.service.board.job_board import JobRow, JobState, RecentRun
+from agent.service.board.job_search import JobFilter
+from agent.service.board.overview import FailedJob, Step, Trouble
+from agent.util.timestamps import moment
+
+
+async def _list(request: web.Request) -> web.Response:
+    sent = await read(request, b.JobStatesQuery)
+    context = context_of(request)
+    wanted = JobFilter(sent.project, sent.namespace, sent.job, sent.q, sent.label, sent.state, sent.recently_failed)
+    page = await context.service.job_search.find(wanted, sent.sort, sent.limit, sent.cursor)
+    now_ms = context.service.context.now_ms()
+    return json_response(
+        b.JobStatesAnswer(
+            jobs=[_job(row, dict(page.labels[row.project, row.name]), now_ms) for row in page.rows],
+            counts={state.value: count for state, count in page.counts.items()},
+            recently_failed=page.recently_failed,
+            namespaces=page.namespaces,
+            next_cursor=page.next_cursor,
+            meta=views.meta(context),
+        )
+    )
+
+
+def _job(row: JobRow, labels: dict[str, str], now_ms: int) -> b.JobStateView:
+    return b.JobStateView(
+        project=row.project,
+        namespace=row.job.namespace,
+        name=row.name,
+        description=row.job.description,
+        owner=row.job.owner,
+        task=row.job.task,
+        labels=labels,
+        state=row.state,
+        schedule=views.schedule(row.schedule, now_ms) if row.schedule is not None else None,
+        failures=row.failures,
+        median_seconds=_seconds(row.median_ms),
+        runs=[
+            b.RecentRunView(
+                id=run.id, scheduled_at=moment(run.scheduled_at_ms), state=run.state, seconds=_duration(run, now_ms)
+            )
+            for run in row.runs
+        ],
+    )
+
+
+def _seconds(length_ms: int | None) -> float | None:
+    return None if length_ms is None else length_ms / 1000
+
+
+def _duration(run: RecentRun | Run, now_ms: int) -> float | None:
+    if run.started_at_ms is None:
+        return None
+    return max(0, (run.finished_at_ms or now_ms) - run.started_at_ms) / 1000
+
+
+async def _overview(request: web.Request) -> web.Response:
+    sent, context = await read(request, b.OverviewQuery), context_of(request)
+    project = sent.project
+    if project is not None:
+        context.service.catalog.project(project)
+    newest = context.service.context.replica.applied_index if sent.consistent else sent.min_index
+    found = await context.service.overviews.of(project, newest)
+    failed = [trouble.run for trouble in found.troubles if trouble.kind is JobState.FAILED and trouble.run is not None]
+    outputs = await request.app[LAST_LINES].of([*failed, *(failure.run for failure in found.failures)])
+    return json_response(
+        b.OverviewAnswer(
+            counts={state.value: count for state, count in found.counts.items()},
+            recently_failed=found.recently_failed,
+            attention=[_trouble(trouble, outputs) for trouble in found.troubles],
+            attention_count=found.trouble_count,
+            activity=list(map(_step, found.steps)),
+            running=[_active(run, median_ms) for run, median_ms in found.running],
+            next=list(map(_next, found.next)),
+            failures=[_failed(failure, outputs) for failure in found.failures],
+            meta=views.meta(context),
+        )
+    )
+
+
+def _trouble(trouble: Trouble, outputs: Mapping[str, str]) -> b.TroubleView:
+    row = trouble.row
+    return b.TroubleView(
+        kind=trouble.kind,
+        project=row.project,
+        namespace=row.job.namespace,
+        job=row.name,
+        run=trouble.run.id if trouble.run is not None else None,
+        instance=trouble.instance,
+        why=trouble.why,
+        output=outputs.get(trouble.run.id, "") if trouble.run is not None else "",
+        since=views.maybe(trouble.since_ms),
+        until=views.maybe(trouble.until_ms),
+        failures=row.failures,
+        blocks=list(trouble.blocks),
+    )
+
+
+def _step(step: Step) -> b.StepView:
+    return b.StepView(
+        start=moment(step.from_ms), ended=dict(step.ended), unfinished=step.unfinished, scheduled=step.scheduled
+    )
+
+
+def _active(run: Run, median_ms: int | None) -> b.ActiveRunView:
+    attempt = next(((one, one.open_attempt) for one in run.instances if one.open_attempt is not None), None)
+    instance, current = attempt if attempt is not None else (None, None)
+    return b.ActiveRunView(
+        id=run.id,
+        project=run.project,
+        namespace=run.namespace,
+        job=run.job,
+        scheduled_at=moment(run.scheduled_at_ms),
+        started_at=views.maybe(run.started_at_ms),
+        median_seconds=_seconds(median_ms),
+        instance=instance.plan.name if instance is not None else None,
+        attempt=current.number if current is not None else None,
+        agent=current.agent if current is not None else None,
+    )
+
+
+def _next(row: JobRow) -> b.NextTickView:
+    assert row.schedule is not None
+    assert row.schedule.next_ms is not None
+    at = moment(row.schedule.next_ms)
+    return b.NextTickView(project=row.project, namespace=row.job.namespace, job=row.name, at=at)
+
+
+def _failed(failed: FailedJob, outputs: Mapping[str, str]) -> b.FailedJobView:
+    run = failed.run
+    return b.FailedJobView(
+        project=run.project,
+        namespace=run.namespace,
+        job=run.job,
+        run=run.id,
+        scheduled_at=moment(run.scheduled_at_ms),
+        count=failed.count,
+        why=failed.why,
+        output=outputs.get(run.id, ""),
+        recovered=failed.recovered,
+    )
+
+
+async def _grid(request: web.Request) -> web.Response:
+    sent = await read(request, b.GridQuery)
+    info, context = request.match_info, context_of(request)
+    grid = await context.service.job_grids.of(
+        info["project"], info["job"], sent.limit, sent.around, replays=sent.replays, items=sent.items
+    )
+    now_ms = context.service.context.now_ms()
+    return json_response(
+        b.GridAnswer(
+            instances=[b.GridRowView(name=name, hook_type=hook_type) for name, hook_type in grid.instances.items()],
+            runs=[
+                b.GridRunView(
+                    id=column.run.id,
+                    scheduled_at=moment(column.run.scheduled_at_ms),
+                    origin=column.run.origin,
+                    state=column.state,
+                    seconds=_duration(column.run, now_ms),
+                    why=column.why,
+                    cells=[column.cells.get(name) for name in grid.instances],
+                    attempts=[column.attempts.get(name, 0) for name in grid.instances],
+                )
+                for column in grid.columns
+            ],
+            more=grid.more,
+            meta=views.meta(context),
+        )
+    )
+
+
+ROUTES: Final = (
+    Route(
+        method="GET",
+        path="/api/v1/overview",
+        name="overview",
+        summary="What needs attention and why, the activity of the day, and what comes next",
+        handler=_overview,
+        query=b.OverviewQuery,
+        response=b.OverviewAnswer,
+        refusals=(404,),
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/jobs",
+        name="listJobStates",
+        summary="Jobs with their state, schedule and newest runs",
+        handler=_list,
+        query=b.JobStatesQuery,
+        response=b.JobStatesAnswer,
+        refusals=(404, 422),
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/projects/{project}/jobs/{job}/grid",
+        name="jobGrid",
+        summary="Runs of a job with the states of their instances",
+        handler=_grid,
+        query=b.GridQuery,
+        response=b.GridAnswer,
+        refusals=(404, 409),
+    ),
+)

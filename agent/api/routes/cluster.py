@@ -1,0 +1,352 @@
+"""Routes for the cluster, health checks and metrics."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing
+from typing import Final
+
+import msgspec
+from aiohttp import web
+
+from agent.api import exposition, views
+from agent.api.context import ApiContext
+from agent.api.schemas import cluster_schema as c
+from agent.api.schemas import schema as s
+from agent.api.server import sse
+from agent.api.server.auth import caller
+from agent.api.server.routing import Route, body, catch_up, context_of, json_response, query, read
+from agent.backup import snapshot
+from agent.cluster.membership import Contact
+from agent.errors import Refusal
+from agent.replication.replica import Replica
+from agent.runtable.handlers.catalog import LIMITS
+from agent.runtable.rows.agent_rows import Agent, LeaseTerms
+from agent.runtable.views import statistics
+
+SILENT_MS: Final = 2_000
+SNAPSHOT_TYPE: Final = "application/octet-stream"
+
+
+async def _cluster(request: web.Request) -> web.Response:
+    await read(request, s.ReadQuery)
+    context = context_of(request)
+    replica = context.service.context.replica
+    rows = replica.table.rows
+    mirror = await asyncio.to_thread(context.mirror)
+    leader_view = await context.leader_view()
+    contacts = {contact.node: contact for contact in leader_view.contacts} if leader_view is not None else {}
+    last_index = leader_view.last if leader_view is not None else rows.index
+    has_leader = views.leader(context) is not None
+    agents = []
+    for agent in rows.agents.values():
+        contact = contacts.get(agent.node)
+        match = contact.match if contact is not None else rows.index if agent.id == context.agent_id else 0
+        agents.append(
+            c.AgentView(
+                id=agent.id,
+                address=agent.address,
+                role=_role(replica, agent),
+                state=_state(agent, contact, known=has_leader or agent.id == context.agent_id),
+                epoch=agent.epoch,
+                match=match,
+                lag=max(0, last_index - match),
+                version=agent.version,
+                level=agent.level,
+                clock_ahead=contact.ahead_ms / 1000 if contact is not None and contact.ahead_ms is not None else None,
+                http=agent.http,
+                slots=agent.slots,
+                running=len(replica.table.assigned.get(agent.id, ())),
+                executors=list(agent.executors),
+                labels=agent.labels,
+            )
+        )
+    return json_response(
+        c.ClusterAnswer(
+            cluster=rows.cluster,
+            generation=rows.generation,
+            leader=views.leader(context),
+            term=replica.term,
+            level=rows.level,
+            agents=agents,
+            leases=_lease_terms(rows.leases.terms),
+            mirror=None if mirror is None else c.MirrorView(behind=mirror.behind, error=mirror.last_error),
+            meta=views.meta(context),
+        )
+    )
+
+
+def _role(replica: Replica, agent: Agent) -> str:
+    """Return the agent's role in the Raft cluster: "joining" until it has one."""
+    config = replica.driver.node.config
+    if agent.node and agent.node == replica.driver.node.leader:
+        return "leader"
+    if agent.node in config.voters.incoming | config.voters.outgoing:
+        return "follower"
+    return "standby" if agent.node in config.learners else "joining"
+
+
+async def silent_ms(context: ApiContext) -> dict[str, int]:
+    """Return for how long each silent agent has not responded to the leader. Empty if no leader can be asked."""
+    leader_view = await context.leader_view()
+    silent = (
+        {contact.node: contact.silent_ms for contact in leader_view.contacts if contact.silent_ms > SILENT_MS}
+        if leader_view is not None
+        else {}
+    )
+    agents = context.service.context.replica.table.rows.agents.values()
+    return {agent.id: silent[agent.node] for agent in agents if agent.node in silent and not agent.lost}
+
+
+def _state(agent: Agent, contact: Contact | None, *, known: bool) -> str:
+    """Return the agent's state for `AgentView`. known: whether a leader would report a silent agent."""
+    if agent.lost:
+        return "lost"
+    if not known:
+        return "unknown"
+    if contact is not None and contact.silent_ms > SILENT_MS:
+        return "silent"
+    return "draining" if agent.draining else "alive"
+
+
+async def _archived(request: web.Request) -> web.Response:
+    """Ask an agent how far it has archived its output."""
+    context, name = context_of(request), request.match_info["agent"]
+    row = context.service.agents.agent(name)
+    if row.lost or name in await silent_ms(context):
+        raise Refusal("agent_away", f"agent {name} does not respond, so the state of its archive is unknown", 409)
+    state = await (context.archiver.state() if name == context.agent_id else context.archiver.ask(row.node))
+    return json_response(
+        c.ArchivedView(
+            agent=name,
+            configured=state.configured,
+            outputs=state.outputs,
+            backlog=state.backlog,
+            error=state.error or None,
+        )
+    )
+
+
+async def _drain(request: web.Request) -> web.Response:
+    sent = await body(request, c.DrainBody, optional=True)
+    agents, name = context_of(request).service.agents, request.match_info["agent"]
+    return json_response(views.applied(await agents.drain(name, caller(request), on=sent.on)))
+
+
+async def _remove(request: web.Request) -> web.Response:
+    agents, name = context_of(request).service.agents, request.match_info["agent"]
+    return json_response(views.applied(await agents.remove(name, caller(request))))
+
+
+async def _transfer(request: web.Request) -> web.Response:
+    sent = await body(request, c.TransferBody)
+    agent = await context_of(request).service.agents.transfer(sent.to)
+    return json_response(
+        s.AppliedView(index=context_of(request).service.context.replica.applied_index, names=[agent.id])
+    )
+
+
+async def _set_leases(request: web.Request) -> web.Response:
+    sent = await body(request, c.LeasesBody)
+    now = _lease_terms(context_of(request).service.context.replica.table.rows.leases.terms)
+    seconds = [getattr(now if getattr(sent, name) is None else sent, name) for name in ("ttl", "stop", "kill", "rho")]
+    terms = LeaseTerms(*(round(1000 * value) for value in seconds))
+    return json_response(
+        views.applied(await context_of(request).service.agents.set_lease_terms(terms, caller(request)))
+    )
+
+
+def _lease_terms(terms: LeaseTerms) -> c.LeaseTermsView:
+    return c.LeaseTermsView(
+        *(value / 1000 for value in (terms.ttl_ms, terms.stop_ms, terms.kill_ms, terms.rho_permille))
+    )
+
+
+async def _limits(request: web.Request) -> web.Response:
+    await read(request, s.ReadQuery)
+    table = context_of(request).service.context.replica.table
+    values = msgspec.structs.asdict(table.rows.limits)
+    limits = {name.removesuffix("_ms"): n // 1000 if name.endswith("_ms") else n for name, n in values.items()}
+    return json_response(
+        c.LimitsAnswer(
+            limits=c.LimitsView(**limits),
+            used=statistics.used(table),
+            audit=[views.audit(change) for change in table.rows.changes if change.what.startswith(LIMITS)],
+            meta=views.meta(context_of(request)),
+        )
+    )
+
+
+async def _set_limits(request: web.Request) -> web.Response:
+    sent = msgspec.structs.asdict(await body(request, c.LimitsBody))
+    times = {name: f"{name}_ms" for name in ("finished_keep", "request_keep")}
+    changes = {times.get(name, name): n * 1000 if name in times else n for name, n in sent.items() if n is not None}
+    return json_response(views.applied(await context_of(request).service.agents.set_limits(changes, caller(request))))
+
+
+async def _audit(request: web.Request) -> web.Response:
+    await read(request, s.ReadQuery)
+    changes = context_of(request).service.context.replica.table.rows.changes
+    return json_response(
+        c.ChangesAnswer(changes=[views.audit(change) for change in changes], meta=views.meta(context_of(request)))
+    )
+
+
+class SnapshotQuery(s.Request, frozen=True):
+    """What the snapshot contains. With `history` it has the finished runs and their blobs too."""
+
+    history: bool = False
+
+
+async def _snapshot(request: web.Request) -> web.StreamResponse:
+    """Send a snapshot of the cluster. Its secrets are encrypted, and it requires the role admin (P8)."""
+    parameters = query(request, SnapshotQuery)
+    context = context_of(request).service.context
+    await catch_up(context.replica)
+
+    async def send(response: web.StreamResponse) -> None:
+        async with aclosing(
+            snapshot.stream(context, context_of(request).version, history=parameters.history)
+        ) as pieces:
+            async for piece in pieces:
+                await sse.write(request, response, piece)
+
+    return await sse.lasting(request, {"Content-Type": SNAPSHOT_TYPE, "Cache-Control": "no-store"}, send)
+
+
+async def _health(request: web.Request) -> web.Response:
+    del request
+    return json_response(c.StatusAnswer(status="alive"))
+
+
+async def _ready(request: web.Request) -> web.Response:
+    reason = context_of(request).not_ready()
+    if reason is not None:
+        return json_response(c.StatusAnswer(status="not ready", reason=reason), 503, {"Retry-After": "1"})
+    return json_response(c.StatusAnswer(status="ready"))
+
+
+async def _metrics(request: web.Request) -> web.Response:
+    text, content_type = await exposition.render(context_of(request))
+    return web.Response(body=text, headers={"Content-Type": content_type})
+
+
+ROUTES = (
+    Route(
+        method="GET",
+        path="/api/v1/cluster",
+        name="cluster",
+        summary="The cluster as this agent sees it",
+        handler=_cluster,
+        query=s.ReadQuery,
+        response=c.ClusterAnswer,
+    ),
+    Route(
+        method="POST",
+        path="/api/v1/cluster/agents/{agent}/drain",
+        name="drainAgent",
+        summary="Drain an agent, or give it work again",
+        handler=_drain,
+        body=c.DrainBody,
+        body_optional=True,
+        response=s.AppliedView,
+        refusals=(404,),
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/cluster/agents/{agent}/archive",
+        name="agentArchive",
+        summary="How far an agent has archived its output",
+        handler=_archived,
+        response=c.ArchivedView,
+        refusals=(404, 409),
+    ),
+    Route(
+        method="DELETE",
+        path="/api/v1/cluster/agents/{agent}",
+        name="removeAgent",
+        summary="Remove an agent from the cluster permanently",
+        handler=_remove,
+        response=s.AppliedView,
+        refusals=(404, 409),
+    ),
+    Route(
+        method="POST",
+        path="/api/v1/cluster/transfer",
+        name="transfer",
+        summary="Make another agent the leader",
+        handler=_transfer,
+        body=c.TransferBody,
+        response=s.AppliedView,
+        refusals=(404, 409),
+    ),
+    Route(
+        method="PUT",
+        path="/api/v1/cluster/leases",
+        name="setLeases",
+        summary="Change the terms of leases: how long agents may run work without contact to a leader",
+        handler=_set_leases,
+        body=c.LeasesBody,
+        response=s.AppliedView,
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/cluster/limits",
+        name="limits",
+        summary="The limits of the run table and their usage",
+        handler=_limits,
+        query=s.ReadQuery,
+        response=c.LimitsAnswer,
+    ),
+    Route(
+        method="PUT",
+        path="/api/v1/cluster/limits",
+        name="setLimits",
+        summary="Change limits of the run table",
+        handler=_set_limits,
+        body=c.LimitsBody,
+        response=s.AppliedView,
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/cluster/audit",
+        name="audit",
+        summary="The audit log of the cluster, oldest entry first",
+        handler=_audit,
+        query=s.ReadQuery,
+        response=c.ChangesAnswer,
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/cluster/snapshot",
+        name="clusterSnapshot",
+        summary="A snapshot of the cluster, for `prime cluster snapshot restore`",
+        handler=_snapshot,
+        query=SnapshotQuery,
+        media=SNAPSHOT_TYPE,
+    ),
+    Route(
+        method="GET",
+        path="/healthz",
+        name="health",
+        summary="Whether the agent is alive",
+        handler=_health,
+        response=c.StatusAnswer,
+    ),
+    Route(
+        method="GET",
+        path="/readyz",
+        name="ready",
+        summary="Whether the agent accepts work; 503 with the reason if not",
+        handler=_ready,
+        response=c.StatusAnswer,
+    ),
+    Route(
+        method="GET",
+        path="/metrics",
+        name="metrics",
+        summary="Prometheus metrics",
+        handler=_metrics,
+        media="text/plain",
+    ),
+)

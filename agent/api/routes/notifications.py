@@ -1,0 +1,76 @@
+"""Routes for notifications that could not be delivered yet, or at all."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+from aiohttp import web
+
+from agent.api import views
+from agent.api.schemas import schema as s
+from agent.api.server.auth import caller
+from agent.api.server.routing import Route, context_of, json_response, read
+from agent.util import ids
+
+
+class EventsQuery(s.ReadQuery, frozen=True):
+    """Which notifications to list. `run` is the id of a run or a replay, or the beginning of the id."""
+
+    run: str | None = None
+    limit: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 100
+
+
+class EventsAnswer(s.View, frozen=True):
+    """Undelivered notifications, newest first.
+
+    - `waiting`: how many wait for delivery.
+    - `given_up`: how many prime has given up since the cluster was founded.
+    """
+
+    events: list[s.EventView]
+    waiting: int
+    given_up: int
+    meta: s.MetaView
+
+
+async def _list(request: web.Request) -> web.Response:
+    parameters = await read(request, EventsQuery)
+    service = context_of(request).service
+    run_id = parameters.run
+    if run_id is not None:
+        is_replay = run_id.startswith(ids.REPLAY)
+        run_id = service.replays.find(run_id).id if is_replay else await service.queries.resolve(run_id)
+    events = [views.event(event) for event in service.notifications.undelivered(parameters.limit, run_id)]
+    waiting, given_up = service.notifications.waiting, service.notifications.given_up
+    return json_response(
+        EventsAnswer(events=events, waiting=waiting, given_up=given_up, meta=views.meta(context_of(request)))
+    )
+
+
+async def _retry(request: web.Request) -> web.Response:
+    events = context_of(request).service.notifications
+    return json_response(views.applied(await events.retry(request.match_info["event"], caller(request))))
+
+
+ROUTES: Final = (
+    Route(
+        method="GET",
+        path="/api/v1/events",
+        name="listEvents",
+        summary="Undelivered notifications with their errors",
+        handler=_list,
+        query=EventsQuery,
+        response=EventsAnswer,
+        refusals=(404, 409),
+    ),
+    Route(
+        method="POST",
+        path="/api/v1/events/{event}/retry",
+        name="retryEvent",
+        summary="Try again now to deliver a notification that waits or was given up",
+        handler=_retry,
+        response=s.AppliedView,
+        refusals=(404, 409),
+    ),
+)

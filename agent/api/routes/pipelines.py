@@ -1,0 +1,206 @@
+"""Routes for pipelines and the graph of jobs."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+
+from aiohttp import web
+
+from agent.api import views
+from agent.api.routes.runs import run_request
+from agent.api.schemas import pipeline_schema as p
+from agent.api.schemas import schema as s
+from agent.api.schemas.run_schema import RetryBody
+from agent.api.server import sse
+from agent.api.server.auth import caller
+from agent.api.server.routing import Route, body, context_of, json_response, read
+from agent.runtable.rows.model import RUN_FINAL
+from agent.service.board.job_board import JobState
+from agent.service.jobs.graph import Graph
+from agent.service.pipelines import AcceptedPipeline, Pipeline, Scope
+from agent.util.timestamps import milliseconds
+
+
+def _view(pipeline: Pipeline, request: web.Request) -> p.PipelineView:
+    provisional = context_of(request).gossip.provisional
+    runs = [views.run(run, provisional(run.id)) for run in pipeline.runs]
+    return p.PipelineView(id=pipeline.id, state=pipeline.state, runs=runs, forgotten=list(pipeline.forgotten))
+
+
+def _accepted(done: AcceptedPipeline, request: web.Request, status: int = 200) -> web.Response:
+    view = _view(done.pipeline, request)
+    notes = list(done.notes)
+    return json_response(
+        p.AcceptedPipelineAnswer(pipeline=view, index=done.index, duplicate=done.duplicate, notes=notes), status
+    )
+
+
+def _answer(pipeline: Pipeline, request: web.Request) -> web.Response:
+    return json_response(p.PipelineAnswer(pipeline=_view(pipeline, request), meta=views.meta(context_of(request))))
+
+
+async def _submit(request: web.Request) -> web.Response:
+    sent = await body(request, p.PipelineBody, optional=True)
+    info = request.match_info
+    submission = run_request(request, sent)
+    done = await context_of(request).service.pipelines.submit(
+        info["project"], info["job"], Scope(sent.scope), submission, caller(request), sent.depth
+    )
+    return _accepted(done, request, 202)
+
+
+async def _show(request: web.Request) -> web.Response:
+    await read(request, s.ReadQuery)
+    return _answer(await context_of(request).service.pipelines.show(request.match_info["pipeline"]), request)
+
+
+async def _wait(request: web.Request) -> web.Response:
+    """Long poll: respond when all runs have ended or the timeout has passed."""
+    until_s = time.monotonic() + (await read(request, p.PipelineWaitQuery)).timeout
+    service = context_of(request).service
+    async with request.app[sse.WAITING].place(request):
+        while True:
+            pipeline = await service.pipelines.show(request.match_info["pipeline"])
+            left_s = until_s - time.monotonic()
+            if pipeline.state in RUN_FINAL or left_s <= 0 or sse.has_left(request):
+                return _answer(pipeline, request)
+            going = next(run.id for run in pipeline.runs if not run.final)
+            await asyncio.wait([service.context.replica.ended(going)], timeout=min(left_s, sse.HEARTBEAT_S))
+
+
+async def _cancel(request: web.Request) -> web.Response:
+    sent = await body(request, p.PipelineCancelBody, optional=True)
+    done = await context_of(request).service.pipelines.cancel(
+        request.match_info["pipeline"],
+        caller(request),
+        assume_stopped=sent.assume_stopped,
+        teardown=sent.teardown,
+        why=sent.reason,
+    )
+    return _accepted(done, request)
+
+
+async def _retry(request: web.Request) -> web.Response:
+    sent = await body(request, RetryBody, optional=True)
+    done = await context_of(request).service.pipelines.retry(
+        request.match_info["pipeline"],
+        caller(request),
+        only_failed=sent.only_failed,
+        assume_stopped=sent.assume_stopped,
+        why=sent.reason,
+    )
+    return _accepted(done, request)
+
+
+def _job_key(node: str) -> tuple[str, str]:
+    project, _, name = node.partition("/")
+    return project, name
+
+
+async def _graph(request: web.Request) -> web.Response:
+    parameters = await read(request, p.GraphQuery)
+    service = context_of(request).service
+    graph: Graph = service.graph.of(
+        request.match_info["project"], parameters.job, upstream=parameters.upstream, downstream=parameters.downstream
+    )
+    board = await service.board.read()
+    jobs = {node.id: board.get(_job_key(node.id)) for node in graph.nodes}
+    newest = {name: row.runs[-1] for name, row in jobs.items() if row is not None and row.runs}
+    states = {name: row.state.value for name, row in jobs.items() if row is not None}
+    if parameters.at is not None:
+        found = await service.board.at([_job_key(name) for name in states], milliseconds(parameters.at))
+        newest = {"/".join(key): run for key, run in found.items()}
+        states = {name: newest[name].state if name in newest else JobState.NONE.value for name in states}
+    return json_response(
+        p.GraphAnswer(
+            nodes=[
+                p.NodeView(
+                    id=node.id,
+                    kind=node.kind,
+                    applied=node.applied,
+                    namespace=row.job.namespace if (row := jobs[node.id]) is not None else "",
+                    state=states.get(node.id, ""),
+                    run=newest[node.id].id if node.id in newest else None,
+                )
+                for node in graph.nodes
+            ],
+            edges=[
+                p.EdgeView(
+                    job=edge.job, on=edge.on, inferred=edge.inferred, resource=edge.resource, awaited=edge.awaited
+                )
+                for edge in graph.edges
+            ],
+            truncated=graph.truncated,
+        )
+    )
+
+
+_P = "/api/v1/pipelines/{pipeline}"
+ROUTES = (
+    Route(
+        method="POST",
+        path="/api/v1/projects/{project}/jobs/{job}/pipelines",
+        name="submitPipeline",
+        summary="Run a job together with its upstream or downstream jobs; supports Idempotency-Key",
+        idempotency_key=True,
+        handler=_submit,
+        body=p.PipelineBody,
+        body_optional=True,
+        response=p.AcceptedPipelineAnswer,
+        status=202,
+        refusals=(404, 409, 413, 422),
+    ),
+    Route(
+        method="GET",
+        path=_P,
+        name="showPipeline",
+        summary="A pipeline, by its id or the beginning of the id",
+        handler=_show,
+        query=s.ReadQuery,
+        response=p.PipelineAnswer,
+        refusals=(404, 409, 504),
+    ),
+    Route(
+        method="GET",
+        path=f"{_P}/wait",
+        name="waitForPipeline",
+        summary="Wait until all runs of a pipeline have ended, or until the timeout",
+        handler=_wait,
+        query=p.PipelineWaitQuery,
+        response=p.PipelineAnswer,
+        refusals=(404, 409),
+    ),
+    Route(
+        method="POST",
+        path=f"{_P}/cancel",
+        name="cancelPipeline",
+        summary="Cancel all runs of a pipeline",
+        handler=_cancel,
+        body=p.PipelineCancelBody,
+        body_optional=True,
+        response=p.AcceptedPipelineAnswer,
+        refusals=(404, 409),
+    ),
+    Route(
+        method="POST",
+        path=f"{_P}/retry",
+        name="retryPipeline",
+        summary="Run the failed runs of a pipeline again, and those downstream of them that did not succeed",
+        handler=_retry,
+        body=RetryBody,
+        body_optional=True,
+        response=p.AcceptedPipelineAnswer,
+        refusals=(404, 409, 410, 413, 422),
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/projects/{project}/graph",
+        name="jobGraph",
+        summary="The dependencies between jobs, across projects",
+        handler=_graph,
+        query=p.GraphQuery,
+        response=p.GraphAnswer,
+        refusals=(404,),
+    ),
+)

@@ -1,0 +1,124 @@
+"""Routes for the pools of a project."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Annotated, Final
+
+import msgspec
+from aiohttp import web
+
+from agent.api import views
+from agent.api.schemas import schema as s
+from agent.api.server.auth import caller
+from agent.api.server.routing import Route, body, context_of, json_response, read
+from agent.service.pools import PoolStatus
+from agent.util.timestamps import moment
+
+
+class PoolBody(s.Request, frozen=True):
+    """The new number of slots of a pool, and why. It applies until the pool is reset, whatever is applied meanwhile."""
+
+    slots: Annotated[int, msgspec.Meta(ge=0, le=999_999_999)]
+    reason: s.Words = ""
+
+
+class PoolSizeView(s.View, frozen=True):
+    """Who has set the slots of a pool, when and why."""
+
+    who: str
+    at: datetime
+    reason: str
+
+
+class PoolView(s.View, frozen=True):
+    """A pool.
+
+    - `slots`: null if the project does not have the pool, although instances name it and wait.
+    - `configured`: the slots in the project's config, null if it has no such pool.
+    - `taken`: slots that attempts have.
+    - `waiting`: instances that could start and need slots of the pool.
+    - `set`: null if `configured` applies.
+    """
+
+    name: str
+    slots: int | None
+    configured: int | None
+    taken: int
+    waiting: int
+    set: PoolSizeView | None
+
+
+class PoolsAnswer(s.View, frozen=True):
+    """The pools of a project, sorted by name."""
+
+    pools: list[PoolView]
+    meta: s.MetaView
+
+
+def _view(pool: PoolStatus) -> PoolView:
+    size = pool.size
+    return PoolView(
+        name=pool.name,
+        slots=pool.slots,
+        configured=pool.configured,
+        taken=pool.taken,
+        waiting=pool.waiting,
+        set=PoolSizeView(who=size.who, at=moment(size.at_ms), reason=size.why) if size is not None else None,
+    )
+
+
+async def _list(request: web.Request) -> web.Response:
+    await read(request, s.ReadQuery)
+    context = context_of(request)
+    pools = context.service.pools.list(request.match_info["project"])
+    return json_response(PoolsAnswer(pools=[_view(pool) for pool in pools], meta=views.meta(context)))
+
+
+async def _set(request: web.Request) -> web.Response:
+    sent, info = await body(request, PoolBody), request.match_info
+    pools = context_of(request).service.pools
+    return json_response(
+        views.applied(await pools.set(info["project"], info["pool"], sent.slots, caller(request), sent.reason))
+    )
+
+
+async def _reset(request: web.Request) -> web.Response:
+    info = request.match_info
+    return json_response(
+        views.applied(await context_of(request).service.pools.reset(info["project"], info["pool"], caller(request)))
+    )
+
+
+_POOLS: Final = "/api/v1/projects/{project}/pools"
+ROUTES: Final = (
+    Route(
+        method="GET",
+        path=_POOLS,
+        name="listPools",
+        summary="The pools of a project, with their use",
+        handler=_list,
+        query=s.ReadQuery,
+        response=PoolsAnswer,
+        refusals=(404,),
+    ),
+    Route(
+        method="PUT",
+        path=f"{_POOLS}/{{pool}}",
+        name="setPool",
+        summary="Set the slots of a pool, in place of those in the project's config",
+        handler=_set,
+        body=PoolBody,
+        response=s.AppliedView,
+        refusals=(404, 409, 422),
+    ),
+    Route(
+        method="DELETE",
+        path=f"{_POOLS}/{{pool}}",
+        name="resetPool",
+        summary="Let the slots in the project's config apply again",
+        handler=_reset,
+        response=s.AppliedView,
+        refusals=(404, 409),
+    ),
+)

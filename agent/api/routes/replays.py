@@ -1,0 +1,267 @@
+"""Routes for replays."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+
+import msgspec
+from aiohttp import web
+
+from agent.api import views
+from agent.api.routes.runs import body_hash, idempotency_key
+from agent.api.row_watchers import ROW_WATCHERS
+from agent.api.schemas import replay_schema as r
+from agent.api.schemas import schema as s
+from agent.api.server import sse
+from agent.api.server.auth import caller
+from agent.api.server.routing import Route, body, context_of, json_response, read
+from agent.runtable.notify.notifications import is_forgotten
+from agent.runtable.rows.replay_rows import Progress, Replay, ReplayJob
+from agent.service import ReplayRequest
+from agent.service.submit.replays import AcceptedReplay, Replays
+from agent.util.timestamps import moment
+
+
+def _replays(request: web.Request) -> Replays:
+    return context_of(request).service.replays
+
+
+def view(replays: Replays, row: Replay) -> r.ReplayView:
+    """Convert a replay, with what it waits for."""
+    plan, explanation = row.plan, replays.explain(row)
+    jobs = [_job(job, progress) for job, progress in zip(plan.jobs, row.progress, strict=True)]
+    return r.ReplayView(
+        id=row.id,
+        project=jobs[0].project,
+        job=jobs[0].job,
+        start=jobs[0].start,
+        end=jobs[0].end,
+        state=row.state,
+        ticks=plan.total,
+        made=row.made,
+        passed=row.passed,
+        counts=row.counts,
+        jobs=jobs,
+        runs=list(replays.unfinished(row)),
+        round=row.round,
+        parallel=plan.parallel,
+        reverse=plan.reverse,
+        stop_on_failure=plan.stop_on_failure,
+        reprocess=plan.reprocess,
+        check_dependencies=plan.gated,
+        requested_by=row.who,
+        via=row.via,
+        created_at=moment(row.created_at_ms),
+        finished_at=views.maybe(row.finished_at_ms),
+        cancelled_by=row.cancelled_by,
+        why=explanation.why,
+        since=views.maybe(explanation.since_ms),
+        until=views.maybe(explanation.until_ms),
+        audit=[views.audit(entry) for entry in row.audit],
+    )
+
+
+def _job(job: ReplayJob, progress: Progress) -> r.ReplayedJobView:
+    return r.ReplayedJobView(
+        project=job.project,
+        job=job.job,
+        start=moment(job.first_ms),
+        end=moment(job.stretches[-1][1]),
+        ticks=job.total,
+        made=progress.made,
+        passed=progress.passed,
+        counts=dict(progress.counts),
+        cursor=views.maybe(progress.cursor),
+    )
+
+
+def _accepted(request: web.Request, done: AcceptedReplay, status: int = 200) -> web.Response:
+    replay = view(_replays(request), done.replay)
+    return json_response(
+        r.AcceptedReplayAnswer(replay=replay, index=done.index, duplicate=done.duplicate, notes=list(done.notes)),
+        status,
+    )
+
+
+def _replay_request(request: web.Request, sent: r.ReplayBody) -> ReplayRequest:
+    return ReplayRequest(
+        project=sent.project,
+        job=sent.job,
+        start=sent.start,
+        end=sent.end,
+        reverse=sent.reverse,
+        parallel=sent.parallel,
+        stop_on_failure=sent.stop_on_failure,
+        reprocess=sent.reprocess,
+        downstream=sent.downstream,
+        check_dependencies=sent.check_dependencies,
+        config=sent.config,
+        params=sent.params,
+        key=idempotency_key(request),
+        body_hash=body_hash(request.path, sent),
+        why=sent.reason,
+    )
+
+
+async def _create(request: web.Request) -> web.Response:
+    sent = await body(request, r.ReplayBody)
+    return _accepted(request, await _replays(request).create(_replay_request(request, sent), caller(request)), 202)
+
+
+async def _plan(request: web.Request) -> web.Response:
+    sent = await body(request, r.ReplayBody)
+    dry_run, refusal = await _replays(request).plan(_replay_request(request, sent))
+    ticks = [
+        r.PlannedTickView(
+            project=tick.project,
+            job=tick.job,
+            scheduled_at=tick.at,
+            window=r.WindowView(start=tick.window[0], end=tick.window[1]),
+            run=tick.run,
+            why=tick.reason,
+        )
+        for tick in dry_run.ticks
+    ]
+    return json_response(r.PlanAnswer(total=dry_run.total, ticks=ticks, refused=refusal, notes=list(dry_run.notes)))
+
+
+async def _list(request: web.Request) -> web.Response:
+    parameters = await read(request, r.ReplaysQuery)
+    replays = _replays(request)
+    rows = replays.list(parameters.project, parameters.job, parameters.state, parameters.limit)
+    return json_response(
+        r.ReplaysAnswer(replays=[view(replays, row) for row in rows], meta=views.meta(context_of(request)))
+    )
+
+
+def _find(request: web.Request) -> Replay:
+    return _replays(request).find(request.match_info["replay"])
+
+
+async def _detail(request: web.Request, row: Replay) -> web.Response:
+    replays, events = _replays(request), context_of(request).service.notifications.of(row.id)
+    replay = view(replays, row)
+    reason = await replays.obstacle(row) or replay.why
+    return json_response(
+        r.ReplayAnswer(
+            replay=msgspec.structs.replace(replay, why=reason),
+            meta=views.meta(context_of(request)),
+            events=[views.event(event) for event in events],
+            events_forgotten=is_forgotten(row, events),
+        )
+    )
+
+
+async def _show(request: web.Request) -> web.Response:
+    await read(request, s.ReadQuery)
+    return await _detail(request, _find(request))
+
+
+async def _wait(request: web.Request) -> web.Response:
+    """Long poll: respond when the replay has ended or the timeout has passed."""
+    until_s = time.monotonic() + (await read(request, s.WaitQuery)).timeout
+    async with request.app[sse.WAITING].place(request):
+        while True:
+            row = _find(request)
+            left_s = until_s - time.monotonic()
+            if row.final or left_s <= 0 or sse.has_left(request):
+                return await _detail(request, row)
+            await asyncio.wait([request.app[ROW_WATCHERS].next(row.id)], timeout=min(left_s, sse.HEARTBEAT_S))
+
+
+async def _cancel(request: web.Request) -> web.Response:
+    sent = await body(request, r.CancelReplayBody, optional=True)
+    return _accepted(
+        request,
+        await _replays(request).cancel(
+            request.match_info["replay"], caller(request), assume_stopped=sent.assume_stopped, why=sent.reason
+        ),
+    )
+
+
+async def _resume(request: web.Request) -> web.Response:
+    sent = await body(request, r.ResumeReplayBody, optional=True)
+    done = await _replays(request).resume(
+        request.match_info["replay"], caller(request), failed=sent.failed, why=sent.reason
+    )
+    return _accepted(request, done)
+
+
+_R = "/api/v1/replays"
+_REPLAY = f"{_R}/{{replay}}"
+ROUTES = (
+    Route(
+        method="POST",
+        path=_R,
+        name="createReplay",
+        summary="Run an applied job again for past ticks; supports Idempotency-Key",
+        idempotency_key=True,
+        handler=_create,
+        body=r.ReplayBody,
+        response=r.AcceptedReplayAnswer,
+        status=202,
+        refusals=(404, 409, 422),
+    ),
+    Route(
+        method="POST",
+        path="/api/v1/replay-plans",
+        name="planReplay",
+        summary="Show what a replay would do, without changing anything",
+        handler=_plan,
+        body=r.ReplayBody,
+        response=r.PlanAnswer,
+        refusals=(404, 409, 422),
+    ),
+    Route(
+        method="GET",
+        path=_R,
+        name="listReplays",
+        summary="Replays, newest first",
+        handler=_list,
+        query=r.ReplaysQuery,
+        response=r.ReplaysAnswer,
+    ),
+    Route(
+        method="GET",
+        path=_REPLAY,
+        name="showReplay",
+        summary="A replay and what it waits for, by its id or the beginning of the id",
+        handler=_show,
+        query=s.ReadQuery,
+        response=r.ReplayAnswer,
+        refusals=(404, 409, 504),
+    ),
+    Route(
+        method="GET",
+        path=f"{_REPLAY}/wait",
+        name="waitForReplay",
+        summary="Wait until a replay has ended, or until the timeout",
+        handler=_wait,
+        query=s.WaitQuery,
+        response=r.ReplayAnswer,
+        refusals=(404, 409),
+    ),
+    Route(
+        method="POST",
+        path=f"{_REPLAY}/cancel",
+        name="cancelReplay",
+        summary="Cancel a replay and its unfinished runs",
+        handler=_cancel,
+        body=r.CancelReplayBody,
+        body_optional=True,
+        response=r.AcceptedReplayAnswer,
+        refusals=(404, 409),
+    ),
+    Route(
+        method="POST",
+        path=f"{_REPLAY}/resume",
+        name="resumeReplay",
+        summary="Continue a replay that has ended",
+        handler=_resume,
+        body=r.ResumeReplayBody,
+        body_optional=True,
+        response=r.AcceptedReplayAnswer,
+        refusals=(404, 409),
+    ),
+)

@@ -1,0 +1,613 @@
+"""Routes for runs."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import re
+import time
+from datetime import datetime
+from functools import partial
+from typing import Any, Final
+
+import msgspec
+from aiohttp import web
+
+from agent.api import views
+from agent.api.routes.catalog import job_file
+from agent.api.routes.cluster import silent_ms
+from agent.api.routes.logs import last_lines
+from agent.api.row_watchers import ROW_WATCHERS
+from agent.api.schemas import run_schema as r
+from agent.api.schemas import schema as s
+from agent.api.schemas.replay_schema import ReplayBody
+from agent.api.server import sse
+from agent.api.server.auth import caller
+from agent.api.server.routing import JOBS_BODY_BYTES_MAX, Route, body, context_of, json_response, read
+from agent.api.wait_reasons import with_wait
+from agent.errors import Refusal
+from agent.jobspec.given import GivenResult
+from agent.jobspec.timing.window import Interval
+from agent.runtable.notify.notifications import is_forgotten
+from agent.runtable.rows.model import InstanceKind, Run
+from agent.service import RunRequest
+from agent.service.actions.period_clears import PeriodClear
+from agent.store.errors import HistoryError
+from agent.store.history import RunFilter, decode_cursor
+from agent.util.shares import Shares
+from agent.util.timestamps import milliseconds, moment
+
+LISTS_MAX: Final = 2  # at a time, one for each user (P12): a filter with few matches reads the whole history
+LISTS: Final = web.AppKey("lists", Shares)
+LATER_FIELDS: Final = ("window", "assets", "reason", "given")  # of requests for runs and replays, unknown to 0.3.0
+_UNPRINTABLE = re.compile(r"[^\x20-\x7e]")
+
+
+def run_request(request: web.Request, sent: r.RunBody | r.FileRunBody) -> RunRequest:
+    """Convert the body of a request for a run."""
+    window = sent.window if isinstance(sent, r.JobRunBody | r.FileRunBody) else None
+    return RunRequest(
+        scheduled_at=sent.scheduled_at,
+        config=sent.config,
+        key=idempotency_key(request),
+        body_hash=body_hash(request.path, sent),
+        params=sent.params,
+        check_dependencies=isinstance(sent, r.RunBody) and sent.check_dependencies,
+        interval=Interval(window.start, window.end) if window is not None else None,
+        assets=sent.assets if isinstance(sent, r.JobRunBody) else {},
+        why=sent.reason,
+        given=_given(sent) if isinstance(sent, r.RunBody) else {},
+    )
+
+
+def _given(sent: r.RunBody) -> dict[str, list[GivenResult] | str]:
+    return {
+        name: chosen if isinstance(chosen, str) else [GivenResult(**msgspec.structs.asdict(each)) for each in chosen]
+        for name, chosen in sent.given.items()
+    }
+
+
+def body_hash(path: str, sent: r.RunBody | r.FileRunBody | r.RetryBody | ReplayBody) -> str:
+    """Return what identifies the content of a request. It is the same before and after an upgrade (P2)."""
+    fields = msgspec.to_builtins(sent)
+    for name in LATER_FIELDS:
+        if not fields.get(name):
+            fields.pop(name, None)
+    return hashlib.sha256(msgspec.json.encode([path, fields], order="sorted")).hexdigest()
+
+
+def idempotency_key(request: web.Request) -> str:
+    """Return the header Idempotency-Key, "" if there is none. Raises Refusal("invalid")."""
+    keys: list[str] = request.headers.getall("Idempotency-Key", [])
+    if len(keys) > 1:
+        raise Refusal("invalid", "the header Idempotency-Key must not be repeated", 400)
+    key = keys[0] if keys else ""
+    if _UNPRINTABLE.search(key):
+        raise Refusal("invalid", "an Idempotency-Key can only have printable ASCII characters", 400)
+    return key
+
+
+async def _submit(request: web.Request) -> web.Response:
+    sent = await body(request, r.JobRunBody, JOBS_BODY_BYTES_MAX, optional=True)
+    info = request.match_info
+    submission = run_request(request, sent)
+    done = await context_of(request).service.runs.submit(info["project"], info["job"], submission, caller(request))
+    return json_response(views.accepted(done), 202)
+
+
+async def _show_by_key(request: web.Request) -> web.Response:
+    await read(request, s.ReadQuery)
+    info, context = request.match_info, context_of(request)
+    run = await context.service.runs.of_request(info["project"], info["key"], caller(request))
+    return json_response(r.RunAnswer(run=views.run(run, context.gossip.provisional(run.id)), meta=views.meta(context)))
+
+
+async def _submit_file(request: web.Request) -> web.Response:
+    sent = await body(request, r.FileRunBody, JOBS_BODY_BYTES_MAX)
+    info = request.match_info
+    submission = run_request(request, sent)
+    file = job_file(sent.spec)
+    service = context_of(request).service
+    done = await service.runs.submit_file(info["project"], info["namespace"], file, submission, caller(request))
+    return json_response(views.accepted(done), 202)
+
+
+async def _find(request: web.Request) -> Run:
+    return await context_of(request).service.queries.run(request.match_info["run"])
+
+
+async def _show(request: web.Request) -> web.Response:
+    await read(request, s.ReadQuery)
+    run, context = await _find(request), context_of(request)
+    params, interval = await context.service.queries.inputs(run)
+    view, events = views.run(run, context.gossip.provisional(run.id)), context.service.notifications.of(run.id)
+    return json_response(
+        r.RunDetailAnswer(
+            run=view,
+            meta=views.meta(context),
+            params=params,
+            events=[views.event(event) for event in events],
+            events_forgotten=is_forgotten(run, events),
+            window=r.RunWindowView(start=interval.start, end=interval.end) if interval is not None else None,
+        )
+    )
+
+
+async def _list(request: web.Request) -> web.Response:
+    parameters = await read(request, r.RunsQuery)
+    if parameters.cursor is not None:
+        _check_cursor(parameters.cursor)
+    queries = context_of(request).service.queries
+    if parameters.id is not None:
+        return await _list_one(request, parameters.id)
+    replay = None if parameters.replay is None else context_of(request).service.replays.find(parameters.replay)
+    like = RunFilter(
+        project=parameters.project,
+        namespace=parameters.namespace,
+        job=parameters.job,
+        state=parameters.state,
+        origin=parameters.origin,
+        since_ms=_ms(parameters.since),
+        until_ms=_ms(parameters.until),
+    )
+    async with request.app[LISTS].place(caller(request).principal):
+        page = await queries.page(like, parameters.limit, parameters.cursor, replay)
+        hint = "" if page.runs else await queries.missing_job_hint(like)
+    runs = [views.run(run, context_of(request).gossip.provisional(run.id)) for run in page.runs]
+    meta, gaps = views.meta(context_of(request)), context_of(request).service.context.replica.history.gaps
+    notes = [hint] if hint else []
+    return json_response(
+        r.RunsAnswer(runs=runs, next_cursor=page.next_cursor, meta=meta, incomplete=bool(gaps), notes=notes)
+    )
+
+
+async def _list_one(request: web.Request, begin: str) -> web.Response:
+    """Return the run whose id begins so, or none, because the id may be incomplete."""
+    context = context_of(request)
+    try:
+        runs = [views.run(await context.service.queries.run(begin))]
+    except Refusal as refusal:
+        if refusal.code not in {"unknown_run", "ambiguous_run"}:
+            raise
+        runs = []
+    return json_response(r.RunsAnswer(runs=runs, next_cursor=None, meta=views.meta(context)))
+
+
+def _check_cursor(cursor: str) -> None:
+    try:
+        decode_cursor(cursor)
+    except HistoryError as error:
+        raise Refusal("invalid", f"query: {error}", 422) from error
+
+
+def _ms(at: datetime | None) -> int | None:
+    return None if at is None else milliseconds(at)
+
+
+async def _wait(request: web.Request) -> web.Response:
+    """Long poll: respond when the run has ended or the timeout has passed."""
+    until_s = time.monotonic() + (await read(request, s.WaitQuery)).timeout
+    replica = context_of(request).service.context.replica
+    async with request.app[sse.WAITING].place(request):
+        while True:
+            run = await _find(request)
+            left_s = until_s - time.monotonic()
+            if run.final or left_s <= 0 or sse.has_left(request):
+                return json_response(r.RunAnswer(run=views.run(run), meta=views.meta(context_of(request))))
+            await asyncio.wait([replica.ended(run.id)], timeout=min(left_s, sse.HEARTBEAT_S))
+
+
+async def _events(request: web.Request) -> web.StreamResponse:
+    """Send the run after each change until it has ended.
+
+    An EventSource reconnects after each stream until it gets 204.
+    """
+    await read(request, s.ReadQuery)
+    current = await _find(request)
+    if current.final and request.headers.get("Last-Event-ID") == _end_id(current):
+        return web.Response(status=204)
+    run_id = current.id
+    watchers, queries = request.app[ROW_WATCHERS], context_of(request).service.queries
+
+    async def produce(out: sse.EventStream) -> None:
+        sent: r.RunView | None = None
+        while True:
+            changed = watchers.next(run_id)
+            run = await queries.run(run_id)
+            view = views.run(run)
+            if view != sent:
+                await out.send("run", view)
+                sent = view
+            if run.final:
+                await out.send("end", r.RunEndEvent(state=run.state), _end_id(run))
+                return
+            await out.wait(changed)
+
+    return await sse.stream(request, produce)
+
+
+def _end_id(run: Run) -> str:
+    """Return the id of the `end` event of a run. It changes if the run is run again."""
+    return f"end.{run.finished_at_ms}"
+
+
+async def _cancel(request: web.Request) -> web.Response:
+    sent = await body(request, r.CancelBody, optional=True)
+    run = await _find(request)
+    done = await context_of(request).service.run_actions.cancel(
+        run.id, caller(request), assume_stopped=sent.assume_stopped, teardown=sent.teardown, why=sent.reason
+    )
+    return json_response(views.accepted(done))
+
+
+async def _retry(request: web.Request) -> web.Response:
+    sent = await body(request, r.RetryBody, optional=True)
+    run = await _find(request)
+    if sent.latest:
+        return await _repeat(request, sent, run)
+    if sent.params or sent.config:
+        raise Refusal(
+            "invalid", "params and config can only be changed with latest: a retry uses those of the run", 422
+        )
+    if sent.downstream:
+        retried = await context_of(request).service.pipelines.retry_downstream(
+            run.id, caller(request), only_failed=sent.only_failed, assume_stopped=sent.assume_stopped, why=sent.reason
+        )
+        return json_response(r.AcceptedAnswer(run=views.run(await _find(request)), index=retried.index))
+    done = await context_of(request).service.run_actions.retry(
+        run.id, caller(request), only_failed=sent.only_failed, assume_stopped=sent.assume_stopped, why=sent.reason
+    )
+    return json_response(views.accepted(done))
+
+
+async def _repeat(request: web.Request, sent: r.RetryBody, run: Run) -> web.Response:
+    if sent.downstream:
+        raise Refusal("invalid", "latest and downstream cannot be combined", 422)
+    submission = RunRequest(
+        config=sent.config,
+        key=idempotency_key(request),
+        body_hash=body_hash(request.path, sent),
+        params=sent.params,
+        why=sent.reason,
+    )
+    done = await context_of(request).service.repairs.repeat(
+        run.id, submission, caller(request), only_failed=sent.only_failed, assume_stopped=sent.assume_stopped
+    )
+    return json_response(views.accepted(done))
+
+
+async def _retry_several(request: web.Request) -> web.Response:
+    sent, info = await body(request, r.RetryRunsBody), request.match_info
+    done = await context_of(request).service.run_actions.retry_several(
+        info["project"], info["job"], sent.runs, caller(request)
+    )
+    return json_response(views.applied(done))
+
+
+async def _clear(request: web.Request) -> web.Response:
+    sent = await body(request, r.ClearBody, optional=True)
+    run = await _find(request)
+    task = [instance.plan.name for instance in run.instances if sent.task and instance.plan.kind is InstanceKind.TASK]
+    done = await context_of(request).service.run_actions.clear(
+        run.id,
+        caller(request),
+        instances=[*sent.instances, *task],
+        downstream=sent.downstream,
+        only_failed=sent.only_failed,
+        assume_stopped=sent.assume_stopped,
+        why=sent.reason,
+    )
+    return json_response(views.accepted(done))
+
+
+async def _clear_period(request: web.Request) -> web.Response:
+    sent, info = await body(request, r.PeriodClearBody), request.match_info
+    wanted = PeriodClear(
+        project=info["project"],
+        job=info["job"],
+        start=sent.start,
+        end=sent.end,
+        instances=sent.instances,
+        task=sent.task,
+        downstream=sent.downstream,
+        only_failed=sent.only_failed,
+        assume_stopped=sent.assume_stopped,
+        why=sent.reason,
+    )
+    clears, index = context_of(request).service.period_clears, None
+    if sent.dry_run:
+        done = await clears.plan(wanted)
+    else:
+        index, done = await clears.clear(wanted, caller(request))
+    runs = [
+        r.TickClearView(
+            run=each.run_id,
+            scheduled_at=moment(each.tick_ms),
+            state=each.state,
+            instances=list(each.names),
+            left=each.left or None,
+        )
+        for each in done
+    ]
+    return json_response(r.PeriodClearAnswer(runs=runs, index=index))
+
+
+async def _note(request: web.Request) -> web.Response:
+    sent = await body(request, r.NoteBody)
+    run = await _find(request)
+    return json_response(
+        views.accepted(await context_of(request).service.run_actions.note(run.id, sent.note, caller(request)))
+    )
+
+
+async def _mark(request: web.Request) -> web.Response:
+    sent = await body(request, r.MarkBody)
+    run = await _find(request)
+    done = await context_of(request).service.run_actions.mark(
+        run.id, sent.instance, sent.state, caller(request), why=sent.reason, assume_stopped=sent.assume_stopped
+    )
+    return json_response(views.accepted(done))
+
+
+async def _assets(request: web.Request) -> web.Response:
+    parameters = await read(request, r.AssetsQuery)
+    queries = context_of(request).service.queries
+    manifests = await queries.assets(request.match_info["run"], parameters.instance, parameters.attempt)
+    return json_response(r.AssetsAnswer(assets=[_assets_view(manifest) for manifest in manifests]))
+
+
+def _assets_view(manifest: dict[str, Any]) -> r.AssetsView:
+    return msgspec.convert(manifest, r.AssetsView)
+
+
+async def _outputs(request: web.Request) -> web.Response:
+    parameters = await read(request, r.AssetsQuery)
+    queries = context_of(request).service.queries
+    outputs = await queries.outputs(request.match_info["run"], parameters.instance, parameters.attempt)
+    return json_response(
+        r.OutputsAnswer(outputs=[msgspec.convert(attempt_outputs, r.OutputsView) for attempt_outputs in outputs])
+    )
+
+
+async def _explain(request: web.Request) -> web.Response:
+    await read(request, s.ReadQuery)
+    context = context_of(request)
+    queries = context.service.queries
+    run = await queries.run(request.match_info["run"])
+    silent = await silent_ms(context) if any(instance.open_attempt is not None for instance in run.instances) else {}
+    waits = await context.wait_reasons(run, silent)
+    unproven = {(name, number): reason for name, number, reason in waits.unproven}
+    run, explanations, gates = await queries.explain(run.id, silent, unproven)
+    events = context.service.notifications.of(run.id)
+    return json_response(
+        r.ExplainAnswer(
+            run=views.run(run),
+            explanations=[views.explanation(with_wait(explanation, waits.waits)) for explanation in explanations],
+            gates=[views.gate_explanation(gate) for gate in gates],
+            events=[views.event(event) for event in events],
+            events_forgotten=is_forgotten(run, events),
+        )
+    )
+
+
+async def _diff(request: web.Request) -> web.Response:
+    against = (await read(request, r.DiffQuery)).against
+    context = context_of(request)
+    differences = await context.service.queries.diff(request.match_info["run"], against, partial(last_lines, context))
+    return json_response(msgspec.convert(differences, r.DiffAnswer))
+
+
+async def _report(request: web.Request) -> web.Response:
+    sent = await body(request, r.ReportBody)
+    info = request.match_info
+    done = await context_of(request).service.runs.report(
+        info["project"], info["job"], sent.scheduled_at, sent.state, caller(request)
+    )
+    return json_response(views.accepted(done))
+
+
+_R = "/api/v1/runs/{run}"
+ROUTES = (
+    Route(
+        method="POST",
+        path="/api/v1/projects/{project}/jobs/{job}/runs",
+        name="submitRun",
+        summary="Run an applied job; supports Idempotency-Key",
+        idempotency_key=True,
+        handler=_submit,
+        body=r.JobRunBody,
+        body_optional=True,
+        response=r.AcceptedAnswer,
+        status=202,
+        refusals=(404, 409, 422),
+        body_bytes_max=JOBS_BODY_BYTES_MAX,
+    ),
+    Route(
+        method="POST",
+        path="/api/v1/projects/{project}/namespaces/{namespace}/runs",
+        name="submitFile",
+        summary="Run a job from its file, without applying it; supports Idempotency-Key",
+        idempotency_key=True,
+        handler=_submit_file,
+        body=r.FileRunBody,
+        response=r.AcceptedAnswer,
+        status=202,
+        refusals=(404, 409, 422),
+        body_bytes_max=JOBS_BODY_BYTES_MAX,
+    ),
+    Route(
+        method="POST",
+        path="/api/v1/projects/{project}/jobs/{job}/imported",
+        name="importRun",
+        summary="Record the result of a run in another scheduler; the job does not have to be applied",
+        handler=_report,
+        body=r.ReportBody,
+        response=r.AcceptedAnswer,
+        refusals=(404, 422),
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/projects/{project}/requests/{key}",
+        name="showRequest",
+        summary="The run that was created with an Idempotency-Key",
+        handler=_show_by_key,
+        query=s.ReadQuery,
+        response=r.RunAnswer,
+        refusals=(404, 409),
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/runs",
+        name="listRuns",
+        summary="Runs, newest first",
+        handler=_list,
+        query=r.RunsQuery,
+        response=r.RunsAnswer,
+        refusals=(404, 409, 422),
+    ),
+    Route(
+        method="GET",
+        path=_R,
+        name="showRun",
+        summary="A run, by its id or the beginning of the id",
+        handler=_show,
+        query=s.ReadQuery,
+        response=r.RunDetailAnswer,
+        refusals=(404, 409, 504),
+    ),
+    Route(
+        method="GET",
+        path=f"{_R}/wait",
+        name="waitForRun",
+        summary="Wait until a run has ended, or until the timeout",
+        handler=_wait,
+        query=s.WaitQuery,
+        response=r.RunAnswer,
+        refusals=(404, 409),
+    ),
+    Route(
+        method="GET",
+        path=f"{_R}/events",
+        name="followRun",
+        summary="Follow a run with server-sent events: `run` after each change, and `end`",
+        handler=_events,
+        query=s.ReadQuery,
+        media="",
+        events=(("run", r.RunView), ("end", r.RunEndEvent)),
+        refusals=(404, 409),
+    ),
+    Route(
+        method="POST",
+        path=f"{_R}/cancel",
+        name="cancelRun",
+        summary="Cancel a run",
+        handler=_cancel,
+        body=r.CancelBody,
+        body_optional=True,
+        response=r.AcceptedAnswer,
+        refusals=(404, 409),
+    ),
+    Route(
+        method="POST",
+        path=f"{_R}/retry",
+        name="retryRun",
+        summary="Run the instances of a run again that did not succeed; `latest` supports Idempotency-Key",
+        idempotency_key=True,
+        handler=_retry,
+        body=r.RetryBody,
+        body_optional=True,
+        response=r.AcceptedAnswer,
+        refusals=(404, 409, 410, 422),
+    ),
+    Route(
+        method="POST",
+        path="/api/v1/projects/{project}/jobs/{job}/retry",
+        name="retryRuns",
+        summary="Retry several runs of a job, all or none",
+        handler=_retry_several,
+        body=r.RetryRunsBody,
+        response=s.AppliedView,
+        refusals=(404, 409, 410, 422),
+    ),
+    Route(
+        method="POST",
+        path=f"{_R}/clear",
+        name="clearRun",
+        summary="Run instances of a run again, whatever their result was",
+        handler=_clear,
+        body=r.ClearBody,
+        body_optional=True,
+        response=r.AcceptedAnswer,
+        refusals=(404, 409, 410, 422),
+    ),
+    Route(
+        method="POST",
+        path="/api/v1/projects/{project}/jobs/{job}/clear",
+        name="clearPeriod",
+        summary="Run the runs of a job's ticks in a period again, all or none",
+        handler=_clear_period,
+        body=r.PeriodClearBody,
+        response=r.PeriodClearAnswer,
+        refusals=(404, 409, 413, 422),
+    ),
+    Route(
+        method="POST",
+        path=f"{_R}/mark",
+        name="markInstance",
+        summary="Set the result of unfinished instances, or make an ended run successful",
+        handler=_mark,
+        body=r.MarkBody,
+        response=r.AcceptedAnswer,
+        refusals=(404, 409, 422),
+    ),
+    Route(
+        method="POST",
+        path=f"{_R}/note",
+        name="noteRun",
+        summary="Add a note to the audit log of a run, which may have ended",
+        handler=_note,
+        body=r.NoteBody,
+        response=r.AcceptedAnswer,
+        refusals=(404, 409, 422),
+    ),
+    Route(
+        method="GET",
+        path=f"{_R}/assets",
+        name="runAssets",
+        summary="What was rendered for the attempts of a run, with `***` for secrets",
+        handler=_assets,
+        query=r.AssetsQuery,
+        response=r.AssetsAnswer,
+        refusals=(404, 409, 410),
+    ),
+    Route(
+        method="GET",
+        path=f"{_R}/outputs",
+        name="runOutputs",
+        summary="The outputs of a run's attempts for later instances",
+        handler=_outputs,
+        query=r.AssetsQuery,
+        response=r.OutputsAnswer,
+        refusals=(404, 409, 410),
+    ),
+    Route(
+        method="GET",
+        path=f"{_R}/explain",
+        name="explainRun",
+        summary="Why a run is in its state, and what it waits for",
+        handler=_explain,
+        query=s.ReadQuery,
+        response=r.ExplainAnswer,
+        refusals=(404, 409),
+    ),
+    Route(
+        method="GET",
+        path=f"{_R}/diff",
+        name="diffRun",
+        summary="The differences between two runs",
+        handler=_diff,
+        query=r.DiffQuery,
+        response=r.DiffAnswer,
+        refusals=(404, 409, 410),
+    ),
+)

@@ -1,0 +1,123 @@
+"""Routes for schedules."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aiohttp import web
+
+from agent.api import views
+from agent.api.schemas import schedule_schema as c
+from agent.api.schemas import schema as s
+from agent.api.server.auth import caller
+from agent.api.server.routing import Route, body, context_of, json_response, read
+from agent.service.jobs.schedule_status import State
+from agent.util.timestamps import moment
+
+
+async def _list(request: web.Request) -> web.Response:
+    parameters = await read(request, c.SchedulesQuery)
+    context = context_of(request)
+    page = await context.service.schedules.page(
+        project=parameters.project,
+        namespace=parameters.namespace,
+        state=State(parameters.state) if parameters.state is not None else None,
+        due_within_ms=round(1000 * parameters.due_within) if parameters.due_within is not None else None,
+        limit=parameters.limit,
+        cursor=parameters.cursor,
+    )
+    now_ms = context.service.context.now_ms()
+    schedules = [views.schedule(status, now_ms) for status in page.schedules]
+    return json_response(c.SchedulesAnswer(schedules=schedules, next_cursor=page.next_cursor, meta=views.meta(context)))
+
+
+async def _ticks(request: web.Request) -> web.Response:
+    parameters = await read(request, c.TicksQuery)
+    info, context = request.match_info, context_of(request)
+    ticks = await context.service.schedules.ticks(info["project"], info["job"], parameters.limit, parameters.next)
+    now_ms = context.service.context.now_ms()
+    return json_response(
+        c.TicksAnswer(
+            schedule=views.schedule(ticks.status, now_ms) if ticks.status is not None else None,
+            past=[views.tick(past) for past in ticks.past],
+            next=[moment(at_ms) for at_ms in ticks.next_ms],
+            meta=views.meta(context),
+        )
+    )
+
+
+async def _enable(request: web.Request) -> web.Response:
+    sent, schedules = await body(request, c.EnableBody), context_of(request).service.schedules
+    return json_response(
+        views.applied(await schedules.enable(request.match_info["project"], sent.jobs, caller(request)))
+    )
+
+
+async def _disable(request: web.Request) -> web.Response:
+    sent, schedules = await body(request, c.DisableBody), context_of(request).service.schedules
+    project, who = request.match_info["project"], caller(request)
+    accepted = await schedules.disable(project, sent.jobs, sent.reason, who, external=sent.external)
+    return json_response(views.applied(accepted))
+
+
+async def _rename(request: web.Request) -> web.Response:
+    sent, info = await body(request, c.RenameBody), request.match_info
+    schedules = context_of(request).service.schedules
+    return json_response(
+        views.applied(await schedules.rename(info["project"], info["job"], sent.name, caller(request)))
+    )
+
+
+_P: Final = "/api/v1/projects/{project}"
+ROUTES: Final = (
+    Route(
+        method="GET",
+        path="/api/v1/schedules",
+        name="listSchedules",
+        summary="Schedules with their state, last tick and next tick",
+        handler=_list,
+        query=c.SchedulesQuery,
+        response=c.SchedulesAnswer,
+        refusals=(404,),
+    ),
+    Route(
+        method="GET",
+        path=f"{_P}/jobs/{{job}}/ticks",
+        name="listTicks",
+        summary="The newest ticks of a job with their runs, or why they have none, and the next ticks",
+        handler=_ticks,
+        query=c.TicksQuery,
+        response=c.TicksAnswer,
+        refusals=(404,),
+    ),
+    Route(
+        method="POST",
+        path=f"{_P}/schedules/enable",
+        name="enableSchedules",
+        summary="Let the schedules of jobs run, all or none",
+        handler=_enable,
+        body=c.EnableBody,
+        response=s.AppliedView,
+        refusals=(404, 409, 422),
+    ),
+    Route(
+        method="POST",
+        path=f"{_P}/schedules/disable",
+        name="disableSchedules",
+        summary="Stop the schedules of jobs, all or none; their runs go on",
+        handler=_disable,
+        body=c.DisableBody,
+        response=s.AppliedView,
+        refusals=(404, 409, 422),
+    ),
+    Route(
+        method="POST",
+        path=f"{_P}/jobs/{{job}}/rename",
+        name="renameJob",
+        summary="Give a job another name, with which its schedule continues",
+        handler=_rename,
+        body=c.RenameBody,
+        response=s.AppliedView,
+        refusals=(404, 409, 422),
+    ),
+)

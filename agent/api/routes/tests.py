@@ -1,0 +1,71 @@
+"""Routes for tests, each of which has a project of its own."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import msgspec
+from aiohttp import web
+
+from agent.api import views
+from agent.api.schemas import schema as s
+from agent.api.server.auth import caller
+from agent.api.server.routing import Route, body, context_of, json_response
+
+
+class TestBody(s.Request, frozen=True):
+    """A request for a project for one test.
+
+    - `project`: the tested project. The new one has nothing of it but the name.
+    - `keep_s`: the project is deleted after this number of seconds, even if the test has not ended.
+    """
+
+    project: str
+    keep_s: Annotated[float, msgspec.Meta(gt=0, le=86_400)] = 3600.0
+
+
+class CreatedTestView(s.View, frozen=True):
+    """The project of a test.
+
+    - `dir`: a folder that the test shares with its tasks, null if tasks can run on other hosts.
+    """
+
+    project: str
+    dir: str | None
+    index: int
+
+
+async def _create(request: web.Request) -> web.Response:
+    sent = await body(request, TestBody)
+    made = await context_of(request).service.tests.create(sent.project, sent.keep_s, caller(request))
+    folder = str(made.folder) if made.folder is not None else None
+    return json_response(CreatedTestView(project=made.project, dir=folder, index=made.index), 201)
+
+
+async def _delete(request: web.Request) -> web.Response:
+    done = await context_of(request).service.tests.delete(request.match_info["project"], caller(request))
+    return json_response(views.applied(done))
+
+
+ROUTES = (
+    Route(
+        method="POST",
+        path="/api/v1/tests",
+        name="createTest",
+        summary="Create a project for one test",
+        handler=_create,
+        body=TestBody,
+        response=CreatedTestView,
+        status=201,
+        refusals=(403, 422),
+    ),
+    Route(
+        method="DELETE",
+        path="/api/v1/tests/{project}",
+        name="deleteTest",
+        summary="End the runs of a test, and delete its project",
+        handler=_delete,
+        response=s.AppliedView,
+        refusals=(404, 422),
+    ),
+)

@@ -1,0 +1,1 @@
+"""The JSON types of requests and responses."""

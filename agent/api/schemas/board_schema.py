@@ -1,0 +1,271 @@
+"""Request and response types for the states of jobs and the overview. `schema.py` has the conventions."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Annotated, Literal
+
+import msgspec
+
+from agent.api.schemas.schedule_schema import ScheduleView
+from agent.api.schemas.schema import MetaView, Name, ReadQuery, View
+from agent.service.board.job_board import JobState
+from agent.service.board.job_search import Order
+
+
+class JobStatesQuery(ReadQuery, frozen=True):
+    """Which jobs to list.
+
+    - `job`: the exact name.
+    - `q`: words, each of which is in the name, the description or the owner.
+    - `label`: `name=value`, or a name alone.
+    - `state`: as in `JobStateView`.
+    - `recently_failed`: only jobs of whose newest runs one has failed.
+    - `sort`: `state` (the most urgent first), `name`, `next` (by the next tick) or `duration` (the longest first).
+    - `cursor`: the `next_cursor` of the previous page.
+    """
+
+    project: str | None = None
+    namespace: str | None = None
+    job: str | None = None
+    q: Annotated[str, msgspec.Meta(max_length=500)] = ""
+    label: Annotated[str, msgspec.Meta(min_length=1, max_length=500)] | None = None
+    state: JobState | None = None
+    recently_failed: bool = False
+    sort: Order = Order.STATE
+    limit: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 100
+    cursor: str = ""
+
+
+class RecentRunView(View, frozen=True):
+    """A run of a job in short.
+
+    - `state`: that of the run. Of an unfinished one: `waiting` (for its dependencies), `queued`, `late` or `running`.
+    - `seconds`: its duration so far, null if it has not begun.
+    """
+
+    id: str
+    scheduled_at: datetime
+    state: str
+    seconds: float | None
+
+
+class JobStateView(View, frozen=True):
+    """An applied job with its state and its newest runs.
+
+    - `state`: the most urgent of these. `failed`, `upstream_failed`: the last run ended like this, and its tick has
+      not succeeded since. `late`: a tick has had no run for 5 minutes, or a run that can start has not started for 5
+      minutes. `waiting`: a run waits for dependencies. `running`, `queued`. Otherwise the state of the last run,
+      `disabled` for a disabled schedule, or `none`.
+    - `failures`: how many of its last runs have failed in a row, at most 20.
+    - `median_seconds`: the usual duration of a successful run, null if there was none lately.
+    - `runs`: the newest 20, oldest first, without those of replays.
+    """
+
+    project: str
+    namespace: str
+    name: str
+    description: str
+    owner: str
+    task: str
+    labels: dict[str, str]
+    state: JobState
+    schedule: ScheduleView | None
+    failures: int
+    median_seconds: float | None
+    runs: list[RecentRunView]
+
+
+class JobStatesAnswer(View, frozen=True):
+    """Jobs with their states.
+
+    - `counts`: the number of jobs by state, whatever `state` and `recently_failed` of the request are.
+    - `recently_failed`: how many of these had a failure among their newest runs.
+    - `namespaces`: all that have jobs in the requested project, or in any.
+    """
+
+    jobs: list[JobStateView]
+    counts: dict[str, int]
+    recently_failed: int
+    namespaces: list[str]
+    next_cursor: str | None
+    meta: MetaView
+
+
+class OverviewQuery(ReadQuery, frozen=True):
+    """Whose overview. Default: all projects."""
+
+    project: str | None = None
+
+
+class TroubleView(View, frozen=True):
+    """A job that needs attention.
+
+    - `kind`: its state: `failed`, `upstream_failed`, `late`, or `waiting` for something that has failed.
+    - `run`: null if the tick has no run.
+    - `instance`: the instance that failed or cannot start, "" for the run itself.
+    - `output`: the last line of the failed attempt's stderr, or of its stdout if stderr is empty. "" if not available.
+    - `since`: the first failed tick, or the late tick.
+    - `until`: when the run gives up waiting.
+    - `blocks`: names of jobs whose runs wait for this one.
+    """
+
+    kind: JobState
+    project: str
+    namespace: str
+    job: str
+    run: str | None
+    instance: str
+    why: str
+    output: str
+    since: datetime | None
+    until: datetime | None
+    failures: int
+    blocks: list[str]
+
+
+class StepView(View, frozen=True):
+    """Half an hour. `ended` counts the runs that were created in it, by state, and `scheduled` the ticks to come."""
+
+    start: datetime
+    ended: dict[str, int]
+    unfinished: int
+    scheduled: int
+
+
+class ActiveRunView(View, frozen=True):
+    """A run that is active. `instance`, `attempt` and `agent` are of its current work, null if there is none now."""
+
+    id: str
+    project: str
+    namespace: str
+    job: str
+    scheduled_at: datetime
+    started_at: datetime | None
+    median_seconds: float | None
+    instance: str | None
+    attempt: int | None
+    agent: str | None
+
+
+class NextTickView(View, frozen=True):
+    """The next tick of a job."""
+
+    project: str
+    namespace: str
+    job: str
+    at: datetime
+
+
+class FailedJobView(View, frozen=True):
+    """The failures of a job in the last 24 hours. `run` is the newest. `recovered`: the job is well again.
+
+    `output` is as in `TroubleView`.
+    """
+
+    project: str
+    namespace: str
+    job: str
+    run: str
+    scheduled_at: datetime
+    count: int
+    why: str
+    output: str
+    recovered: bool
+
+
+class OverviewAnswer(View, frozen=True):
+    """The state of all jobs at a glance.
+
+    - `counts`, `recently_failed`: as in `JobStatesAnswer`.
+    - `attention`: the jobs that need attention, the most urgent first; at most 50 of `attention_count`.
+    - `activity`: the last 24 hours and the next 6.
+    - `running`, `next`, `failures`: at most 8 each.
+    """
+
+    counts: dict[str, int]
+    recently_failed: int
+    attention: list[TroubleView]
+    attention_count: int
+    activity: list[StepView]
+    running: list[ActiveRunView]
+    next: list[NextTickView]
+    failures: list[FailedJobView]
+    meta: MetaView
+
+
+class GridQuery(ReadQuery, frozen=True):
+    """Which runs to show: the newest, or those `around` a run. `replays`: also those of replays.
+
+    `items`: whether the items of a `for_each` get rows. If not, their task has the most attempts that one of them has.
+    """
+
+    limit: Annotated[int, msgspec.Meta(ge=1, le=200)] = 48
+    around: Name | None = None
+    replays: bool = False
+    items: bool = True
+
+
+class GridRowView(View, frozen=True):
+    """An instance of a job. `hook_type` is null for the task."""
+
+    name: str
+    hook_type: str | None
+
+
+class GridRunView(View, frozen=True):
+    """A run as a column of the grid.
+
+    - `state`, `seconds`: as in `RecentRunView`.
+    - `why`: why it failed, "" if it did not.
+    - `cells`: the state of each instance in the order of `GridAnswer.instances`, null if the run does not have it.
+    - `attempts`: the number of attempts of each.
+    """
+
+    id: str
+    scheduled_at: datetime
+    origin: str
+    state: str
+    seconds: float | None
+    why: str
+    cells: list[str | None]
+    attempts: list[int]
+
+
+class GridAnswer(View, frozen=True):
+    """The runs of a job with the states of their instances, oldest first. `more`: there are older ones."""
+
+    instances: list[GridRowView]
+    runs: list[GridRunView]
+    more: bool
+    meta: MetaView
+
+
+class ChangesQuery(ReadQuery, frozen=True):
+    """Whose changes to follow. Default: those of all projects."""
+
+    project: str | None = None
+
+
+class RunChangeView(View, frozen=True):
+    """A run that has changed. `state` is null if the run table has forgotten the run."""
+
+    id: str
+    project: str
+    job: str
+    state: str | None
+
+
+class ChangeEvent(View, frozen=True):
+    """What has changed since the last event.
+
+    - `index`: the log index up to which changes are included. A read with this `min_index` sees them.
+    - `what`: some of `runs`, `jobs` (with their schedules), `replays`, `agents` and `events` (notifications).
+    - `runs`: at most 100 runs that have changed.
+    - `all_runs`: whether `runs` has all of them.
+    """
+
+    index: int
+    what: list[Literal["runs", "jobs", "replays", "agents", "events"]]
+    runs: list[RunChangeView]
+    all_runs: bool

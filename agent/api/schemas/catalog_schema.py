@@ -1,0 +1,254 @@
+"""Request and response types for projects, plugins, jobs and secrets. `schema.py` has the conventions."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Annotated, Any
+
+import msgspec
+
+from agent.api.schemas.schedule_schema import ScheduleView
+from agent.api.schemas.schema import AppliedView, Config, JobSpecFile, ReadQuery, Request, SpecFile, View
+
+
+class JobsBody(Request, frozen=True):
+    """Jobs to apply, all or none.
+
+    - `dry_run`: only check them.
+    - `move`: they can come from other namespaces of the project.
+    """
+
+    specs: Annotated[list[JobSpecFile], msgspec.Meta(max_length=10_000)]
+    dry_run: bool = False
+    move: bool = False
+
+
+class PlanBody(Request, frozen=True):
+    """Jobs to compare with the applied ones. The other fields are the project's settings, if they change as well."""
+
+    specs: Annotated[list[JobSpecFile], msgspec.Meta(max_length=10_000)]
+    config: Config | None = None
+    variables: Config | None = None
+    presets: dict[str, PresetBody] | None = None
+    namespaces: dict[str, NamespaceBody] | None = None
+
+
+class DependencyPlanBody(Request, frozen=True):
+    """An apply whose effect on the inferred dependencies is wanted.
+
+    - `drafts`: the `draft` of each planned job, from any number of plans.
+    - `deleted`: the names of the jobs that it deletes.
+    """
+
+    drafts: list[bytes]
+    deleted: list[str] = []
+
+
+class PluginsBody(Request, frozen=True):
+    """Plugins to apply, all or none."""
+
+    plugins: Annotated[list[SpecFile], msgspec.Meta(max_length=1000)]
+
+
+class NamespaceBody(Request, frozen=True):
+    """A namespace. Its values override the project's."""
+
+    config: Config = {}
+    variables: Config = {}
+
+
+class PresetBody(Request, frozen=True, omit_defaults=True):
+    """A window that jobs can refer to by name."""
+
+    size: str = ""
+    shift_by: str = ""
+    truncate_to: str = ""
+    location: str = ""
+    offset: str = ""
+
+
+class ProjectBody(Request, frozen=True):
+    """Changes of a project. Omitted fields stay unchanged."""
+
+    config: Config | None = None
+    variables: Config | None = None
+    presets: dict[str, PresetBody] | None = None
+    namespaces: dict[str, NamespaceBody] | None = None
+
+
+class SecretBody(Request, frozen=True):
+    """The value of a secret. With an empty `namespace` it is for the whole project."""
+
+    value: str
+    namespace: str = ""
+
+
+class JobsAppliedView(AppliedView, frozen=True):
+    """The result of applying jobs. `jobs` has their names."""
+
+    jobs: list[str] = []
+
+
+class PlannedValueView(View, frozen=True):
+    """A value that an apply would change. null means that there is none."""
+
+    what: str
+    before: Any
+    after: Any
+
+
+class NextTickChangeView(View, frozen=True):
+    """The next tick of a schedule before and after the apply, null if there is none or the schedule is disabled."""
+
+    before: datetime | None
+    after: datetime | None
+
+
+class PlannedJobView(View, frozen=True):
+    """What an apply would change about a job.
+
+    - `effect`: new, changed or unchanged.
+    - `changes`: the values that differ.
+    - `texts`: unified diffs of assets and of values with several lines.
+    - `next_tick`: null if the schedule does not change.
+    - `draft`: for the plan of dependencies. Its content is not specified.
+    """
+
+    name: str
+    effect: str
+    changes: list[PlannedValueView]
+    texts: dict[str, str]
+    next_tick: NextTickChangeView | None
+    draft: bytes
+
+
+class PlanView(View, frozen=True):
+    """What an apply would change, in the order of the request."""
+
+    jobs: list[PlannedJobView]
+
+
+class PlannedDependencyView(View, frozen=True):
+    """An inferred dependency of `job` on `on`, both as `project/job`.
+
+    - `effect`: added or removed.
+    - `resource`: what one writes and the other reads.
+    """
+
+    job: str
+    on: str
+    effect: str
+    resource: str
+
+
+class DependencyPlanView(View, frozen=True):
+    """The inferred dependencies that an apply would change, in all projects. `warnings` are about new circles."""
+
+    dependencies: list[PlannedDependencyView]
+    warnings: list[str]
+
+
+class ProjectView(View, frozen=True):
+    """An applied project."""
+
+    name: str
+    config: Config
+    variables: Config
+    presets: dict[str, Config]
+    namespaces: dict[str, NamespaceBody]
+
+
+class ProjectsView(View, frozen=True):
+    """All projects."""
+
+    projects: list[ProjectView]
+
+
+class JobView(View, frozen=True):
+    """An applied job in a list. `schedule`: none, enabled or disabled."""
+
+    name: str
+    project: str
+    namespace: str
+    owner: str
+    description: str
+    interval: str
+    task: str
+    updated_at: datetime
+    schedule: str
+
+
+class JobsView(View, frozen=True):
+    """Jobs, sorted by name."""
+
+    jobs: list[JobView]
+
+
+class JobDetailView(View, frozen=True):
+    """An applied job with its effective spec, the hashes of its assets by path, and the spec as YAML.
+
+    - `config_names`: names of the task's config values, including the plugin's defaults.
+    - `variables`: further names that the task's scripts read. A run can set both kinds with `config`.
+    - `schedule`: null if the job has none.
+    """
+
+    job: JobView
+    spec: dict[str, Any]
+    assets: dict[str, str]
+    yaml: str
+    config_names: list[str] = []
+    variables: list[str] = []
+    schedule: ScheduleView | None = None
+
+
+class PluginView(View, frozen=True):
+    """A plugin that jobs of the project can name."""
+
+    name: str
+    kind: str
+    hook_type: str | None
+    description: str
+    executor: str
+    image: str
+    built_in: bool
+
+
+class PluginsView(View, frozen=True):
+    """Plugins, sorted by name."""
+
+    plugins: list[PluginView]
+
+
+class SecretView(View, frozen=True):
+    """A secret without its value, which the API never returns."""
+
+    name: str
+    namespace: str
+    updated_at: datetime
+
+
+class ExternalSecretView(View, frozen=True):
+    """A secret whose value is outside prime. `source`: `file`, `env` or `command`."""
+
+    name: str
+    namespace: str
+    source: str
+
+
+class SecretsView(View, frozen=True):
+    """The secrets of a project. `external`: those for which this agent has a source."""
+
+    secrets: list[SecretView]
+    external: list[ExternalSecretView] = []
+
+
+class JobsQuery(ReadQuery, frozen=True):
+    """Which jobs to list: all of the project, or those of a namespace."""
+
+    namespace: str | None = None
+
+
+class SecretQuery(Request, frozen=True):
+    """Which secret to delete. An empty `namespace` means the one for the whole project."""
+
+    namespace: str = ""

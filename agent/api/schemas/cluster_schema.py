@@ -1,0 +1,222 @@
+"""Request and response types for the cluster, its agents, limits and tokens. `schema.py` has the conventions."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Annotated
+
+import msgspec
+
+from agent.api.schemas.schema import AuditView, MetaView, Request, View
+from agent.runtable.rows.catalog_rows import Role
+
+
+class AgentView(View, frozen=True):
+    """One agent.
+
+    - `role`: leader, follower (a voter like the leader), standby (has the log, but no vote) or joining.
+    - `state`: alive, draining, silent (does not respond to the leader), lost (other agents can take over its work) or
+      unknown (there is no leader that could report it).
+    - `match`: the last log index that the agent has.
+    - `lag`: how many entries it is behind the leader.
+    - `level`: the highest feature level that it supports.
+    - `clock_ahead`: how many seconds its clock is ahead of the voters' median, null if unknown.
+    """
+
+    id: str
+    address: str
+    role: str
+    state: str
+    epoch: int
+    match: int
+    lag: int
+    version: str
+    level: int
+    clock_ahead: float | None
+    http: str
+    slots: int
+    running: int
+    executors: list[str]
+    labels: dict[str, str]
+
+
+class ArchivedView(View, frozen=True):
+    """How far an agent has archived its output.
+
+    - `outputs`: the number of outputs on its disk.
+    - `backlog`: how many of them are not archived yet.
+    - `error`: the error of the last try, null if it succeeded.
+    """
+
+    agent: str
+    configured: bool
+    outputs: int
+    backlog: int
+    error: str | None
+
+
+class DrainBody(Request, frozen=True):
+    """Whether to drain the agent (`true`), or to give it work again (`false`)."""
+
+    on: bool = True
+
+
+class TransferBody(Request, frozen=True):
+    """The id of the agent that shall become the leader."""
+
+    to: str
+
+
+class LeaseTermsView(View, frozen=True):
+    """The terms of leases. Times are in seconds.
+
+    - `ttl`: how long a lease is valid.
+    - `stop`: from the end of the lease until work that still runs is killed.
+    - `kill`: the longest time that a kill needs to take effect.
+    - `rho`: the largest clock drift, as a fraction.
+    """
+
+    ttl: float
+    stop: float
+    kill: float
+    rho: float
+
+
+class LeasesBody(Request, frozen=True):
+    """New terms of leases, as in `LeaseTermsView`. Omitted fields stay unchanged."""
+
+    ttl: Annotated[float, msgspec.Meta(ge=0.5, le=3600)] | None = None
+    stop: Annotated[float, msgspec.Meta(ge=0, le=600)] | None = None
+    kill: Annotated[float, msgspec.Meta(ge=0, le=600)] | None = None
+    rho: Annotated[float, msgspec.Meta(ge=0, le=0.2)] | None = None
+
+
+class LimitsView(View, frozen=True):
+    """The limits of the run table. Sizes are in bytes, times in seconds.
+
+    - `runs_max`: unfinished runs.
+    - `held_max`: runs of one job that wait because of the job's limit of active runs.
+    - `bytes_max`: size of all rows.
+    - `finished_max`, `finished_keep`: number and age of the small rows of finished runs, which dependencies need.
+    - `requests_max`, `request_keep`: number and age of idempotency keys.
+    - `agents_max`: agents.
+    - `removed_max`: ids of removed agents, which cannot join again.
+    - `replay_percent`: the share of all slots that replays may use.
+    """
+
+    runs_max: int
+    held_max: int
+    bytes_max: int
+    finished_max: int
+    finished_keep: int
+    requests_max: int
+    request_keep: int
+    agents_max: int
+    removed_max: int
+    replay_percent: int
+
+
+class LimitsBody(Request, frozen=True):
+    """New limits, as in `LimitsView`. Omitted fields stay unchanged."""
+
+    runs_max: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)] | None = None
+    held_max: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)] | None = None
+    bytes_max: Annotated[int, msgspec.Meta(ge=2**20, le=2**36)] | None = None
+    finished_max: Annotated[int, msgspec.Meta(ge=1000, le=10_000_000)] | None = None
+    finished_keep: Annotated[int, msgspec.Meta(ge=86_400, le=10 * 366 * 86_400)] | None = None
+    requests_max: Annotated[int, msgspec.Meta(ge=1000, le=10_000_000)] | None = None
+    request_keep: Annotated[int, msgspec.Meta(ge=86_400, le=366 * 86_400)] | None = None
+    agents_max: Annotated[int, msgspec.Meta(ge=1, le=10_000)] | None = None
+    removed_max: Annotated[int, msgspec.Meta(ge=1000, le=1_000_000)] | None = None
+    replay_percent: Annotated[int, msgspec.Meta(ge=1, le=100)] | None = None
+
+
+class LimitsAnswer(View, frozen=True):
+    """The limits, the usage of those that can be counted, and the audit log of their changes."""
+
+    limits: LimitsView
+    used: dict[str, int]
+    audit: list[AuditView]
+    meta: MetaView
+
+
+class ChangesAnswer(View, frozen=True):
+    """The newest entries of the audit log. Runs, replays and notifications have audit logs of their own."""
+
+    changes: list[AuditView]
+    meta: MetaView
+
+
+class MirrorView(View, frozen=True):
+    """The mirror database.
+
+    - `behind`: how many finished runs were missing in it at the last check, null if unknown.
+    - `error`: the error of the last access, null if it succeeded.
+    """
+
+    behind: int | None
+    error: str | None
+
+
+class ClusterAnswer(View, frozen=True):
+    """The cluster as this agent sees it. `level` is the feature level that all agents support."""
+
+    cluster: str
+    generation: int
+    leader: str | None
+    term: int
+    level: int
+    agents: list[AgentView]
+    leases: LeaseTermsView
+    mirror: MirrorView | None
+    meta: MetaView
+
+
+class TokenBody(Request, frozen=True):
+    """A token to create. `expires_in` is in seconds; without it the token is valid until it is deleted."""
+
+    name: Annotated[str, msgspec.Meta(pattern="^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$")]
+    role: Role
+    expires_in: Annotated[float, msgspec.Meta(ge=1, le=10 * 366 * 86_400)] | None = None
+
+
+class NewTokenAnswer(View, frozen=True):
+    """A new token. Only this response contains `token`; it cannot be read again."""
+
+    token: str
+    name: str
+    role: Role
+    index: int
+
+
+class TokenView(View, frozen=True):
+    """A token without its secret part. `last` has its last characters, so that its owner can recognise it."""
+
+    name: str
+    role: Role
+    last: str
+    created_at: datetime
+    created_by: str
+    expires_at: datetime | None
+    expired: bool
+
+
+class CallerAnswer(View, frozen=True):
+    """Who sends the request. Without a token it is a user of the agent's host, who has all rights."""
+
+    name: str
+    role: Role
+    meta: MetaView
+
+
+class TokensAnswer(View, frozen=True):
+    """Tokens, sorted by name."""
+
+    tokens: list[TokenView]
+
+
+class StatusAnswer(View, frozen=True):
+    """The health of an agent. `reason` is set if it is not ready."""
+
+    status: str
+    reason: str | None = None

@@ -1,0 +1,184 @@
+"""Request and response types for replays. `schema.py` has the conventions."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Annotated, Any
+
+import msgspec
+
+from agent.api.schemas.schema import AuditView, Config, EventView, MetaView, Name, ReadQuery, Request, View, When, Words
+from agent.runtable.rows.replay_rows import PARALLEL_MAX, ReplayState, Reprocess
+
+
+class ReplayBody(Request, frozen=True):
+    """A request to run an applied job again for its ticks from `start` to `end`, both included.
+
+    - `start`, `end`: an RFC 3339 time, or a date for the whole day in the time zone of the job's schedule. Without
+      `end` the replay covers `start` only.
+    - `parallel`: how many runs may be active at a time.
+    - `reverse`: begin with the last tick.
+    - `stop_on_failure`: create no more runs after one has failed.
+    - `reprocess`: what to do with ticks that already had a run: skip them (`none`), run those again whose last run
+      did not succeed (`failed`), or run all of them again (`completed`).
+    - `downstream`: also run all jobs that depend on this one, for the ticks that the replayed ticks affect.
+    - `check_dependencies`: whether the runs also wait for dependencies outside the replay.
+    - `config`, `params`: as in `RunBody`, for `job` only.
+    - `reason`: why, for the audit log of the replay.
+    """
+
+    project: Name
+    job: Name
+    start: When
+    end: When | None = None
+    parallel: Annotated[int, msgspec.Meta(ge=1, le=PARALLEL_MAX)] = 1
+    reverse: bool = False
+    stop_on_failure: bool = False
+    reprocess: Reprocess = Reprocess.COMPLETED
+    downstream: bool = False
+    check_dependencies: bool = True
+    config: Config = msgspec.field(default_factory=dict)
+    params: dict[str, Any] = msgspec.field(default_factory=dict)
+    reason: Words = ""
+
+
+class CancelReplayBody(Request, frozen=True):
+    """How to cancel a replay. The fields are as in `CancelBody`, for all runs of the replay."""
+
+    assume_stopped: bool = False
+    reason: Words = ""
+
+
+class ResumeReplayBody(Request, frozen=True):
+    """How to resume a replay, and why. With `failed`, ticks whose run failed are run again too."""
+
+    failed: bool = False
+    reason: Words = ""
+
+
+class ReplaysQuery(ReadQuery, frozen=True):
+    """Which replays to list."""
+
+    project: str | None = None
+    job: str | None = None
+    state: ReplayState | None = None
+    limit: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 100
+
+
+class ReplayedJobView(View, frozen=True):
+    """One job of a replay.
+
+    - `start`, `end`: the period of its ticks.
+    - `ticks`, `made`, `passed`, `counts`: as in `ReplayView`, for this job.
+    - `cursor`: the last tick that the replay has processed, null if none.
+    """
+
+    project: str
+    job: str
+    start: datetime
+    end: datetime
+    ticks: int
+    made: int
+    passed: int
+    counts: dict[str, int]
+    cursor: datetime | None
+
+
+class ReplayView(View, frozen=True):
+    """A replay.
+
+    - `start`, `end`: the requested period.
+    - `ticks`: the number of ticks of all its jobs.
+    - `made`: the number of ticks that got a run.
+    - `passed`: the number of ticks that were skipped because of `reprocess`.
+    - `counts`: the number of ticks by the final state of their run.
+    - `jobs`: the requested job, then the jobs downstream of it.
+    - `runs`: the ids of its unfinished runs.
+    - `round`: 1, and one more after each resume.
+    - `why`: what the replay waits for, since `since` and until `until` at the latest.
+    """
+
+    id: str
+    project: str
+    job: str
+    start: datetime
+    end: datetime
+    state: ReplayState
+    ticks: int
+    made: int
+    passed: int
+    counts: dict[str, int]
+    jobs: list[ReplayedJobView]
+    runs: list[str]
+    round: int
+    parallel: int
+    reverse: bool
+    stop_on_failure: bool
+    reprocess: Reprocess
+    check_dependencies: bool
+    requested_by: str
+    via: str
+    created_at: datetime
+    finished_at: datetime | None
+    cancelled_by: str | None
+    why: str
+    since: datetime | None
+    until: datetime | None
+    audit: list[AuditView]
+
+
+class ReplayAnswer(View, frozen=True):
+    """A replay. `events` and `events_forgotten` are as in `RunDetailAnswer`, without notifications of single runs."""
+
+    replay: ReplayView
+    meta: MetaView
+    events: list[EventView]
+    events_forgotten: bool
+
+
+class ReplaysAnswer(View, frozen=True):
+    """Replays, newest first."""
+
+    replays: list[ReplayView]
+    meta: MetaView
+
+
+class AcceptedReplayAnswer(View, frozen=True):
+    """A replay that was accepted or changed. The other fields are as in `AcceptedAnswer`."""
+
+    replay: ReplayView
+    index: int
+    duplicate: bool = False
+    notes: list[str] = msgspec.field(default_factory=list)
+
+
+class WindowView(View, frozen=True):
+    """The span of data that a run covers, from `start` up to `end`."""
+
+    start: datetime
+    end: datetime
+
+
+class PlannedTickView(View, frozen=True):
+    """What a replay would do with a tick of one of its jobs. `run` is false if it would skip the tick."""
+
+    project: str
+    job: str
+    scheduled_at: datetime
+    window: WindowView
+    run: bool
+    why: str
+
+
+class PlanAnswer(View, frozen=True):
+    """What a replay would do now.
+
+    - `total`: the number of ticks.
+    - `ticks`: at most the first 10,000 ticks, ordered by job.
+    - `refused`: why the replay would be refused, null if it would be accepted.
+    """
+
+    total: int
+    ticks: list[PlannedTickView]
+    refused: str | None
+    notes: list[str] = msgspec.field(default_factory=list)

@@ -1,0 +1,528 @@
+"""Request and response types for runs. `schema.py` has the conventions."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Annotated, Any, Literal
+
+import msgspec
+
+from agent.api.schemas.schema import (
+    AuditView,
+    Config,
+    EventView,
+    JobSpecFile,
+    MetaView,
+    Moment,
+    ReadQuery,
+    Request,
+    View,
+    When,
+    Words,
+)
+from agent.runtable.rows.model import Origin, RunState
+
+
+class GivenBody(Request, frozen=True):
+    """The result of an attempt that does nothing.
+
+    - `output`, `errors`: text for stdout and stderr.
+    - `outputs`: values for later instances.
+    - `files`: texts by path below the folder of the test.
+    - `takes_s`: seconds until its end.
+    """
+
+    exit_code: Annotated[int, msgspec.Meta(ge=0, le=255)] = 0
+    output: str = ""
+    errors: str = ""
+    outputs: dict[str, Any] = {}
+    files: dict[str, str] = {}
+    takes_s: Annotated[float, msgspec.Meta(ge=0, le=3600)] = 0.0
+
+
+class RunBody(Request, frozen=True):
+    """A request for a run of an applied job.
+
+    - `scheduled_at`: the time that the run stands for. Default: now.
+    - `params`: values of the job's parameters.
+    - `config`: values that override the task's config.
+    - `check_dependencies`: whether the run waits for the dependencies of its job.
+    - `reason`: why, for the audit log of the run.
+    - `given`: only for tests: the results of instances that are not executed, by `JOB/INSTANCE`. A list has one result
+      for each attempt, and the last one is used for all further attempts. `real` executes the instance. Instances
+      without an entry succeed, or get the result of `all`. `JOB/http:NAME` and a command that the job
+      depends on can be `met`, `fails` or `real`. An item of `for_each`, `JOB/TASK.0`, takes precedence over its task.
+    """
+
+    scheduled_at: Moment | None = None
+    params: dict[str, Any] = {}
+    config: Config = {}
+    check_dependencies: bool = False
+    reason: Words = ""
+    given: dict[str, list[GivenBody] | Literal["real", "met", "fails"]] = {}
+
+
+class WindowBody(Request, frozen=True):
+    """The span of data that a run covers, `end` excluded.
+
+    Times without an offset, such as `2026-03-08T00:00:00`, are in the time zone of the job's window.
+    """
+
+    start: datetime
+    end: datetime
+
+
+class JobRunBody(RunBody, frozen=True):
+    """A request for a run of one applied job, alone.
+
+    - `window`: the data interval of the run. Default: the job's window at `scheduled_at`.
+    - `assets`: new content for assets of the job, in base64, by path.
+    """
+
+    window: WindowBody | None = None
+    assets: dict[str, bytes] = {}
+
+
+class FileRunBody(Request, frozen=True):
+    """A request for a run of a job that is not applied. The fields are those of `JobRunBody`."""
+
+    spec: JobSpecFile
+    scheduled_at: Moment | None = None
+    params: dict[str, Any] = {}
+    config: Config = {}
+    window: WindowBody | None = None
+    reason: Words = ""
+
+
+class CancelBody(Request, frozen=True):
+    """How to cancel a run.
+
+    - `assume_stopped`: the client confirms that the run's work on lost agents has ended. prime cannot check that.
+    - `teardown`: also cancel the teardown hooks, which otherwise still run.
+    - `reason`: why, for the audit log of the run.
+    """
+
+    assume_stopped: bool = False
+    teardown: bool = False
+    reason: Words = ""
+
+
+class RetryBody(Request, frozen=True):
+    """What to retry.
+
+    - `only_failed`: keep the results of instances that succeeded.
+    - `assume_stopped`, `reason`: as in `CancelBody`.
+    - `downstream`: also retry the runs of the same pipeline that wait for this one.
+    - `latest`: create a new run for the same time, with the job, plugins and variables that are applied now. It takes
+      the place of this run.
+    - `params`, `config`: with `latest`, values to change, as in `RunBody`. The others are those of this run.
+    """
+
+    only_failed: bool = True
+    assume_stopped: bool = False
+    downstream: bool = False
+    latest: bool = False
+    params: dict[str, Any] = {}
+    config: Config = {}
+    reason: Words = ""
+
+
+class RetryRunsBody(Request, frozen=True):
+    """The ids of runs of one job to retry, all or none."""
+
+    runs: Annotated[list[str], msgspec.Meta(min_length=1, max_length=200)]
+
+
+class ClearBody(Request, frozen=True):
+    """Which instances of a run to run again.
+
+    - `instances`: their names. Default: all.
+    - `downstream`: also the instances that come after them.
+    - `assume_stopped`, `reason`: as in `CancelBody`.
+    - `task`: also the task, without naming it.
+    - `only_failed`: of these instances, only those that failed, were cancelled, or did not start because of that.
+    """
+
+    instances: list[str] = []
+    downstream: bool = False
+    assume_stopped: bool = False
+    task: bool = False
+    only_failed: bool = False
+    reason: Words = ""
+
+
+class PeriodClearBody(ClearBody, frozen=True, kw_only=True):
+    """The runs of a job to run again: those that stand for its ticks from `start` to `end`, both included.
+
+    - `start`, `end`: as in `ReplayBody`.
+    - `dry_run`: change nothing, and show what would be done.
+
+    The other fields are those of `ClearBody`, for each run.
+    """
+
+    start: When
+    end: When | None = None
+    dry_run: bool = False
+
+
+class MarkBody(Request, frozen=True):
+    """A result that an operator sets.
+
+    - `instance`: the name of an unfinished instance. Default: all unfinished instances.
+    - `assume_stopped`: as in `CancelBody`.
+    - `reason`: why, for the audit. With it, a run that has ended can be marked as `success`.
+    """
+
+    state: Literal["success", "failed"]
+    instance: Annotated[str, msgspec.Meta(min_length=1)] | None = None
+    assume_stopped: bool = False
+    reason: Words = ""
+
+
+class NoteBody(Request, frozen=True):
+    """A note for the audit log of a run."""
+
+    note: Words
+
+
+class ReportBody(Request, frozen=True):
+    """The result of a run that another scheduler ran. `scheduled_at` is its tick."""
+
+    scheduled_at: Moment
+    state: Literal["success", "failed", "skipped"]
+
+
+class AttemptView(View, frozen=True):
+    """One try of an instance.
+
+    - `earlier_agents`: agents that were lost while the attempt ran, oldest first. `agent` took it over from them.
+    - `stop_wanted`: why the attempt was asked to stop, null if it was not.
+    - `facts`: details from the executor, such as the image's digest.
+    - `outputs`: the SHA-256 of the attempt's outputs, null if it has none. `GET .../outputs` returns them.
+    - `waited`: whether a failed attempt has only reported that something is not ready yet.
+    """
+
+    number: int
+    agent: str
+    earlier_agents: list[str]
+    state: str
+    exit_code: int | None
+    reason: str | None
+    message: str
+    started_at: datetime | None
+    finished_at: datetime | None
+    stop_wanted: str | None
+    facts: dict[str, str]
+    outputs: str | None
+    waited: bool
+
+
+class InstanceView(View, frozen=True):
+    """The task or a hook of a run.
+
+    - `since`, `until`: when its state began, and when it changes at the latest.
+    - `provisional`: the newest report of its agent, if the run table does not have it yet: running, success or failed.
+    - `items`: of a task with `for_each`, how many values it has. null: not known yet, or no `for_each`.
+    - `item_of`, `item`: of the instance for one of these values, the name of its task and the value. Otherwise null.
+    - `for_each`: whether it is a task with `for_each`.
+    - `dropped`: of an item: the list was made again, without its value. It no longer counts for the run.
+    """
+
+    name: str
+    type: str
+    hook_type: str | None
+    state: str
+    reason: str | None
+    message: str
+    executor: str
+    since: datetime
+    until: datetime | None
+    attempts: list[AttemptView]
+    provisional: str | None = None
+    items: int | None = None
+    item_of: str | None = None
+    item: Any = None
+    for_each: bool = False
+    dropped: bool = False
+
+
+class GateView(View, frozen=True):
+    """Something that a run waits for before it starts. `state` is waiting, open, failed or skipped."""
+
+    kind: str
+    what: str
+    state: str
+    since: datetime
+    until: datetime | None
+
+
+class UnsentView(View, frozen=True):
+    """A notification of a test, which is not sent. `instance`: null if it is about the run."""
+
+    event: str
+    endpoint: str
+    instance: str | None
+
+
+class RunView(View, frozen=True):
+    """One execution of a job.
+
+    - `via`: the agent that received the request.
+    - `deadline_at`: null until the run begins.
+    - `pipeline`, `replay`: their ids, null if the run belongs to none.
+    - `repeats`: the ended run whose place it has taken, with a newer job. Null if there is none.
+    - `notifications`: of a test: what would have been sent.
+    """
+
+    id: str
+    project: str
+    namespace: str
+    job: str
+    scheduled_at: datetime
+    origin: str
+    requested_by: str
+    via: str
+    state: str
+    reason: str | None
+    created_at: datetime
+    started_at: datetime | None
+    finished_at: datetime | None
+    deadline_at: datetime | None
+    cancelled_by: str | None
+    instances: list[InstanceView]
+    audit: list[AuditView]
+    pipeline: str | None = None
+    gates: list[GateView] = []
+    replay: str | None = None
+    repeats: str | None = None
+    notifications: list[UnsentView] = []
+
+
+class RunAnswer(View, frozen=True):
+    """A run."""
+
+    run: RunView
+    meta: MetaView
+
+
+class RunWindowView(View, frozen=True):
+    """The span of data that a run covers, `end` excluded."""
+
+    start: datetime
+    end: datetime
+
+
+class RunDetailAnswer(RunAnswer, frozen=True):
+    """A run in detail.
+
+    - `params`: values of its parameters, null if they are not available now or were deleted.
+    - `window`: the span of data that it covers, null if it is not available.
+    - `events`: its notifications, newest first.
+    - `events_forgotten`: whether there were notifications of its end that are no longer stored.
+    """
+
+    params: dict[str, Any] | None
+    events: list[EventView]
+    events_forgotten: bool
+    window: RunWindowView | None = None
+
+
+class AcceptedAnswer(View, frozen=True):
+    """A run that was accepted or changed.
+
+    - `index`: as in `AppliedView`.
+    - `duplicate`: whether an earlier request with the same key created this run.
+    - `notes`: hints about the run that are not errors.
+    """
+
+    run: RunView
+    index: int
+    duplicate: bool = False
+    notes: list[str] = []
+
+
+class TickClearView(View, frozen=True):
+    """What a clear does with the run of a tick.
+
+    - `state`: of the run before.
+    - `instances`: what runs again.
+    - `left`: why nothing does, null if something does.
+    """
+
+    run: str
+    scheduled_at: datetime
+    state: str
+    instances: list[str]
+    left: str | None
+
+
+class PeriodClearAnswer(View, frozen=True):
+    """The runs of a period, by tick. `index` is as in `AppliedView`, null for a dry run."""
+
+    runs: list[TickClearView]
+    index: int | None
+
+
+class RunsAnswer(View, frozen=True):
+    """Runs, newest first.
+
+    - `next_cursor`: the `cursor` of the next page, null on the last one.
+    - `incomplete`: whether finished runs are missing on this agent. Other agents may have them.
+    - `notes`: a hint if no runs match because the job does not exist.
+    """
+
+    runs: list[RunView]
+    next_cursor: str | None
+    meta: MetaView
+    incomplete: bool = False
+    notes: list[str] = []
+
+
+class RunEndEvent(View, frozen=True):
+    """The run has ended."""
+
+    state: str
+
+
+class AssetsView(View, frozen=True):
+    """Everything that was rendered for an attempt, with `***` for secrets.
+
+    - `assets`: by path; null for an asset that is not text.
+    - `left_out`: assets that were not rendered because they read outputs of a later instance, with the reason.
+    """
+
+    instance: str
+    attempt: int
+    window: dict[str, str]
+    envs: Config
+    secrets: Config
+    assets: dict[str, str | None]
+    params: dict[str, Any] = {}
+    left_out: dict[str, str] = {}
+
+
+class OutputsView(View, frozen=True):
+    """The outputs of an attempt for later instances of its run. `note` has the reason if some were rejected."""
+
+    instance: str
+    attempt: int
+    outputs: dict[str, Any]
+    note: str
+
+
+class OutputsAnswer(View, frozen=True):
+    """The outputs of a run's instances, in the order of the instances."""
+
+    outputs: list[OutputsView]
+
+
+class AssetsAnswer(View, frozen=True):
+    """What was rendered for each instance."""
+
+    assets: list[AssetsView]
+
+
+class ExplanationView(View, frozen=True):
+    """Why an instance is in its state (P11)."""
+
+    instance: str
+    state: str
+    why: str
+    since: datetime
+    until: datetime | None
+
+
+class AwaitedView(View, frozen=True):
+    """A run or a tick that a run waits for.
+
+    `state` is the state of that run, or why the tick has none: `missing` = it has no run yet, `missed` = only a replay
+    gives it one. For `disabled` and `earlier` (than its schedule began here) nothing waits.
+    """
+
+    job: str
+    run: str | None
+    scheduled_at: datetime | None
+    state: str
+
+
+class GateExplanationView(GateView, frozen=True):
+    """Why a gate is in its state.
+
+    - `count`: how many runs or ticks it waits for.
+    - `awaited`: at most 1000 of them. Those that have not succeeded come first.
+    """
+
+    why: str
+    count: int
+    awaited: list[AwaitedView]
+
+
+class ExplainAnswer(View, frozen=True):
+    """Why a run is in its state.
+
+    - `explanations`: one for each instance.
+    - `events`, `events_forgotten`: as in `RunDetailAnswer`.
+    - `gates`: what the run waits for before it starts.
+    """
+
+    run: RunView
+    explanations: list[ExplanationView]
+    events: list[EventView]
+    events_forgotten: bool
+    gates: list[GateExplanationView] = []
+
+
+class ChangeView(View, frozen=True):
+    """One value that differs between two runs."""
+
+    what: str
+    before: Any
+    after: Any
+
+
+class DiffAnswer(View, frozen=True):
+    """The differences between two runs.
+
+    - `texts`: unified diffs of the job, of rendered assets, and of the last lines of output.
+    - `untold`: what could not be compared, with the reason: it was deleted, or is not available now.
+    """
+
+    run: str
+    against: str
+    changes: list[ChangeView]
+    texts: dict[str, str]
+    untold: dict[str, str]
+
+
+class RunsQuery(ReadQuery, frozen=True):
+    """Which runs to list.
+
+    - `since`, `until`: limits for the time of creation.
+    - `replay`: the id of the replay that created the runs.
+    - `id`: the beginning of the id of one run. The other filters do not count then.
+    """
+
+    project: str | None = None
+    namespace: str | None = None
+    job: str | None = None
+    state: RunState | None = None
+    origin: Origin | None = None
+    since: Moment | None = None
+    until: Moment | None = None
+    limit: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 50
+    cursor: Annotated[str, msgspec.Meta(min_length=1)] | None = None
+    replay: Annotated[str, msgspec.Meta(min_length=1)] | None = None
+    id: Annotated[str, msgspec.Meta(min_length=1, max_length=100)] | None = None
+
+
+class AssetsQuery(ReadQuery, frozen=True):
+    """Which attempts. Default: the last attempt of each instance."""
+
+    instance: str | None = None
+    attempt: Annotated[int, msgspec.Meta(ge=1, le=2**31)] | None = None
+
+
+class DiffQuery(ReadQuery, frozen=True):
+    """The run to compare with. Default: the previous run of the same job."""
+
+    against: str | None = None

@@ -1,0 +1,124 @@
+"""Request and response types for schedules. `schema.py` has the conventions."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Annotated, Literal
+
+import msgspec
+
+from agent.api.schemas.schema import MetaView, Name, ReadQuery, Request, View, Words
+
+JobNames = Annotated[list[Name], msgspec.Meta(min_length=1, max_length=10_000)]
+
+
+class EnableBody(Request, frozen=True):
+    """Jobs whose schedules run from now on, all or none."""
+
+    jobs: JobNames
+
+
+class DisableBody(Request, frozen=True):
+    """Jobs that get no more runs by their schedules, all or none, and why.
+
+    - `external`: another scheduler runs the jobs from now on. Jobs that depend on them wait for its reports.
+    """
+
+    jobs: JobNames
+    reason: Words
+    external: bool = False
+
+
+class RenameBody(Request, frozen=True):
+    """The new name of a job."""
+
+    name: Name
+
+
+class SchedulesQuery(ReadQuery, frozen=True):
+    """Which schedules to list.
+
+    - `due_within`: only schedules with a tick that is due, or will be within so many seconds.
+    - `cursor`: the `next_cursor` of the previous page.
+    """
+
+    project: str | None = None
+    namespace: str | None = None
+    state: Literal["enabled", "disabled"] | None = None
+    due_within: Annotated[float, msgspec.Meta(ge=0, le=366 * 86_400)] | None = None
+    limit: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 100
+    cursor: str = ""
+
+
+class TicksQuery(ReadQuery, frozen=True):
+    """How many ticks to show: `limit` past runs and ranges without a run, and `next` future ticks."""
+
+    limit: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 20
+    next: Annotated[int, msgspec.Meta(ge=0, le=1000)] = 5
+
+
+class ScheduleView(View, frozen=True):
+    """The schedule of an applied job.
+
+    - `state`: enabled or disabled.
+    - `reason`: why it is disabled: `disabled` (by an operator), `not_taken_over` (another scheduler runs the job),
+      `invalid` (no run can be made of the job). Null if it is enabled.
+    - `message`: the operator's reason, or what is invalid.
+    - `last_tick`: the newest tick that has had a run, or a reason for having none. Null if there is none, and after a
+      change of the schedule.
+    - `last_run`: the run of this tick. Null if it has none, or if it ended long ago.
+    - `due_tick`: the oldest tick that is due and waits for its run. `late_s`: since how many seconds.
+    - `next_tick`: the next tick from now on, null if the schedule is disabled or has ended.
+    """
+
+    project: str
+    namespace: str
+    job: str
+    interval: str
+    location: str | None
+    state: str
+    reason: str | None
+    message: str
+    disabled_at: datetime | None
+    disabled_by: str
+    last_tick: datetime | None
+    last_run: str | None
+    due_tick: datetime | None
+    late_s: float
+    next_tick: datetime | None
+
+
+class SchedulesAnswer(View, frozen=True):
+    """Schedules by project and job. A page can have fewer than `limit`; the last one has no `next_cursor`."""
+
+    schedules: list[ScheduleView]
+    next_cursor: str | None
+    meta: MetaView
+
+
+class TickView(View, frozen=True):
+    """A tick with its run, or successive ticks without a run.
+
+    - `first`, `last`, `count`: the ticks. With a run, they are one.
+    - `run`: the id of the run, null if there is none.
+    - `state`: the state of the run, or `missed`.
+    - `reason`: of a run as in the run. Of missed ticks: `outage`, `late`, `disabled`, `restored`, `replayed`,
+      `imported`, `invalid`.
+    """
+
+    first: datetime
+    last: datetime
+    count: int
+    run: str | None
+    state: str
+    reason: str | None
+    message: str = ""
+
+
+class TicksAnswer(View, frozen=True):
+    """The ticks of a job: past ones, newest first, and the next ones. `schedule` is null if it has no schedule now."""
+
+    schedule: ScheduleView | None
+    past: list[TickView]
+    next: list[datetime]
+    meta: MetaView

@@ -1,0 +1,1 @@
+"""The HTTP server: connections, routing, access control, errors, streams and OpenAPI."""

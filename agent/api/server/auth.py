@@ -1,0 +1,319 @@
+"""Authentication and authorization of HTTP requests (P8), checked before anything else.
+
+An agent on a loopback address, without bootstrap token and `run_as`, accepts requests without a token. They come from
+this host and have all rights; requests from web pages and proxies are refused. All other agents serve only the health
+checks and the OpenAPI document without a token, and /metrics with --metrics-open.
+"""
+
+from __future__ import annotations
+
+import re
+from contextvars import ContextVar
+from dataclasses import replace
+from typing import Final
+from urllib.parse import urlsplit
+
+from aiohttp import web
+
+from agent.api import views
+from agent.api.access_policy import Access, host_of
+from agent.api.context import ApiContext
+from agent.api.schemas import cluster_schema as c
+from agent.api.schemas import schema as s
+from agent.api.server import console
+from agent.api.server.agent_origins import is_agent
+from agent.api.server.problems import route_of
+from agent.api.server.routing import CONTEXT, READS, Route, body, catch_up, context_of, json_response, read
+from agent.config.settings import is_loopback
+from agent.errors import Refusal
+from agent.runtable.rows.catalog_rows import Role, Token
+from agent.service import Caller
+from agent.service.tokens import BOOTSTRAP, Tokens, digest_of, same
+from agent.util.timestamps import moment
+
+HEALTH: Final = frozenset({"/healthz", "/readyz"})
+OPEN: Final = frozenset({*HEALTH, *console.PATHS, "/openapi.json"})  # routes that never need a token
+METRICS: Final = "/metrics"
+ADMINS: Final = frozenset({"/api/v1/cluster/snapshot", "/api/v1/cluster/audit"})  # reads that need an admin
+PLANS: Final = frozenset(
+    {
+        "/api/v1/projects/{project}/namespaces/{namespace}/plan",
+        "/api/v1/projects/{project}/dependencies/plan",
+        "/api/v1/replay-plans",
+        "/api/v1/runs/{run}/plans",
+    }
+)
+"""Routes that change nothing. They have POST because their input can be large."""
+PROXIED: Final = ("Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-IP")
+OWN_SITE: Final = frozenset({"none", "same-origin"})  # values of `Sec-Fetch-Site` for typed addresses and own pages
+RANKS: Final = {Role.VIEWER: 0, Role.USER: 1, Role.ADMIN: 2}
+NAME_CHARACTERS: Final = 100
+LOCAL: Final = Caller().principal  # the principal of requests without a token
+_CALLER: Final[ContextVar[Caller]] = ContextVar("caller")
+_UNPRINTABLE: Final = re.compile(r"[^\x20-\x7e]")
+
+
+def caller(request: web.Request) -> Caller:
+    """Return the caller of a request."""
+    del request  # each request runs in a task with its own context
+    return _CALLER.get()
+
+
+def known_caller() -> Caller | None:
+    """Return the caller of the current request, even if it was refused. None if the caller is unknown."""
+    return _CALLER.get(None)
+
+
+def needed(request: web.Request) -> Role | None:
+    """Return the role that a request requires, None if it needs no token. It depends on the route, not the raw path."""
+    path = route_of(request)
+    if path in OPEN or (path == METRICS and request.app[CONTEXT].access.metrics_open):
+        return None
+    if path.startswith("/api/v1/tokens") or path in ADMINS:
+        return Role.ADMIN
+    if request.method in READS or path in PLANS:
+        return Role.VIEWER
+    return Role.ADMIN if path.startswith("/api/v1/cluster") else Role.USER
+
+
+async def admit(request: web.Request) -> None:
+    """Authenticate and authorize a request, and store its caller. `enforce_rate_limit` comes next.
+
+    Raises Refusal, and counts it: 401 "token_wanted", "bad_token", "token_expired", "bootstrap_over"; 403
+    "not_allowed", "foreign_host", "foreign_origin"; 429 "too_many_tries"; 503 "no_leader" if this agent does not know
+    the token and there is no leader to ask.
+    """
+    role = needed(request)
+    if role is None:
+        return
+    context = request.app[CONTEXT]
+    try:
+        authenticated = await _identify(request, context.access, context.service.tokens)
+        _CALLER.set(replace(authenticated, address=request.remote or ""))
+        _refuse_lesser(authenticated, role)
+    except Refusal as refusal:
+        context.metrics.turned_away(refusal.code)
+        if refusal.code == "too_many_tries":
+            context.metrics.limited("tries")
+        _pace(context, f"refused {host_of(request.remote or '')}")
+        raise
+
+
+def check_again(request: web.Request) -> None:
+    """Check the token of a long request again: it may have expired or been deleted since `admit`. Raises Refusal."""
+    role = needed(request)
+    if role is None or "Authorization" not in request.headers:
+        return
+    context = request.app[CONTEXT]
+    authenticated = _known(_bearer(request), context.access, context.service.tokens)
+    if authenticated is None:
+        raise Refusal("bad_token", "this token was deleted; create another one with `prime token new`", 401)
+    _refuse_lesser(authenticated, role)
+
+
+def enforce_rate_limit(request: web.Request) -> None:
+    """Limit the rate of requests (P12): per token, or per address and route if the route needs no token.
+
+    Health checks are not limited. Behind a load balancer all clients share an address, and a 429 would take the agent
+    out of service for all of them. Requests from this host without a token are not limited either. Raises
+    Refusal("too_many_requests"), and counts it.
+    """
+    path = route_of(request)
+    if path in HEALTH:
+        return
+    if needed(request) is None:
+        _pace(request.app[CONTEXT], f"{path} {host_of(request.remote or '')}")
+    elif caller(request).principal != LOCAL:
+        _pace(request.app[CONTEXT], caller(request).principal)
+
+
+def _pace(context: ApiContext, client: str) -> None:
+    wait_s = context.access.requests.take(client) if context.access.requests is not None else 0.0
+    if wait_s:
+        context.metrics.turned_away("too_many_requests")
+        context.metrics.limited("rate")
+        text = "too many requests per second (limit: --http-rate of the agent); try again in a moment"
+        raise Refusal("too_many_requests", text, 429, retry_after_s=wait_s)
+
+
+def _refuse_lesser(user: Caller, role: Role) -> None:
+    if RANKS[user.role] < RANKS[role]:
+        text = f"this needs the role {role}, but {user.name} has the role {user.role}; ask an admin for a token"
+        raise Refusal("not_allowed", text, 403)
+
+
+async def _identify(request: web.Request, access: Access, tokens: Tokens) -> Caller:
+    if "Authorization" not in request.headers:
+        return _local_user(request, access, tokens)
+    text = _bearer(request)
+    authenticated = _known(text, access, tokens)
+    if authenticated is not None:
+        return authenticated
+    address = host_of(request.remote or "")
+    wait_s = access.tries.take(address)
+    if wait_s:
+        text = "too many wrong tokens from this address; try again later"
+        raise Refusal("too_many_tries", text, 429, retry_after_s=wait_s)
+    replica = context_of(request).service.context.replica
+    if not replica.leads:
+        await catch_up(replica)  # another agent may have created the token a moment ago (P6)
+        authenticated = _known(text, access, tokens)
+    if authenticated is None:
+        raise Refusal("bad_token", "unknown or deleted token; create one with `prime token new`", 401)
+    access.tries.give_back(address)
+    return authenticated
+
+
+def _bearer(request: web.Request) -> str:
+    """Return the token of a request. Raises Refusal("bad_token")."""
+    headers: list[str] = request.headers.getall("Authorization")
+    scheme, _space, text = headers[0].partition(" ")
+    text = text.strip()
+    if len(headers) > 1 or scheme.lower() != "bearer" or not text:
+        raise Refusal("bad_token", "expected exactly one header `Authorization: Bearer TOKEN`", 401)
+    return text
+
+
+def _known(text: str, access: Access, tokens: Tokens) -> Caller | None:
+    """Return the owner of a token, None if it is unknown. Raises Refusal for an expired one.
+
+    The bootstrap token is valid only as long as there is no valid admin token.
+    """
+    if access.bootstrap and same(digest_of(text), access.bootstrap):
+        if tokens.has_admin:
+            text = "the bootstrap token is no longer valid, because an admin token exists; use that one"
+            raise Refusal("bootstrap_over", text, 401)
+        return Caller(BOOTSTRAP, BOOTSTRAP, Role.ADMIN)
+    return tokens.caller(text)
+
+
+def _local_user(request: web.Request, access: Access, tokens: Tokens) -> Caller:
+    """Return the caller of a request without a token. Raises Refusal if a token is required.
+
+    All such callers are one principal. The client chooses the name.
+    """
+    if access.tokens_required:
+        text = "this needs a token: send `Authorization: Bearer TOKEN`"
+        if not access.bootstrap and not tokens.all():
+            text += "; no token exists yet: start the agents with --bootstrap-token FILE (`prime token bootstrap`)"
+        raise Refusal("token_wanted", text, 401)
+    if any(name in request.headers for name in PROXIED):
+        text = (
+            "requests through a proxy need a token, because the agent cannot see their origin; start the agent with "
+            "--bootstrap-token FILE, and send a token"
+        )
+        raise Refusal("token_wanted", text, 401)
+    _refuse_foreign(request)
+    name = _UNPRINTABLE.sub("", request.headers.get("Prime-User", "")).strip()[:NAME_CHARACTERS]
+    return Caller(name=name or "anonymous")
+
+
+def _refuse_foreign(request: web.Request) -> None:
+    """Refuse requests without a token that come from web pages (DNS rebinding, CSRF).
+
+    Browsers send `Origin` with every request that could change something, and `Sec-Fetch-Site` with every request.
+    Pages from another port of this host are refused too, because other software may serve them. The exception is the
+    console of another agent of this cluster.
+    """
+    if not _is_loopback_name(_hostname(f"//{request.host}")):
+        text = f"without a token this agent accepts only loopback names as Host, not {request.host!r}"
+        raise Refusal("foreign_host", text, 403)
+    if is_agent(request):
+        return
+    origin = request.headers.get("Origin", f"//{request.host}")
+    if origin.partition("//")[2] != request.host or request.headers.get("Sec-Fetch-Site", "none") not in OWN_SITE:
+        text = "without a token this agent refuses requests from web pages and links"
+        raise Refusal("foreign_origin", text, 403)
+
+
+def _hostname(url: str) -> str:
+    try:
+        return urlsplit(url).hostname or ""
+    except ValueError:  # not a valid address
+        return ""
+
+
+def _is_loopback_name(host: str) -> bool:
+    return host.endswith(".localhost") or is_loopback(host)
+
+
+# -- routes for callers and tokens ------------------------------------------------------------------------------------
+
+
+def _view(tokens: Tokens, name: str, row: Token) -> c.TokenView:
+    return c.TokenView(
+        name=name,
+        role=row.role,
+        last=row.last,
+        created_at=moment(row.created_at_ms),
+        created_by=row.created_by,
+        expires_at=views.maybe(row.expires_at_ms),
+        expired=tokens.has_expired(name),
+    )
+
+
+async def _me(request: web.Request) -> web.Response:
+    await read(request, s.ReadQuery)
+    who = caller(request)
+    return json_response(c.CallerAnswer(name=who.name, role=who.role, meta=views.meta(context_of(request))))
+
+
+async def _list(request: web.Request) -> web.Response:
+    await read(request, s.ReadQuery)
+    tokens = context_of(request).service.tokens
+    return json_response(c.TokensAnswer(tokens=[_view(tokens, name, row) for name, row in tokens.all().items()]))
+
+
+async def _create(request: web.Request) -> web.Response:
+    sent = await body(request, c.TokenBody)
+    tokens = context_of(request).service.tokens
+    created = await tokens.create(sent.name, sent.role, caller(request), expires_in_s=sent.expires_in)
+    view = c.NewTokenAnswer(token=created.text, name=created.name, role=created.row.role, index=created.index)
+    return json_response(view, 201, {"Cache-Control": "no-store"})
+
+
+async def _delete(request: web.Request) -> web.Response:
+    done = await context_of(request).service.tokens.delete(request.match_info["token"], caller(request))
+    return json_response(views.applied(done))
+
+
+ROUTES: Final = (
+    Route(
+        method="GET",
+        path="/api/v1/me",
+        name="showCaller",
+        summary="The name and role of the caller",
+        handler=_me,
+        query=s.ReadQuery,
+        response=c.CallerAnswer,
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/tokens",
+        name="listTokens",
+        summary="All tokens, without their secret part",
+        handler=_list,
+        query=s.ReadQuery,
+        response=c.TokensAnswer,
+    ),
+    Route(
+        method="POST",
+        path="/api/v1/tokens",
+        name="createToken",
+        summary="Create a token; only this response contains it",
+        handler=_create,
+        body=c.TokenBody,
+        response=c.NewTokenAnswer,
+        status=201,
+        refusals=(409, 422),
+    ),
+    Route(
+        method="DELETE",
+        path="/api/v1/tokens/{token}",
+        name="deleteToken",
+        summary="Delete a token",
+        handler=_delete,
+        response=s.AppliedView,
+        refusals=(404,),
+    ),
+)

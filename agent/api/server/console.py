@@ -1,0 +1,127 @@
+"""The web console: its static files below /ui/, which need no token because they contain no data.
+
+The console itself sends requests to the HTTP API like any other client. `agent/console/` has its files.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gzip
+import hashlib
+import logging
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from aiohttp import web
+
+from agent.api.server.agent_origins import origins_of
+from agent.api.server.routing import CONTEXT, context_of
+from agent.service.board.job_board import JobBoard
+from agent.store.errors import StoreError
+
+log = logging.getLogger(__name__)
+
+FOLDER: Final = Path(__file__).parents[2] / "console"
+START: Final = "/ui/"
+PATHS: Final = frozenset({"/", "/ui", "/ui/{path}"})  # as aiohttp names these routes
+PAGE: Final = "index.html"
+SCREENS: Final = frozenset({"", "jobs", "runs", "graph", "replays", "cluster"})  # the first part of their paths
+TYPES: Final = {
+    ".css": "text/css; charset=utf-8",
+    ".html": "text/html; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+    ".svg": "image/svg+xml",
+}
+HEADERS: Final = {
+    "Cache-Control": "no-cache",  # asks each time, so that an upgraded agent never serves half of a console
+    "Cross-Origin-Opener-Policy": "same-origin",
+    "Referrer-Policy": "no-referrer",
+    "X-Content-Type-Options": "nosniff",
+}
+POLICY: Final = (
+    "default-src 'self'; connect-src 'self'{agents}; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
+    "object-src 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class _File:
+    """A file in memory, also compressed."""
+
+    body: bytes
+    packed: bytes
+    content_type: str
+    tag: str
+
+
+def _files() -> Iterator[tuple[str, _File]]:
+    for path in sorted(FOLDER.rglob("*")):
+        if path.suffix in TYPES:
+            body = path.read_bytes()
+            tag = hashlib.sha256(body).hexdigest()[:16]
+            packed = gzip.compress(body, mtime=0)
+            yield path.relative_to(FOLDER).as_posix(), _File(body, packed, TYPES[path.suffix], tag)
+
+
+class _BoardReader:
+    """Reads the job board while the browser reads the page: the first time takes a second for 5,000 jobs."""
+
+    def __init__(self, board: JobBoard) -> None:
+        self._board = board
+        self._task: asyncio.Task[object] | None = None
+
+    def begin(self) -> None:
+        """Read it, unless that is already under way."""
+        if self._task is None or self._task.done():
+            self._task = asyncio.create_task(self._read(), name="job board")
+
+    async def _read(self) -> None:
+        try:
+            await self._board.read()
+        except StoreError as error:
+            log.warning("the states of jobs cannot be read", extra={"error": str(error)})
+
+
+FILES: Final = web.AppKey("console_files", dict[str, _File])
+BOARD: Final = web.AppKey("board_reader", _BoardReader)
+
+
+def add_to(app: web.Application) -> None:
+    """Serve the console. A browser that opens the agent's address is led there."""
+    app[FILES] = dict(_files())
+    app[BOARD] = _BoardReader(app[CONTEXT].service.board)
+    app.router.add_get("/", _welcome)
+    app.router.add_get("/ui", _redirect)
+    app.router.add_get("/ui/{path:.*}", _serve)
+
+
+async def _welcome(request: web.Request) -> web.Response:
+    if "text/html" not in request.headers.get("Accept", ""):
+        raise web.HTTPNotFound
+    return await _redirect(request)
+
+
+async def _redirect(_request: web.Request) -> web.Response:
+    return web.Response(status=302, headers={"Location": START})
+
+
+async def _serve(request: web.Request) -> web.Response:
+    files, name = request.app[FILES], request.match_info["path"]
+    file = files.get(name)
+    if file is None:
+        if name.partition("/")[0] not in SCREENS:
+            raise web.HTTPNotFound
+        file = files[PAGE]
+    headers = {**HEADERS, "ETag": f'"{file.tag}"', "Vary": "Accept-Encoding"}
+    if file is files[PAGE]:
+        request.app[BOARD].begin()
+        agents = "".join(f" {origin}" for origin in sorted(origins_of(context_of(request))))
+        headers["Content-Security-Policy"] = POLICY.format(agents=agents)
+    elif request.headers.get("If-None-Match") == headers["ETag"]:
+        return web.Response(status=304, headers=headers)
+    headers["Content-Type"] = file.content_type
+    if "gzip" in request.headers.get("Accept-Encoding", ""):
+        return web.Response(body=file.packed, headers={**headers, "Content-Encoding": "gzip"})
+    return web.Response(body=file.body, headers=headers)

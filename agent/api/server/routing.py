@@ -1,0 +1,237 @@
+"""The type of routes, and the reading of queries and bodies. Routing and the OpenAPI document use the same routes."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import time
+from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import dataclass
+from enum import Enum
+from functools import cache
+from typing import Any, Final, TypeVar, get_args
+
+import msgspec
+from aiohttp import web
+from aiohttp.http_exceptions import HttpProcessingError
+
+from agent.api.context import ApiContext
+from agent.api.schemas.schema import NoQuery, ReadQuery, Request
+from agent.errors import Refusal
+from agent.jobspec.errors import Problem
+from agent.jobspec.yaml_document import nearest
+from agent.replication.replica import Replica
+
+CONTEXT: Final = web.AppKey("context", ApiContext)
+READS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
+CODINGS: Final = frozenset({"", "identity", "gzip", "deflate", "br", "zstd"})  # aiohttp decompresses or rejects these
+BODY_BYTES_MAX: Final = 1024 * 1024
+JOBS_BODY_BYTES_MAX: Final = 96 * 1024 * 1024  # 64 MiB of assets in base64
+BODY_WAIT_S: Final = 300.0
+LATE_BODY_S: Final = 1.0  # if a body takes longer, the token is checked again
+LATE_BODY: Final = web.AppKey[Callable[[web.Request], Awaitable[None]]]("late_body")
+MIN_INDEX_WAIT_S: Final = 5.0
+CATCH_UP_S: Final = 5.0
+ReadT = TypeVar("ReadT", bound=ReadQuery)
+QueryT = TypeVar("QueryT", bound=Request)
+BodyT = TypeVar("BodyT", bound=msgspec.Struct)
+
+_INTEGER: Final = re.compile(r"-?[0-9]{1,18}")
+_NUMBER: Final = re.compile(r"-?[0-9]{1,18}(\.[0-9]{1,18})?")
+_encoder: Final = msgspec.json.Encoder()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Route:
+    """One operation of the API.
+
+    Args:
+        response: the type of the JSON response, None if the response is `media` instead.
+        status: the status of a successful response.
+        body: the type of the request body, None if it has none.
+        query: the type of the query parameters.
+        events: names and types of server-sent events, if the route can send them.
+        refusals: error statuses, in addition to `openapi.EVERY_ROUTE`.
+        body_optional: whether an empty body means `{}`.
+        idempotency_key: whether requests can have the header Idempotency-Key.
+    """
+
+    method: str
+    path: str
+    name: str
+    summary: str
+    handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
+    response: type | None = None
+    status: int = 200
+    body: type[Request] | None = None
+    query: type[Request] = NoQuery
+    media: str = "application/json"
+    events: tuple[tuple[str, type], ...] = ()
+    refusals: tuple[int, ...] = ()
+    body_bytes_max: int = BODY_BYTES_MAX
+    body_optional: bool = False
+    idempotency_key: bool = False
+
+
+def context_of(request: web.Request) -> ApiContext:
+    """Return the parts of the agent that handlers use."""
+    return request.app[CONTEXT]
+
+
+def query(request: web.Request, kind: type[QueryT]) -> QueryT:
+    """Return the query parameters. Raises Refusal("invalid") that names the invalid one."""
+    values: dict[str, Any] = {}
+    expected = _expected(kind)
+    for key, value in request.query.items():
+        if key in values:
+            raise Refusal("invalid", f"query: {key!r} is given twice", 400)
+        values[key] = _scalar(value, expected.get(key, frozenset()))
+    try:
+        return msgspec.convert(values, kind)
+    except msgspec.ValidationError as error:
+        raise Refusal("invalid", f"query: {error}{_hint(error, kind)}", 400) from error
+
+
+def _hint(error: msgspec.ValidationError, kind: type[msgspec.Struct]) -> str:
+    """Return a suggestion if the error is an unknown key or an unknown enum value, else ""."""
+    fields = {field.encode_name: field.type for field in msgspec.structs.fields(kind)}
+    if key := re.search(r"unknown field `([^`]*)`$", str(error)):
+        return nearest(key[1], fields)
+    if value := re.search(r"enum value '([^']*)' - at `\$\.(\w+)`$", str(error)):
+        return nearest(value[1], _words(fields[value[2]]))
+    return ""
+
+
+def _words(kind: Any) -> list[str]:
+    """Return the allowed words of an enum or literal type."""
+    if isinstance(kind, type) and issubclass(kind, Enum):
+        return [str(member.value) for member in kind]
+    return [
+        value
+        for argument in get_args(kind)
+        for value in ([argument] if isinstance(argument, str) else _words(argument))
+    ]
+
+
+@cache
+def _expected(kind: type[Request]) -> dict[str, frozenset[type]]:
+    """Return the plain types that each field accepts."""
+    return {field.name: frozenset(_plain_types(field.type)) for field in msgspec.structs.fields(kind)}
+
+
+def _plain_types(kind: Any) -> Iterator[type]:
+    if isinstance(kind, type):
+        yield kind
+    for argument in get_args(kind):
+        yield from _plain_types(argument)
+
+
+def _scalar(text: str, kinds: frozenset[type]) -> Any:
+    """Convert the text of a parameter to a type that its field accepts, or leave it a text, which validation rejects.
+
+    msgspec's lax conversion would turn a job called "null" into None.
+    """
+    if bool in kinds:
+        return {"true": True, "false": False}.get(text, text)
+    if int in kinds and _INTEGER.fullmatch(text):
+        return int(text)
+    if float in kinds and _NUMBER.fullmatch(text):
+        return float(text)
+    return text
+
+
+async def read(request: web.Request, kind: type[ReadT]) -> ReadT:
+    """Return the parameters of a read as soon as this agent is fresh enough for `min_index` and `consistent` (P6)."""
+    parameters = query(request, kind)
+    replica = context_of(request).service.context.replica
+    if parameters.consistent:
+        await catch_up(replica)
+    if not await replica.wait_applied(parameters.min_index, MIN_INDEX_WAIT_S):
+        message = f"this agent has applied the log up to index {replica.applied_index}, not {parameters.min_index} yet"
+        raise Refusal("not_applied_yet", message, 504, retry_after_s=1)
+    return parameters
+
+
+async def catch_up(replica: Replica) -> None:
+    """Wait until this agent has applied every write that was acknowledged so far. Raises Refusal("no_leader")."""
+    try:
+        async with asyncio.timeout(CATCH_UP_S):
+            await replica.caught_up()
+    except TimeoutError as error:
+        text = (
+            "there is no leader, because too few agents can reach each other; nothing was changed. Reads without "
+            "`consistent` still work"
+        )
+        raise Refusal("no_leader", text, 503, retry_after_s=1) from error
+
+
+async def body(
+    request: web.Request, kind: type[BodyT], bytes_max: int = BODY_BYTES_MAX, *, optional: bool = False
+) -> BodyT:
+    """Read and decode the JSON body. With `optional`, an empty body means `{}`.
+
+    Raises Refusal: "bad_json", "invalid", "too_large", "media_type", "body_timeout".
+    """
+    content_type = request.headers.get("Content-Type")
+    if request.can_read_body and content_type is not None and request.content_type != "application/json":
+        raise Refusal("media_type", f"expected Content-Type application/json, got {request.content_type}", 415)
+    return decode(await receive(request, bytes_max) or (b"{}" if optional else b""), kind)
+
+
+def decode(data: bytes, kind: type[BodyT]) -> BodyT:
+    """Decode a JSON text. Raises Refusal("bad_json", "invalid") that names the place of the error."""
+    try:
+        return msgspec.json.decode(data, type=kind)
+    except msgspec.ValidationError as error:
+        raise Refusal("invalid", f"body: {error}{_hint(error, kind)}", 400) from error
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        line, column = _place(data, str(error))
+        message = f"the body is not valid JSON: {error}" if data else "the request needs a JSON body"
+        problem = Problem("body", line, column, "", message)
+        raise Refusal("bad_json", f"{message}; line {line}, column {column}", 400, problems=[problem]) from error
+
+
+def _place(data: bytes, message: str) -> tuple[int, int]:
+    """Return line and column of the byte that a decoder error names, or of the end if it names none."""
+    position = re.search(r"(?:byte|position) (\d+)", message)
+    before = data[: int(position[1])] if position else data
+    return before.count(b"\n") + 1, len(before) - before.rfind(b"\n")
+
+
+def unknown_coding() -> Refusal:
+    """Return the refusal of a body with an unsupported Content-Encoding."""
+    return Refusal("content_encoding", "unsupported Content-Encoding; use gzip, deflate or none", 415)
+
+
+async def receive(request: web.Request, bytes_max: int) -> bytes:
+    """Read the body. It never holds more than `bytes_max` bytes in memory (P12)."""
+    if request.headers.get("Content-Encoding", "").strip().lower() not in CODINGS:
+        raise unknown_coding()
+    too_large = Refusal("too_large", f"the body is too large; the limit is {_size(bytes_max)}", 413)
+    if request.content_length is not None and request.content_length > bytes_max:
+        raise too_large
+    data, began_s = bytearray(), time.monotonic()
+    try:
+        async with asyncio.timeout(BODY_WAIT_S):
+            async for piece in request.content.iter_any():
+                data += piece
+                if len(data) > bytes_max:
+                    raise too_large
+    except TimeoutError as error:
+        raise Refusal("body_timeout", f"the body did not arrive within {BODY_WAIT_S:.0f} seconds", 408) from error
+    except (HttpProcessingError, web.RequestPayloadError) as error:
+        raise Refusal("bad_body", f"the body cannot be read: {' '.join(str(error).split())}", 400) from error
+    if time.monotonic() - began_s >= LATE_BODY_S and LATE_BODY in request.app:
+        await request.app[LATE_BODY](request)
+    return bytes(data)
+
+
+def _size(count: int) -> str:
+    return f"{count // 2**20} MiB" if count >= 2**20 else f"{count // 2**10} KiB"
+
+
+def json_response(value: object, status: int = 200, headers: dict[str, str] | None = None) -> web.Response:
+    """Return a JSON response."""
+    return web.Response(
+        body=_encoder.encode(value), status=status, content_type="application/json", headers=headers or {}
+    )

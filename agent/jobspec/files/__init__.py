@@ -1,0 +1,1 @@
+"""The readers of the files of a project: jobs, plugins and settings."""

@@ -1,0 +1,332 @@
+"""The tables that a task reads, found in its queries as its plugin describes (`asset_parsers`).
+
+A table becomes a resource name, such as `bigquery://shop:raw.orders`. The jobs that write the resource are upstreams of
+the task's job.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from agent.jobspec.errors import Position, Problem, Severity
+from agent.jobspec.files.node_reader import Reader, Reading
+from agent.jobspec.template_lookups import MASK
+from agent.jobspec.yaml_document import MappingNode, Node, Problems, Scalar, compose, kind_of
+from agent.jobspec.yaml_document import Sequence as SequenceNode
+from agent.util.table_names import WILDCARD
+
+if TYPE_CHECKING:
+    from agent.jobspec.sql_tables import Table
+
+KEY: Final = "asset_parsers"
+CACHED_MAX: Final = 20_000
+QUERY_CHARACTERS_MAX: Final = 256 * 1024  # P12: a megabyte of SQL takes some seconds
+QUERIES_CHARACTERS_MAX: Final = 1024 * 1024  # of all queries of a task
+SOURCES_MAX: Final = 500  # P12: each agent keeps the names of all resources in memory
+NAME_CHARACTERS_MAX: Final = 1000  # P12: of a resource
+IN_FOLDER: Final = "/data/in/"
+RUN_VALUE: Final = re.compile(r"\{\{[^{}]*\.(item|tasks)\b[^{}]*\}\}", re.IGNORECASE)
+"""An action that stays in a rendered text, because its value exists only in a run."""
+_ACTION: Final = re.compile(r"\{\{[^{}]*\}\}")
+_UNKNOWN: Final = "prime_unknown_value"  # a word that replaces an action
+_WORDS: Final = re.compile(r"[^\W\d]+")
+_OPTIMUS: Final = {
+    "bq": ("bigquery", "bigquery://<CATALOG>:<SCHEMA>.<TABLE>"),
+    "maxcompute": ("hive", "maxcompute://<CATALOG>.<SCHEMA>.<TABLE>"),
+}
+"""The parsers of Optimus: the dialect of each, and how its resources are called."""
+_LEFT_OUT: Final = "no upstreams are inferred by this parser"
+_STILL: Final = "no upstreams are inferred from it, and the job's `dependencies` still count"
+_PARTS: Final = ("CATALOG", "SCHEMA", "TABLE")
+_PART: Final = re.compile(r"<([A-Z]+)>")
+_PATH: Final = re.compile(r"(\.{0,2}/|[a-zA-Z]:\\).+")
+_SELECTOR: Final = re.compile(r"\$?((\.\.?([\w-]+|\*))|(\[(\d+|\*|'[^']*'|\"[^\"]*\")\]))+")
+_STEP: Final = re.compile(r"(\.\.?)([\w-]+|\*)|\[(\d+|\*|'[^']*'|\"[^\"]*\")\]")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AssetParser:
+    """Where the queries of a task are, and what their tables are called.
+
+    Attributes:
+        dialect: one of `sqlglot`.
+        resource: the template of a resource name. `<CATALOG>`, `<SCHEMA>` and `<TABLE>` stand for the parts of a
+            table's name. A name with more or fewer parts is no resource.
+        filepath: the asset with the query.
+        selector: the path of the query in `filepath`, which is a YAML file; "" = the whole file.
+        env: the config value that is the query, or the path of an asset or of a folder of assets.
+    """
+
+    dialect: str
+    resource: str
+    filepath: str = ""
+    selector: str = ""
+    env: str = ""
+
+
+def read_asset_parsers(node: Node | None) -> tuple[tuple[AssetParser, ...], tuple[Problem, ...]]:
+    """Return the parsers in a plugin's `asset_parsers`, and warnings about those that are left out.
+
+    These are no errors, because earlier releases accepted anything here.
+    """
+    if node is None:
+        return (), ()
+    if not isinstance(node, MappingNode):
+        message = f"expected a mapping of parsers, got {kind_of(node)}; {_LEFT_OUT}"
+        return (), (Problem(*node.position, KEY, message, Severity.WARNING),)
+    found: list[AssetParser] = []
+    problems: list[Problem] = []
+    for name in node.entries:
+        own = Problems()
+        items = Reader(node, node.position, Reading(own), KEY, KEY).children(name)
+        parsers = [_parser(item, name) for item in items]
+        if not own.refused:
+            found += parsers
+        warnings = (replace(problem, message=f"{problem.message}; {_LEFT_OUT}") for problem in own.listed())
+        problems += (replace(problem, severity=Severity.WARNING) for problem in warnings)
+    return tuple(found), tuple(problems)
+
+
+def _parser(reader: Reader, key: str) -> AssetParser:
+    dialect, resource = _OPTIMUS.get(key, (key, f"{key}://<CATALOG>.<SCHEMA>.<TABLE>"))
+    parser = AssetParser(
+        dialect=dialect,
+        resource=reader.string("resource_urn_template", resource),
+        filepath=reader.string("filepath", ""),
+        selector=reader.string("selector", "", pattern=_SELECTOR, expected="a path such as $.query or $.steps[*].sql"),
+        env=reader.string("env", ""),
+    )
+    if key not in _OPTIMUS:
+        from agent.jobspec.sql_tables import unknown_dialect  # imported late: it takes a while, and few plugins need it
+
+        if (message := unknown_dialect(dialect)) is not None:
+            reader.problem("", f"{message}; Optimus' parsers are bq and maxcompute")
+    if not (parser.filepath or parser.env):
+        reader.missing("filepath", "the asset with the query, or `env` with the config value that has it")
+    for part in _PART.findall(parser.resource):
+        if part not in _PARTS:
+            reader.problem("resource_urn_template", f"<{part}> is not possible here; use <{'>, <'.join(_PARTS)}>")
+    reader.close()
+    return parser
+
+
+class Read(NamedTuple):
+    """A resource that a task reads, with the rules for finding its writers. `TableRead` stores and describes it."""
+
+    name: str
+    any_case: bool = False
+    partitions: bool = False
+    spelled: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Sources:
+    """What a task reads.
+
+    Attributes:
+        names: the names of the resources, sorted.
+        reads: the same resources with the rules of their dialects, sorted.
+        queries: those that were searched, each after the asset that it is in, "" for a config value.
+        unknown: the assets, or "", with a table whose name exists only in a run.
+        problems: warnings about queries that cannot be read.
+    """
+
+    names: tuple[str, ...] = ()
+    reads: tuple[Read, ...] = ()
+    queries: tuple[tuple[str, str], ...] = ()
+    unknown: tuple[str, ...] = ()
+    problems: tuple[Problem, ...] = ()
+
+
+def sources_of(parsers: Sequence[AssetParser], files: Mapping[str, bytes], config: Mapping[str, str]) -> Sources:
+    """Return the resources that a task reads. Raises nothing.
+
+    Args:
+        files: the task's rendered assets by path.
+        config: its rendered config.
+    """
+    found: set[tuple[str, Read]] = set()
+    queries: list[tuple[str, str]] = []
+    unknown: set[str] = set()
+    problems = Problems()
+    left = QUERIES_CHARACTERS_MAX
+    for parser in parsers:
+        for file, text in _queries(parser, files, config, problems):
+            if len(text) > min(left, QUERY_CHARACTERS_MAX):
+                problems.add(Position(file, 1, 1), "", _too_long(text))
+                continue
+            left -= len(text)
+            tables, error = _known_tables(text, parser.dialect)
+            found |= {
+                (name, _read(parser, table)) for table in tables if (name := _resource(parser.resource, table.parts))
+            }
+            queries.append((file, text))
+            if _has_unknown_table(text, parser.dialect):
+                unknown.add(file)
+            if error:
+                problems.add(Position(file, 1, 1), "", error)
+    names = {name for name, _rules in found}
+    if len(names) > SOURCES_MAX:
+        problems.add(
+            Position("", 1, 1), "", f"the task reads {len(names)} resources, and at most {SOURCES_MAX} are taken"
+        )
+        names, found = set(), set()
+    warnings = (
+        replace(problem, message=f"{problem.message}; {_STILL}", severity=Severity.WARNING)
+        for problem in problems.listed()
+    )
+    return Sources(
+        names=tuple(sorted(names)),
+        reads=tuple(sorted({read for _name, read in found})),
+        queries=tuple(queries),
+        unknown=tuple(sorted(unknown)),
+        problems=tuple(dict.fromkeys(warnings)),
+    )
+
+
+def _read(parser: AssetParser, table: Table) -> Read:
+    from agent.jobspec.sql_tables import name_rules  # imported late: it takes a while, and few jobs need it
+
+    rules = name_rules(parser.dialect)
+    *before, last = table.parts
+    if rules.wildcards and last.endswith("*"):
+        last = last.removesuffix("*") + WILDCARD
+    words = tuple(word for part in table.spelled for word in _WORDS.findall(part))  # without numbers: they can be dates
+    return Read(_resource(parser.resource, (*before, last)), rules.any_case, rules.partitions, words)
+
+
+def _has_unknown_table(text: str, dialect: str) -> bool:
+    """Return whether the name of a table in a query has a value that exists only in a run."""
+    if "{{" not in text or not any(map(RUN_VALUE.fullmatch, _ACTION.findall(text))):
+        return False
+    tables, _error = _known_tables(_ACTION.sub(_UNKNOWN, text), dialect)
+    return any(_UNKNOWN in part for table in tables for part in table.parts)
+
+
+def _too_long(text: str) -> str:
+    if len(text) > QUERY_CHARACTERS_MAX:
+        return f"the query has {len(text)} characters; tables are searched in at most {QUERY_CHARACTERS_MAX}"
+    return f"tables are searched in at most {QUERIES_CHARACTERS_MAX} characters of a task's queries; this one is beyond"
+
+
+def _resource(template: str, table: tuple[str, ...]) -> str:
+    """Return the name of a table's resource, or "" if it has other parts, contains a secret or is too long."""
+    wanted = [part for part in _PARTS if f"<{part}>" in template]
+    if len(table) != len(wanted) or any(MASK in part for part in table):
+        return ""
+    named = dict(zip(wanted, table, strict=True))
+    name = _PART.sub(lambda found: named[found[1]], template)
+    return name if len(name) <= NAME_CHARACTERS_MAX else ""
+
+
+# -- queries -----------------------------------------------------------------------------------------------------------
+
+
+def _queries(
+    parser: AssetParser, files: Mapping[str, bytes], config: Mapping[str, str], problems: Problems
+) -> Iterator[tuple[str, str]]:
+    """Yield the queries that a parser points to, each with the asset that it is in, "" for a config value."""
+    if parser.env:
+        value = config.get(parser.env, "")
+        paths = _assets(value, files) if _PATH.fullmatch(value) else []
+        yield from ((path, _text(path, files, problems)) for path in paths)
+        if not paths:
+            yield "", value
+    path = _asset(parser.filepath, files) if parser.filepath else None
+    if path is None:
+        return
+    if not parser.selector:
+        yield path, _text(path, files, problems)
+        return
+    for node in _selected(compose(_text(path, files, problems), path, problems), parser.selector):
+        if isinstance(node, Scalar):
+            named = _asset(node.text, files) if node.text and " " not in node.text else None
+            yield (named, _text(named, files, problems)) if named is not None else (path, node.text)
+
+
+def _asset(path: str, files: Mapping[str, bytes]) -> str | None:
+    """Return the asset at a path, else the one with the same file name at the top, as in Optimus."""
+    relative = path.removeprefix(IN_FOLDER).removeprefix("./")
+    name = re.split(r"[/\\]", relative)[-1]
+    return next((candidate for candidate in (relative, name) if candidate in files), None)
+
+
+def _assets(path: str, files: Mapping[str, bytes]) -> list[str]:
+    """Return the asset at a path, else all assets below it, as in Optimus."""
+    asset = _asset(path, files)
+    folder = f"{path.rstrip('/')}/".removeprefix(IN_FOLDER).removeprefix("./")
+    return [asset] if asset is not None else sorted(name for name in files if name.startswith(folder))
+
+
+def _text(path: str, files: Mapping[str, bytes], problems: Problems) -> str:
+    """Return the text of an asset, "" if it is none."""
+    try:
+        text = files[path].decode("utf-8-sig")
+    except UnicodeDecodeError:
+        text = "\0"
+    if "\0" not in text:
+        return text
+    problems.add(Position(path, 1, 1), "", "expected a text in UTF-8, got another encoding")
+    return ""
+
+
+def _selected(root: Node | None, selector: str) -> list[Node]:
+    """Return the nodes at a path like `$.steps[*].sql`, in the order of the file."""
+    nodes = [root] if root is not None else []
+    for dots, name, item in _STEP.findall(selector):
+        if dots == "..":
+            nodes = [below for node in nodes for below in _all_below(node)]
+        step = name or item.strip("'\"")
+        nodes = [below for node in nodes for below in _below(node, step)]
+    return nodes
+
+
+def _below(node: Node, step: str) -> list[Node]:
+    if isinstance(node, MappingNode):
+        return [entry.value for name, entry in node.entries.items() if step in ("*", name)]
+    if isinstance(node, SequenceNode):
+        return [item for number, item in enumerate(node.items) if step in ("*", str(number))]
+    return []
+
+
+def _all_below(node: Node) -> list[Node]:
+    found = {id(node): node}  # aliases share nodes
+    line = [node]
+    for node in line:  # grows in the loop
+        new = {id(below): below for below in _below(node, "*") if id(below) not in found}
+        found |= new
+        line += new.values()
+    return line
+
+
+# -- tables ------------------------------------------------------------------------------------------------------------
+
+Tables = tuple[frozenset["Table"], str]  # and why there are none, if so
+
+_cached: Final[dict[bytes, Tables]] = {}  # by hash of dialect and text
+
+
+def _known_tables(text: str, dialect: str) -> Tables:
+    """Return the tables that a text reads. Texts are read once: most jobs are applied again without a change."""
+    if not text.strip():
+        return frozenset(), ""
+    key = hashlib.blake2b(f"{dialect}\n{text}".encode(errors="replace"), digest_size=16).digest()
+    found = _cached.get(key)
+    if found is None:
+        if len(_cached) >= CACHED_MAX:
+            _cached.clear()
+        _cached[key] = found = _tables(text, dialect)
+    return found
+
+
+def _tables(text: str, dialect: str) -> Tables:
+    from agent.jobspec.sql_tables import SqlError, tables_read  # imported late: it takes a while, and few jobs need it
+
+    try:
+        return tables_read(text, dialect), ""
+    except SqlError as error:
+        return frozenset(), str(error)

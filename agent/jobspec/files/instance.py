@@ -1,0 +1,215 @@
+"""The instances of a job as written in its file: the task, the hooks, and the window of the task."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from typing import Final
+
+from agent.jobspec.files.item_lists import listed
+from agent.jobspec.files.node_reader import CHARACTERS, Reader
+from agent.jobspec.jobspec import (
+    ITEMS_MAX,
+    AlertSpec,
+    ForEachSpec,
+    HookSpec,
+    HookType,
+    SlaMissAlert,
+    TaskSpec,
+    TriggerRule,
+    WindowSpec,
+)
+from agent.jobspec.template.literals import go_quote
+from agent.jobspec.timing import cron, window
+from agent.jobspec.yaml_document import is_null, shorten
+
+VERSIONS: Final = (1, 2, 3)
+INSTANCE_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_\-.]{0,99}")
+"""The names of tasks, hooks and plugins. They become parts of paths and of container names."""
+INSTANCE_EXPECTED: Final = f"a plugin's name of 1 to 100 {CHARACTERS}"
+_CONFIG_KEY = re.compile(r"[A-Za-z_][A-Za-z0-9_.\-]*")
+EXECUTOR: Final = re.compile(r"[a-z][a-z0-9_\-]*")
+
+
+def read_task(reader: Reader, version: int) -> TaskSpec:
+    """Read a job's `task`. `version` is the job's and selects the rules of the window; 0 = unknown."""
+    task = TaskSpec(
+        name=reader.required("name", INSTANCE_EXPECTED, pattern=INSTANCE_NAME),
+        version=reader.string("version", ""),
+        config=read_config(reader, "config"),
+        window=_task_window(reader, version),
+        executor=read_executor(reader),
+        timeout_s=reader.duration("timeout", None),
+        allow_failure=reader.boolean("allow_failure", False),
+        skip_exit_code=_exit_codes(reader, "skip_exit_code"),
+        latest_only=reader.boolean("latest_only", False),
+        for_each=_for_each(reader),
+        alert=_alert(reader),
+    )
+    reader.close()
+    return task
+
+
+def read_hook(reader: Reader) -> HookSpec:
+    """Read one of a job's `hooks`."""
+    hook = HookSpec(
+        name=reader.required("name", INSTANCE_EXPECTED, pattern=INSTANCE_NAME),
+        instance=reader.string("instance", "", pattern=INSTANCE_NAME, expected=f"1 to 100 {CHARACTERS}"),
+        after=reader.strings("after"),
+        version=reader.string("version", ""),
+        config=read_config(reader, "config"),
+        hooktype=reader.choice("hooktype", HookType, None),
+        executor=read_executor(reader),
+        timeout_s=reader.duration("timeout", None),
+        trigger_rule=reader.choice("trigger_rule", TriggerRule, None),
+        allow_failure=reader.boolean("allow_failure", False),
+        skip_exit_code=_exit_codes(reader, "skip_exit_code"),
+        latest_only=reader.boolean("latest_only", False),
+        alert=_alert(reader),
+    )
+    reader.find("type")
+    reader.close()
+    return hook
+
+
+def read_executor(reader: Reader) -> str:
+    """Return the name of an executor, or "" if none is given."""
+    return reader.string("executor", "", pattern=EXECUTOR, expected="an executor such as docker or process")
+
+
+def read_config(reader: Reader, key: str) -> dict[str, str]:
+    """Return a config. Its keys become names of environment variables."""
+    config = reader.string_map(key)
+    for name in config:
+        if not _CONFIG_KEY.fullmatch(name):
+            message = (
+                f"{shorten(name)} cannot be a variable's name: letters, digits and '_', not beginning with a digit"
+            )
+            reader.child(key).problem(name, message)
+    return config
+
+
+def _written_values(reader: Reader) -> tuple[str, ...]:
+    """Read the values of a `for_each`, each as a text or a template."""
+    text = reader.texts("values")
+    if not isinstance(text, str):
+        if any(map(is_null, reader.nodes("values"))):
+            reader.problem("values", "a value is null or empty; remove it, or put it in quotes if it is a text")
+        return text
+    if "{{" in text:
+        return (text,)
+    try:
+        values = listed(text)
+    except ValueError as error:
+        reader.problem("values", str(error))
+        return ()
+    texts = tuple(value for value in values if isinstance(value, str) and "{{" not in value)
+    # A job stores only texts. Numbers and maps are stored as a template that gives the JSON.
+    return texts if len(texts) == len(values) else (f"{{{{ {go_quote(text)} }}}}",)
+
+
+def _for_each(task: Reader) -> ForEachSpec | None:
+    """Read the values for each of which the task has an instance. One text can have several."""
+    if not task.has("for_each"):
+        return None
+    reader = task.child("for_each")
+    values = _written_values(reader)
+    if not reader.has("values"):
+        reader.missing("values", "a list, or a template that gives one, is required")
+    if len(values) > ITEMS_MAX:
+        reader.problem("values", f"there are {len(values)} values; a task has at most {ITEMS_MAX}")
+    for_each = ForEachSpec(values=values, at_once=reader.integer("at_once", None, minimum=1))
+    reader.close()
+    return for_each
+
+
+def _exit_codes(reader: Reader, key: str) -> tuple[int, ...]:
+    codes = []
+    for node in reader.nodes(key):
+        code = Reader.integer_of(node, 1, 255)
+        if code is None:
+            reader.problem(key, "exit codes are whole numbers from 1 to 255")
+        else:
+            codes.append(code)
+    return tuple(codes)
+
+
+def _alert(instance: Reader) -> AlertSpec:
+    reader = instance.child("alert")
+    default_team = reader.string("team", "")
+    alerts = []
+    for item in reader.children("sla_miss"):
+        threshold_s = item.duration("duration_threshold", None)
+        auto = item.boolean("auto_threshold", False)
+        if item.has("duration_threshold") is auto:
+            item.problem("", "either a duration_threshold or `auto_threshold: true` is required")
+        severity, team = item.string("severity", ""), item.string("team", default_team)
+        alerts.append(SlaMissAlert(duration_threshold_s=threshold_s, auto_threshold=auto, severity=severity, team=team))
+        item.close()
+    for key in ("retry", "success", "failure", "disable_anomaly_detection"):
+        reader.find(key)
+    reader.close()
+    return AlertSpec(sla_miss=tuple(alerts))
+
+
+def _task_window(task: Reader, version: int) -> WindowSpec | None:
+    """Read the window of a task.
+
+    In version 3 there always is one, as in Optimus. Without any size it begins and ends at the scheduled time. For
+    jobs that prime 0.2.0 has stored without a window see `intervals.interval_of`.
+    """
+    window_spec = read_window(task, version)
+    if version < VERSIONS[-1] or (window_spec is not None and replace(window_spec, location="") != WindowSpec()):
+        return window_spec
+    return replace(window_spec or WindowSpec(), truncate_to=window.NO_TRUNCATION)
+
+
+def read_window(task: Reader, version: int) -> WindowSpec | None:
+    """Read the `window` of a task or a preset by the rules of a version. Return None if it is absent or empty."""
+    reader = task.child("window")
+    window_spec = WindowSpec(
+        size=reader.string("size", ""),
+        offset=reader.string("offset", ""),
+        shift_by=reader.string("shift_by", ""),
+        truncate_to=reader.string("truncate_to", ""),
+        location=read_location(reader, "location", ""),
+        preset=reader.string("preset", ""),
+    )
+    reader.close()
+    if window_spec == WindowSpec():
+        return None
+    _check_window(reader, window_spec, version)
+    return window_spec
+
+
+def _check_window(reader: Reader, spec: WindowSpec, version: int) -> None:
+    """Add the problems of a window to its reader. version 0 = unknown."""
+    if spec.preset and spec != WindowSpec(preset=spec.preset):
+        reader.problem("preset", "a preset cannot be combined with size, shift_by, truncate_to or location")
+    if spec.preset or not version:
+        return
+    try:
+        window.parse(
+            version,
+            size=spec.size,
+            offset=spec.offset,
+            shift_by=spec.shift_by,
+            truncate_to=spec.truncate_to,
+            location=spec.location,
+        )
+    except ValueError as error:
+        message = str(error)
+        named = re.match("window ([a-z_]+) ", message)
+        key = named[1] if named and reader.has(named[1]) else ""
+        reader.problem(key, message)
+
+
+def read_location(reader: Reader, key: str, default: str) -> str:
+    """Return the name of a time zone, or "" if there is no such zone."""
+    name = reader.string(key, default)
+    try:
+        cron.load_location(name)
+    except ValueError as error:
+        reader.problem(key, str(error))
+        return ""
+    return name

@@ -1,0 +1,513 @@
+"""The reader of `job.yaml`: from text to a `JobSpec` and all its problems.
+
+`parse_job` reads a job with the `this.yaml` files above it. `agent.jobspec.jobspec` has the types,
+`agent.jobspec.files.job_dump` writes a job as YAML, and `agent.jobspec.job_checks` has the checks that need plugins or
+presets.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import date, datetime
+from typing import Final
+
+from agent.jobspec.errors import Position, Problem, Severity
+from agent.jobspec.files import params
+from agent.jobspec.files.inherit import inherit
+from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location, read_task
+from agent.jobspec.files.job_dump import dump_job
+from agent.jobspec.files.node_reader import CHARACTERS, RETRIES_MAX, Reader, Reading
+from agent.jobspec.jobspec import (
+    COMMAND_EVERY_S,
+    DEPENDENCY_TIMEOUT_S,
+    QUEUE_TIMEOUT_S,
+    RETRY_COUNT,
+    RETRY_DELAY_S,
+    RUN_TIMEOUT_S,
+    START_WITHIN_S_MIN,
+    WAIT_S_MIN,
+    BehaviorSpec,
+    CommandDependencySpec,
+    DependencySpec,
+    DependencyType,
+    EndpointSpec,
+    HookType,
+    HttpDependencySpec,
+    JobSpec,
+    KubernetesSpec,
+    MetadataSpec,
+    NotifySpec,
+    OnAgentLost,
+    OnFailure,
+    Overlap,
+    ParamSpec,
+    ParamType,
+    QuantitySpec,
+    ResourceSpec,
+    RetryAction,
+    RetryRule,
+    RetrySpec,
+    SchedulerSpec,
+    ScheduleSpec,
+    TolerationSpec,
+    TriggerRule,
+    WebhookSpec,
+    WhenDisabled,
+    WindowSpec,
+)
+from agent.jobspec.timing import cron
+from agent.jobspec.timing.cron_sets import EXCEPT, EXCEPT_MAX, days_of
+from agent.jobspec.yaml_document import MappingNode, Problems, compose, shorten
+
+__all__ = ["HookType", "JobSpec", "ParsedJob", "TriggerRule", "WindowSpec", "dump_job", "parse_job"]
+
+_IN_NOTIFY: Final = "has no effect; events are sent to the channels in behavior.notify and behavior.webhook"
+# Keys that Optimus knows or its older examples have, and that prime ignores.
+_NOTES: Final = {
+    "asset": "has no effect; assets are the files in the folder `assets` beside the job",
+    "notify": "has no effect here; it belongs to behavior.notify",
+    "window": "has no effect here; it belongs to task.window",
+    "behavior.notify[].channel": "has no effect; the key is called channels",
+    "hooks[].type": "has no effect; the type comes from the plugin, or from the hook's key hooktype",
+    **{
+        f"{instance}.alert.{key}": text
+        for instance in ("task", "hooks[]")
+        for key, text in {
+            "retry": _IN_NOTIFY,
+            "success": _IN_NOTIFY,
+            "failure": _IN_NOTIFY,
+            "disable_anomaly_detection": "has no effect; prime detects no anomalies",
+        }.items()
+    },
+}
+
+# Keys that users put at the top level, where Optimus silently ignores them.
+_MOVED = {
+    "catch_up": "behavior.catch_up",
+    "config": "task.config",
+    "depends_on_past": "behavior.depends_on_past",
+    "end_date": "schedule.end_date",
+    "executor": "task.executor",
+    "interval": "schedule.interval",
+    "resource": "metadata.resource",
+    "retry": "behavior.retry",
+    "start_date": "schedule.start_date",
+    "timeout": "behavior.timeout",
+    "webhook": "behavior.webhook",
+}
+
+JOB_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_\-.]{2,219}")
+_JOB_EXPECTED = f"a name of 3 to 220 {CHARACTERS}"
+_JOB_REFERENCE = re.compile(rf"([a-zA-Z0-9][a-zA-Z0-9_\-.]*/)?{JOB_NAME.pattern}")
+_PARAM_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_EVENT = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
+_URL = re.compile(r"(https?://|\{\{).*", re.DOTALL)
+_CHANNEL = re.compile(r"[a-z][a-z0-9+.\-]*://.+", re.DOTALL)
+_CLOCK = re.compile(r"([01][0-9]|2[0-3]):[0-5][0-9]")
+_DATE = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
+# The Kubernetes quantities that make sense here: no negative ones, no exponents.
+_CPU = re.compile(r"[0-9]+(\.[0-9]+)?m?")
+_MEMORY = re.compile(r"[0-9]+(\.[0-9]+)?(k|[MGTPE]|[KMGTPE]i)?")
+
+
+@dataclass(frozen=True, slots=True)
+class ParsedJob:
+    """The result of `parse_job`.
+
+    Attributes:
+        job: None exactly if there is an error among the problems.
+        positions: the place of every value that was read, by its path (`hooks[1].name`). Later checks use it.
+        draft: the job without its invalid values, so that the rest can be checked as well; None = the text is not a job
+            at all.
+    """
+
+    job: JobSpec | None
+    problems: tuple[Problem, ...]
+    positions: Mapping[str, Position] = field(default_factory=dict)
+    draft: JobSpec | None = None
+
+
+def parse_job(text: str, file: str, parents: Sequence[tuple[str, str]] = ()) -> ParsedJob:
+    """Parse a job. Raises nothing: the result contains the problems.
+
+    Args:
+        text: the content of the `job.yaml`.
+        file: the file name in problems.
+        parents: (file, text) of the `this.yaml` files in the same folder and those above, nearest first.
+    """
+    problems = Problems()
+    reading = Reading(problems, _NOTES)
+    node = inherit(compose(text, file, problems), parents, problems)
+    reader = Reader.of_document(node, file, reading)
+    job = _job(reader)
+    if not problems.refused:
+        return ParsedJob(job, problems.listed(), reading.positions, job)
+    draft = _without_wrong_window(job, problems.listed()) if isinstance(node, MappingNode) else None
+    return ParsedJob(None, problems.listed(), reading.positions, draft)
+
+
+def _without_wrong_window(job: JobSpec, problems: Sequence[Problem]) -> JobSpec:
+    """Remove a window that is invalid or whose rules are unknown: it gives no interval to try templates with."""
+    error_keys = (problem.key for problem in problems if problem.severity is Severity.ERROR)
+    if not any(key == "version" or key.startswith("task.window") for key in error_keys):
+        return job
+    return replace(job, task=replace(job.task, window=None))
+
+
+def _job(reader: Reader) -> JobSpec:
+    version = _version(reader)
+    schedule = _schedule(reader.child("schedule"))
+    dependencies = [_dependency(dependency) for dependency in reader.children("dependencies")]
+    if schedule.after and all(dependency.job != schedule.after for dependency in dependencies):
+        kind = DependencyType.INTER if "/" in schedule.after else DependencyType.INTRA
+        dependencies.append(DependencySpec(type=kind, job=schedule.after))
+    job = JobSpec(
+        version=version or VERSIONS[-1],
+        name=reader.required("name", _JOB_EXPECTED, pattern=JOB_NAME),
+        owner=reader.required("owner", "the person or team that is responsible for the job"),
+        description=reader.string("description", ""),
+        schedule=schedule,
+        behavior=_behavior(reader.child("behavior")),
+        task=read_task(reader.child("task"), version),
+        hooks=tuple(read_hook(hook) for hook in reader.children("hooks")),
+        labels=reader.string_map("labels"),
+        dependencies=tuple(dependencies),
+        metadata=_metadata(reader.child("metadata")),
+        params=_params(reader),
+    )
+    for key in ("asset", "notify", "window"):
+        reader.find(key)
+    reader.close(_MOVED)
+    return job
+
+
+def _version(reader: Reader) -> int:
+    if not reader.has("version"):
+        reader.missing("version", "1, 2 or 3 selects the rules of the window; use 3 for new jobs")
+    return reader.integer("version", 0, minimum=VERSIONS[0], maximum=VERSIONS[-1])
+
+
+# --- schedule ------------------------------------------------------------------------------------------------------
+
+
+def _schedule(reader: Reader) -> ScheduleSpec:
+    start, end = _date(reader, "start_date"), _date(reader, "end_date")
+    location = read_location(reader, "location", "UTC")
+    interval = _interval(reader)
+    after = reader.string("after", "", pattern=_JOB_REFERENCE, expected="a job's name, or project/name")
+    if after and interval:
+        reader.problem("interval", f"contradicts `after`: the job runs for each successful run of {after}; use one")
+        interval = ""
+    if interval and (not reader.has("start_date") or reader.is_blank("start_date")):
+        reader.missing("start_date", "a job with an interval needs one, as YYYY-MM-DD")
+    if start and end and end <= start:
+        reader.problem("end_date", f"the end {end} must be after the start {start}")
+    if interval and location:
+        # Only the expression is checked here, so any date will do.
+        day = start or date(2000, 1, 1)
+        begin = datetime(day.year, day.month, day.day, tzinfo=cron.load_location(location))
+        try:
+            cron.parse(interval, location=location, start=begin)
+        except ValueError as error:
+            if reader.check_items("interval", lambda text: cron.parse(text, location=location, start=begin)):
+                reader.problem("interval", str(error))  # no single item of a list is the cause
+            interval = ""
+    if after:
+        _warn_of_timetable(reader, after)
+    reader.close()
+    return ScheduleSpec(
+        start_date=start.isoformat() if start else "",
+        end_date=end.isoformat() if end else "",
+        interval=interval,
+        location=location or "UTC",
+        after=after,
+    )
+
+
+def _interval(reader: Reader) -> str:
+    """Return one or several intervals and the days without ticks as one text (`cron_sets`)."""
+    found = reader.texts("interval")
+    interval = found.strip() if isinstance(found, str) else "; ".join(text.strip() for text in found)
+    days = reader.strings("except")
+    if not (days and interval and reader.check_items("except", days_of)):
+        return interval
+    if not 0 < (number := len(days_of(" ".join(days)))) <= EXCEPT_MAX:
+        reader.problem("except", f"expected 1 to {EXCEPT_MAX} days, got {number}")
+        return interval
+    return interval + EXCEPT + " ".join(days)
+
+
+def _warn_of_timetable(reader: Reader, after: str) -> None:
+    """Warn about keys beside `after` that would leave out ticks. Those of a this.yaml are meant for other jobs."""
+    for key in ("except", "end_date"):
+        if reader.has(key) and not reader.is_blank(key) and reader.position(key).file == reader.position("after").file:
+            message = f"has no effect with `after`: the job runs for each successful tick of {after}"
+            reader.problem(key, message, Severity.WARNING)
+
+
+def _date(reader: Reader, key: str) -> date | None:
+    text = reader.string(key, "", pattern=_DATE, expected="a date as YYYY-MM-DD")
+    if not text:
+        return None
+    try:
+        return date.fromisoformat(text)
+    except ValueError:
+        reader.problem(key, f"{text} is not a date: the calendar has no such day")
+        return None
+
+
+# --- behaviour -------------------------------------------------------------------------------------------------------
+
+
+def _behavior(reader: Reader) -> BehaviorSpec:
+    catch_up = reader.boolean("catch_up", False)
+    behavior = BehaviorSpec(
+        depends_on_past=reader.boolean("depends_on_past", False),
+        catch_up=catch_up,
+        retry=_retry(reader),
+        timeout_s=reader.duration("timeout", RUN_TIMEOUT_S),
+        queue_timeout_s=reader.duration("queue_timeout", QUEUE_TIMEOUT_S),
+        on_agent_lost=reader.choice("on_agent_lost", OnAgentLost, OnAgentLost.RERUN),
+        max_active_runs=reader.integer("max_active_runs", None, minimum=1),
+        overlap=reader.choice("overlap", Overlap, None),
+        notify=tuple(_notify(item) for item in reader.children("notify")),
+        webhook=tuple(_webhook(item) for item in reader.children("webhook")),
+        keep_logs_s=reader.duration("keep_logs", None),
+        start_within_s=_start_within(reader, catch_up=catch_up),
+        disable_after=reader.integer("disable_after", None, minimum=1),
+    )
+    reader.close()
+    return behavior
+
+
+def _start_within(behavior: Reader, *, catch_up: bool) -> float | None:
+    seconds = behavior.duration("start_within", None)
+    if seconds is not None and seconds < START_WITHIN_S_MIN:
+        behavior.problem("start_within", "expected at least 1m: a scheduled run starts a moment after its time")
+    elif seconds is not None and catch_up:
+        behavior.problem("start_within", "contradicts catch_up: true, which runs late ticks too; use one of the two")
+    else:
+        return seconds
+    return None
+
+
+def _retry(behavior: Reader) -> RetrySpec:
+    reader = behavior.child("retry")
+    if not behavior.has("retry"):
+        return RetrySpec()
+    retry = RetrySpec(
+        count=reader.integer("count", RETRY_COUNT, maximum=RETRIES_MAX),
+        delay_s=reader.duration("delay", RETRY_DELAY_S, allow_zero=True),
+        exponential_backoff=reader.boolean("exponential_backoff", False),
+        max_delay_s=reader.duration("max_delay", None),
+        rules=_retry_rules(reader),
+    )
+    reader.close()
+    return retry
+
+
+def _retry_rules(retry: Reader) -> tuple[RetryRule, ...]:
+    rules: dict[int, RetryRule] = {}
+    for reader in retry.children("rules"):
+        exit_code = reader.integer("exit_code", None, minimum=1, maximum=255)
+        action = reader.choice("action", RetryAction, None)
+        delay_s = reader.duration("delay", None, allow_zero=True)
+        for key in ("exit_code", "action"):
+            if not reader.has(key):
+                reader.missing(key, "a rule is an exit_code and an action")
+        if action is RetryAction.WAIT and delay_s is not None and delay_s < WAIT_S_MIN:
+            reader.problem("delay", f"expected at least {WAIT_S_MIN:g}s with action wait")
+        if exit_code in rules:
+            reader.problem("exit_code", f"there is a rule for exit code {exit_code} already")
+        if exit_code is not None and action is not None:
+            rules.setdefault(exit_code, RetryRule(exit_code=exit_code, action=action, delay_s=delay_s))
+        reader.close()
+    return tuple(rules.values())
+
+
+def _notify(reader: Reader) -> NotifySpec:
+    notify = NotifySpec(
+        on=reader.required("on", "an event such as failure or sla_miss", pattern=_EVENT),
+        config=reader.string_map("config"),
+        channels=reader.strings("channels"),
+        severity=reader.string("severity", ""),
+        team=reader.string("team", ""),
+    )
+    for channel in notify.channels:
+        if not _CHANNEL.fullmatch(channel):
+            message = (
+                f"{shorten(channel)} is not a channel; expected slack://#name, pagerduty://#name or mail://ADDRESS"
+            )
+            reader.problem("channels", message)
+    reader.find("channel")
+    config = reader.child("config")
+    for key in ("duration", "after_tick"):
+        if key in notify.config:
+            config.duration(key, None)
+    if "by" in notify.config:
+        config.string("by", "", pattern=_CLOCK, expected='a time of day such as "07:00"')
+    reader.close()
+    return notify
+
+
+def _webhook(reader: Reader) -> WebhookSpec:
+    on = reader.required("on", "an event such as failure or job_success", pattern=_EVENT)
+    endpoints = []
+    for endpoint in reader.children("endpoints"):
+        url = endpoint.required("url", "an http:// or https:// address", pattern=_URL)
+        endpoints.append(EndpointSpec(url=url, headers=endpoint.string_map("headers")))
+        endpoint.close()
+    reader.close()
+    return WebhookSpec(on=on, endpoints=tuple(endpoints))
+
+
+# --- dependencies -------------------------------------------------------------------------------------------------
+
+
+def _dependency(reader: Reader) -> DependencySpec:
+    job = reader.string("job", "", pattern=_JOB_REFERENCE, expected="a job's name, or project/name")
+    http = _http(reader) if reader.has("http") else None
+    command = _command(reader) if reader.has("command") else None
+    outside = http is not None or command is not None
+    if sum(reader.has(key) for key in ("job", "http", "command")) != 1:
+        reader.problem("", "a dependency is either a `job`, an `http` request or a `command`")
+    implied = DependencyType.EXTRA if outside else DependencyType.INTER if "/" in job else DependencyType.INTRA
+    kind = reader.choice("type", DependencyType, implied)
+    if (kind is DependencyType.EXTRA) is not outside and reader.has("type"):
+        text = "type extra is for `http` and `command`; a `job` is intra (this project) or inter (another one)"
+        reader.problem("type", text)
+    dependency = DependencySpec(
+        type=kind,
+        job=job,
+        http=http,
+        trigger_rule=reader.choice("trigger_rule", TriggerRule, TriggerRule.ALL_SUCCESS),
+        on_failure=reader.choice("on_failure", OnFailure, OnFailure.WAIT),
+        timeout_s=reader.duration("timeout", DEPENDENCY_TIMEOUT_S),
+        disabled=reader.choice("disabled", WhenDisabled, WhenDisabled.MET),
+        command=command if command is not None and command.name else None,  # a draft has no instance without a name
+    )
+    if outside and reader.has("disabled"):
+        reader.problem("disabled", "only a `job` has a schedule that could be disabled")
+    if command and reader.has("trigger_rule"):
+        reader.problem("trigger_rule", "a `command` is met by exit code 0")
+    reader.close()
+    return dependency
+
+
+def _http(dependency: Reader) -> HttpDependencySpec:
+    reader = dependency.child("http")
+    http = HttpDependencySpec(
+        name=reader.required("name", "a name for the request"),
+        url=reader.required("url", "an http:// or https:// address", pattern=_URL),
+        headers=reader.string_map("headers"),
+        params=reader.string_map("params"),
+    )
+    reader.close()
+    return http
+
+
+def _command(dependency: Reader) -> CommandDependencySpec:
+    reader = dependency.child("command")
+    command = CommandDependencySpec(
+        name=reader.required("name", f"a name of 1 to 100 {CHARACTERS}", pattern=INSTANCE_NAME),
+        run=reader.required("run", "a shell command that exits with 0 once the job may run"),
+        every_s=reader.duration("every", COMMAND_EVERY_S),
+    )
+    if command.every_s < WAIT_S_MIN:
+        reader.problem("every", f"expected at least {WAIT_S_MIN:g}s")
+    reader.close()
+    return command
+
+
+# --- metadata and params ---------------------------------------------------------------------------------------------
+
+
+def _metadata(reader: Reader) -> MetadataSpec:
+    resource = reader.child("resource")
+    metadata = MetadataSpec(
+        resource=ResourceSpec(request=_quantities(resource, "request"), limit=_quantities(resource, "limit")),
+        scheduler=_scheduler(reader),
+        kubernetes=_kubernetes(reader.child("kubernetes")),
+    )
+    resource.close()
+    reader.close()
+    return metadata
+
+
+def _quantities(resource: Reader, key: str) -> QuantitySpec:
+    reader = resource.child(key)
+    quantities = QuantitySpec(
+        cpu=reader.string("cpu", "", pattern=_CPU, expected="an amount of cores such as 250m or 1.5"),
+        memory=reader.string("memory", "", pattern=_MEMORY, expected="an amount of bytes such as 512Mi or 2Gi"),
+    )
+    reader.close()
+    return quantities
+
+
+def _scheduler(metadata: Reader) -> SchedulerSpec:
+    reader, airflow = metadata.child("scheduler"), metadata.child("airflow")
+    scheduler = SchedulerSpec(
+        pool=_aliased(reader, airflow, "pool"),
+        pool_slots=reader.integer("pool_slots", 1, minimum=1),
+        priority_weight=reader.integer("priority_weight", 1, minimum=-(2**31)),
+        queue=_aliased(reader, airflow, "queue"),
+        constraints=reader.string_map("constraints"),
+    )
+    reader.close()
+    airflow.close()
+    return scheduler
+
+
+def _aliased(reader: Reader, alias: Reader, key: str) -> str:
+    value, other = reader.string(key, ""), alias.string(key, "")
+    if value and other and value != other:
+        alias.problem(key, f"{shorten(other)} contradicts {reader.path(key)}, which is {shorten(value)}; keep that one")
+    return value or other
+
+
+def _kubernetes(reader: Reader) -> KubernetesSpec:
+    kubernetes = KubernetesSpec(
+        namespace=reader.string("namespace", ""),
+        service_account=reader.string("service_account", ""),
+        node_selector=reader.string_map("node_selector"),
+        tolerations=tuple(_toleration(item) for item in reader.children("tolerations")),
+        image_pull_secrets=reader.strings("image_pull_secrets"),
+        run_as_user=reader.integer("run_as_user", None, minimum=0),
+        resources=reader.string_map("resources"),
+    )
+    reader.close()
+    return kubernetes
+
+
+def _toleration(reader: Reader) -> TolerationSpec:
+    operators, effects = re.compile("Equal|Exists"), re.compile("NoSchedule|PreferNoSchedule|NoExecute")
+    toleration = TolerationSpec(
+        key=reader.string("key", ""),
+        operator=reader.string("operator", "Equal", pattern=operators, expected="Equal or Exists"),
+        value=reader.string("value", ""),
+        effect=reader.string("effect", "", pattern=effects, expected="NoSchedule, PreferNoSchedule or NoExecute"),
+        toleration_seconds=reader.integer("toleration_seconds", None),
+    )
+    reader.close()
+    return toleration
+
+
+def _params(job: Reader) -> dict[str, ParamSpec]:
+    declared = {}
+    for name, reader in job.named("params"):
+        if not _PARAM_NAME.fullmatch(name):
+            message = f"{shorten(name)} cannot be a parameter's name: letters, digits and '_', beginning with no digit"
+            reader.problem("", message)
+        kind = reader.choice("type", ParamType, ParamType.STRING)
+        default = reader.string("default", None)
+        if default is not None:
+            try:
+                params.read(kind, default)
+            except ValueError as error:
+                reader.problem("default", str(error))
+                default = None
+        declared[name] = ParamSpec(type=kind, default=default, description=reader.string("description", ""))
+        reader.close()
+    return declared

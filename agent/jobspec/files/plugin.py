@@ -1,0 +1,343 @@
+"""Plugins: they define what runs for a task or a hook.
+
+Two forms of `optimus-plugin-*.yaml` are read into one `Plugin`. The older one has `plugintype`, `image`, `hooktype`,
+`dependson`, and lists of `name` and `value`. The newer one has `plugin_versions` and `default_config`. It does not say
+whether a plugin is for tasks or hooks, so such a plugin can be used for both.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+from typing import Final
+
+from agent.jobspec.errors import PluginError, Problem, Severity
+from agent.jobspec.files import asset_parsers
+from agent.jobspec.files.asset_parsers import AssetParser, read_asset_parsers
+from agent.jobspec.files.instance import INSTANCE_EXPECTED, INSTANCE_NAME, read_executor
+from agent.jobspec.files.node_reader import Reader, Reading
+from agent.jobspec.jobspec import HookType
+from agent.jobspec.limits import argument_problem, asset_problems
+from agent.jobspec.yaml_document import MappingNode, Problems, Scalar, compose, nearest, shorten
+
+DEFAULT: Final = "default"
+"""The version of a job that names none. Other versions inherit its values for missing keys."""
+
+_PROMPTS = "has no effect; prime asks no questions"
+_NOTES: Final = {
+    "apiversion": "has no effect; every plugin is read the same way",
+    "pluginmods": "has no effect; upstreams are inferred by the keys asset_parsers and destination_urn_template",
+    "questions": _PROMPTS,
+    "secretpath": "has no effect; a secret is reached through .secret.NAME in a config value",
+}
+_HOOK_TYPES = "pre, post or fail"
+
+
+class PluginKind(StrEnum):
+    """What a plugin can be used for."""
+
+    TASK = "task"
+    HOOK = "hook"
+    ANY = "any"
+
+
+class _DeclaredKind(StrEnum):
+    TASK = "task"
+    HOOK = "hook"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Entrypoint:
+    """A script and the shell that runs it, with `-c`."""
+
+    shell: str = "/bin/sh"
+    script: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PluginVersion:
+    """What one version of a plugin runs. Without a script the image's own entrypoint is used."""
+
+    image: str = ""
+    tag: str = ""
+    entrypoint: Entrypoint = field(default_factory=Entrypoint)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plugin:
+    """A plugin of either form.
+
+    Attributes:
+        hook_type: when it runs as a hook.
+        depends_on: hooks that run before it.
+        command: what the process executor runs instead of an image.
+        destination_urn_template: the name of the resource that a task writes.
+        asset_parsers: where the queries of a task are, from which its upstreams are inferred.
+        image_key, script_key: the config values from which a built-in plugin takes its image and its script; "" for
+            others.
+    """
+
+    name: str
+    description: str = ""
+    kind: PluginKind = PluginKind.ANY
+    hook_type: HookType = HookType.POST
+    versions: dict[str, PluginVersion] = field(default_factory=dict)
+    default_version: str = DEFAULT
+    depends_on: tuple[str, ...] = ()
+    default_config: dict[str, str] = field(default_factory=dict)
+    default_assets: dict[str, str] = field(default_factory=dict)
+    executor: str = ""
+    command: tuple[str, ...] = ()
+    destination_urn_template: str = ""
+    asset_parsers: tuple[AssetParser, ...] = ()
+    image_key: str = ""
+    script_key: str = ""
+
+    def version(self, name: str = "") -> PluginVersion:
+        """Return a version; "" or `default` mean the default one. Raises PluginError for an unknown one."""
+        requested = self.default_version if name in ("", DEFAULT) else name
+        if requested not in self.versions:
+            raise PluginError(f"plugin {self.name} has no version {requested!r}{nearest(requested, self.versions)}")
+        return self.versions[requested]
+
+    def image(self, version: str = "", config: Mapping[str, str] | None = None) -> str:
+        """Return the image to run, with its tag.
+
+        Args:
+            version: "" = the default one.
+            config: the instance's rendered config, for plugins with an `image_key`.
+
+        Raises:
+            PluginError: the version is unknown, or no image is named.
+        """
+        found = self.version(version)
+        if self.image_key:
+            image = (config or {}).get(self.image_key, "").strip()
+            if not image:
+                raise PluginError(f"plugin {self.name} runs the image that the config {self.image_key} names: set it")
+            return image
+        if not found.image:
+            raise PluginError(f"plugin {self.name} names no image; add one, or run it with the executor process")
+        return f"{found.image}:{found.tag}" if found.tag else found.image
+
+    def entrypoint(self, version: str = "", config: Mapping[str, str] | None = None) -> Entrypoint | None:
+        """Return the script to run, or None for the image's own entrypoint.
+
+        Arguments and errors are those of `image`. A plugin that takes its image from the job runs a script only if the
+        config has one.
+        """
+        found = self.version(version).entrypoint
+        if self.image_key and self.script_key and not (config or {}).get(self.script_key, "").strip():
+            return None
+        return found if found.script else None
+
+
+SCRIPT_ASSET: Final = "script.sh"
+
+
+def script_asset(names: Iterable[str]) -> str | None:
+    """Return the asset that the plugin `shell` runs: `script.sh`, else the only `*.sh` at the top, else None."""
+    scripts = [name for name in names if name.endswith(".sh") and "/" not in name]
+    if SCRIPT_ASSET in scripts:
+        return SCRIPT_ASSET
+    return scripts[0] if len(scripts) == 1 else None
+
+
+# Bundles store these scripts, and agents of every release can run them. `launch.launch` replaces them for a text with a
+# secret, which must not be an argument, and for a script that may name its interpreter.
+_SHELL_SCRIPT = f"""\
+if [ -n "${{SCRIPT:-}}" ]; then exec /bin/sh -c "$SCRIPT"; fi
+if [ -f "$JOB_DIR/in/{SCRIPT_ASSET}" ]; then exec /bin/sh "$JOB_DIR/in/{SCRIPT_ASSET}"; fi
+set -- "$JOB_DIR"/in/*.sh
+if [ ! -f "$1" ]; then echo "nothing to run: SCRIPT is empty, and the job has no asset {SCRIPT_ASSET}" >&2; exit 2; fi
+exec /bin/sh "$1"
+"""
+_COMMAND_SCRIPT = 'exec /bin/sh -c "$COMMAND"'
+
+SHELL: Final = Plugin(
+    name="shell",
+    description="Runs the config SCRIPT, or the asset script.sh, on the agent's host",
+    versions={DEFAULT: PluginVersion(entrypoint=Entrypoint(script=_SHELL_SCRIPT))},
+    executor="process",
+    command=("/bin/sh", "-c", _SHELL_SCRIPT),
+    script_key="SCRIPT",
+)
+CONTAINER: Final = Plugin(
+    name="container",
+    description="Runs the config COMMAND, or what the image runs by itself, in the image that the config IMAGE names",
+    versions={DEFAULT: PluginVersion(entrypoint=Entrypoint(script=_COMMAND_SCRIPT))},
+    executor="docker",
+    image_key="IMAGE",
+    script_key="COMMAND",
+)
+BUILTIN: Final[Mapping[str, Plugin]] = {plugin.name: plugin for plugin in (SHELL, CONTAINER)}
+"""The built-in plugins, which need no file."""
+
+
+def parse_plugin(text: str, file: str) -> tuple[Plugin | None, tuple[Problem, ...]]:
+    """Parse a plugin of either form. Return the plugin and all problems; raises nothing.
+
+    The plugin is None exactly if there is an error.
+
+    Args:
+        text: the content of the YAML file.
+        file: the file name in problems.
+    """
+    problems = Problems()
+    reader = Reader.of_document(compose(text, file, problems), file, Reading(problems, _NOTES))
+    plugin = _plugin(reader)
+    parsers, ignored = read_asset_parsers(reader.find(asset_parsers.KEY))
+    reader.close()
+    problems.extend(ignored)
+    return None if problems.refused else replace(plugin, asset_parsers=parsers), problems.listed()
+
+
+def _plugin(reader: Reader) -> Plugin:
+    name = reader.required("name", INSTANCE_EXPECTED, pattern=INSTANCE_NAME)
+    if name in BUILTIN:
+        reader.problem("name", f"the plugin {name} is built in; choose another name")
+    newer = reader.has("plugin_versions")
+    for key in _NOTES:
+        reader.find(key)
+    executor, command = read_executor(reader), _command(reader)
+    versions, default_version = _newer_versions(reader) if newer else _older_version(reader)
+    plugin = Plugin(
+        name=name,
+        description=reader.string("description", ""),
+        kind=_kind(reader, newer=newer),
+        hook_type=_hook_type(reader),
+        versions=versions,
+        default_version=default_version,
+        depends_on=reader.strings("dependson"),
+        default_config=_pairs(reader, "default_config" if newer else "defaultconfig"),
+        default_assets=_pairs(reader, "default_assets" if newer else "defaultassets"),
+        executor=executor,
+        command=command,
+        destination_urn_template=reader.string("destination_urn_template", ""),
+    )
+    _check_runnable(reader, plugin, newer=newer)
+    _check_limits(reader, plugin, newer=newer)
+    return plugin
+
+
+def _kind(reader: Reader, *, newer: bool) -> PluginKind:
+    declared = reader.choice("plugintype", _DeclaredKind, None)
+    if not newer and not reader.has("plugintype"):
+        reader.missing("plugintype", "task or hook is required")
+    return PluginKind(declared.value) if declared else PluginKind.ANY
+
+
+def _hook_type(reader: Reader) -> HookType:
+    if reader.is_blank("hooktype"):  # as in plugins for tasks
+        return HookType.POST
+    hook_type = reader.choice("hooktype", HookType, HookType.POST)
+    if hook_type in (HookType.SETUP, HookType.TEARDOWN):
+        reader.problem("hooktype", f"a plugin's hooktype is {_HOOK_TYPES}; setup and teardown are set by a job's hook")
+    return hook_type
+
+
+def _older_version(reader: Reader) -> tuple[dict[str, PluginVersion], str]:
+    name = reader.string("pluginversion", DEFAULT)
+    reader.find("version")  # of the format; the newer form has it, and it does no harm here
+    entrypoint = _entrypoint(reader, Entrypoint())
+    version = PluginVersion(image=reader.string("image", ""), tag=reader.string("tag", ""), entrypoint=entrypoint)
+    return {name: version}, name
+
+
+def _newer_versions(reader: Reader) -> tuple[dict[str, PluginVersion], str]:
+    reader.integer("version", 1)
+    readers = dict(reader.named("plugin_versions"))
+    # The default comes first, because the others inherit its values.
+    base = _version(readers[DEFAULT], PluginVersion()) if DEFAULT in readers else PluginVersion()
+    versions = {name: base if name == DEFAULT else _version(item, base) for name, item in readers.items()}
+    if DEFAULT not in versions and len(versions) != 1:
+        reader.problem("plugin_versions", f"a version named {DEFAULT!r} is required{nearest(DEFAULT, versions)}")
+    return versions, DEFAULT if DEFAULT in versions else next(iter(versions), DEFAULT)
+
+
+def _version(reader: Reader, base: PluginVersion) -> PluginVersion:
+    version = PluginVersion(
+        image=reader.string("image", base.image),
+        tag=reader.string("tag", base.tag),
+        entrypoint=_entrypoint(reader, base.entrypoint),
+    )
+    reader.close()
+    return version
+
+
+def _entrypoint(owner: Reader, base: Entrypoint) -> Entrypoint:
+    node = owner.find("entrypoint")
+    if isinstance(node, Scalar):
+        entrypoint = Entrypoint(shell=base.shell, script=node.text)
+    else:
+        reader = owner.child("entrypoint")
+        entrypoint = Entrypoint(shell=reader.string("shell", base.shell), script=reader.string("script", base.script))
+        reader.close()
+    if node is not None:
+        _check_interpreter(
+            owner, "entrypoint", entrypoint, "name the interpreter as in `entrypoint: {shell: /bin/bash, script: ...}`"
+        )
+    return entrypoint
+
+
+def _check_interpreter(reader: Reader, key: str, entrypoint: Entrypoint, remedy: str) -> None:
+    """Warn about a line with `#!` that asks for more than the shell that runs the script: it is only a comment."""
+    line = entrypoint.script.lstrip().partition("\n")[0]
+    words = [word.rpartition("/")[2] for word in line.removeprefix("#!").split()]
+    shell = entrypoint.shell.rpartition("/")[2]
+    if line.startswith("#!") and words not in ([shell], ["env", shell]):
+        message = f"the line {shorten(line)} has no effect, because {entrypoint.shell} runs the script; {remedy}"
+        reader.problem(key, message, Severity.WARNING)
+
+
+def _command(reader: Reader) -> tuple[str, ...]:
+    """Return the command of the process executor: a list of arguments, or one line for the shell."""
+    node = reader.find("command")
+    if isinstance(node, Scalar):
+        remedy = "name the interpreter as in `command: [/bin/bash, -c, ...]`"
+        _check_interpreter(reader, "command", Entrypoint(script=node.text), remedy)
+        return ("/bin/sh", "-c", node.text)
+    return reader.strings("command")
+
+
+def _pairs(reader: Reader, key: str) -> dict[str, str]:
+    """Return names and values, written as a mapping or as a list of `name` and `value`."""
+    if isinstance(reader.find(key), MappingNode):
+        return reader.string_map(key)
+    pairs: dict[str, str] = {}
+    for item in reader.children(key):
+        name = item.required("name", "the name of the value")
+        if name in pairs:
+            item.problem("name", f"{name} is given twice")
+        pairs[name] = item.string("value", "")
+        item.close()
+    return pairs
+
+
+def _check_runnable(reader: Reader, plugin: Plugin, *, newer: bool) -> None:
+    if plugin.executor == "process":
+        runnable = plugin.command or all(version.entrypoint.script for version in plugin.versions.values())
+        if not runnable:
+            reader.missing("command", "the process executor runs a command or an entrypoint's script")
+    elif plugin.executor in ("", "docker", "kubernetes"):
+        for name, version in plugin.versions.items():
+            if not version.image:
+                reader.missing(f"plugin_versions.{name}.image" if newer else "image", "the image to run is required")
+
+
+def _check_limits(reader: Reader, plugin: Plugin, *, newer: bool) -> None:
+    """Report values with which no attempt could start, and assets that cannot be in an attempt's folder."""
+    config, versions = ("default_config", "plugin_versions") if newer else ("defaultconfig", "entrypoint")
+    for wrong in asset_problems(plugin.default_assets):
+        reader.problem("default_assets" if newer else "defaultassets", wrong)
+    for name, text in plugin.default_config.items():
+        if "{{" not in text and (message := argument_problem(text.strip(), name)) is not None:
+            reader.problem(config, f"{name}: {message}")
+    scripts = [
+        text for version in plugin.versions.values() for text in (version.entrypoint.shell, version.entrypoint.script)
+    ]
+    for key, texts in (("command", plugin.command), (versions, scripts)):
+        for text in texts:
+            if (message := argument_problem(text)) is not None:
+                reader.problem(key, message)

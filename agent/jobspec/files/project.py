@@ -1,0 +1,233 @@
+"""The readers of `optimus.yaml`, which defines a project, and of the file with its window presets."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from agent.jobspec.errors import Position, Problem, Severity
+from agent.jobspec.files.node_reader import CHARACTERS, RETRIES_MAX, Reader, Reading
+from agent.jobspec.files.pools import POOL_PREFIX, pools_of
+from agent.jobspec.timing import duration
+from agent.jobspec.yaml_document import Problems, compose, shorten
+
+if TYPE_CHECKING:
+    from agent.jobspec.jobspec import WindowSpec
+
+_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_\-.]{0,219}")
+_NAME_EXPECTED = f"a name of 1 to 220 {CHARACTERS}"
+_COUNT = re.compile(r"[0-9]{1,3}")
+KEEP_LOGS: Final = "logs.keep"  # how long agents keep the output of a project's runs
+POKE_INTERVAL: Final = "dependency.poke_interval"  # the time between two requests of an http dependency
+RETRY_COUNT: Final = "retry.count"  # the retries of jobs without `behavior.retry`
+RETRY_DELAY: Final = "retry.delay"  # the time between them
+SCHEDULER: Final = "scheduler"  # who runs the schedules of new jobs
+EXTERNAL: Final = "external"  # another scheduler, until they are enabled here
+SCHEDULERS: Final = ("prime", EXTERNAL)
+DURATIONS: Final = (KEEP_LOGS, POKE_INTERVAL, RETRY_DELAY)
+_NOTES: Final = {"namespaces[].datastore": "has no effect; prime runs jobs and makes no tables"}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NamespaceConfig:
+    """A namespace: the folder of its jobs (`job_path`, relative to `optimus.yaml`) and their config and variables."""
+
+    name: str
+    job_path: str
+    config: dict[str, str] = field(default_factory=dict)
+    variables: dict[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProjectConfig:
+    """The content of `optimus.yaml`. Values keep their source text; `config` and `variables` are free-form."""
+
+    version: int
+    name: str
+    host: str = ""
+    log_level: str = ""
+    config: dict[str, str] = field(default_factory=dict)
+    variables: dict[str, str] = field(default_factory=dict)
+    preset_path: str = ""
+    namespaces: tuple[NamespaceConfig, ...] = ()
+    auth: dict[str, str] = field(default_factory=dict, repr=False)  # credentials: not shown in logs
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WindowPreset:
+    """A window that jobs can name."""
+
+    name: str
+    description: str = ""
+    window: WindowSpec
+
+
+def parse_project(text: str, file: str) -> tuple[ProjectConfig | None, tuple[Problem, ...]]:
+    """Parse an `optimus.yaml`. Return the project and all problems; raises nothing.
+
+    The project is None exactly if there is an error.
+
+    Args:
+        text: the content of the file.
+        file: the file name in problems.
+    """
+    problems = Problems()
+    reader = Reader.of_document(compose(text, file, problems), file, Reading(problems, _NOTES))
+    project = _project(reader)
+    return None if problems.refused else project, problems.listed()
+
+
+def project_positions(text: str, file: str) -> dict[str, Position]:
+    """Return the place of every value of an `optimus.yaml`, by the path of its key. Raises nothing."""
+    problems = Problems()
+    reading = Reading(problems)
+    _project(Reader.of_document(compose(text, file, problems), file, reading))
+    return reading.positions
+
+
+def _project(reader: Reader) -> ProjectConfig:
+    project, log = reader.child("project"), reader.child("log")
+    config = ProjectConfig(
+        version=reader.integer("version", 1, minimum=1),
+        name=project.required("name", _NAME_EXPECTED, pattern=_NAME),
+        host=reader.string("host", ""),
+        log_level=log.string("level", ""),
+        config=_config(project),
+        variables=project.string_map("variables"),
+        preset_path=project.string("preset_path", ""),
+        namespaces=_namespaces(reader),
+        auth=reader.string_map("auth"),
+    )
+    _check_pools(project.child("config"), config)
+    log.find("format")
+    log.close()
+    project.close()
+    reader.close()
+    return config
+
+
+def _config(project: Reader) -> dict[str, str]:
+    """Return the free-form settings, and check those that prime uses."""
+    config = project.string_map("config")
+    for key, message in wrong_settings(config).items():
+        project.child("config").problem(key, message)
+    return config
+
+
+def wrong_settings(config: Mapping[str, str]) -> dict[str, str]:
+    """Return the keys of a project's `config` that prime uses and that are invalid, each with what is expected."""
+    wrong = {}
+    try:
+        _retries(config)
+    except ValueError as error:
+        wrong[RETRY_COUNT] = str(error)
+    for key in DURATIONS:
+        try:
+            seconds_of(config, key)
+        except ValueError as error:
+            wrong[key] = str(error)
+    if SCHEDULER in config and _scheduler(config) not in SCHEDULERS:
+        wrong[SCHEDULER] = f"expected {' or '.join(SCHEDULERS)}, got {shorten(config[SCHEDULER])}"
+    return wrong
+
+
+def runs_elsewhere(config: Mapping[str, str]) -> bool:
+    """Return whether another scheduler runs the new jobs of a project with this `config`."""
+    return _scheduler(config) == EXTERNAL
+
+
+def _scheduler(config: Mapping[str, str]) -> str:
+    return config.get(SCHEDULER, "").strip().lower()
+
+
+def seconds_of(config: Mapping[str, str], key: str) -> float | None:
+    """Return one of `DURATIONS` in seconds, or None if a project's `config` does not set it.
+
+    Raises ValueError if it is not a duration above zero. The message says what is expected.
+    """
+    if key not in config:
+        return None
+    seconds = duration.parse(config[key]).total_seconds()
+    if seconds <= 0:
+        raise ValueError(f"expected a duration above zero, got {shorten(config[key])}")
+    return seconds
+
+
+def retry_of(config: Mapping[str, str]) -> tuple[int | None, float | None] | None:
+    """Return the count and the delay (in seconds) that a project's `config` sets for jobs without `behavior.retry`.
+
+    The result is None if it sets neither. Raises ValueError for an invalid value. The message says what is expected.
+    """
+    count, delay_s = _retries(config), seconds_of(config, RETRY_DELAY)
+    return None if count is None and delay_s is None else (count, delay_s)
+
+
+def _retries(config: Mapping[str, str]) -> int | None:
+    if RETRY_COUNT not in config:
+        return None
+    text = config[RETRY_COUNT].strip()
+    if not _COUNT.fullmatch(text) or int(text) > RETRIES_MAX:
+        raise ValueError(f"expected a whole number from 0 to {RETRIES_MAX}, got {shorten(text)}")
+    return int(text)
+
+
+def _check_pools(reader: Reader, project: ProjectConfig) -> None:
+    _pools, wrong = pools_of(project.config)
+    for key, message in wrong.items():
+        reader.problem(key, message)
+
+
+def _namespaces(project: Reader) -> tuple[NamespaceConfig, ...]:
+    namespaces: dict[str, NamespaceConfig] = {}
+    for reader in project.children("namespaces"):
+        name = reader.required("name", _NAME_EXPECTED, pattern=_NAME)
+        if name in namespaces:
+            reader.problem("name", f"the namespace {name} is given twice")
+        job = reader.child("job")
+        path = job.required("path", "the folder of the namespace's jobs")
+        job.close()
+        config, variables = reader.string_map("config"), reader.string_map("variables")
+        for key in config:
+            if key.startswith(POOL_PREFIX):
+                message = "has no effect; pools are the project's, in project.config"
+                reader.child("config").problem(key, message, Severity.WARNING)
+        if SCHEDULER in config:
+            message = "has no effect; it is a setting of the whole project, in project.config"
+            reader.child("config").problem(SCHEDULER, message, Severity.WARNING)
+        namespaces[name] = NamespaceConfig(name=name, job_path=path, config=config, variables=variables)
+        reader.find("datastore")
+        reader.close()
+    return tuple(namespaces.values())
+
+
+def parse_presets(text: str, file: str) -> tuple[dict[str, WindowPreset] | None, tuple[Problem, ...]]:
+    """Parse a file of window presets, which have the form of version 3. Raises nothing.
+
+    Returns the presets by name, None exactly if there is an error, and all problems.
+
+    Args:
+        text: the content of the file.
+        file: the file name in problems.
+    """
+    from agent.jobspec.files.instance import VERSIONS, read_window
+
+    problems = Problems()
+    root = Reader.of_document(compose(text, file, problems), file, Reading(problems))
+    presets = {}
+    for name, reader in root.named("presets"):
+        if not _NAME.fullmatch(name):
+            reader.problem("", f"expected {_NAME_EXPECTED}, got {shorten(name)}")
+        window = read_window(reader, VERSIONS[-1])
+        if window is None:
+            reader.missing("window", "a preset is a window, such as {size: 1d}")
+        elif window.preset:
+            reader.problem("window", "a preset has a window of its own, not another preset")
+        else:
+            description = reader.string("description", "")
+            presets[name] = WindowPreset(name=name, description=description, window=window)
+        reader.find("description")
+        reader.close()
+    root.close()
+    return None if problems.refused else presets, problems.listed()

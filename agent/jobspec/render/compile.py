@@ -1,0 +1,583 @@
+"""The rendering of an instance: from a bundle to its environment, secrets, files and command.
+
+The order is that of Optimus. The task's config comes first, then that of a hook, which can read the task's values as
+`.TASK__X`. The assets come last and can read everything. A missing key is an error with file, line and key.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
+from functools import cache
+from itertools import islice
+from typing import Final
+
+import msgspec
+
+from agent.jobspec.bundle import Bundle, SensorSpec, before, plan, spec_of
+from agent.jobspec.errors import PluginError, Problem, SecretsNeeded, Severity, SpecError
+from agent.jobspec.files.params import Value
+from agent.jobspec.intervals import interval_of
+from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec, WindowSpec
+from agent.jobspec.limits import ENVIRONMENT_BYTES_MAX, JOB_ASSETS_BYTES_MAX, argument_problem, asset_problems
+from agent.jobspec.render.launch import LABELS, OWN_VARIABLES, job_labels, script_file
+from agent.jobspec.render.template_context import fixed_context, system_variables
+from agent.jobspec.render.text_assets import BYTE_ORDER_MARK, UNRENDERED, as_tasks_read, not_included
+from agent.jobspec.template import Budget, Template, TemplateError, join, parse
+from agent.jobspec.template.literals import WHITE_SPACE
+from agent.jobspec.template.reads import paths_read
+from agent.jobspec.template_lookups import Secrets, TaskOutputs, Tasks, TemplateAccessLog
+from agent.jobspec.timing import window
+from agent.jobspec.timing.cron import load_location
+from agent.jobspec.timing.window import Interval
+from agent.jobspec.yaml_document import nearest
+
+BREAK_MARKER: Final = "\n--*--optimus-break-marker--*--\n"
+QUERY_ASSET: Final = "query.sql"
+STEPS_MAX: Final = 2_000_000  # of all templates of an instance, or of all instances of a dry run (P12)
+DAY: Final = timedelta(days=1)
+DAYS_MAX: Final = 10_000  # a query is rendered once for each day
+_PLACEHOLDER: Final = re.compile(r"<(\w+)>")  # in a plugin's destination_urn_template
+_START: Final = (1, 1)  # line and column in a file if no better place is known
+_NUMBERS_MAX: Final = 10  # warnings about the actions of one text that are only a number
+_AS_TEXT: Final = '; if the braces are not meant for prime, write {{ "{{" }}, or end the name of the file with .tpl'
+ITEM: Final = "item"  # the value of `task.for_each` that an instance is for
+UNKNOWN_ITEM: Final = "{{ .item }}"
+DAILY_QUERIES: Final = frozenset({"bq2bq", "mc2mc"})
+"""The plugins that expect one query for each day, see `_Compiler._daily`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Compiled:
+    """A rendered instance.
+
+    Variables that the worker sets for each attempt (`instance_environment`, OWN_VARIABLES) are not included.
+
+    Attributes:
+        environment: config values without secrets, and the system's variables.
+        secrets: config values with secrets, see `with_secrets_apart`.
+        files: {path below in/: bytes}.
+        executable: the files that the task can execute.
+        script: the config's script if it needs a file, else empty. See `launch.script_file`.
+        reads_secrets: whether any of it may depend on a secret.
+        params: the parameters of the run.
+        left_out: {asset: reason} for assets that are not in `files`, because they read outputs of a later instance.
+    """
+
+    instance: str
+    window: Interval
+    environment: dict[str, str]
+    secrets: dict[str, str] = field(repr=False)
+    files: dict[str, bytes] = field(repr=False)
+    params: dict[str, Value] = field(default_factory=dict)
+    left_out: dict[str, str] = field(default_factory=dict)
+    executable: frozenset[str] = frozenset()
+    reads_secrets: bool = True
+    script: bytes = field(default=b"", repr=False)
+
+
+def compile_instance(
+    bundle: Bundle,
+    name: str,
+    *,
+    scheduled_at: datetime,
+    started_at: datetime,
+    secrets: Mapping[str, str],
+    assets: Mapping[str, bytes],
+    outputs: Mapping[str, TaskOutputs] | None = None,
+    item: str | None = None,
+) -> Compiled:
+    """Render one instance of a run.
+
+    Args:
+        name: the name of the instance.
+        scheduled_at: the scheduled time of the run, aware.
+        started_at: when the run was requested, aware.
+        secrets: by name, or `Masked`.
+        assets: {path: raw bytes}.
+        outputs: of every instance of the run. None = there is no run yet: in a text that reads outputs, the action that
+            reads them stays in their place, or the whole text stays unrendered.
+        item: the value of `task.for_each` to render the task for, as JSON. None = it is not known, and texts that need
+            it stay as they are.
+
+    Raises:
+        SpecError: with every text that cannot be rendered.
+        SecretsNeeded: only secrets are missing.
+    """
+    made = render_instance(
+        bundle,
+        name,
+        scheduled_at=scheduled_at,
+        started_at=started_at,
+        secrets=secrets,
+        assets=assets,
+        outputs=outputs,
+        item=item,
+    )
+    if made.problems or made.param_problems:
+        raise SpecError([*made.problems, *made.missing, *made.param_problems])
+    if made.missing:
+        raise SecretsNeeded(made.missing)
+    return made.compiled
+
+
+@dataclass(frozen=True, slots=True)
+class Rendering:
+    """The result of rendering an instance, with all problems.
+
+    Attributes:
+        compiled: with "" for texts that cannot be rendered.
+        problems: all problems except those below.
+        missing: places that read a secret that does not exist.
+        param_problems: problems that may exist only because a parameter has no value before the run.
+        output_problems: problems that may exist only because an output has no value before the run.
+        left_out: {asset: problem} for assets that cannot be rendered for this instance, but perhaps for a later one.
+        warnings: actions that are only a number, and defaults of plugins that cannot be rendered. The config does not
+            contain such defaults.
+    """
+
+    compiled: Compiled
+    problems: tuple[Problem, ...]
+    missing: tuple[Problem, ...]
+    param_problems: tuple[Problem, ...]
+    output_problems: tuple[Problem, ...]
+    left_out: dict[str, Problem]
+    warnings: tuple[Problem, ...]
+
+
+def render_instance(
+    bundle: Bundle,
+    name: str,
+    *,
+    scheduled_at: datetime,
+    started_at: datetime,
+    secrets: Mapping[str, str],
+    assets: Mapping[str, bytes],
+    outputs: Mapping[str, TaskOutputs] | None = None,
+    item: str | None = None,
+    budget: Budget | None = None,
+) -> Rendering:
+    """Render an instance and return it with all problems. For the arguments see `compile_instance`.
+
+    Args:
+        budget: shared with other instances; None = a budget for this instance alone.
+
+    Raises:
+        SpecError: the window has no interval, or the texts exceed the limits on size or time.
+    """
+    compiler = _Compiler(bundle, name, scheduled_at, started_at, secrets, outputs, item, budget or Budget(STEPS_MAX))
+    compiled = compiler.compile(spec_of(bundle.job, name), name, assets)
+    return Rendering(
+        compiled,
+        tuple(compiler.problems),
+        tuple(compiler.missing),
+        tuple(compiler.param_problems),
+        tuple(compiler.output_problems),
+        compiler.left_out,
+        tuple(compiler.warnings),
+    )
+
+
+def spec_file(job: JobSpec) -> str:
+    """Return the file name in problems of a spec. Its path is unknown here; `job_checks.relocate` inserts it."""
+    return f"{job.name}/job.yaml"
+
+
+def spec_path(job: JobSpec, spec: TaskSpec | HookSpec) -> str:
+    """Return the path of an instance in its spec."""
+    if isinstance(spec, SensorSpec):
+        return f"dependencies[{spec.position}].command"
+    return f"hooks[{job.hooks.index(spec)}]" if isinstance(spec, HookSpec) else "task"
+
+
+def _config_path(path: str, name: str) -> str:
+    """Return the path of a config value of the instance at `path`. A command has one value, its text."""
+    return f"{path}.run" if path.startswith("dependencies") else f"{path}.config.{name}"
+
+
+class _Compiler:
+    """Renders one instance and collects all problems, see `Rendering`.
+
+    Attributes:
+        too_early: {key: reason} for config values of the task that a hook cannot read, because it comes before the
+            instance whose outputs they read.
+    """
+
+    def __init__(
+        self,
+        bundle: Bundle,
+        name: str,
+        scheduled_at: datetime,
+        started_at: datetime,
+        secrets: Mapping[str, str],
+        outputs: Mapping[str, TaskOutputs] | None,
+        item: str | None,
+        budget: Budget,
+    ) -> None:
+        self.budget = budget
+        self.partials: dict[str, Template] = {}  # what assets can include
+        self.read_by_partials: Callable[[], Collection[tuple[str, ...]]] = tuple
+        self.bundle = bundle
+        self.job = bundle.job
+        self.scheduled_at = scheduled_at.astimezone(UTC)
+        self.started_at = started_at.astimezone(UTC)
+        self.problems: list[Problem] = []
+        self.missing: list[Problem] = []
+        self.secrets = Secrets(secrets)
+        self.open_params = bundle.job.params.keys() - bundle.params.keys()
+        self.param_problems: list[Problem] = []
+        self.output_problems: list[Problem] = []
+        self.left_out: dict[str, Problem] = {}
+        self.warnings: list[Problem] = []
+        self.too_early: dict[str, str] = {}
+        self.is_task = name == bundle.job.task.name
+        self.order = cache(lambda: self._order(name))
+        for_each = bundle.job.task.for_each is not None
+        self.tasks = Tasks(
+            lambda: self.order()[0], lambda: self.order()[1], outputs, bundle.job.task.name if for_each else ""
+        )
+        self.open_item = for_each and self.is_task and item is None
+        self.defaults: Collection[str] = ()  # assets that come from the plugin
+        try:
+            self.interval = interval_of(bundle, self.scheduled_at)
+        except ValueError as error:
+            raise SpecError([Problem(spec_file(self.job), *_START, "task.window", str(error))]) from error
+        self.context = {**fixed_context(bundle, self.secrets), "tasks": self.tasks}
+        if for_each and self.is_task:
+            self.context[ITEM] = UNKNOWN_ITEM if item is None else msgspec.json.decode(item)
+
+    def _order(self, name: str) -> tuple[frozenset[str], frozenset[str]]:
+        """Return the names of the instances before this one, and of all instances of the run."""
+        try:
+            planned = plan(self.bundle)
+        except PluginError as error:
+            raise SpecError([Problem(spec_file(self.job), *_START, "hooks", str(error))]) from error
+        return before(planned, name), frozenset(instance.name for instance in planned)
+
+    def compile(self, spec: TaskSpec | HookSpec, name: str, assets: Mapping[str, bytes]) -> Compiled:
+        """Render the instance. The result is valid only if `problems` and `missing` are empty afterwards."""
+        system = self._system(self.interval)
+        self._use(system)
+        task_config = self._config(self.job.task, "task", system)
+        self.context |= {"task": task_config, **{f"TASK__{key}": value for key, value in task_config.items()}}
+        path = spec_path(self.job, spec)
+        config = self._config(spec, path, system) if isinstance(spec, HookSpec) else task_config
+        files = self._files(assets, task_config)
+        self._check_environment(config, system, path)
+        given = {key: value for key, value in config.items() if key not in system and key not in OWN_VARIABLES}
+        if LABELS in given:
+            given[LABELS] = ",".join(filter(None, (given[LABELS], job_labels(self.bundle))))
+        hidden = _names_secret(self.bundle, spec)
+        secret = {key: value for key, value in given.items() if key in hidden}
+        environment = {key: value for key, value in given.items() if key not in hidden}
+        return Compiled(
+            instance=name,
+            window=self.interval,
+            environment=environment | system,
+            secrets=secret,
+            files=files,
+            params=self.bundle.params,
+            left_out={path: problem.message for path, problem in self.left_out.items()},
+            executable=frozenset(self.bundle.executable) & files.keys(),
+            script=script_file(self.bundle.plugins[spec.name], given),
+        )
+
+    def _check_environment(self, config: Mapping[str, str], system: Mapping[str, str], path: str) -> None:
+        """Report values with which no program could be started. The messages do not contain the values."""
+        variables = {
+            **{_config_path(path, key): (key, value) for key, value in config.items()},
+            "task.name": ("JOB_DESTINATION", system["JOB_DESTINATION"]),
+            "labels": (LABELS, job_labels(self.bundle)),
+        }
+        for key, (name, value) in variables.items():
+            if (message := argument_problem(value, name)) is not None:
+                self._problem(key, f"{name}: {message}")
+        total = sum(len(name.encode()) + len(value.encode()) + 2 for name, value in variables.values())
+        if total > ENVIRONMENT_BYTES_MAX:
+            message = f"its values have {total} bytes, and an environment can have {ENVIRONMENT_BYTES_MAX}; use assets"
+            self._problem(f"{path}.config", message)
+
+    def _problem(self, key: str, message: str) -> None:
+        self.problems.append(Problem(spec_file(self.job), *_START, key, message))
+
+    def _use(self, system: Mapping[str, str]) -> None:
+        self.context |= {**system, "inst": dict(system)}
+
+    def _system(self, interval: Interval) -> dict[str, str]:
+        return system_variables(self.job.version, interval, scheduled_at=self.scheduled_at, started_at=self.started_at)
+
+    def _config(self, spec: TaskSpec | HookSpec, path: str, system: dict[str, str]) -> dict[str, str]:
+        """Render a config.
+
+        Values that name JOB_DESTINATION come last, because it is rendered from the task's other values.
+        """
+        raw = raw_config(self.bundle, spec)
+        late = {key: text for key, text in raw.items() if "JOB_DESTINATION" in text}
+        config = self._values(spec, path, {key: text for key, text in raw.items() if key not in late})
+        if isinstance(spec, TaskSpec):
+            urn = self.bundle.plugins[spec.name].destination_urn_template
+            if urn:
+                whole, known = self.context, {key: value for key, value in config.items() if key not in self.too_early}
+                self.context = {**whole, **known}
+                urn = self._text(urn, "task.name", name=f"{spec.name}: destination_urn_template")
+                system["JOB_DESTINATION"] = _with_values(urn, known)
+                self.context = whole
+                self._use(system)
+        config |= self._values(spec, path, late)
+        skipped = self.too_early if spec is self.job.task else ()
+        return {key: config[key] for key in raw if key in config and key not in skipped}
+
+    def _values(self, spec: TaskSpec | HookSpec, path: str, raw: Mapping[str, str]) -> dict[str, str]:
+        """Render values of a config, without defaults of the plugin that cannot be rendered.
+
+        Optimus writes defaults into a job when it is created, and does not render them for a run.
+        """
+        values = {}
+        for key, text in raw.items():
+            before = len(self.problems)
+            values[key] = self._text(text, _config_path(path, key))
+            if key in spec.config or len(self.problems) == before:
+                continue
+            del values[key]
+            for problem in self.problems[before:]:
+                message = f"the plugin's default for {key} is left out: {problem.message}"
+                self.warnings.append(replace(problem, message=message, severity=Severity.WARNING))
+            del self.problems[before:]
+        return values
+
+    def _text(self, text: str, key: str, *, asset: str = "", name: str = "") -> str:
+        """Render one text. Return "" if it cannot be rendered. Raises SpecError if the budget is used up.
+
+        Args:
+            key: the key in the spec to which the text belongs.
+            asset: the path, if the text is an asset.
+            name: the name in the template's own messages.
+        """
+        if "{{" not in text:
+            return text.strip()
+        self.secrets.assumed.clear()
+        self.secrets.missed()
+        self.tasks.reads = TemplateAccessLog()
+        file = asset if asset not in self.defaults else ""  # an asset of the plugin is reported at the plugin's name
+        while True:
+            try:
+                template = parse(text, name or file or key, self.budget)
+                if not asset:
+                    self._warn_of_numbers(template, "", key)
+                return template.render(self.context, self.partials, self.budget)
+            except TemplateError as error:
+                problem = self._placed(error, file, key)
+                secret = self.secrets.missed()
+                if secret is None or secret != error.key or self._has_open_param(text):
+                    return self._classify(problem, error.key, text, asset, key)
+                problem = replace(problem, key=f"secret.{secret}" if file else key, message=missing_secret(secret))
+                self.missing.append(problem)
+                self.secrets.assumed.add(secret)  # to find the other problems of the text too
+
+    def _warn_of_numbers(self, template: Template, file: str, key: str) -> None:
+        """Add a warning for actions such as `{{8}}`. They come from other languages, and their braces are lost."""
+        for number, line, column in islice(template.bare_numbers(), _NUMBERS_MAX):
+            action, within = f"{{{{{number}}}}}", "" if file else f" in line {line} of the text"
+            message = (
+                f'{action}{within} is a template action and loses its braces; to keep them, write {{{{ "{action}" }}}}'
+            )
+            place = (file, line, column + 1, "") if file else (spec_file(self.job), *_START, key)
+            self.warnings.append(Problem(*place, message, Severity.WARNING))
+
+    def _placed(self, error: TemplateError, file: str, key: str) -> Problem:
+        """Return a template's error as a problem, in its file or at its key.
+
+        Raises SpecError if the budget is used up.
+        """
+        # A line in a value is not a line of the spec's file. `job_checks.relocate` finds the place of the value.
+        place = (file, error.line, error.column + 1) if file else (spec_file(self.job), *_START)
+        hint = nearest(error.key, error.known) if error.key is not None and error.known else error.hint
+        problem = Problem(*place, (error.key or "") if file else key, f"{error}{hint}")
+        if self.budget.used_up:
+            raise SpecError([*self.problems, problem])
+        return problem
+
+    def _classify(self, problem: Problem, missed: str | None, text: str, asset: str, key: str) -> str:
+        """Add a problem to the list it belongs to. Return what replaces the text.
+
+        Args:
+            missed: the key at which rendering stopped.
+        """
+        if self._has_open_param(text):
+            self.param_problems.append(problem)
+            return ""
+        early = self.tasks.later_instance_reason(missed) or self.too_early.get((missed or "").removeprefix("TASK__"))
+        if missed == ITEM and self.job.task.for_each is not None and not self.is_task:
+            early = "only the instances of the task have an item; use .tasks.TASK.results"
+        if early is not None and asset:
+            self.left_out[asset] = replace(problem, message=early)
+        elif early is not None and key.startswith("task.") and not self.is_task:
+            self.too_early[key.rpartition(".")[2]] = early
+        elif early is None and self._is_guess(text):
+            self.output_problems.append(problem)
+            return text.strip()
+        else:
+            why = f"; {early}" if early is not None else self.tasks.why(missed)
+            self.problems.append(replace(problem, message=problem.message + why))
+        return ""
+
+    def _is_guess(self, text: str) -> bool:
+        """Return whether an error may exist only because a value is not known before the run."""
+        if self.open_item and any(path[0] == ITEM for path in (*paths_read(text), *self.read_by_partials())):
+            return True
+        return self.tasks.reads.guessed and self.tasks.reads.instance is None
+
+    def _has_open_param(self, text: str) -> bool:
+        """Return whether an error may exist only because a parameter has no value.
+
+        That cannot be judged before the run.
+        """
+        paths = (*paths_read(text), *self.read_by_partials()) if self.open_params else ()
+        return any(path[0] == "params" and (len(path) < 2 or path[1] in self.open_params) for path in paths)
+
+    def _files(self, assets: Mapping[str, bytes], task_config: Mapping[str, str]) -> dict[str, bytes]:
+        defaults = {
+            path: text.encode()
+            for path, text in self.bundle.plugins[self.job.task.name].default_assets.items()
+            if path not in assets
+        }
+        for message in asset_problems({**defaults, **assets}):
+            self._problem("assets", message)
+        texts: dict[str, str] = {}
+        files: dict[str, bytes] = {}
+        self.defaults = defaults.keys()
+        for path, data in {**defaults, **assets}.items():
+            try:
+                texts[path] = data.decode()
+            except UnicodeDecodeError:
+                files[path] = data  # not a text: unchanged
+        for path in sorted(not_included(texts)):
+            files[path] = texts.pop(path).encode()
+        texts = {path: as_tasks_read(text, path) for path, text in texts.items()}
+        if not self._take_partials({p: text for p, text in texts.items() if "{{" in text or p.endswith(UNRENDERED)}):
+            return {}
+        for path, text in texts.items():
+            if path == QUERY_ASSET and self._one_query_a_day(task_config):
+                files[path] = _with_end_of(text, self._daily(text, path)).encode()
+            elif path.endswith(UNRENDERED) or "{{" not in text:
+                files[path] = text.encode()
+            else:
+                files[path] = _with_end_of(text, self._asset(text, path)).encode()
+        return {path: data for path, data in files.items() if path not in self.left_out}
+
+    def _take_partials(self, texts: Mapping[str, str]) -> bool:
+        """Parse the texts that any asset can include, once for all assets. Return whether all of them can be parsed."""
+        parsed, wrong = [], len(self.problems)
+        for path, text in texts.items():
+            file = "" if path in self.defaults else path
+            try:
+                parsed.append(parse(text.removeprefix(BYTE_ORDER_MARK), path, self.budget))
+            except TemplateError as error:
+                problem = self._placed(error, file, "task.name")
+                foreign = error.message.endswith(" not defined") and not path.endswith(UNRENDERED)
+                self.problems.append(replace(problem, message=problem.message + (_AS_TEXT if foreign else "")))
+            else:
+                self._warn_of_numbers(parsed[-1], file, "task.name")
+        self.partials = {"": join(parsed)}
+        self.read_by_partials = cache(lambda: {path for text in texts.values() for path in paths_read(text)})
+        return len(self.problems) == wrong
+
+    def _asset(self, text: str, path: str) -> str:
+        if path in self.defaults:
+            return self._text(text, "task.name", asset=path, name=f"{self.job.task.name}: {path}")
+        return self._text(text, path, asset=path)
+
+    def _one_query_a_day(self, task_config: Mapping[str, str]) -> bool:
+        """Return whether `query.sql` is rendered once for each day, as Optimus does for some plugins."""
+        return (
+            self.job.task.name in DAILY_QUERIES
+            and task_config.get("LOAD_METHOD") == "REPLACE"
+            and task_config.get("DISABLE_MULTI_QUERY_GENERATION", "").lower() != "true"
+            and self.interval.end - self.interval.start > DAY
+        )
+
+    def _daily(self, text: str, path: str) -> str:
+        """Render a query once for each day and join the results.
+
+        Optimus' bq2bq expects this for `LOAD_METHOD=REPLACE` over more than a day. Only DSTART and DEND are those of
+        the day. As in Optimus, each day has 24 hours, also when the clocks change.
+        """
+        days = (self.interval.end - self.interval.start) // DAY
+        if days > DAYS_MAX or days * len(text) > JOB_ASSETS_BYTES_MAX:
+            self._problem("task.window", f"{path} is rendered once a day: {days} times are too much of it")
+            return ""
+        whole = dict(self.context)
+        system = {**self._system(self.interval), "JOB_DESTINATION": str(whole["JOB_DESTINATION"])}
+        spec = self.bundle.preset or self.job.task.window or WindowSpec()
+        zone = load_location(spec.location)
+        parts = []
+        start = self.interval.start
+        while start < self.interval.end:
+            day = self._system(Interval(window.on_clock(start, zone), window.on_clock(start + DAY, zone)))
+            self._use({**system, "DSTART": day["DSTART"], "DEND": day["DEND"]})
+            parts.append(self._asset(text, path))
+            start += DAY
+        self.context = whole
+        return BREAK_MARKER.join(parts)
+
+
+def _with_values(urn: str, config: Mapping[str, str]) -> str:
+    """Replace each `<NAME>` in a resource name by the config value NAME. Return "" if one of them does not exist."""
+    known = all(name in config for name in _PLACEHOLDER.findall(urn))
+    return _PLACEHOLDER.sub(lambda found: config[found[1]], urn) if known else ""
+
+
+def _with_end_of(text: str, rendered: str) -> str:
+    """Return a rendered asset that ends as its file does. Rendering has removed the white space around it.
+
+    Without its last line end, a list loses its last line in `while read`, and an SSH key is invalid.
+    """
+    return rendered + text[len(text.rstrip(WHITE_SPACE)) :] if rendered else ""
+
+
+def missing_secret(name: str) -> str:
+    """Return the message for a text that reads a secret that does not exist."""
+    return f"there is no secret {name}; set it with: prime secret set {name}"
+
+
+def raw_config(bundle: Bundle, spec: TaskSpec | HookSpec) -> dict[str, str]:
+    """Return the unrendered config of an instance: the job's values over the plugin's defaults."""
+    return {**bundle.plugins[spec.name].default_config, **spec.config}
+
+
+def _names_secret(bundle: Bundle, spec: TaskSpec | HookSpec) -> frozenset[str]:
+    """Return the keys of an instance's config whose templates name a secret, or a value of the task that does.
+
+    This is for displaying masked values. `with_secrets_apart` finds the values that contain a secret.
+    """
+    task = bundle.job.task
+    tainted = frozenset(key for key, text in raw_config(bundle, task).items() if _reads(text, frozenset()))
+    return frozenset(key for key, text in raw_config(bundle, spec).items() if _reads(text, tainted))
+
+
+def _reads(text: str, tainted: frozenset[str]) -> bool:
+    """Return whether a template reads `.secret`, or a value of the task in `tainted`.
+
+    `.task` alone reads all of them.
+    """
+    for first, *rest in paths_read(text):
+        if first == "secret" or (first.removeprefix("TASK__") in tainted and first.startswith("TASK__")):
+            return True
+        if first == "task" and tainted and (not rest or rest[0] in tainted):
+            return True
+    return False
+
+
+def with_secrets_apart(made: Compiled, masked: Compiled) -> Compiled:
+    """Return `made` with exactly those values among its secrets that differ from the masked ones.
+
+    A value that is the same for any secrets contains none. The names in a template's text do not show that: `{{ . }}`
+    prints every secret.
+    """
+    known = {**masked.environment, **masked.secrets}
+    values = {**made.environment, **made.secrets}
+    secrets = {key: value for key, value in values.items() if value != known.get(key)}
+    environment = {key: value for key, value in values.items() if key not in secrets}
+    return replace(made, environment=environment, secrets=secrets)

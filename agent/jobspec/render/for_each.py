@@ -1,0 +1,110 @@
+"""The values of `task.for_each`: the task has an instance for each of them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Final
+
+import msgspec
+
+from agent.jobspec.bundle import Bundle, before, plan
+from agent.jobspec.errors import Problem, SpecError
+from agent.jobspec.files.item_lists import listed, without_null
+from agent.jobspec.intervals import interval_of
+from agent.jobspec.jobspec import ITEMS_BYTES_MAX, ITEMS_MAX
+from agent.jobspec.render.compile import STEPS_MAX, spec_file
+from agent.jobspec.render.template_context import fixed_context, system_variables
+from agent.jobspec.template import Budget, TemplateError, evaluate
+from agent.jobspec.template.literals import printable
+from agent.jobspec.template.reads import paths_read
+from agent.jobspec.template_lookups import TaskOutputs, Tasks
+
+KEY: Final = "task.for_each.values"
+
+
+def items_of(
+    bundle: Bundle,
+    *,
+    scheduled_at: datetime,
+    started_at: datetime,
+    outputs: Mapping[str, TaskOutputs] | None = None,
+    budget: Budget | None = None,
+) -> tuple[str, ...] | None:
+    """Return the values, each as JSON. Arguments and times are those of `compile_instance`.
+
+    Returns:
+        None: they depend on outputs or parameters that exist only in a run.
+
+    Raises:
+        SpecError: a text cannot be rendered or read as a list, a value is null, or there are too many values.
+    """
+    job, for_each = bundle.job, bundle.job.task.for_each
+    assert for_each is not None
+    budget = budget or Budget(STEPS_MAX)
+    planned = plan(bundle)
+    tasks = Tasks(
+        lambda: before(planned, job.task.name), lambda: frozenset(instance.name for instance in planned), outputs
+    )
+    at = scheduled_at.astimezone(UTC)
+    system = system_variables(
+        job.version, interval_of(bundle, at), scheduled_at=at, started_at=started_at.astimezone(UTC)
+    )
+    context = {**fixed_context(bundle, {}), **system, "inst": system, "tasks": tasks}
+    open_params = job.params.keys() - bundle.params.keys()
+    found: list[object] = []
+    for text in for_each.values:
+        if "{{" not in text:
+            found.append(text)
+            continue
+        paths = paths_read(text)
+        if any(path[0] == "secret" for path in paths):
+            raise _refused(bundle, "it reads a secret, and everybody who can see the run sees its values")
+        if any(path[0] == "params" and open_params.intersection(path[1:2] or open_params) for path in paths):
+            return None
+        try:
+            value = evaluate(text, context, name=KEY, budget=budget)
+        except TemplateError as error:
+            if tasks.reads.guessed and tasks.reads.instance is None:
+                return None
+            raise _refused(bundle, f"{error}{error.hint}{tasks.why(error.key)}") from error
+        if tasks.reads.guessed:
+            return None
+        try:
+            found += _values(value)
+        except ValueError as error:
+            raise _refused(bundle, str(error)) from error
+    if len(found) > ITEMS_MAX:
+        raise _refused(bundle, f"there are {len(found)} values; a task has at most {ITEMS_MAX}")
+    items = tuple(msgspec.json.encode(value, order="deterministic").decode() for value in found)
+    if sum(map(len, items)) > ITEMS_BYTES_MAX:
+        raise _refused(
+            bundle, f"its values have more than {ITEMS_BYTES_MAX} bytes; give names, and keep data elsewhere"
+        )
+    return items
+
+
+def _values(value: object) -> list[object]:
+    """Return the values that a template gives: the elements of a list, or those in a text. Raises ValueError."""
+    if isinstance(value, str):
+        return listed(printable(value))
+    if isinstance(value, list | tuple):
+        return without_null([_plain(inner) for inner in value])
+    return [] if value is None else [_plain(value)]
+
+
+def _plain(value: object) -> object:
+    """Return a value of a template as JSON has it."""
+    if isinstance(value, Mapping):
+        return {str(key): _plain(inner) for key, inner in value.items()}
+    if isinstance(value, list | tuple):
+        return [_plain(inner) for inner in value]
+    if value is None or isinstance(value, bool):
+        return value
+    if isinstance(value, int | float):
+        return int(value) if isinstance(value, int) else float(value)
+    return printable(str(value))
+
+
+def _refused(bundle: Bundle, message: str) -> SpecError:
+    return SpecError([Problem(spec_file(bundle.job), 1, 1, KEY, message)])

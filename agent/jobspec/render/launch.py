@@ -1,0 +1,147 @@
+"""What an attempt executes, and the variables that tell it which instance it is."""
+
+from __future__ import annotations
+
+import re
+import uuid
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
+
+from agent.jobspec.bundle import Bundle, SensorSpec, spec_of
+from agent.jobspec.errors import PluginError
+from agent.jobspec.files.plugin import SHELL, Plugin, script_asset
+from agent.jobspec.jobspec import HookSpec
+from agent.jobspec.render.template_context import rfc3339
+from agent.jobspec.render.text_assets import BYTE_ORDER_MARK, as_tasks_read
+
+LABELS: Final = "JOB_LABELS"
+LABEL_CHARACTERS_MAX: Final = 63
+OWN_VARIABLES: Final = frozenset({"JOB_DIR", "OPTIMUS_HOST", "OPTIMUS_HOSTNAME", "PRIME_RUN_ID", "PRIME_ATTEMPT"})
+"""Variables by which an attempt knows its place and its identity. Config values with these names are not passed on."""
+SCRIPT_FILE: Final = ".prime-script"
+"""In `in/`: the script of the config, if it names its interpreter."""
+
+# Runs the file $1 of `in/`, which messages call $2. The shell reads the first line, and not the kernel: the file need
+# not be executable, and a missing interpreter is named. No part of the script gets into the request to the executor.
+_RUN_FILE: Final = """\
+prime_file=$JOB_DIR/in/$1 prime_name=$2
+if [ ! -f "$prime_file" ]; then echo "nothing to run: this instance has no asset $prime_name" >&2; exit 2; fi
+read -r prime_line < "$prime_file"
+set -f
+case $prime_line in '#!'?*) set -- ${prime_line#??} ;; *) set -- /bin/sh ;; esac
+case ${2-} in -S*) set -- "$1" "-S${prime_line#*[[:blank:]]-S}" ;; esac
+if ! command -v "$1" > /dev/null; then
+  echo "$prime_name: its interpreter $1 is not found; install it, or correct the line that begins with #!" >&2
+  exit 127
+fi
+exec "$@" "$prime_file"
+"""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Launch:
+    """What an attempt executes: `image` with its own or this entrypoint (None = its own), or `argv` on the host."""
+
+    image: str
+    entrypoint: tuple[str, ...] | None
+    argv: tuple[str, ...]
+
+
+def launch(
+    bundle: Bundle, name: str, config: Mapping[str, str], executor: str, secrets: Collection[str] = frozenset()
+) -> Launch:
+    """Return what an instance executes.
+
+    Every user of a host can read the arguments of its processes. So a script in the config that contains a secret is
+    not passed as an argument of a shell but evaluated from the environment. Scripts of plugins from files are never
+    rendered. A script of a built-in plugin that begins with `#!` runs from a file, with that interpreter.
+
+    Args:
+        config: the instance's rendered values.
+        secrets: the keys of the values that contain a secret.
+
+    Raises:
+        PluginError: the plugin cannot run with this executor.
+    """
+    spec = spec_of(bundle.job, name)
+    plugin = bundle.plugins[spec.name]
+    key = plugin.script_key
+    from_file = _run_file(SCRIPT_FILE, key) if script_file(plugin, config) else None
+    if isinstance(spec, SensorSpec):  # never an asset, even if its text is empty
+        return Launch(image="", entrypoint=None, argv=from_file or ("/bin/sh", "-c", f'eval "${key}"'))
+    entry = plugin.entrypoint(spec.version, config)
+    script: tuple[str, ...] | None = (entry.shell, "-c", entry.script) if entry is not None else None
+    command = plugin.command
+    has_text = bool(config.get(key, "").strip())
+    if from_file:
+        script, command = from_file, ()
+    elif entry is not None and has_text and key in secrets:
+        script, command = (entry.shell, "-c", f'eval "${key}"'), ()
+    elif key == SHELL.script_key and not has_text and (asset := _script_asset(bundle)):
+        script, command = _run_file(asset, asset), ()
+    if executor == "process":
+        argv = command or script
+        if argv is None:
+            raise PluginError(
+                f"plugin {plugin.name} has no command and no entrypoint script: the process executor has nothing to run"
+            )
+        return Launch(image="", entrypoint=None, argv=argv)
+    return Launch(image=plugin.image(spec.version, config), entrypoint=script, argv=())
+
+
+def script_file(plugin: Plugin, config: Mapping[str, str]) -> bytes:
+    """Return the content of SCRIPT_FILE for a rendered config; empty if the config has no script that begins with `#!`.
+
+    CR is taken for a line end only if the first line has one. Elsewhere it can be part of a value.
+    """
+    text = config.get(plugin.script_key, "").removeprefix(BYTE_ORDER_MARK)
+    if not text.startswith("#!"):
+        return b""
+    if "\r" in text.partition("\n")[0]:
+        text = as_tasks_read(text, SCRIPT_FILE)
+    return f"{text}\n".encode()
+
+
+def _script_asset(bundle: Bundle) -> str | None:
+    return script_asset({*bundle.assets, *bundle.plugins[bundle.job.task.name].default_assets})
+
+
+def _run_file(path: str, name: str) -> tuple[str, ...]:
+    return ("/bin/sh", "-c", _RUN_FILE, "sh", path, name)
+
+
+def instance_environment(bundle: Bundle, name: str, scheduled_at: datetime) -> dict[str, str]:
+    """Return the variables that identify the instance, with Optimus' names. Config values override them."""
+    spec = spec_of(bundle.job, name)
+    return {
+        "JOB_NAME": bundle.job.name,
+        LABELS: job_labels(bundle),
+        "PROJECT": bundle.project,
+        "NAMESPACE": bundle.namespace,
+        "INSTANCE_TYPE": "hook" if isinstance(spec, HookSpec) else "task",
+        "INSTANCE_NAME": spec.name,
+        "SCHEDULED_AT": rfc3339(scheduled_at),
+    }
+
+
+def job_labels(bundle: Bundle) -> str:
+    """Return the job's labels as `k=v,k=v`, with characters and lengths that common label stores accept.
+
+    A label of the job does not replace one that identifies it.
+    """
+    job_id = uuid.uuid5(uuid.NAMESPACE_URL, f"{bundle.project}/{bundle.namespace}/{bundle.job.name}")
+    identity = {
+        "project": bundle.project,
+        "namespace": bundle.namespace,
+        "job_name": bundle.job.name,
+        "job_id": str(job_id),
+    }
+    labels = identity | {key: value for key, value in bundle.job.labels.items() if key not in identity}
+    return ",".join(f"{_label(key)}={_label(value)}" for key, value in labels.items())
+
+
+def _label(text: str) -> str:
+    clean = re.sub(r"[^a-z0-9_-]", "-", text.lower())
+    return clean if len(clean) <= LABEL_CHARACTERS_MAX else f"__{clean[-(LABEL_CHARACTERS_MAX - 2) :]}"

@@ -1,0 +1,359 @@
+"""The notifications that a job asks for: `behavior.notify`, `behavior.webhook`, and the `alert`s of task and hooks.
+
+A `NotificationTarget` is one event for one endpoint. Its `place`, its key in the job, identifies it, also in a bundle.
+Only the bundle stores the parts of an endpoint's address, above all its secrets.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from itertools import chain, islice
+from typing import Final
+from urllib.parse import urlsplit
+
+from agent.jobspec.bundle import Bundle, instance_name
+from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.jobspec import EndpointSpec, JobSpec, NotifySpec, SlaMissAlert
+from agent.jobspec.render.template_context import fixed_context
+from agent.jobspec.template import Budget, TemplateError, render
+from agent.jobspec.template_lookups import Masked
+from agent.jobspec.timing.duration import parse as parse_duration
+from agent.jobspec.yaml_document import nearest
+
+EVENTS: Final = {
+    "failure": "failure",
+    "job_failure": "failure",
+    "success": "success",
+    "job_success": "success",
+    "retry": "retry",
+    "task_retry": "retry",
+    "sla_miss": "sla_miss",
+    "replay": "replay",
+    "missed": "missed",
+}
+"""The valid values of `on`, and their events."""
+SLA_MISS: Final = "sla_miss"
+DEADLINES: Final = ("after_tick", "by")  # keys of `config`
+SLACK: Final = "slack"
+PAGERDUTY: Final = "pagerduty"
+MAIL: Final = "mail"
+SECRETS: Final = {SLACK: "NOTIFY_SLACK", PAGERDUTY: "NOTIFY_PAGERDUTY", MAIL: "NOTIFY_MAIL"}
+MAIL_ADDRESS: Final = re.compile(r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~.-]{1,64}@[A-Za-z0-9.-]{1,253}")
+TARGETS_MAX: Final = 100  # per job; the run table accepts no more for a run
+TOO_MANY: Final = f"has too many different notifications; the limit for a run is {TARGETS_MAX}"
+SHOWN_MAX: Final = 100  # characters of a channel or a host
+_SLACK_TOKEN: Final = re.compile(r"xox[a-z][-.][!-~]+")  # of a bot or a user
+_HTTP_URL: Final = re.compile(r"https?://[^/]")
+_HEADER: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
+_NOT_OURS: Final = frozenset({"host", "content-length", "transfer-encoding", "connection"})
+
+
+class NotificationError(Exception):
+    """A notification cannot be sent to an endpoint, and another try would not help. The message contains no secret."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NotificationTarget:
+    """One event for one endpoint.
+
+    Attributes:
+        on: a value of EVENTS.
+        place: its key in the job; unique in the job.
+        channel: `scheme://name`; "" = `webhook` is the endpoint.
+        instance: "" = the whole run.
+        within_s: of sla_miss; None with `auto` = to be learned.
+        deadline: of sla_miss: when the run of a tick must be done (`tick_deadlines.py`); "" = it does not count from
+            the tick.
+    """
+
+    on: str
+    place: str
+    channel: str = ""
+    webhook: EndpointSpec | None = None
+    severity: str = ""
+    team: str = ""
+    instance: str = ""
+    within_s: float | None = None
+    auto: bool = False
+    deadline: str = ""
+
+    @property
+    def scheme(self) -> str:
+        """The kind of the channel; "" for a webhook."""
+        return self.channel.partition("://")[0]
+
+    @property
+    def name(self) -> str:
+        """The name of the channel, without a `#`."""
+        return self.channel.partition("://")[2].removeprefix("#")
+
+    @property
+    def shown(self) -> str:
+        """The endpoint in a form that may be shown: of an address only host, port and a hash."""
+        text = self.channel if self.webhook is None else self.webhook.url
+        digest = hashlib.sha256(text.encode(errors="surrogatepass")).hexdigest()[:8]
+        if self.webhook is None:
+            return text if len(text) <= SHOWN_MAX else f"{text[:SHOWN_MAX]}... {digest}"
+        return " ".join(filter(None, ("webhook", _host(text)[:SHOWN_MAX], digest)))
+
+
+def _host(address: str) -> str:
+    if "{{" in address:
+        return ""
+    try:
+        url = urlsplit(address)
+        host, port = url.hostname or "", url.port
+    except ValueError:
+        return ""
+    return f"{host}:{port}" if port else host
+
+
+@dataclass(frozen=True, slots=True)
+class NotificationAddress:
+    """The resolved address of a notification.
+
+    Attributes:
+        url: "" = that of the service.
+        key: the key or token of the service, or the one that signs the body of a webhook.
+    """
+
+    url: str
+    headers: dict[str, str]
+    key: str = ""
+
+
+def targets_of(job: JobSpec) -> Iterator[NotificationTarget]:
+    """Yield all notifications of a job, in its order.
+
+    Those that cannot be sent are left out, and `problems` reports them. If there are more than TARGETS_MAX, exactly
+    one more is returned. Each endpoint may be the target of each alert, so there may be very many (P12).
+    """
+    endpoints = list(islice(_endpoints(job), TARGETS_MAX + 1))
+    once = (target for target in endpoints if target.on != SLA_MISS)
+    slas = (alert for target in endpoints if target.on == SLA_MISS for alert in _slas(job, target))
+    return islice(endpoints if len(endpoints) > TARGETS_MAX else chain(once, slas), TARGETS_MAX + 1)
+
+
+def find(job: JobSpec, place: str) -> NotificationTarget | None:
+    """Return the target with this place, or None."""
+    return next((target for target in targets_of(job) if target.place == place), None)
+
+
+def _endpoints(job: JobSpec) -> Iterator[NotificationTarget]:
+    for number, notify in enumerate(job.behavior.notify):
+        for at, channel in enumerate(notify.channels):
+            target = NotificationTarget(
+                on=EVENTS.get(notify.on, ""),
+                place=f"behavior.notify[{number}].channels[{at}]",
+                channel=channel,
+                severity=notify.severity,
+                team=notify.team,
+            )
+            if target.on and not _channel_problem(channel):
+                yield target
+    for number, webhook in enumerate(job.behavior.webhook):
+        for at, endpoint in enumerate(webhook.endpoints):
+            if webhook.on in EVENTS:
+                place = f"behavior.webhook[{number}].endpoints[{at}]"
+                yield NotificationTarget(on=EVENTS[webhook.on], place=place, webhook=endpoint)
+
+
+def _slas(job: JobSpec, target: NotificationTarget) -> Iterator[NotificationTarget]:
+    """Yield the SLAs of an endpoint.
+
+    These are the one of its own entry (for a webhook those of all entries in the job), and those of the alerts.
+    """
+    for number, notify in enumerate(job.behavior.notify):
+        own = target.webhook is not None or target.place.startswith(f"behavior.notify[{number}].")
+        within_s = _duration(notify)
+        if own and within_s is not None:
+            yield replace(target, place=f"{target.place} for behavior.notify[{number}]", within_s=within_s)
+        for key, deadline in _deadlines(notify) if own else ():
+            place = f"{target.place} for behavior.notify[{number}].config.{key}"
+            yield replace(target, place=place, deadline=deadline)
+    for key, instance, alert in _alerts(job):
+        if not (alert.team and target.team) or alert.team == target.team:
+            yield replace(
+                target,
+                place=f"{target.place} for {key}",
+                instance=instance,
+                within_s=alert.duration_threshold_s,
+                auto=alert.auto_threshold,
+                severity=alert.severity or target.severity,
+                team=alert.team or target.team,
+            )
+
+
+def _duration(notify: NotifySpec) -> float | None:
+    if notify.on != SLA_MISS or "duration" not in notify.config:
+        return None
+    try:
+        return parse_duration(notify.config["duration"]).total_seconds()
+    except ValueError:  # `job.py` has reported it; the rest of the job is checked anyway
+        return None
+
+
+def _deadlines(notify: NotifySpec) -> Iterator[tuple[str, str]]:
+    """Yield (key, deadline) for the deadlines of an entry that count from the tick."""
+    for key in DEADLINES if notify.on == SLA_MISS else ():
+        if notify.config.get(key):
+            yield key, notify.config[key]
+
+
+def deadlines_of(job: JobSpec) -> tuple[str, ...]:
+    """Return the deadlines of a job that count from the tick, each once."""
+    return tuple(dict.fromkeys(target.deadline for target in targets_of(job) if target.deadline))
+
+
+def _alerts(job: JobSpec) -> Iterator[tuple[str, str, SlaMissAlert]]:
+    """Yield (key, instance, alert) for each alert."""
+    for at, alert in enumerate(job.task.alert.sla_miss):
+        yield f"task.alert.sla_miss[{at}]", job.task.name, alert
+    for number, hook in enumerate(job.hooks):
+        for at, alert in enumerate(hook.alert.sla_miss):
+            yield f"hooks[{number}].alert.sla_miss[{at}]", instance_name(job, hook), alert
+
+
+# -- problems ----------------------------------------------------------------------------------------------------------
+
+
+def problems(job: JobSpec) -> Iterator[tuple[str, str, Severity]]:
+    """Yield (key, message, severity) for notifications that the job asks for and that would never be sent."""
+    warning = Severity.WARNING
+    for number, notify in enumerate(job.behavior.notify):
+        key = f"behavior.notify[{number}]"
+        yield from _unknown_event(key, notify.on)
+        for at, channel in enumerate(notify.channels):
+            if problem := _channel_problem(channel):
+                yield f"{key}.channels[{at}]", f"nothing is sent there: {problem}", warning
+        if not notify.channels:
+            yield key, "has no effect: it has no channels", warning
+        timed = "duration" in notify.config or any(_deadlines(notify))
+        if notify.on == SLA_MISS and not timed and not any(_alerts(job)):
+            yield key, "is never missed: give config.duration, or an alert.sla_miss of the task or a hook", warning
+        for name, _deadline in _deadlines(notify) if not job.schedule.text else ():
+            yield f"{key}.config.{name}", "has no effect: the job has no schedule.interval", warning
+    for number, webhook in enumerate(job.behavior.webhook):
+        yield from _unknown_event(f"behavior.webhook[{number}]", webhook.on)
+    found = list(targets_of(job))
+    if len(found) > TARGETS_MAX:
+        yield "behavior", TOO_MANY, Severity.ERROR
+        return
+    covered = {target.place.partition(" for ")[2] for target in found}
+    for key, _instance, _alert in _alerts(job):
+        if key not in covered:
+            yield key, "sends nothing: there is no behavior.notify or behavior.webhook `on: sla_miss` for it", warning
+
+
+def _channel_problem(channel: str) -> str:
+    """Return why nothing can be sent to a channel, "" if something can."""
+    scheme, _colon, name = channel.partition("://")
+    if scheme not in SECRETS:
+        return "slack://, pagerduty:// and mail:// are known"
+    if scheme == MAIL and not MAIL_ADDRESS.fullmatch(name):
+        return "expected one mail address, such as mail://data@example.com"
+    return ""
+
+
+def _unknown_event(key: str, on: str) -> Iterator[tuple[str, str, Severity]]:
+    if on not in EVENTS:
+        yield f"{key}.on", f"there is no event {on!r}, so nothing is sent{nearest(on, EVENTS)}", Severity.WARNING
+
+
+def unresolved(
+    bundle: Bundle, secrets: Mapping[str, str], file: str, check: Callable[[NotificationTarget], None] | None = None
+) -> list[Problem]:
+    """Return a warning for each notification that lacks a secret, or whose template cannot be rendered.
+
+    All of them together may take as many steps as one text (P12). More is an error.
+
+    check: raises NotificationError if the value of a channel's secret cannot work.
+    """
+    found: dict[str, Problem] = {}
+    budget = Budget()
+    for target in targets_of(bundle.job):
+        key = target.place.partition(" for ")[0]
+        try:
+            resolve(bundle, target, secrets, budget)
+            if check is not None and target.webhook is None:
+                check(target)
+        except NotificationError as error:
+            if budget.used_up:
+                return [*found.values(), Problem(file, 1, 1, key, str(error))]
+            found.setdefault(key, Problem(file, 1, 1, key, str(error), Severity.WARNING))
+    return list(found.values())
+
+
+# -- addresses ---------------------------------------------------------------------------------------------------------
+
+
+def resolve(
+    bundle: Bundle, target: NotificationTarget, secrets: Mapping[str, str], budget: Budget | None = None
+) -> NotificationAddress:
+    """Return the address of a notification, with its headers and key. Raises NotificationError.
+
+    Args:
+        secrets: by name, or `Masked`.
+        budget: None = that of one text.
+    """
+    budget = budget or Budget()
+    if target.webhook is None:
+        _name, secret = secret_of(target, secrets)
+        is_key = target.scheme == PAGERDUTY or (target.scheme == SLACK and _SLACK_TOKEN.fullmatch(secret))
+        return NotificationAddress("", {}, secret) if is_key else NotificationAddress(secret, {})
+    headers, context = {}, fixed_context(bundle, secrets)
+    for name, text in target.webhook.headers.items():
+        if name.lower() in _NOT_OURS or not _HEADER.fullmatch(name):
+            raise NotificationError(f"the header {name} is not for a job to set")
+        value = _rendered(text, context, f"the header {name}", budget)
+        if any(ord(character) < 32 or ord(character) == 127 for character in value):
+            raise NotificationError(f"the value of the header {name} has a line break or another control character")
+        headers[name] = value
+    url = _rendered(target.webhook.url, context, "the url", budget)
+    return NotificationAddress(url, headers, secrets.get("WEBHOOK_SECRET", ""))
+
+
+def secret_of(target: NotificationTarget, secrets: Mapping[str, str]) -> tuple[str, str]:
+    """Return name and value of the secret of a channel, or else of all channels of its kind. Raises NotificationError.
+
+    In Optimus the key of a PagerDuty service is `notify_<service>`. For a service such as `slack` that is the name of
+    another channel's secret, which PagerDuty must not get.
+    """
+    general, channel = SECRETS[target.scheme], re.sub("[^A-Za-z0-9]", "_", target.name).upper()
+    in_optimus = (f"NOTIFY_{channel}",) if target.scheme == PAGERDUTY else ()
+    own = (f"{general}_{channel}", *in_optimus)
+    for name in (name for name in (*own, general) if name in secrets):
+        value = secrets[name].strip()
+        is_token = _SLACK_TOKEN.fullmatch(value)
+        if name in in_optimus and (is_token or "://" in value):
+            continue
+        if target.scheme == SLACK and not (is_token or _HTTP_URL.match(value) or isinstance(secrets, Masked)):
+            raise unusable(target, name, "expected a bot token (xoxb-...) or the URL of an incoming webhook")
+        return name, value
+    raise NotificationError(
+        f"{target.channel} cannot be notified: there is no secret {general} (nor {' or '.join(own)}); "
+        "set it with `prime secret set`"
+    )
+
+
+def unusable(target: NotificationTarget, name: str, why: str) -> NotificationError:
+    """Return the error about a channel whose secret has a value that cannot work."""
+    return NotificationError(
+        f"{target.shown} cannot be notified with the secret {name}: {why}; set it again with `prime secret set`"
+    )
+
+
+def _rendered(text: str, context: Mapping[str, object], what: str, budget: Budget) -> str:
+    if "{{" not in text:
+        return text.strip()
+    try:
+        return render(text, context, {}, name=what, budget=budget)
+    except TemplateError as error:
+        if budget.used_up:
+            raise NotificationError(f"{what} cannot be rendered: the webhooks' templates take too many steps") from None
+        # A key that is not in the text itself may be derived from a secret.
+        named = f": there is no {error.key}" if error.key is not None and error.key in text else ""
+        raise NotificationError(f"{what} cannot be rendered{named}") from None

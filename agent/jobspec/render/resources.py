@@ -1,0 +1,307 @@
+"""The resources that a job reads and writes, such as `bigquery://shop:raw.orders`.
+
+They connect jobs: who writes a resource is upstream of those who read it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
+from functools import cache
+from typing import Final
+
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.errors import Problem, Severity, SpecError
+from agent.jobspec.files.asset_parsers import NAME_CHARACTERS_MAX, RUN_VALUE, Read, Sources, sources_of
+from agent.jobspec.render import for_each
+from agent.jobspec.render.compile import STEPS_MAX, Compiled, raw_config, render_instance, spec_file
+from agent.jobspec.template import Budget
+from agent.jobspec.template.errors import ValueRefused
+from agent.jobspec.template_lookups import MASK, TaskOutputs
+from agent.jobspec.yaml_document import shorten
+from agent.util.table_names import DATE
+
+READS_MAX: Final = 2000  # P12: the tables of all values of a `for_each`
+SAME_CHARACTERS_MAX: Final = 256 * 1024  # of queries that are searched although the item seems to be in no name
+_CHARACTERS_A_STEP: Final = 2  # of a query whose tables are searched, in the steps of a template's budget
+_LATER: Final = timedelta(days=403, hours=13)  # after it, year, month, day and hour are different
+_DATE: Final = re.compile(r"\d{4}")  # a number that can be one
+_DIGITS: Final = re.compile(r"(\d+)")
+_BRANCH_BY_ITEM: Final = re.compile(r"\{\{(?=[^{}]*\.item\b)[^{}]*?(?<![.$])\b(if|with|range|eq|ne)\b")
+_NAME_THEM: Final = "name the jobs that write them under `dependencies`"
+_NAME_IT: Final = "the jobs that read it must name this job under `dependencies`"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Resources:
+    """What the task of a job reads and writes (docs/design/dependencies.md, "Comparing names").
+
+    Attributes:
+        destination: the resource that it writes, "" if unknown. With `for_each`, that of the first value.
+        sources: the resources that it reads, sorted. With `for_each`, those of the first value.
+        destinations: what it writes for all values, sorted; () = just `destination`.
+        reads: what it reads for all values, with the rules of the dialect, sorted.
+        problems: warnings about tables that cannot be found.
+    """
+
+    destination: str = ""
+    sources: tuple[str, ...] = ()
+    destinations: tuple[str, ...] = ()
+    reads: tuple[Read, ...] = ()
+    problems: tuple[Problem, ...] = ()
+
+
+def resources_of(bundle: Bundle, task: Compiled) -> Resources:
+    """Return the resources of one instance. task: the rendered task of the bundle's job."""
+    return _resources(task, _sources(bundle, task))
+
+
+def run_resources(
+    bundle: Bundle,
+    task: Compiled,
+    at: datetime,
+    secrets: Mapping[str, str],
+    assets: Mapping[str, bytes],
+    outputs: Mapping[str, TaskOutputs] | None = None,
+) -> Resources:
+    """Return the resources of one run. Its `sources` are those of all known values of `for_each`.
+
+    The arguments are those of `lasting_resources`, and the `outputs` of the run's instances if they are known.
+    """
+    found, trials = resources_of(bundle, task), _Trials(bundle, secrets, assets, outputs)
+    items = trials.items(at)
+    if not items:
+        return found
+    each = (trials.resources(at, item) or Resources() for item in items)
+    return replace(found, sources=tuple(sorted({source for one in each for source in one.sources})))
+
+
+def tried_resources(
+    bundle: Bundle, at: datetime, secrets: Mapping[str, str], assets: Mapping[str, bytes]
+) -> Resources | None:
+    """Render the task and return its `lasting_resources`, None if it cannot be rendered."""
+    task = _Trials(bundle, secrets, assets).task(at, None)
+    return lasting_resources(bundle, task, at, secrets, assets) if task is not None else None
+
+
+def lasting_resources(
+    bundle: Bundle, task: Compiled, at: datetime, secrets: Mapping[str, str], assets: Mapping[str, bytes]
+) -> Resources:
+    """Return the resources of all runs of a job: in a name, `*` stands for a date that changes from run to run.
+
+    The job that writes `events_20260301` on one day is thus upstream of the job that reads the table of any day.
+
+    Args:
+        task: the rendered task of the bundle's job at the scheduled time `at`.
+        secrets: the existing secrets, as `Masked`.
+        assets: {path: raw bytes}.
+    """
+    plugin = bundle.plugins[bundle.job.task.name]
+    if not (plugin.asset_parsers or plugin.destination_urn_template):
+        return Resources()
+    trials = _Trials(bundle, secrets, assets)
+    items = trials.items(at)
+    if items:
+        task = trials.task(at, items[0]) or task
+    sources = _sources(bundle, task)
+    found = _resources(task, sources)
+    # Without an item: stored rows have the names that this gives, and are compared with new ones as texts.
+    if _has_date(found) and (later := trials.task(at + _LATER, None)) is not None:
+        found = _without_dates(found, resources_of(bundle, later))
+    if items:
+        found = _with_all_values(found, trials, items, at)
+    unknown = _unknown_names(trials, found, sources, values_known=bool(items))
+    return replace(found, problems=tuple(dict.fromkeys((*found.problems, *unknown))))
+
+
+def _sources(bundle: Bundle, task: Compiled) -> Sources:
+    parsers = bundle.plugins[bundle.job.task.name].asset_parsers
+    return sources_of(parsers, task.files, {**task.environment, **task.secrets})
+
+
+def _resources(task: Compiled, sources: Sources) -> Resources:
+    destination = task.environment.get("JOB_DESTINATION", "")
+    if MASK in destination or len(destination) > NAME_CHARACTERS_MAX:
+        destination = ""
+    return Resources(destination=destination, sources=sources.names, reads=sources.reads, problems=sources.problems)
+
+
+@dataclass(slots=True)
+class _Trials:
+    """Renders the task of a job for other times and values.
+
+    Attributes:
+        budget: for all values together (P12).
+        queries: those that the budget has paid for. Their tables are cached.
+        searched: their characters.
+    """
+
+    bundle: Bundle
+    secrets: Mapping[str, str]
+    assets: Mapping[str, bytes]
+    outputs: Mapping[str, TaskOutputs] | None = None
+    budget: Budget = field(default_factory=lambda: Budget(STEPS_MAX))
+    queries: set[tuple[str, str]] = field(default_factory=set)
+    searched: int = 0
+
+    def items(self, at: datetime) -> tuple[str, ...]:
+        """Return the values of `for_each` as JSON, none if they are not known."""
+        if self.bundle.job.task.for_each is None:
+            return ()
+        try:
+            return for_each.items_of(self.bundle, scheduled_at=at, started_at=at, outputs=self.outputs) or ()
+        except SpecError:  # the dry run reports it
+            return ()
+
+    def task(self, at: datetime, item: str | None, budget: Budget | None = None) -> Compiled | None:
+        """Return the rendered task, or None. With a budget, a single text that cannot be rendered gives None too."""
+        try:
+            made = render_instance(
+                self.bundle,
+                self.bundle.job.task.name,
+                scheduled_at=at,
+                started_at=at,
+                secrets=self.secrets,
+                assets=self.assets,
+                outputs=self.outputs,
+                item=item,
+                budget=budget,
+            )
+        except SpecError:
+            return None
+        return None if budget is not None and made.problems else made.compiled
+
+    def resources(self, at: datetime, item: str) -> Resources | None:
+        """Return the resources for one value, None if it cannot be rendered or the budget is used up."""
+        task = None if self.budget.used_up else self.task(at, item, self.budget)
+        if task is None:
+            return None
+        sources = _sources(self.bundle, task)
+        searched = sum(len(text) for _file, text in set(sources.queries) - self.queries)
+        self.queries.update(sources.queries)
+        self.searched += searched
+        try:
+            self.budget.spend(sum(map(len, task.files.values())), searched // _CHARACTERS_A_STEP)
+        except ValueRefused:
+            return None
+        return _resources(task, sources)
+
+    def branches_by_item(self, sources: Sources) -> bool:
+        """Return whether the template of a query has a condition or a loop that reads the item."""
+        files = {file for file, _text in sources.queries}
+        texts = [self.assets.get(file, b"").decode(errors="replace") for file in files]
+        texts += raw_config(self.bundle, self.bundle.job.task).values() if "" in files else ()
+        return any(map(_BRANCH_BY_ITEM.search, texts))
+
+    def names_vary(self, at: datetime) -> bool:
+        """Return whether the templates put the item into the name of a resource, as far as can be seen without one."""
+        task = self.task(at, None)
+        if task is None:
+            return True
+        sources = _sources(self.bundle, task)
+        destination = _resources(task, sources).destination
+        return bool(sources.unknown or RUN_VALUE.search(destination) or self.branches_by_item(sources))
+
+
+# -- for_each ----------------------------------------------------------------------------------------------------------
+
+
+def _with_all_values(first: Resources, trials: _Trials, items: Sequence[str], at: datetime) -> Resources:
+    """Add the `reads` and `destinations` of all values to the resources of the first one."""
+    later_items = trials.items(at + _LATER) or items
+    seen: set[Resources] = set()
+    reads: set[Read] = set()
+    destinations: set[str] = set()
+    problems: dict[str, Problem] = {}  # one for each file: a wrong query is wrong for most values
+    names_vary = cache(lambda: trials.names_vary(at))
+    for number, item in enumerate(items):
+        if len(seen) == 1 and trials.searched > SAME_CHARACTERS_MAX and not names_vary():
+            break  # as in `WHERE country = '{{ .item }}'`
+        found = trials.resources(at, item)
+        if found is not None and found not in seen:
+            seen.add(found)
+            later_item = later_items[min(number, len(later_items) - 1)]
+            if _has_date(found) and (later := trials.resources(at + _LATER, later_item)) is not None:
+                found = _without_dates(found, later)
+        elif found is not None:
+            continue
+        if trials.budget.used_up or len(reads) + len(set(found.reads if found else ()) - reads) > READS_MAX:
+            if len(seen) > 1 or names_vary():
+                problems[for_each.KEY] = _left_out(trials, number, len(items))
+            break
+        if found is None:
+            text = f"the task cannot be rendered for the value {shorten(item)}, so its tables are not known"
+            problems.setdefault("task", _warning(trials.bundle, for_each.KEY, text))
+            continue
+        reads.update(found.reads)
+        destinations.add(found.destination)
+        problems |= {problem.file: problem for problem in found.problems if problem.file not in problems}
+    destinations.discard("")
+    return replace(
+        first,
+        destinations=() if destinations == {first.destination} else tuple(sorted(destinations)),
+        reads=tuple(sorted(reads)) or first.reads,
+        problems=(*first.problems, *problems.values()),
+    )
+
+
+def _left_out(trials: _Trials, counted: int, values: int) -> Problem:
+    why = "its texts are too long" if trials.budget.used_up else f"it reads more than {READS_MAX} tables"
+    text = f"the tables of only the first {counted} of {values} values count, because {why}; {_NAME_THEM}"
+    return _warning(trials.bundle, for_each.KEY, text)
+
+
+def _unknown_names(trials: _Trials, found: Resources, sources: Sources, *, values_known: bool) -> Iterator[Problem]:
+    """Yield warnings about tables whose names exist only in a run. sources: those of the trial."""
+    bundle = trials.bundle
+    writes = RUN_VALUE.search(found.destination) is not None
+    if bundle.job.task.for_each is not None and not values_known:
+        unknown = "the values are not known before a run"
+        if sources.unknown or trials.branches_by_item(sources):
+            yield _warning(bundle, for_each.KEY, f"{unknown}, so neither are the tables that it reads; {_NAME_THEM}")
+        if writes:
+            yield _warning(bundle, for_each.KEY, f"{unknown}, so neither is the table that it writes; {_NAME_IT}")
+        return
+    for file in sources.unknown:
+        text = f"the query reads tables whose names are not known before a run; {_NAME_THEM}"
+        yield Problem(file, 1, 1, "", text, Severity.WARNING) if file else _warning(bundle, "task.config", text)
+    if writes:
+        yield _warning(bundle, "task.name", f"the table that it writes is not known before a run; {_NAME_IT}")
+
+
+def _warning(bundle: Bundle, key: str, text: str) -> Problem:
+    return Problem(spec_file(bundle.job), 1, 1, key, text, Severity.WARNING)
+
+
+# -- dates -------------------------------------------------------------------------------------------------------------
+
+
+def _has_date(found: Resources) -> bool:
+    return any(_DATE.search(name) for name in (found.destination, *found.sources))
+
+
+def _without_dates(found: Resources, other: Resources) -> Resources:
+    """Replace the dates in all names. other: the resources of another run."""
+    sources, reads = dict.fromkeys(other.sources), dict.fromkeys(read.name for read in other.reads)
+    return replace(
+        found,
+        destination=_lasting_name(found.destination, [other.destination]),
+        sources=tuple(sorted({_lasting_name(source, sources) for source in found.sources})),
+        reads=tuple(sorted({read._replace(name=_lasting_name(read.name, reads)) for read in found.reads})),
+    )
+
+
+def _lasting_name(name: str, others: Collection[str]) -> str:
+    """Replace the numbers of a name that are different in the most similar of the names of another run."""
+    if name in others:
+        return name
+    pieces = _DIGITS.split(name)  # texts at even places, numbers at odd ones
+    alike = [other for other in map(_DIGITS.split, others) if other[::2] == pieces[::2]]
+    if not alike:
+        return name
+    nearest = max(
+        alike, key=lambda other: sum(piece == other_piece for piece, other_piece in zip(pieces, other, strict=True))
+    )
+    return "".join(piece if piece == other_piece else DATE for piece, other_piece in zip(pieces, nearest, strict=True))

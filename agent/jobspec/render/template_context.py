@@ -1,0 +1,60 @@
+"""The values that a job's templates can read: Optimus' variables of a run, project variables, params, secrets."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import UTC, datetime
+
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.timing.window import Interval
+
+
+def fixed_context(bundle: Bundle, secrets: Mapping[str, str]) -> dict[str, object]:
+    """Return the values that are the same for all texts of a run."""
+    return {
+        "params": bundle.params,
+        "proj": bundle.variables,
+        "secret": secrets,
+        **{f"GLOBAL__{key}": value for key, value in bundle.variables.items()},
+    }
+
+
+def system_variables(
+    version: int, interval: Interval, *, scheduled_at: datetime, started_at: datetime
+) -> dict[str, str]:
+    """Return Optimus' variables of an instance. JOB_DESTINATION is set later, from the rendered config.
+
+    Args:
+        version: that of the job's spec.
+        scheduled_at, started_at: in UTC.
+    """
+    variables = {
+        "DSTART": _with_offset(interval.start),
+        "DEND": _with_offset(interval.end),
+        "EXECUTION_TIME": _sql(started_at),
+        "JOB_DESTINATION": "",
+    }
+    if version >= 3:
+        variables |= {
+            "EXECUTION_TIME": _sql(scheduled_at),
+            "START_DATE": interval.start.strftime("%Y-%m-%d"),
+            "END_DATE": interval.end.strftime("%Y-%m-%d"),
+            "SCHEDULE_TIME": rfc3339(scheduled_at),
+            "SCHEDULE_DATE": scheduled_at.strftime("%Y-%m-%d"),
+        }
+    return variables
+
+
+def _with_offset(at: datetime) -> str:
+    """Return a time as Go writes one with a location: `2021-02-10T10:00:00+07:00`, with `Z` for UTC."""
+    return at.isoformat(timespec="seconds").replace("+00:00", "Z")[:25]  # the offset has no seconds there
+
+
+def _sql(at: datetime) -> str:
+    """Return a time as `2021-02-10 10:00:00`, which SQL engines read."""
+    return at.strftime("%Y-%m-%d %H:%M:%S")
+
+
+def rfc3339(at: datetime) -> str:
+    """Return a time as `2021-02-10T10:00:00Z`."""
+    return at.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

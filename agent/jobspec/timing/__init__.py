@@ -1,0 +1,1 @@
+"""Time in a job: cron expressions, durations and data windows."""

@@ -1,0 +1,93 @@
+"""The order in which waiting instances are assigned: by weight, then job by job in turn.
+
+The highest `priority_weight` goes first, and within one weight the jobs take turns. A stream of heavy work must not
+starve the rest for ever. So about every fourth time that the weight would pass over the instance whose turn it is, that
+instance goes first anyway. The names of the two instances and the number of the heavy one's attempts decide which times
+these are, so nothing has to be counted or stored.
+"""
+
+from __future__ import annotations
+
+import heapq
+import zlib
+from collections.abc import Iterable
+from typing import Final
+
+from agent.runtable.indexes.ready_queue import InstanceKey, SchedulingKey
+from agent.runtable.table import Table
+
+IN_TURN_EVERY: Final = 4
+
+
+class FairQueue:
+    """The waiting instances of a table, in the order in which to assign them."""
+
+    def __init__(self, table: Table) -> None:
+        """Create the queue. The table must not change while it is used."""
+        self._runs = table.rows.runs
+        self._queues = {need: table.waiting.in_turn(need) for need in table.waiting.needs}
+        self._heads = {need: next(queue) for need, queue in self._queues.items()}
+        self._dropped: set[SchedulingKey] = set()
+        self._by_turn = [(turn, need) for need, (turn, _key) in self._heads.items()]
+        heapq.heapify(self._by_turn)
+        weighs = len({need.weight for need in self._queues}) > 1
+        self._by_weight = [(-need.weight, turn, need) for turn, need in self._by_turn] if weighs else []
+        heapq.heapify(self._by_weight)
+
+    def next(self) -> tuple[SchedulingKey, InstanceKey] | None:
+        """Return the next instance, or None if none is left. It stays the next until `served` or `drop`."""
+        self._forget_old()
+        if not self._by_turn:
+            return None
+        need = self._by_turn[0][1]
+        if self._by_weight:
+            need = self._either(need, self._by_weight[0][2])
+        return need, self.head(need)
+
+    def first_of(self, needs: Iterable[SchedulingKey]) -> SchedulingKey | None:
+        """Return the need that would be next if only these waited, dropped or not. None = they have no instance."""
+        turns = {need: self._heads[need][0] for need in needs if need in self._heads}
+        if not turns:
+            return None
+        in_turn = min(turns, key=lambda need: turns[need])
+        return self._either(in_turn, min(turns, key=lambda need: (-need.weight, turns[need])))
+
+    def head(self, need: SchedulingKey) -> InstanceKey:
+        """Return the next instance of a need that has one left."""
+        return self._heads[need][1]
+
+    def served(self, need: SchedulingKey) -> None:
+        """Record that the next instance of a need was assigned."""
+        following = next(self._queues[need], None)
+        if following is None:
+            del self._heads[need]
+            return
+        self._heads[need] = following
+        heapq.heappush(self._by_turn, (following[0], need))
+        if self._by_weight:
+            heapq.heappush(self._by_weight, (-need.weight, following[0], need))
+
+    def drop(self, need: SchedulingKey) -> None:
+        """Drop a need: none of its instances can be assigned any more."""
+        self._dropped.add(need)
+
+    def _either(self, in_turn: SchedulingKey, heavy: SchedulingKey) -> SchedulingKey:
+        """Return which goes first: the need whose turn it is, or the heaviest."""
+        if heavy.weight <= in_turn.weight:
+            return in_turn
+        run_id, name = self.head(heavy)
+        instance = self._runs[run_id].instance(name)
+        assert instance is not None
+        again = (str(instance.number),) if instance.number else ()  # a sensor returns with the same name, for hours
+        passed = "/".join((run_id, name, *self.head(in_turn), *again))
+        return heavy if zlib.crc32(passed.encode()) % IN_TURN_EVERY else in_turn
+
+    def _forget_old(self) -> None:
+        while self._by_turn and not self._stands(*self._by_turn[0]):
+            heapq.heappop(self._by_turn)
+        while self._by_weight and not self._stands(*self._by_weight[0][1:]):
+            heapq.heappop(self._by_weight)
+
+    def _stands(self, turn: int, need: SchedulingKey) -> bool:
+        head = self._heads.get(need)
+        return head is not None and head[0] == turn and need not in self._dropped

@@ -1,0 +1,140 @@
+"""The planner: what the leader proposes next, derived from the table alone, `(table, now) -> commands`.
+
+The work is proportional to what changed. Due deadlines come from the top of a heap. Waiting instances are taken in turn
+until the slots or the step are full. Instances that need the same kind of agent or the same pool are skipped together
+if none is free. A step looks at every agent and every kind of need, but never at every instance, run or job.
+
+Work that another agent can adopt is assigned first. Free slots of a pool are kept for the instance whose turn it is
+(`reservations.py`).
+"""
+
+from __future__ import annotations
+
+import math
+import zlib
+from collections.abc import Container, Iterator
+from itertools import chain, islice
+from typing import Final
+
+from agent.runtable.assignment.placement import adopts, fits, takes
+from agent.runtable.assignment.reservations import Reservations
+from agent.runtable.codec import AnyCommand
+from agent.runtable.commands import Adopt, AdvanceTime, Assign
+from agent.runtable.indexes.ready_queue import InstanceKey, SchedulingKey
+from agent.runtable.rows.agent_rows import Agent
+from agent.runtable.table import Table
+
+ASSIGN_MAX: Final = 256  # per step, to keep it short
+
+
+def plan(table: Table, now_ms: int, silent: Container[int] = frozenset(), led_ms: float = math.inf) -> list[AnyCommand]:
+    """Return the commands to propose at `now_ms`.
+
+    Proposing them twice is harmless: the second time they change nothing.
+
+    Args:
+        table: the run table.
+        now_ms: the leader's clock.
+        silent: nodes of agents that the leader does not hear from. They get no work, as it would wait for them.
+        led_ms: how long this leader has led (`TableImage.hold_ms`).
+    """
+    commands: list[AnyCommand] = []
+    due_ms = table.due_ms()
+    if due_ms is not None and due_ms <= now_ms:
+        commands.append(AdvanceTime(now_ms))
+    if led_ms >= table.rows.hold_ms:
+        proposals: Iterator[AnyCommand] = chain(_adoptions(table, now_ms, silent), _assignments(table, now_ms, silent))
+        commands += islice(proposals, ASSIGN_MAX - len(commands))
+    return commands
+
+
+def next_deadline_ms(table: Table) -> int | None:
+    """Return when `plan` has work even if nothing is applied: the only timer for everything that waits (P10)."""
+    return table.due_ms()
+
+
+def _adoptions(table: Table, now_ms: int, silent: Container[int]) -> Iterator[Adopt]:
+    """Yield an adoption for each orphaned attempt, by the agent with the most room.
+
+    The work already runs, and not on the host of an agent, so it does not wait for a slot. It only takes one from later
+    work.
+    """
+    reachable = [agent for agent in table.rows.agents.values() if agent.node not in silent]
+    load = {agent.id: len(table.assigned.get(agent.id, ())) - agent.slots for agent in reachable}
+    for (executor, engine), keys in table.orphans.items():
+        candidates = [agent for agent in reachable if adopts(agent, executor, engine)]
+        for run_id, name in keys if candidates else ():
+            agent = min(candidates, key=lambda agent: load[agent.id])
+            load[agent.id] += 1
+            instance = table.rows.runs[run_id].instance(name)
+            assert instance is not None
+            attempt = instance.attempts[-1]
+            yield Adopt(now_ms, run_id, name, attempt.number, attempt.agent, attempt.epoch, agent.id, agent.epoch)
+
+
+def _assignments(table: Table, now_ms: int, silent: Container[int]) -> Iterator[Assign]:
+    """Yield assignments in fair order until slots or pools are full.
+
+    Only needs that fit an agent with a free slot count.
+    """
+    free = _free_slots(table, silent)
+    if not free or not table.waiting.needs:
+        return
+    agents, reservations = table.rows.agents, Reservations(table, silent)
+    queue = reservations.queue
+    candidates = {need: [agents[name] for name in free if fits(agents[name], need)] for need in table.waiting.needs}
+    for need, able in candidates.items():
+        if not able or not _has_room(reservations, need):
+            queue.drop(need)
+    while (entry := queue.next()) is not None:
+        need, key = entry
+        agent = _choose(table, candidates[need], free, key) if _has_room(reservations, need) else None
+        if agent is None:  # the instances behind it need the same
+            queue.drop(need)
+            continue
+        free[agent.id] -= 1
+        reservations.take(need)
+        yield _assign(table, now_ms, key, agent)
+
+
+def _has_room(reservations: Reservations, need: SchedulingKey) -> bool:
+    return reservations.capacity.full(need) is None and reservations.against(need) is None
+
+
+def _assign(table: Table, now_ms: int, key: InstanceKey, agent: Agent) -> Assign:
+    run_id, name = key
+    instance = table.rows.runs[run_id].instance(name)
+    assert instance is not None
+    return Assign(now_ms, run_id, name, instance.number + 1, agent.id, agent.epoch)
+
+
+def _free_slots(table: Table, silent: Container[int]) -> dict[str, int]:
+    """Return the free slots by agent, for agents that have some and may get work."""
+    free = {}
+    for agent in table.rows.agents.values():
+        count = agent.slots - len(table.assigned.get(agent.id, ()))
+        if count > 0 and takes(agent) and agent.node not in silent:
+            free[agent.id] = count
+    return free
+
+
+def _choose(table: Table, candidates: list[Agent], free: dict[str, int], key: InstanceKey) -> Agent | None:
+    """Return the agent for the next attempt of an instance, or None if all are full.
+
+    An agent that has not tried it comes first, then the one whose attempt was longest ago: the failure may be due to
+    that host. Among these the one with the most free slots is chosen, and among equals the instance's name decides,
+    which spreads the instances.
+    """
+    usable = [agent for agent in candidates if free[agent.id]]
+    if not usable:
+        return None
+    run_id, name = key
+    instance = table.rows.runs[run_id].instance(name)
+    assert instance is not None
+    if instance.attempts:
+        tried = {attempt.agent: attempt.number for attempt in instance.attempts}
+        first = min(tried.get(agent.id, 0) for agent in usable)
+        usable = [agent for agent in usable if tried.get(agent.id, 0) == first]
+    most = max(free[agent.id] for agent in usable)
+    equal = [agent for agent in usable if free[agent.id] == most]
+    return equal[zlib.crc32("/".join(key).encode()) % len(equal)]

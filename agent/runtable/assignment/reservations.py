@@ -1,0 +1,109 @@
+"""The free slots of pools that are kept for the instance whose turn it is (docs/design/waiting.md).
+
+Without this, small instances take each slot as it becomes free, and one that needs several never finds enough.
+
+Each pool has its own turn, in the order of `fair_queue.py` among the instances that need the pool. Work outside the
+pool therefore cannot change it, and it stays with one instance while the pool drains. Others may take only the slots
+that this instance does not need. An instance has no turn while more free slots of the pool would not let it start: the
+pool is too small, no available agent fits, or another limit is reached.
+
+A replay or a test needs a slot of its share at the same time. It keeps that too, if it also has the turn in the share.
+No reservation holds that instance back, so two instances never wait for each other.
+
+Nothing is stored, and `apply` does not check reservations. The cost grows with the kinds of needs only.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container
+from typing import NamedTuple
+
+from agent.runtable.assignment.fair_queue import FairQueue
+from agent.runtable.assignment.placement import fits, takes
+from agent.runtable.assignment.pools import PoolCapacity, limits_of, share_of, slots_of
+from agent.runtable.indexes.ready_queue import InstanceKey, PoolKey, SchedulingKey
+from agent.runtable.table import Table
+
+
+class Reservation(NamedTuple):
+    """Slots that are kept for an instance. pool: may also be `ALL_REPLAYS` or `ALL_TESTS`."""
+
+    pool: PoolKey
+    slots: int
+    instance: InstanceKey
+
+
+class Reservations:
+    """The reservations of a table, while a step of the planner assigns instances.
+
+    Attributes:
+        queue: the instances that still wait.
+        capacity: the free slots, kept or not.
+    """
+
+    def __init__(self, table: Table, silent: Container[int] = frozenset()) -> None:
+        """Start from the current table, which is not changed. silent: nodes of agents that get no work."""
+        self.queue, self.capacity = FairQueue(table), PoolCapacity(table)
+        self._table, self._silent = table, silent
+        self._needs: dict[PoolKey, list[SchedulingKey]] = {}
+        for need in table.waiting.needs:
+            for key in limits_of(need):
+                self._needs.setdefault(key, []).append(need)
+        self._possible: dict[SchedulingKey, bool] = {}
+        self._turns: dict[PoolKey, SchedulingKey | None] = {}
+
+    def against(self, need: SchedulingKey) -> Reservation | None:
+        """Return the reservation that leaves too few slots for the next instance of a need, or None."""
+        share = share_of(need)
+        first = self._turn_in_share(share) if share is not None else None
+        if first == need:
+            return None
+        for key, slots in limits_of(need).items():
+            for keeper in (self._turn_in_pool(key), first):
+                kept = 0 if keeper is None or keeper == need else limits_of(keeper).get(key, 0)
+                if keeper is not None and kept and self.capacity.free(key) < kept + slots:
+                    return Reservation(key, kept, self.queue.head(keeper))
+        return None
+
+    def has_turn(self, need: SchedulingKey) -> bool:
+        """Return whether slots of the pool that a need names are kept for its next instance."""
+        return any(self._turn_in_pool(key) == need for key, _slots in need.pools)
+
+    def take(self, need: SchedulingKey) -> None:
+        """Record that the next instance of a need was assigned."""
+        self.capacity.take(need)
+        self.queue.served(need)
+        for key in limits_of(need):
+            self._turns.pop(key, None)
+
+    def _turn_in_pool(self, key: PoolKey) -> SchedulingKey | None:
+        """Return the need that keeps slots of a pool which its job names, or None."""
+        if slots_of(self._table, key) is None:
+            return None
+        if key not in self._turns:
+            first = self.queue.first_of(need for need in self._needs[key] if self._lacks_only(need, key))
+            self._turns[key] = first if first is not None and key in dict(first.pools) else None
+        return self._turns[key]
+
+    def _turn_in_share(self, key: PoolKey) -> SchedulingKey | None:
+        """Return the need that keeps a slot of a share because it keeps slots of its pool, or None."""
+        if key not in self._turns:
+            able = (need for need in self._needs[key] if self.has_turn(need) or self._lacks_only(need, key))
+            first = self.queue.first_of(able)
+            self._turns[key] = first if first is not None and self.has_turn(first) else None
+        return self._turns[key]
+
+    def _lacks_only(self, need: SchedulingKey, key: PoolKey) -> bool:
+        """Return whether enough free slots of one pool and a slot of an agent would let a need start."""
+        others = (self.capacity.free(other) >= slots for other, slots in limits_of(need).items() if other != key)
+        return all(others) and self._is_possible(need)
+
+    def _is_possible(self, need: SchedulingKey) -> bool:
+        """Return whether a need could start if nothing else ran."""
+        if need not in self._possible:
+            agents = (agent for agent in self._table.rows.agents.values() if agent.node not in self._silent)
+            placed = any(takes(agent) and agent.slots and fits(agent, need) for agent in agents)
+            self._possible[need] = placed and all(
+                slots <= (slots_of(self._table, key) or 0) for key, slots in need.pools
+            )
+        return self._possible[need]

@@ -1,0 +1,1 @@
+"""The handlers of commands about agents, jobs, new runs and the actions of operators."""

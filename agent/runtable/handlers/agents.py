@@ -1,0 +1,179 @@
+"""The commands about agents and leases: register, drain, lose, return, adopt work and remove.
+
+These are handlers of `apply.py`. Each takes the table and a command and returns a code: "ok", or why nothing was
+changed. Handlers that change runs also return their ids.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import asdict, replace
+
+from agent.runtable import commands as c
+from agent.runtable import levels
+from agent.runtable.assignment.placement import adopts
+from agent.runtable.handlers.catalog import record_change
+from agent.runtable.handlers.operator_commands import find
+from agent.runtable.rows.agent_rows import Agent, Leases, Removed
+from agent.runtable.rows.audit import differences
+from agent.runtable.rows.model import Attempt, Instance, InstanceState, Limits, Run, TableImage
+from agent.runtable.runs import lifecycle
+from agent.runtable.table import Table
+from agent.runtable.ticks import schedules
+
+Touched = tuple[str, tuple[str, ...]]  # code, ids of the changed runs
+
+
+def set_lease_terms(table: Table, cmd: c.SetLeaseTerms) -> str:
+    """Set the lease terms. The longest earlier terms also apply until every lease under them has expired."""
+    now_ms, old = table.rows.time_ms, table.rows.leases
+    before, until_ms = old.terms, now_ms + old.terms.loss_ms
+    if old.before is not None and now_ms < old.before_until_ms:
+        before = max(before, old.before, key=lambda terms: terms.loss_ms)
+        until_ms = max(until_ms, old.before_until_ms)
+    table.rows.leases = Leases(cmd.terms, before, until_ms)
+    changes = differences(asdict(old.terms), asdict(cmd.terms))
+    if changes:
+        record_change(table, cmd.by, f"leases: {changes}")
+    return "ok"
+
+
+def agent_up(table: Table, cmd: c.AgentUp) -> Touched:
+    """Register an agent, update its row, or let a lost agent return with the next epoch."""
+    rows, new = table.rows, cmd.agent
+    refusal = _refuse_up(rows, cmd)
+    if refusal is not None:
+        return refusal, ()
+    old = rows.agents.get(new.id)
+    returned = old is not None and old.lost
+    rows.agents[new.id] = Agent(
+        new.id,
+        old.epoch + returned if old is not None else 1,
+        new.address,
+        new.http,
+        new.slots,
+        new.executors,
+        new.version,
+        level=new.level,
+        node=new.node or (old.node if old is not None else 0),
+        labels=new.labels,
+        draining=old is not None and old.draining,
+        unfenceable=new.unfenceable,
+        adoptable=new.adoptable,
+    )
+    _raise_level(rows)
+    if not returned:
+        return "ok", ()
+    regained = _open_attempts(table, new.id)  # the attempts that were left open when it was lost
+    for run, instance, attempt in regained:
+        lifecycle.regain(table, run, instance, attempt)
+    return "ok", _ids(regained)
+
+
+def _refuse_up(rows: TableImage, cmd: c.AgentUp) -> str | None:
+    new, old = cmd.agent, rows.agents.get(cmd.agent.id)
+    if new.id in rows.removed or (new.node and any(agent.node == new.node for agent in rows.removed.values())):
+        return "removed_agent"
+    if new.node and any(agent.node == new.node and agent.id != new.id for agent in rows.agents.values()):
+        return "node_taken"
+    if new.level < rows.level:
+        return "older_level"
+    if old is None:
+        return "table_full" if len(rows.agents) >= rows.limits.agents_max else None  # P12
+    if new.node and old.node and new.node != old.node:
+        return "node_taken"
+    clean = cmd.clean and cmd.epoch in (0, old.epoch)
+    return "agent_lost" if old.lost and not clean else None
+
+
+def _raise_level(rows: TableImage) -> None:
+    """Raise the cluster's feature level to the highest that all agents understand."""
+    level = max(rows.level, min((agent.level for agent in rows.agents.values()), default=rows.level))
+    if rows.level < levels.SCHEDULES <= level and rows.limits.runs_max == Limits().runs_max:
+        rows.limits = replace(rows.limits, runs_max=schedules.RUNS_MAX)
+    rows.level = level
+
+
+def agent_lost(table: Table, cmd: c.AgentLost) -> Touched:
+    """Declare an agent lost, and handle each of its open attempts as its job wants."""
+    agent = table.rows.agents.get(cmd.agent)
+    if agent is None:
+        return "unknown_agent", ()
+    if agent.lost or agent.epoch != cmd.epoch:
+        return "stale", ()
+    agent.lost, agent.lost_at_ms = True, table.rows.time_ms
+    attempts = _open_attempts(table, agent.id)
+    for run, instance, attempt in attempts:
+        lifecycle.lose(table, run, instance, attempt)
+    return "ok", _ids(attempts)
+
+
+def adopt(table: Table, cmd: c.Adopt) -> str:
+    """Let another agent adopt an attempt. The attempt keeps its number, and thus its name: nothing is started (P3)."""
+    found = find(table, cmd.run_id, cmd.instance)
+    if isinstance(found, str):
+        return found
+    run, instance = found
+    agent, attempt = table.rows.agents.get(cmd.to), instance.last
+    if agent is None:
+        return "unknown_agent"
+    if attempt is None or (attempt.number, attempt.agent, attempt.epoch) != (cmd.number, cmd.agent, cmd.epoch):
+        return "stale"
+    can_adopt = agent.epoch == cmd.to_epoch and adopts(agent, instance.plan.executor, attempt.engine)
+    if instance.state is not InstanceState.UNKNOWN or not can_adopt:
+        return "stale"
+    table.hand_over(run, instance, agent)
+    lifecycle.regain(table, run, instance, attempt)
+    return "ok"
+
+
+def agent_draining(table: Table, cmd: c.AgentDraining) -> str:
+    """Start or stop draining an agent."""
+    agent = table.rows.agents.get(cmd.agent)
+    if agent is None:
+        return "unknown_agent"
+    agent.draining = cmd.on
+    record_change(table, cmd.by, f"{'drain' if cmd.on else 'stop draining'} agent/{agent.id}")
+    return "ok"
+
+
+def agent_removed(table: Table, cmd: c.AgentRemoved) -> str:
+    """Remove an agent. Its unknown instances wait for an operator or the run's time-out."""
+    rows = table.rows
+    agent = rows.agents.get(cmd.agent)
+    if agent is None:
+        return "unknown_agent"
+    if not agent.lost and table.assigned.get(agent.id):
+        return "agent_busy"
+    if not agent.lost and all(other.lost for other in rows.agents.values() if other is not agent):
+        return "last_agent"  # no agent would be left to end the accepted runs (P1)
+    del rows.agents[agent.id]
+    _raise_level(rows)
+    rows.removed[agent.id] = Removed(agent.node, rows.time_ms)
+    record_change(table, cmd.by, f"remove agent/{agent.id}")
+    while len(rows.removed) > rows.limits.removed_max:
+        del rows.removed[next(iter(rows.removed))]
+    return "ok"
+
+
+OpenAttempt = tuple[Run, Instance, Attempt]
+
+
+def attempts_to_stop(table: Table, agent: str) -> list[OpenAttempt]:
+    """Return the open attempts of an agent that it is to stop."""
+    return [attempt for attempt in _open_attempts(table, agent) if attempt[2].stop_wanted is not None]
+
+
+def _open_attempts(table: Table, agent: str) -> list[OpenAttempt]:
+    """Return the open attempts of an agent, sorted, as the index is a set and replicas must agree on the order."""
+    found = []
+    for run_id, name in sorted(table.assigned.get(agent, ())):
+        run = table.rows.runs[run_id]
+        instance = run.instance(name)
+        assert instance is not None
+        assert instance.open_attempt is not None
+        found.append((run, instance, instance.open_attempt))
+    return found
+
+
+def _ids(attempts: list[OpenAttempt]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(run.id for run, _instance, _attempt in attempts))

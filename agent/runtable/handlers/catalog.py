@@ -1,0 +1,249 @@
+"""The commands about the cluster and what users apply: limits, projects, plugins, jobs, secrets, tokens.
+
+These are handlers of `apply.py`. Each takes the table and a command and returns a code: "ok", or why nothing was
+changed.
+"""
+
+from __future__ import annotations
+
+from typing import Final, TypeVar
+
+from msgspec.structs import replace
+
+from agent.runtable import commands as c
+from agent.runtable.indexes.dependencies import circle, edges_of
+from agent.runtable.rows.audit import CHANGES_MAX, Audit, By, added, because, differences
+from agent.runtable.rows.base_row import FrozenRow, Row
+from agent.runtable.rows.catalog_rows import Namespace, PoolSize, Project, secret_key
+from agent.runtable.rows.model import Limits
+from agent.runtable.runs import lifecycle
+from agent.runtable.table import Table
+from agent.runtable.ticks import schedules
+from agent.util.text import listed
+
+LIMITS: Final = "limits: "  # prefix of the audit entries about limits
+TOKENS_MAX: Final = 256  # each is compared with the token of a request (P12)
+
+
+def record_change(table: Table, by: By, what: str) -> None:
+    """Record a change and who made it. Changes by the cluster itself are not recorded."""
+    if by.who:
+        entry = Audit(table.rows.time_ms, by.who, by.via, what, by.address)
+        table.rows.changes = added(table.rows.changes, entry, CHANGES_MAX)
+
+
+def found(table: Table, cmd: c.Found) -> str:
+    """Set the cluster's id, once."""
+    if table.rows.cluster:
+        return "exists"
+    table.rows.cluster, table.rows.generation = cmd.cluster, cmd.generation
+    return "ok"
+
+
+def set_limits(table: Table, cmd: c.SetLimits) -> str:
+    """Set limits, effective at once."""
+    rows, valid = table.rows, Limits.__struct_fields__
+    names = valid if cmd.only is None else cmd.only
+    if not set(names) <= set(valid):
+        return "invalid"
+    old, new = ({name: getattr(limits, name) for name in names} for limits in (rows.limits, cmd.limits))
+    changes = differences(old, new)
+    if changes:
+        rows.limits = replace(rows.limits, **new)
+        record_change(table, cmd.by, f"{LIMITS}{changes}")
+    return "ok"
+
+
+def put_project(table: Table, cmd: c.PutProject) -> str:
+    """Create or replace a project. Parts that are None stay."""
+    old = table.rows.projects.get(cmd.project, Project())
+    new = Project(
+        old.config if cmd.config is None else cmd.config,
+        old.variables if cmd.variables is None else cmd.variables,
+        old.presets if cmd.presets is None else cmd.presets,
+        {**old.namespaces, **(cmd.namespaces or {})},
+        old.pools if cmd.pools is None else cmd.pools,
+        old.sizes,
+        old.until_ms,
+        old.runs,
+    )
+    return _put(table, "project", table.rows.projects, {cmd.project: new}, cmd.by)
+
+
+def set_pool(table: Table, cmd: c.SetPool) -> str:
+    """Set the slots of a pool, effective at once, or let the project's config apply again."""
+    project = table.rows.projects.get(cmd.project)
+    if project is None:
+        return "unknown_project"
+    if cmd.slots is None:
+        if cmd.pool not in project.sizes:
+            return "unknown_pool"
+        del project.sizes[cmd.pool]
+        what = f"reset pool/{cmd.project}/{cmd.pool}"
+    else:
+        if cmd.pool not in project.sizes and table.bytes_used >= table.rows.limits.bytes_max:
+            return "table_full"
+        project.sizes[cmd.pool] = PoolSize(cmd.slots, table.rows.time_ms, cmd.by.who, cmd.why)
+        what = f"set pool/{cmd.project}/{cmd.pool} to {cmd.slots}"
+    table.size(f"project/{cmd.project}", project)
+    record_change(table, cmd.by, because(what, cmd.why))
+    return "ok"
+
+
+def put_plugins(table: Table, cmd: c.PutPlugins) -> str:
+    """Create or replace plugins."""
+    if cmd.project not in table.rows.projects:
+        return "unknown_project"
+    rows = table.rows.plugins.setdefault(cmd.project, {})
+    return _put(table, f"plugin/{cmd.project}", rows, cmd.plugins, cmd.by)
+
+
+def put_jobs(table: Table, cmd: c.PutJobs | c.ApplyJobs | c.PutScheduledJobs) -> str:
+    """Create or replace jobs. Missing namespaces are created. Only a command with `move` changes a job's namespace."""
+    project = table.rows.projects.get(cmd.project)
+    if project is None:
+        return "unknown_project"
+    jobs = table.rows.jobs.setdefault(cmd.project, {})
+    scheduled = cmd if isinstance(cmd, c.PutScheduledJobs) else None
+    before = {name: jobs.get(name) for name in cmd.jobs}
+    for name, job in cmd.jobs.items():
+        old = before[name]
+        if old is not None and old.namespace != job.namespace and not (scheduled and scheduled.move):
+            return "exists"
+    new = {(cmd.project, name): job for name, job in cmd.jobs.items()}
+    if circle(edges_of(table.rows.jobs, new), new) is not None:
+        return "dependency_circle"
+    if scheduled is not None:
+        if scheduled.schedules.keys() != cmd.jobs.keys():
+            return "invalid"
+        refusal = schedules.refuse_terms(table, cmd.project, scheduled.schedules)
+        if refusal is not None:
+            return refusal
+    code = _put(table, f"job/{cmd.project}", jobs, cmd.jobs, cmd.by)
+    if code == "ok":
+        for job in cmd.jobs.values():
+            project.namespaces.setdefault(job.namespace, Namespace())
+        table.size(f"project/{cmd.project}", project)
+        resources = {} if isinstance(cmd, c.PutJobs) else cmd.resources
+        for name in cmd.jobs:
+            table.put_resources(cmd.project, name, resources.get(name))
+            if scheduled is not None and not project.until_ms:
+                terms = scheduled.schedules[name]
+                schedules.apply_terms(table, cmd.project, name, before[name], terms, external=scheduled.external)
+    return code
+
+
+RowT = TypeVar("RowT", bound=Row | FrozenRow)
+
+
+def _put(table: Table, prefix: str, rows: dict[str, RowT], new: dict[str, RowT], by: By) -> str:
+    """Put all rows or none: a full table refuses them (P12)."""
+    if table.bytes_used >= table.rows.limits.bytes_max:
+        return "table_full"
+    for name, row in new.items():
+        rows[name] = row
+        table.size(f"{prefix}/{name}", row)
+    record_change(table, by, f"put {prefix}/{listed(new)}")
+    return "ok"
+
+
+def delete_job(table: Table, cmd: c.DeleteJob) -> str:
+    """Delete a job. Its runs stay."""
+    jobs = table.rows.jobs.get(cmd.project, {})
+    job = jobs.get(cmd.job)
+    if job is None or job.namespace != cmd.namespace:
+        return "unknown_job"
+    del jobs[cmd.job]
+    schedules.deleted(table, cmd.project, cmd.job, job)
+    table.size(f"job/{cmd.project}/{cmd.job}", None)
+    table.put_resources(cmd.project, cmd.job, None)
+    record_change(table, cmd.by, f"delete job/{cmd.project}/{cmd.job}")
+    return "ok"
+
+
+def rename_job(table: Table, cmd: c.RenameJob) -> str:
+    """Give a job another name, with its schedule. Jobs that depend on the old name must be applied again."""
+    jobs = table.rows.jobs.get(cmd.project, {})
+    if cmd.job not in jobs:
+        return "unknown_job"
+    if cmd.name in jobs:
+        return "exists"
+    del jobs[cmd.job]
+    table.size(f"job/{cmd.project}/{cmd.job}", None)
+    table.put_resources(cmd.project, cmd.job, None)
+    jobs[cmd.name] = cmd.row
+    table.size(f"job/{cmd.project}/{cmd.name}", cmd.row)
+    table.put_resources(cmd.project, cmd.name, cmd.resources)
+    schedules.renamed(table, cmd)
+    record_change(table, cmd.by, f"rename job/{cmd.project}/{cmd.job} to {cmd.name}")
+    return "ok"
+
+
+def enable_schedules(table: Table, cmd: c.EnableSchedules) -> str:
+    """Let the schedules of jobs run."""
+    code = schedules.enable(table, cmd)
+    if code == "ok":
+        record_change(table, cmd.by, f"enable job/{cmd.project}/{listed(cmd.jobs)}")
+    return code
+
+
+def disable_schedules(table: Table, cmd: c.DisableSchedules) -> str:
+    """Stop the schedules of jobs."""
+    code = schedules.disable(table, cmd)
+    if code == "ok":
+        record_change(table, cmd.by, f"disable job/{cmd.project}/{listed(cmd.jobs)}: {cmd.reason}")
+    return code
+
+
+def put_secret(table: Table, cmd: c.PutSecret) -> tuple[str, tuple[str, ...]]:
+    """Create or replace a secret. Also return the runs that can continue with it."""
+    if cmd.project not in table.rows.projects:
+        return "unknown_project", ()
+    key = secret_key(cmd.project, cmd.namespace, cmd.name)
+    code = _put(table, "secret", table.rows.secrets, {key: cmd.secret}, cmd.by)
+    return code, lifecycle.unblock(table, cmd.project, cmd.namespace) if code == "ok" else ()
+
+
+def reseal_secret(table: Table, cmd: c.ResealSecret) -> tuple[str, tuple[str, ...]]:
+    """Replace a secret's ciphertext, unless it was set or deleted meanwhile. Also return the runs that can continue."""
+    secret = table.rows.secrets.get(cmd.key)
+    if secret is None or secret.ciphertext != cmd.before:
+        return "stale", ()
+    table.rows.secrets[cmd.key] = replace(secret, ciphertext=cmd.after)
+    table.size(f"secret/{cmd.key}", table.rows.secrets[cmd.key])
+    project, namespace, _name = cmd.key.split("/", 2)
+    return "ok", lifecycle.unblock(table, project, namespace)
+
+
+def delete_secret(table: Table, cmd: c.DeleteSecret) -> str:
+    """Delete a secret."""
+    key = secret_key(cmd.project, cmd.namespace, cmd.name)
+    if key not in table.rows.secrets:
+        return "unknown_secret"
+    del table.rows.secrets[key]
+    table.size(f"secret/{key}", None)
+    record_change(table, cmd.by, f"delete secret/{key}")
+    return "ok"
+
+
+def put_token(table: Table, cmd: c.PutToken) -> str:
+    """Add a token, even to a full table: the cluster's operator must be able to send requests."""
+    tokens = table.rows.tokens
+    if cmd.name in tokens:
+        return "exists"
+    if len(tokens) >= TOKENS_MAX:
+        return "too_many_tokens"
+    tokens[cmd.name] = cmd.token
+    table.size(f"token/{cmd.name}", cmd.token)
+    record_change(table, cmd.by, f"put token/{cmd.name}, {cmd.token.role}")
+    return "ok"
+
+
+def delete_token(table: Table, cmd: c.DeleteToken) -> str:
+    """Delete a token."""
+    if cmd.name not in table.rows.tokens:
+        return "unknown_token"
+    del table.rows.tokens[cmd.name]
+    table.size(f"token/{cmd.name}", None)
+    record_change(table, cmd.by, f"delete token/{cmd.name}")
+    return "ok"

@@ -1,0 +1,65 @@
+"""Runs of other schedulers, which are imported so that jobs here can depend on them.
+
+An imported run is final from the start, has origin `external` and no instances. It takes no room among the unfinished
+runs, is in history and mirror like any other, and stands for its tick. Of several reports of a tick the newest counts.
+One with the same state as the newest is a repetition.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from agent.runtable import commands as c
+from agent.runtable.rows.model import Audit, Origin, Run, RunState, tick_key
+from agent.runtable.runs.lifecycle import FinishedRun, record
+from agent.runtable.table import Table
+
+REPORTED: Final = frozenset({RunState.SUCCESS, RunState.FAILED, RunState.SKIPPED})
+Imported = tuple[str, str, tuple[FinishedRun, ...]]
+
+
+def import_run(table: Table, cmd: c.ImportRun) -> Imported:
+    """Record a report. Return a code, the id of the run that stands for the tick, and the record if it is new."""
+    rows = table.rows
+    tick = tick_key(cmd.project, cmd.job, cmd.scheduled_at_ms, Origin.EXTERNAL)
+    code = _refuse(table, cmd)
+    if code is not None:
+        return code, cmd.run_id, ()
+    run_id = rows.ticks.get(tick, "")
+    row = rows.finished.get(run_id)
+    if row is not None and row.state is cmd.state:
+        return "duplicate", run_id, ()
+    if cmd.run_id in rows.runs or cmd.run_id in rows.finished:
+        return "exists", cmd.run_id, ()
+    rows.ticks[tick] = cmd.run_id
+    return "ok", cmd.run_id, (record(table, _run(rows.time_ms, cmd)),)
+
+
+def _refuse(table: Table, cmd: c.ImportRun) -> str | None:
+    rows = table.rows
+    if cmd.project not in rows.projects:
+        return "unknown_project"
+    is_test = rows.projects[cmd.project].until_ms > 0
+    return "invalid" if cmd.state not in REPORTED or not cmd.run_id or is_test else None
+
+
+def _run(now_ms: int, cmd: c.ImportRun) -> Run:
+    return Run(
+        id=cmd.run_id,
+        project=cmd.project,
+        namespace=cmd.namespace,
+        job=cmd.job,
+        scheduled_at_ms=cmd.scheduled_at_ms,
+        origin=Origin.EXTERNAL,
+        requested_by=cmd.who,
+        via=cmd.via,
+        bundle="",
+        created_at_ms=now_ms,
+        deadline_ms=now_ms,
+        timeout_ms=0,
+        queue_timeout_ms=0,
+        instances=[],
+        state=cmd.state,
+        finished_at_ms=now_ms,
+        audit=[Audit(now_ms, cmd.who, cmd.via, f"import {cmd.state}", cmd.address)],
+    )

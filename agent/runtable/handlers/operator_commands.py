@@ -1,0 +1,328 @@
+"""The commands of operators about runs: cancel, mark, clear and note.
+
+Each takes the table and a command and returns a code.
+
+Handlers that change several runs also return their ids.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from msgspec.structs import replace
+
+from agent.runtable import commands as c
+from agent.runtable import levels
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
+from agent.runtable.notify import notifications
+from agent.runtable.rows.audit import AUDIT_MAX, MARK_ENDED, because
+from agent.runtable.rows.model import (
+    RUN_FINAL,
+    Audit,
+    Instance,
+    InstanceKind,
+    InstanceState,
+    Origin,
+    Reason,
+    Run,
+    RunState,
+    tick_key,
+)
+from agent.runtable.runs import concurrency, gates, items, lifecycle, past, replays
+from agent.runtable.runs.lifecycle import FinishedRun
+from agent.runtable.table import Table, unpack_run
+from agent.runtable.ticks.tick_runs import newer_run
+
+ASSUMED: Final = ", assumed stopped"  # marks a command in the audit
+MARKS: Final = frozenset({InstanceState.SUCCESS, InstanceState.FAILED})
+
+Operation = c.CancelRun | c.CancelPipeline | c.ClearRun | c.ClearRuns | c.MarkInstance | c.MarkRun
+Touched = tuple[str, tuple[str, ...]]  # code, ids of the changed runs
+
+
+def cancel(table: Table, cmd: c.CancelRun) -> str:
+    """End a run early."""
+    run = table.rows.runs.get(cmd.run_id)
+    if run is None:
+        return "run_final" if cmd.run_id in table.rows.finished else "unknown_run"
+    if _is_out_of_reach(run) and not cmd.assume_stopped:
+        return "not_proven_stopped"
+    _cancel(table, run, cmd)
+    return "ok"
+
+
+def cancel_pipeline(table: Table, cmd: c.CancelPipeline) -> Touched:
+    """End all unfinished runs of a pipeline."""
+    rows = table.rows
+    run_ids = table.pipelines.get(cmd.pipeline)
+    if run_ids is None:
+        return "unknown_pipeline", ()
+    runs = [rows.runs[run_id] for run_id in sorted(run_ids) if run_id in rows.runs]
+    if not runs:
+        return "pipeline_final", ()
+    if any(map(_is_out_of_reach, runs)) and not cmd.assume_stopped:
+        return "not_proven_stopped", ()
+    for run in runs:
+        _cancel(table, run, cmd)
+    return "ok", tuple(run.id for run in runs)
+
+
+def _is_out_of_reach(run: Run) -> bool:
+    return any(instance.out_of_reach for instance in run.instances)
+
+
+def _assumed(instances: Iterable[Instance], cmd: Operation) -> bool:
+    """Return whether the command relies on the operator's statement that work has ended."""
+    return cmd.assume_stopped and any(instance.state is InstanceState.UNKNOWN for instance in instances)
+
+
+def _cancel(table: Table, run: Run, cmd: c.CancelRun | c.CancelPipeline) -> None:
+    assumed = _assumed(run.instances, cmd)
+    more = cmd.teardown and run.teardown_until_ms != 0
+    if assumed or more or run.cancelled_by is None:
+        run.cancelled_by = run.cancelled_by or cmd.who  # the first one; the audit has them all
+        what = "cancel, with its teardown" if cmd.teardown else "cancel"
+        _audit(table, run, cmd, because(f"{what}{ASSUMED if assumed else ''}", cmd.why))
+        lifecycle.end_early(table, run, Reason.CANCELLED, teardown=cmd.teardown, close_lost=assumed)
+
+
+def mark(table: Table, cmd: c.MarkInstance) -> str:
+    """Set the result of unfinished instances by hand. Running work is stopped first."""
+    found = _to_mark(table, cmd)
+    if isinstance(found, str):
+        return found
+    run, chosen = found
+    if cmd.state not in MARKS:
+        return "invalid"
+    if run.ending:
+        return "run_ending"
+    chosen = [instance for instance in chosen if not instance.final]
+    if not chosen:
+        return "instance_final"
+    if any(instance.out_of_reach for instance in chosen) and not cmd.assume_stopped:
+        return "not_proven_stopped"
+    assumed = _assumed(chosen, cmd)
+    what = f"mark {cmd.instance or 'all unfinished'} {cmd.state}{ASSUMED if assumed else ''}"
+    _audit(table, run, cmd, because(what, cmd.why))
+    for instance in chosen:
+        if instance.runs_items:
+            instance.mark = cmd.state
+        elif instance.open_attempt is None:
+            lifecycle.set_state(table, run, instance, cmd.state, Reason.MARKED)
+        else:
+            instance.mark = cmd.state
+            lifecycle.stop(table, run, (instance,), Reason.MARKED, close_lost=assumed)
+    return "ok"
+
+
+def _to_mark(table: Table, cmd: c.MarkInstance) -> tuple[Run, list[Instance]] | str:
+    run = table.rows.runs.get(cmd.run_id)
+    if run is not None and not cmd.instance:
+        return run, run.instances
+    found = find(table, cmd.run_id, cmd.instance)
+    return found if isinstance(found, str) else (found[0], [found[1], *found[0].items_of(found[1])])
+
+
+def mark_run(table: Table, cmd: c.MarkRun) -> tuple[str, str, tuple[FinishedRun, ...]]:
+    """Make an ended run successful. Return a code, its id, and its new record.
+
+    The task and everything that did not succeed become successful. What waits for the run goes on.
+    """
+    run = _ended_run(table, cmd.run_id, cmd.record, cmd.ended_index)
+    if isinstance(run, str):
+        return run, cmd.run_id, ()
+    code = _refuse_mark(run, cmd)
+    if code is not None:
+        return code, run.id, ()
+    assumed = any(instance.unproven for instance in run.instances)
+    _audit(table, run, cmd, f"{MARK_ENDED}{cmd.why}{ASSUMED if assumed else ''}")
+    _take_back(table, run)
+    for instance in run.instances:
+        skipped_task = instance.state is InstanceState.SKIPPED and instance.plan.kind is InstanceKind.TASK
+        if (instance.state in lifecycle.BAD or skipped_task) and not instance.dropped:
+            lifecycle.set_state(table, run, instance, InstanceState.SUCCESS, Reason.MARKED)
+    run.state, run.reason, run.cancelled_by, run.displaced = RunState.SUCCESS, Reason.MARKED, None, False
+    notifications.ended(table, run, f"marked by {cmd.who}: {cmd.why}")
+    return "ok", run.id, (lifecycle.record(table, run),)
+
+
+def _refuse_mark(run: Run, cmd: c.MarkRun) -> str | None:
+    if run.state is RunState.SUCCESS:
+        return "run_final"
+    if run.origin is Origin.EXTERNAL or not cmd.why:
+        return "invalid"
+    unproven = any(instance.unproven for instance in run.instances)
+    return "not_proven_stopped" if unproven and not cmd.assume_stopped else None
+
+
+def note(table: Table, cmd: c.NoteRun) -> tuple[str, str, tuple[FinishedRun, ...]]:
+    """Add a note to the audit log of a run. Return a code, its id, and its new record if it has ended."""
+    live = table.rows.runs.get(cmd.run_id)
+    run = live or _run_in(table, cmd.run_id, cmd.record, cmd.ended_index)
+    if isinstance(run, str):
+        return run, cmd.run_id, ()
+    if len(run.audit) >= AUDIT_MAX:
+        return "too_many_notes", run.id, ()
+    if table.bytes_used >= table.rows.limits.bytes_max:
+        return "table_full", run.id, ()
+    _audit(table, run, cmd, because("note", cmd.note))
+    if live is None:
+        return "ok", run.id, (lifecycle.record_note(table, run),)
+    table.size(f"run/{run.id}", run)
+    return "ok", run.id, ()
+
+
+def clear(table: Table, cmd: c.ClearRun) -> Touched:
+    """Make instances of a run pending again, whether or not the run has ended."""
+    run = table.rows.runs.get(cmd.run_id)
+    if run is None:
+        return clear_runs(
+            table,
+            c.ClearRuns(
+                cmd.time_ms,
+                (c.ClearedRun(cmd.run_id, cmd.instances, cmd.record, cmd.ended_index),),
+                cmd.who,
+                cmd.via,
+                cmd.what,
+                cmd.assume_stopped,
+                cmd.address,
+                cmd.known,
+                cmd.why,
+            ),
+        )
+    code = _refuse_clear(run, cmd.instances, cmd)
+    if code is not None:
+        return code, ()
+    if run.ending:
+        return "run_ending", ()
+    if not all(instance.final for instance in run.instances if instance.plan.name in cmd.instances):
+        return "not_final", ()
+    _clear_instances(table, run, cmd.instances, cmd)
+    return "ok", (run.id,)
+
+
+def clear_runs(table: Table, cmd: c.ClearRuns) -> Touched:
+    """Bring finished runs back. The command carries their records, because the table only kept small rows (P4)."""
+    rows = table.rows
+    ids = tuple(cleared.run_id for cleared in cmd.runs)
+    if not ids or len(set(ids)) < len(ids):
+        return "invalid", ()
+    found: list[Run] = []
+    for cleared in cmd.runs:
+        run = _recorded(table, cleared, cmd)
+        if isinstance(run, str):
+            return run, ()
+        found.append(run)
+    if len(rows.runs) + len(found) > rows.limits.runs_max or table.bytes_used >= rows.limits.bytes_max:
+        return "table_full", ()
+    if any(concurrency.queue_is_full(table, run, returns=True) for run in found):
+        return "line_full", ()
+    for known in cmd.known:
+        if known.row.state in RUN_FINAL and known.run_id not in {*rows.runs, *rows.finished}:
+            table.add_finished(known.run_id, replace(known.row, finished_at_ms=rows.time_ms))  # kept as if it ended now
+    for cleared, run in zip(cmd.runs, found, strict=True):
+        _bring_back(table, run, ids)
+        _clear_instances(table, run, cleared.instances, cmd)
+    return "ok", (*ids, *gates.close_again(table, found), *past.close_again(table, found))
+
+
+def _recorded(table: Table, cleared: c.ClearedRun, cmd: c.ClearRuns) -> Run | str:
+    """Return the finished run in a record, or why it cannot be cleared."""
+    run = _ended_run(table, cleared.run_id, cleared.record, cleared.ended_index)
+    return run if isinstance(run, str) else _refuse_clear(run, cleared.instances, cmd) or run
+
+
+def _ended_run(table: Table, run_id: str, record: bytes, ended_index: int) -> Run | str:
+    """Return the finished run in a record, or why an operator cannot change it."""
+    run = _run_in(table, run_id, record, ended_index)
+    return "run_replaced" if isinstance(run, Run) and successor(table, run) is not None else run
+
+
+def _run_in(table: Table, run_id: str, record: bytes, ended_index: int) -> Run | str:
+    """Return the finished run in a record, or a code if that is not its last one.
+
+    The small row says which record is the last. If the table has forgotten it, the histories have had the last one for
+    long.
+    """
+    row, run = table.rows.finished.get(run_id), unpack_run(record)
+    if run_id in table.rows.runs:
+        return "stale"
+    if run is None or run.id != run_id or not run.final:
+        return "unknown_run" if row is None else "stale"
+    return "stale" if row is not None and row.index != ended_index else run
+
+
+def successor(table: Table, run: Run) -> str | None:
+    """Return the run that has taken the place of an ended run, or None.
+
+    The earlier run cannot be changed any more: it would write the results of its old spec over those of the newer one.
+    """
+    if table.rows.level >= levels.NEVER_TWICE and run.final:
+        row, tick = table.rows.finished.get(run.id), (run.project, run.job, run.scheduled_at_ms)
+        newer = newer_run(table, run.id, *tick) if run.origin in TICK_ORIGINS else None
+        if newer is not None:
+            return newer
+        if row is not None and row.replaced_by:
+            return row.replaced_by
+    if run.origin is not Origin.SCHEDULE:
+        return None
+    newest = table.rows.ticks.get(tick_key(run.project, run.job, run.scheduled_at_ms, run.origin), run.id)
+    return None if newest == run.id else newest
+
+
+def _take_back(table: Table, run: Run) -> None:
+    """Undo what the end of a run has changed in the table. Its state is still the final one."""
+    replays.run_returns(table, run)
+    table.rows.finished.pop(run.id, None)
+    if run.origin is Origin.SCHEDULE:
+        table.rows.ticks.setdefault(tick_key(run.project, run.job, run.scheduled_at_ms, run.origin), run.id)
+
+
+def _bring_back(table: Table, run: Run, beside: Collection[str]) -> None:
+    _take_back(table, run)
+    run.reason, run.cancelled_by, run.teardown_until_ms = None, None, None
+    run.started_at_ms, run.finished_at_ms = None, None  # durations count from now on, without the time between
+    run.start_within_ms, run.displaced = None, False  # the operator wants it although it is late
+    notifications.reopened(run)
+    gates.wait_again(run, table.rows.time_ms, beside)
+    concurrency.bring_back(table, run)
+
+
+def _refuse_clear(run: Run, names: Collection[str], cmd: c.ClearRun | c.ClearRuns) -> str | None:
+    chosen = [run.instance(name) for name in names]
+    if not chosen or any(instance is None or instance.dropped for instance in chosen):
+        return "unknown_instance"
+    tasks = {instance.plan.item_of for instance in chosen if instance is not None and instance.plan.item_of}
+    if any(task.final and task.plan.name not in names for task in run.instances if task.plan.name in tasks):
+        return "invalid"  # nothing would start an item whose task has ended
+    unproven = any(instance is not None and instance.unproven for instance in chosen)
+    return "not_proven_stopped" if unproven and not cmd.assume_stopped else None
+
+
+def _clear_instances(table: Table, run: Run, names: Collection[str], cmd: c.ClearRun | c.ClearRuns) -> None:
+    chosen = [instance for instance in run.instances if instance.plan.name in names]
+    assumed = any(instance.unproven for instance in chosen)
+    _audit(table, run, cmd, because(f"{cmd.what} {' '.join(names)}{ASSUMED if assumed else ''}", cmd.why))
+    notifications.cleared(run, names)
+    if table.rows.level >= levels.ITEMS:
+        items.cleared(run, chosen)
+    for instance in chosen:
+        instance.clears = instance.number
+        instance.mark = None
+        instance.until_ms = 0
+        instance.items_began_ms = None
+        lifecycle.set_state(table, run, instance, InstanceState.PENDING)
+
+
+def find(table: Table, run_id: str, name: str) -> tuple[Run, Instance] | str:
+    """Return an instance of an unfinished run, or why there is none."""
+    run = table.rows.runs.get(run_id)
+    if run is None:
+        return "run_final" if run_id in table.rows.finished else "unknown_run"
+    instance = run.instance(name)
+    return "unknown_instance" if instance is None else (run, instance)
+
+
+def _audit(table: Table, run: Run, cmd: Operation | c.NoteRun, what: str) -> None:
+    run.audit.append(Audit(table.rows.time_ms, cmd.who, cmd.via, what, cmd.address))

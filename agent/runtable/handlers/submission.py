@@ -1,0 +1,266 @@
+"""The commands that submit runs and pipelines: each is accepted, recognised as a repetition, or refused."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from msgspec.structs import replace
+
+from agent.runtable import commands as c
+from agent.runtable import levels
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
+from agent.runtable.notify import notifications, tick_notifications
+from agent.runtable.rows.audit import because
+from agent.runtable.rows.model import RUN_FINAL, Audit, Instance, Origin, Run, tick_key
+from agent.runtable.rows.schedule_rows import Missed, MissedReason
+from agent.runtable.runs import concurrency, gates, past, replays, requests
+from agent.runtable.runs.plan_validation import well_formed
+from agent.runtable.table import DERIVED_TICK_ORIGINS, Table
+from agent.runtable.ticks import schedule_ticks, schedules
+from agent.runtable.ticks.replay_ticks import GOOD
+from agent.runtable.ticks.tick_runs import tick_run
+
+PIPELINE_RUNS_MAX: Final = 200  # P12
+ALARMS_MAX: Final = 20  # runs whose incidents one success resolves (P12)
+SCHEDULED_PERCENT: Final = 90  # of all runs that fit; schedules leave the rest to people (P12)
+
+Submitted = tuple[str, str, tuple[str, ...]]  # code, the run or pipeline to return, ids of the changed runs
+
+
+def submit(table: Table, cmd: c.SubmitRun | c.SubmitPipeline | c.RepeatRun) -> Submitted:
+    """Accept a submission, return the result of the same earlier request (P2), or refuse it."""
+    if isinstance(cmd, c.RepeatRun):
+        return _repeat(table, cmd)
+    new_id = cmd.run_id if isinstance(cmd, c.SubmitRun) else cmd.pipeline
+    earlier = requests.earlier_result(table, cmd)
+    if earlier is not None:
+        return *earlier, ()
+    code, result_id, changed = _run(table, cmd) if isinstance(cmd, c.SubmitRun) else _pipeline(table, cmd)
+    if code is not None:
+        return code, result_id, ()
+    requests.remember(table, cmd, new_id)
+    return "ok", new_id, changed
+
+
+def _repeat(table: Table, cmd: c.RepeatRun) -> Submitted:
+    """Accept a run that takes the place of an ended one.
+
+    Runs that have not begun, and were allowed to by the ended one, wait for the new one.
+    """
+    rows, run = table.rows, cmd.run
+    earlier = requests.earlier_result(table, run)
+    if earlier is not None:
+        return *earlier, ()
+    code = _refuse_repetition(table, cmd) or _refuse(table, run) or _refuse_room(table, run, 1)
+    new = _new_run(table, run, run, run.origin)
+    if code is None and concurrency.queue_is_full(table, new):
+        code = "line_full"
+    if code is not None:
+        return code, run.run_id, ()
+    row = rows.finished.get(cmd.repeats)
+    if row is not None:
+        replays.run_replaced(table, cmd.repeats, row)
+        if rows.level >= levels.NEVER_TWICE:
+            rows.finished[cmd.repeats] = replace(row, replaced_by=run.run_id)
+    if run.origin is Origin.SCHEDULE or (run.origin is Origin.REPLAY and row is not None):
+        rows.ticks[_tick_of(run)] = run.run_id  # a replay still counts a run that the table has forgotten
+    new.repeats, new.alarms = cmd.repeats, cmd.alarms[-ALARMS_MAX:]
+    what = f"retry {cmd.repeats} with the job as it is applied now{', assumed stopped' if cmd.assume_stopped else ''}"
+    new.audit.append(Audit(rows.time_ms, run.requested_by, run.via, because(what, cmd.why), cmd.address))
+    requests.remember(table, run, run.run_id)
+    touched = concurrency.accept(table, new)
+    return "ok", run.run_id, (*touched, *gates.close_again(table, [new]), *past.close_again(table, [new]))
+
+
+def _tick_of(run: c.SubmitRun) -> str:
+    return tick_key(run.project, run.job, run.scheduled_at_ms, run.replay or run.origin)
+
+
+def _refuse_repetition(table: Table, cmd: c.RepeatRun) -> str | None:
+    """Return why a run cannot take the place of the ended one, or None."""
+    rows, run = table.rows, cmd.run
+    if run.origin in {Origin.EXTERNAL, Origin.PIPELINE}:
+        return "invalid"
+    row = rows.finished.get(cmd.repeats)
+    if cmd.repeats in rows.runs or (row is not None and row.index != cmd.ended_index):
+        return "stale"
+    place = (run.project, run.job, run.scheduled_at_ms, run.origin, run.replay)
+    if row is not None and (row.project, row.job, row.scheduled_at_ms, row.origin, row.replay) != place:
+        return "invalid"
+    if run.origin in DERIVED_TICK_ORIGINS:
+        return None if rows.ticks.get(_tick_of(run), cmd.repeats) == cmd.repeats else "run_replaced"
+    return "run_replaced" if any(other.repeats == cmd.repeats for other in rows.runs.values()) else None
+
+
+Decision = tuple[str | None, str, tuple[str, ...]]  # as `Submitted`; code None = accepted
+
+
+def _run(table: Table, cmd: c.SubmitRun, ticks: c.ScheduleTicks | None = None) -> Decision:
+    """Accept a run or refuse it. ticks: the decision by which a schedule creates it."""
+    rows = table.rows
+    tick = tick_key(cmd.project, cmd.job, cmd.scheduled_at_ms, cmd.replay or cmd.origin)
+    if cmd.origin in DERIVED_TICK_ORIGINS and tick in rows.ticks:
+        return "duplicate", rows.ticks[tick], ()
+    if not (ticks is not None and ticks.follows) and schedule_ticks.is_passed(rows, cmd):
+        return "tick_passed", cmd.run_id, ()
+    if cmd.origin is Origin.EXTERNAL:  # `ImportRun` is the command for these
+        return "invalid", cmd.run_id, ()
+    code = _refuse(table, cmd) or _refuse_room(table, cmd, 1)
+    run = _new_run(table, cmd, cmd, cmd.origin)
+    if ticks is not None:
+        run.catching_up, run.start_within_ms = ticks.catching_up, ticks.start_within_ms
+        run.overtaken = ticks.behind and not ticks.follows  # ticks that follow others come in the order of success
+        run.missed = tick_notifications.notified(table, run)
+    if code is None and concurrency.queue_is_full(table, run):
+        code = "line_full"
+    if code is not None:
+        return code, cmd.run_id, ()
+    if cmd.origin in DERIVED_TICK_ORIGINS:
+        rows.ticks[tick] = cmd.run_id
+    touched = concurrency.accept(table, run)
+    schedule_ticks.passed(table, cmd)
+    return None, cmd.run_id, tuple(touched)
+
+
+def decide_ticks(table: Table, cmd: c.ScheduleTicks) -> Submitted:
+    """Apply a decision of the leader about the next ticks of a schedule."""
+    rows = table.rows
+    code = schedules.refuse(table, cmd)
+    if code is not None:
+        return code, "", ()
+    if cmd.run is None or not cmd.gives:
+        schedules.settle(table, cmd, cmd.missed)
+        return "ok", "", ()
+    done = _done_elsewhere(table, cmd)
+    if done is not None:
+        schedules.settle(table, cmd, (*cmd.missed, done))
+        return "ok", "", ()
+    run = cmd.run
+    if (run.project, run.job, run.scheduled_at_ms, run.origin) != (
+        cmd.project,
+        cmd.job,
+        cmd.through_ms,
+        Origin.SCHEDULE,
+    ):
+        return "invalid", run.run_id, ()
+    if not cmd.follows and schedule_ticks.is_passed(
+        rows, run
+    ):  # it is later than the mark, so it may have run before a restore
+        schedules.skip_uncertain(table, schedules.key_of(cmd.project, cmd.job))
+        return "ok", "", ()
+    if room_for_schedules(table) <= 0:
+        return "table_full", run.run_id, ()
+    code, run_id, touched = _run(table, run, cmd)
+    if code is not None:
+        return code, run_id, ()
+    schedules.settle(table, cmd, cmd.missed)
+    return "ok", run_id, touched
+
+
+def room_for_schedules(table: Table) -> int:
+    """Return how many more runs schedules may create now."""
+    rows = table.rows
+    if table.bytes_used >= rows.limits.bytes_max * SCHEDULED_PERCENT // 100:
+        return 0
+    return max(0, rows.limits.runs_max * SCHEDULED_PERCENT // 100 - len(rows.runs))
+
+
+def _done_elsewhere(table: Table, cmd: c.ScheduleTicks) -> Missed | None:
+    """Return why a tick needs no run: a replay runs it or has, or another scheduler has."""
+    last = tick_run(table, cmd.project, cmd.job, cmd.through_ms)
+    if last is None or last[1] in RUN_FINAL - GOOD:
+        return None
+    run_id, _state = last
+    row = table.rows.runs.get(run_id) or table.rows.finished[run_id]
+    reason = MissedReason.IMPORTED if row.origin is Origin.EXTERNAL else MissedReason.REPLAYED
+    return Missed(cmd.through_ms, cmd.through_ms, 1, reason, run_id)
+
+
+def _pipeline(table: Table, cmd: c.SubmitPipeline) -> Decision:
+    code = _refuse_pipeline(table, cmd)
+    runs = [_new_run(table, cmd, run, Origin.PIPELINE, cmd.pipeline) for run in cmd.runs]
+    if code is None and any(concurrency.queue_is_full(table, run) for run in runs):
+        code = "line_full"
+    if code is not None:
+        return code, cmd.pipeline, ()
+    touched = [concurrency.accept(table, run) for run in runs]
+    return None, cmd.pipeline, tuple(run_id for ids in touched for run_id in ids)
+
+
+def _refuse_pipeline(table: Table, cmd: c.SubmitPipeline) -> str | None:
+    if cmd.pipeline in table.pipelines:
+        return "exists"
+    if not cmd.pipeline or not 1 <= len(cmd.runs) <= PIPELINE_RUNS_MAX:
+        return "invalid"
+    earlier: set[str] = set()
+    for run in cmd.runs:
+        code = _refuse(table, run, earlier)
+        if code is not None:
+            return code
+        earlier.add(run.run_id)
+    return _refuse_room(table, cmd, len(cmd.runs))
+
+
+def _refuse(table: Table, run: c.SubmitRun | c.PipelineRun, beside: Collection[str] = ()) -> str | None:
+    """Return why this run must be refused, or None. beside: ids of earlier runs of the same command."""
+    rows = table.rows
+    if run.run_id in rows.runs or run.run_id in rows.finished or run.run_id in beside:
+        return "exists"
+    if run.project not in rows.projects:
+        return "unknown_project"
+    if isinstance(run, c.SubmitRun) and run.origin in TICK_ORIGINS and _is_test(table, run.project):
+        return "invalid"
+    if not notifications.well_formed(run.instances, run.wants):
+        return "invalid"
+    if not well_formed(run.instances) or min(run.timeout_ms, run.queue_timeout_ms) <= 0:
+        return "invalid"
+    return gates.refuse(table, run.gates, beside)
+
+
+def _is_test(table: Table, project: str) -> bool:
+    row = table.rows.projects.get(project)
+    return row is not None and row.until_ms > 0
+
+
+def _refuse_room(table: Table, cmd: c.SubmitRun | c.SubmitPipeline, runs: int) -> str | None:
+    rows = table.rows
+    if cmd.keep_ms <= 0:
+        return "invalid"
+    if len(rows.runs) + runs > rows.limits.runs_max or table.bytes_used >= rows.limits.bytes_max:
+        return "table_full"  # P12
+    return requests.refuse(table, cmd)
+
+
+def _new_run(
+    table: Table,
+    cmd: c.SubmitRun | c.SubmitPipeline,
+    planned: c.SubmitRun | c.PipelineRun,
+    origin: Origin,
+    pipeline: str = "",
+) -> Run:
+    now_ms = table.rows.time_ms
+    run = Run(
+        id=planned.run_id,
+        project=planned.project,
+        namespace=planned.namespace,
+        job=planned.job,
+        scheduled_at_ms=cmd.scheduled_at_ms,
+        origin=Origin.TEST if _is_test(table, planned.project) else origin,
+        requested_by=cmd.requested_by,
+        via=cmd.via,
+        bundle=planned.bundle,
+        created_at_ms=now_ms,
+        deadline_ms=now_ms + planned.timeout_ms,
+        timeout_ms=planned.timeout_ms,
+        queue_timeout_ms=planned.queue_timeout_ms,
+        instances=[Instance(plan, since_ms=now_ms) for plan in planned.instances],
+        max_active=planned.max_active,
+        overlap=planned.overlap,
+        pipeline=pipeline,
+        replay=cmd.replay if isinstance(cmd, c.SubmitRun) else "",
+        wants=planned.wants,
+        audit=[Audit(now_ms, cmd.requested_by, cmd.via, because("run", cmd.why))] if cmd.why else [],
+    )
+    gates.put(run, past.gates_of(table, cmd) if isinstance(cmd, c.SubmitRun) else planned.gates, now_ms)
+    return run

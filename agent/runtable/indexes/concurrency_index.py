@@ -1,0 +1,70 @@
+"""The active, held and later runs of each job: an index of `Table` for `concurrency.py`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.model import Run
+
+_EMPTY: Final[dict[str, None]] = {}
+
+
+class ConcurrencySlots:
+    """The ids of each job's unfinished runs, in order of acceptance. A run that was brought back comes last.
+
+    Held runs that have lent their place come before the other held ones.
+    """
+
+    def __init__(self) -> None:
+        """Create an empty index."""
+        self._active: dict[JobKey, dict[str, None]] = {}
+        self._held: dict[JobKey, dict[str, None]] = {}
+        self._behind: dict[JobKey, dict[str, None]] = {}
+        self._owed: set[str] = set()  # the held runs that have lent their place
+
+    def add(self, run: Run) -> None:
+        """Add a run, or move it to its present kind. It becomes the last of that."""
+        kind = self._behind if run.behind else self._held if run.held else self._active
+        self._drop(run, besides=kind)
+        key = (run.project, run.job)
+        kind.setdefault(key, {}).setdefault(run.id)
+        if run.held and run.lends and run.id not in self._owed:
+            self._owed.add(run.id)
+            kind[key] = dict.fromkeys(sorted(kind[key], key=lambda run_id: run_id not in self._owed))
+
+    def remove(self, run: Run) -> None:
+        """Remove a run that has left the table."""
+        self._drop(run)
+
+    def _drop(self, run: Run, besides: dict[JobKey, dict[str, None]] | None = None) -> None:
+        key = (run.project, run.job)
+        if besides is not self._held:
+            self._owed.discard(run.id)
+        for kind in (self._active, self._held, self._behind):
+            queue = kind.get(key)
+            if queue is not None and kind is not besides:
+                queue.pop(run.id, None)
+                if not queue:
+                    del kind[key]
+
+    def active(self, job: JobKey) -> dict[str, None]:
+        """Return the active runs of a job. Read only."""
+        return self._active.get(job, _EMPTY)
+
+    def held(self, job: JobKey) -> dict[str, None]:
+        """Return the held runs of a job, the next one first. Read only."""
+        return self._held.get(job, _EMPTY)
+
+    def behind(self, job: JobKey) -> dict[str, None]:
+        """Return the runs of a job that wait for their past (`past.py`). Read only."""
+        return self._behind.get(job, _EMPTY)
+
+    def longest(self) -> int:
+        """Return how many runs the longest queue has."""
+        return max(map(len, self._held.values()), default=0)
+
+    def as_sets(self) -> dict[str, dict[JobKey, set[str]]]:
+        """Return everything, for comparisons. Sets lose the order of held runs: compare `held` too."""
+        kinds = (("active", self._active), ("held", self._held), ("behind", self._behind))
+        return {name: {key: set(queue) for key, queue in queues.items()} for name, queues in kinds}

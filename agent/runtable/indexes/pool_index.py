@@ -1,0 +1,39 @@
+"""The pool slots that open attempts take: an index of `Table` for `pools.py`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from agent.runtable.indexes.ready_queue import PoolKey, SchedulingKey
+
+REPLAY_POOL: Final = "replay"
+
+
+class Taken:
+    """The number of slots taken in each pool, counted from open attempts."""
+
+    def __init__(self) -> None:
+        """Create an empty index."""
+        self.slots: dict[PoolKey, int] = {}
+        self.replays = 0
+        self.tests = 0
+
+    def count(self, need: SchedulingKey, sign: int) -> None:
+        """Count an attempt that was assigned (sign 1) or has ended (-1)."""
+        for key, slots in required_slots(need):
+            left = self.slots.get(key, 0) + sign * slots
+            if left:
+                self.slots[key] = left
+            else:
+                self.slots.pop(key, None)
+        self.replays += sign * bool(need.replay)
+        self.tests += sign * need.test
+
+
+def required_slots(need: SchedulingKey) -> tuple[tuple[PoolKey, int], ...]:
+    """Return the slots that an attempt takes, by pool.
+
+    They are those of the pool that its job names, and for a replay one of its project's pool `replay`.
+    """
+    own = (need.replay, REPLAY_POOL)
+    return need.pools if not need.replay or own in dict(need.pools) else (*need.pools, (own, 1))

@@ -1,0 +1,113 @@
+"""The instances that wait for a slot: an index of `Table` that lets the planner skip those that cannot be assigned.
+
+    need -> job -> its instances, oldest first
+
+A *need* is what an instance requires: an executor and labels of an agent, and slots of pools. Instances with the same
+need can run on the same agents. If none of these is free, or a pool is full, the planner skips all of them at once.
+
+Within a need the jobs take turns: after an assignment the job goes to the end. So a job with a thousand instances
+delays another job by one turn only. Replays have needs of their own, so they do not delay other runs of their job.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.model import Instance, Origin, Run
+
+TEST_WEIGHT = -1  # below every `priority_weight`
+InstanceKey = tuple[str, str]  # run id, instance
+PoolKey = tuple[str, str]  # project, pool
+
+
+class SchedulingKey(NamedTuple):
+    """What an instance requires.
+
+    Attributes:
+        constraints: labels of the agent.
+        pools: the slots of each pool.
+        weight: the `priority_weight` of its plan, so instances with the same need have the same weight.
+        replay: the project if the run belongs to a replay or catches up; "" = neither.
+        test: whether the run is a test. Tests come after everything else.
+    """
+
+    executor: str
+    constraints: tuple[tuple[str, str], ...] = ()
+    pools: tuple[tuple[PoolKey, int], ...] = ()
+    weight: int = 1
+    replay: str = ""
+    test: bool = False
+
+
+def need_of(run: Run, instance: Instance) -> SchedulingKey:
+    """Return what an instance requires."""
+    plan = instance.plan
+    pools = (((run.project, plan.pool), plan.pool_slots),) if plan.pool else ()
+    replay = run.project if run.origin is Origin.REPLAY or run.catching_up else ""
+    test = run.origin is Origin.TEST
+    return SchedulingKey(
+        plan.executor, plan.constraints, pools, TEST_WEIGHT if test else plan.priority_weight, replay, test
+    )
+
+
+@dataclass(slots=True)
+class JobQueue:
+    """The waiting instances of one job with one need. turn: the job with the lowest is next."""
+
+    turn: int
+    keys: dict[InstanceKey, None] = field(default_factory=dict)
+
+
+class Waiting:
+    """The index. `needs` is read only; within a need the jobs are in the order of their turns."""
+
+    def __init__(self) -> None:
+        """Create an empty index."""
+        self.needs: dict[SchedulingKey, dict[JobKey, JobQueue]] = {}
+        self._turn = 0
+
+    def add(self, run: Run, instance: Instance) -> None:
+        """Add an instance, as the last of its job. A job that did not wait becomes the last job."""
+        queues = self.needs.setdefault(need_of(run, instance), {})
+        queue = queues.get((run.project, run.job))
+        if queue is None:
+            queue = queues[run.project, run.job] = JobQueue(self._next())
+        queue.keys.setdefault((run.id, instance.plan.name))
+
+    def remove(self, run: Run, instance: Instance, *, served: bool) -> None:
+        """Remove an instance. served: it was assigned, so its job goes to the end."""
+        need, job = need_of(run, instance), (run.project, run.job)
+        queues = self.needs[need]
+        queue = queues[job]
+        del queue.keys[run.id, instance.plan.name]
+        if not queue.keys:
+            del queues[job]
+            if not queues:
+                del self.needs[need]
+        elif served:
+            queue.turn = self._next()
+            queues[job] = queues.pop(job)
+
+    def in_turn(self, need: SchedulingKey) -> Iterator[tuple[int, InstanceKey]]:
+        """Yield the instances of a need in the order of assignment: the first of each job, then the second of each, ...
+
+        Yields (turn, instance). Turns ascend and can be compared between needs. Reads the index lazily.
+        """
+        round_ = ((queue.turn, iter(queue.keys)) for queue in self.needs[need].values())
+        while True:
+            again = []
+            for turn, keys in round_:
+                key = next(keys, None)
+                if key is not None:
+                    yield turn, key
+                    again.append((turn + self._turn, keys))
+            if not again:
+                return
+            round_ = (entry for entry in again)
+
+    def _next(self) -> int:
+        self._turn += 1
+        return self._turn

@@ -1,0 +1,60 @@
+"""The replays that can continue, and their unfinished runs: an index of `Table`."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import TYPE_CHECKING, Final
+
+from agent.runtable.rows.replay_rows import Replay
+
+if TYPE_CHECKING:
+    from agent.runtable.rows.model import Run, TableImage
+
+_NONE: Final[frozenset[str]] = frozenset()
+
+
+class Replaying:
+    """The index.
+
+    Attributes:
+        ready: replays that can get more runs now. After it got some, a replay goes to the end.
+    """
+
+    def __init__(self, rows: TableImage) -> None:
+        """Create an empty index. rows: the table's rows, which are only read here."""
+        self._rows = rows
+        self.ready: dict[str, None] = {}
+        self._runs: dict[str, set[str]] = {}
+
+    def runs(self, replay_id: str) -> Collection[str]:
+        """Return the ids of the replay's unfinished runs."""
+        return self._runs.get(replay_id, _NONE)
+
+    def add_run(self, run: Run) -> None:
+        """Add a run to the index."""
+        if run.replay:
+            self._runs.setdefault(run.replay, set()).add(run.id)
+            self._update(run.replay)
+
+    def remove_run(self, run: Run) -> None:
+        """Remove a run that has left the table."""
+        runs = self._runs.get(run.replay)
+        if runs is not None:
+            runs.discard(run.id)
+            if not runs:
+                del self._runs[run.replay]
+            self._update(run.replay)
+
+    def index(self, replay: Replay) -> None:
+        """Update the index for a replay that was added or changed."""
+        self._update(replay.id)
+
+    def drop(self, replay: Replay) -> None:
+        """Remove a replay that has left the table."""
+        self.ready.pop(replay.id, None)
+
+    def _update(self, replay_id: str) -> None:
+        self.ready.pop(replay_id, None)
+        replay = self._rows.replays.get(replay_id)
+        if replay is not None and replay.goes_on and len(self.runs(replay_id)) < replay.plan.parallel:
+            self.ready[replay_id] = None

@@ -1,0 +1,288 @@
+"""The creation of notifications in `apply`, where the event happens.
+
+`notification_delivery.py` records their delivery.
+
+    a run ends, an instance waits for a retry, a deadline of `sla.py` passes -> notify -> Event rows
+
+Other events call `notify` with their own `Subject`, as `replayed` does. `tick_notifications.py` has those about ticks
+without a run.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from typing import Final
+
+from agent.runtable import codec, levels
+from agent.runtable.indexes import sla
+from agent.runtable.notify import notification_causes, notification_delivery
+from agent.runtable.rows.model import Instance, InstancePlan, InstanceState, Origin, Run, RunState
+from agent.runtable.rows.notification_rows import Event, EventKind, NotificationRule, Unsent
+from agent.runtable.rows.replay_rows import Replay
+from agent.runtable.table import Table
+from agent.util.timestamps import timestamp
+
+UNSENT_MAX: Final = 100  # notifications that a test keeps (P12)
+WANTED_MAX: Final = 100  # per run
+_BAD: Final = frozenset({InstanceState.FAILED, InstanceState.CANCELLED})
+_ENDED: Final = {
+    RunState.SUCCESS: EventKind.SUCCESS,
+    RunState.FAILED: EventKind.FAILURE,
+    RunState.UPSTREAM_FAILED: EventKind.FAILURE,
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Subject:
+    """What a notification is about: a run, or something else with an id and a bundle that names its endpoints."""
+
+    id: str
+    project: str
+    namespace: str
+    job: str
+    bundle: str
+    scheduled_at_ms: int = 0
+
+
+def of_run(run: Run) -> Subject:
+    """Return a run as the subject of a notification."""
+    return Subject(
+        id=run.id,
+        project=run.project,
+        namespace=run.namespace,
+        job=run.job,
+        bundle=run.bundle,
+        scheduled_at_ms=run.scheduled_at_ms,
+    )
+
+
+def well_formed(plans: Iterable[InstancePlan], wants: tuple[NotificationRule, ...]) -> bool:
+    """Return whether a run's notification rules are within the limit and only name its own instances."""
+    names = {plan.name for plan in plans} | {""}
+    return len(wants) <= WANTED_MAX and all(rule.instance in names for rule in wants)
+
+
+# -- events ------------------------------------------------------------------------------------------------------------
+
+
+def ended(table: Table, run: Run, by_hand: str = "", more: str = "") -> None:
+    """Create notifications for a run that has ended. Its state must be set, and its record not packed yet.
+
+    by_hand: who has marked it successful, and why. more: what else has happened with it.
+    """
+    kind = _ENDED.get(run.state)
+    if kind is None:
+        return
+    what, details = (by_hand, {}) if by_hand else _outcome(table, run)
+    subject, message = of_run(run), "; ".join(filter(None, (what, more)))
+    notify(table, subject, run.wants, kind, state=run.state, reason=run.reason or "", message=message, details=details)
+    if kind is EventKind.FAILURE:
+        run.alarmed = True
+        return
+    alarms = (*run.alarms, run.id) if run.alarmed else run.alarms
+    run.alarmed, run.alarms = False, ()
+    fields: dict[str, str | int] = {"state": run.state}
+    if by_hand:
+        fields |= {"reason": run.reason or "", "message": by_hand}
+    resolving = [rule for rule in run.wants if rule.on is EventKind.FAILURE and rule.resolves]
+    for run_id in alarms:
+        for number, rule in enumerate(resolving):
+            add(table, replace(subject, id=run_id), rule, number, EventKind.RESOLVED, fields)
+
+
+def retried(table: Table, run: Run, instance: Instance) -> None:
+    """Create notifications for an instance that has failed and waits for its retry.
+
+    The items of a task share the notifications of a plain task: the first item to need its n-th retry reports it.
+    """
+    if _has_details(table) and instance.plan.item_of and notification_causes.is_retry_known(run, instance):
+        return
+    notify(
+        table,
+        of_run(run),
+        run.wants,
+        EventKind.RETRY,
+        state=instance.state,
+        reason=instance.reason or "",
+        instance=instance.plan.name,
+        attempt=instance.number,
+        message=instance.message,
+        details=notification_causes.of_failure(instance) if _has_details(table) else {},
+    )
+
+
+def replayed(table: Table, replay: Replay) -> None:
+    """Create notifications for a replay that has begun or ended, by the rules of each of its jobs."""
+    ended = ", ".join(f"{count} {state}" for state, count in sorted(replay.counts.items()))
+    for job in replay.plan.jobs:
+        run = codec.run_of(job)
+        subject = Subject(
+            id=replay.id,
+            project=job.project,
+            namespace=run.namespace,
+            job=job.job,
+            bundle=job.bundle,
+            scheduled_at_ms=job.first_ms,
+        )
+        notify(table, subject, run.wants, EventKind.REPLAY, state=replay.state, attempt=replay.round, message=ended)
+
+
+def check_slas(table: Table, run: Run) -> None:
+    """Create notifications for missed SLAs, once each, and wait for the others."""
+    if not run.wants:
+        return
+    for number in sla.missed(run, table.rows.time_ms):
+        rule = run.wants[number]
+        run.missed = (*run.missed, number)
+        instance = run.instance(rule.instance)
+        what = f"the instance {rule.instance}" if rule.instance else "the run"
+        fields: dict[str, str | int] = {
+            "state": str(run.state if instance is None else instance.state),
+            "instance": rule.instance,
+            "attempt": 0 if instance is None else instance.number,
+            "message": f"{what} takes longer than {(rule.within_ms or 0) / 1000:g} s"
+            if rule.due_ms is None
+            else f"the run is not done by {timestamp(rule.due_ms)}",
+        }
+        if _has_details(table):
+            fields |= notification_causes.of_delay(run, rule.instance)
+        add(table, of_run(run), rule, number, EventKind.SLA_MISS, fields)
+    table.deadlines.add_slas(run)
+
+
+def reopened(run: Run) -> None:
+    """Stop watching the run's own SLAs when it is brought back: its old duration and the time away do not count."""
+    of_the_run = (number for number, rule in enumerate(run.wants) if not rule.instance)
+    run.missed = tuple(sorted({*run.missed, *of_the_run}))
+
+
+def cleared(run: Run, names: Iterable[str]) -> None:
+    """Watch the SLAs of instances again, because they are run again."""
+    chosen = set(names)
+    run.missed = tuple(n for n in run.missed if n < len(run.wants) and run.wants[n].instance not in chosen)
+
+
+def _has_details(table: Table) -> bool:
+    return table.rows.level >= levels.ALERT_DETAILS
+
+
+def _outcome(table: Table, run: Run) -> tuple[str, dict[str, str | int]]:
+    """Return the message and the details for a run that has ended. Of a task with items they name the failed item."""
+    if run.state is RunState.SUCCESS:
+        return "", notification_causes.of_success(run) if _has_details(table) else {}
+    failed = next((i for i in run.instances if i.state in _BAD and not (i.plan.allow_failure or i.dropped)), None)
+    if failed is None:
+        return "", {}
+    if not _has_details(table):
+        return _what_failed(failed), {}
+    item = notification_causes.first_failing(i for i in run.items_of(failed) if i.state in _BAD)
+    if item is None:
+        return _what_failed(failed), notification_causes.of_failure(failed)
+    return "; ".join(filter(None, (_what_failed(item), failed.message))), notification_causes.of_failure(item)
+
+
+def _what_failed(failed: Instance) -> str:
+    why = f" ({failed.reason})" if failed.reason else ""
+    return f"{failed.plan.name} {failed.state}{why}" + (f": {failed.message}" if failed.message else "")
+
+
+def is_forgotten(subject: Run | Replay, events: Iterable[Event]) -> bool:
+    """Return whether a notification about its end was created and has since been deleted.
+
+    Args:
+        events: its notifications that still exist.
+    """
+    if isinstance(subject, Run):
+        kind, wants = _ENDED.get(subject.state), subject.wants
+    else:
+        kind, wants = EventKind.REPLAY, tuple(rule for job in subject.plan.jobs for rule in codec.run_of(job).wants)
+    return any(rule.on is kind for rule in wants) and all(event.kind is not kind for event in events)
+
+
+# -- rows --------------------------------------------------------------------------------------------------------------
+
+
+def notify(
+    table: Table,
+    subject: Subject,
+    wants: Iterable[NotificationRule],
+    kind: EventKind,
+    *,
+    state: str = "",
+    reason: str = "",
+    instance: str = "",
+    attempt: int = 0,
+    message: str = "",
+    details: Mapping[str, str | int] | None = None,
+) -> None:
+    """Create a notification for every endpoint that wants this kind.
+
+    Call it at most once per command for the same job, kind, instance and attempt of a subject.
+
+    Args:
+        subject: what the notification is about.
+        wants: the rules; those of `kind` apply.
+        state, reason, instance, attempt, message: the content.
+        details: more content, by fields of `Event`.
+    """
+    fields: dict[str, str | int] = {
+        "state": str(state),
+        "reason": str(reason),
+        "instance": instance,
+        "attempt": attempt,
+        "message": message,
+        **(details or {}),
+    }
+    for number, rule in enumerate(wants):
+        if rule.on is kind:
+            add(table, subject, rule, number, kind, fields)
+
+
+def add(
+    table: Table, subject: Subject, rule: NotificationRule, number: int, kind: EventKind, fields: dict[str, str | int]
+) -> None:
+    """Create one notification, unless the same command has created it already.
+
+    Args:
+        subject: what it is about.
+        rule: the rule that asks for it.
+        number: unique among the notifications of this kind that the command creates for the subject.
+        kind: the event.
+        fields: the content, by fields of `Event`.
+    """
+    rows = table.rows
+    run = rows.runs.get(subject.id)
+    if run is not None and run.origin is Origin.TEST:
+        run.unsent = (*run.unsent, Unsent(kind, rule.endpoint, str(fields.get("instance", ""))))[:UNSENT_MAX]
+        return
+    values = {**fields, "message": str(fields.get("message", ""))[: notification_delivery.TEXT_MAX]}
+    event = Event(
+        _id(table, subject, rule, number, kind, values),
+        kind,
+        rule.endpoint,
+        rule.place,
+        subject.id,
+        subject.project,
+        subject.namespace,
+        subject.job,
+        subject.bundle,
+        subject.scheduled_at_ms,
+        rows.time_ms,
+        rows.time_ms,
+        rows.time_ms + notification_delivery.GIVE_UP_MS,
+        **values,  # type: ignore[arg-type]
+    )
+    if event.id not in rows.events:
+        notification_delivery.add(table, event)
+
+
+def _id(
+    table: Table, subject: Subject, rule: NotificationRule, number: int, kind: EventKind, values: dict[str, str | int]
+) -> str:
+    """Return a unique key: derived from the log entry that created it, its subject and its endpoint."""
+    rows = table.rows
+    made = (rows.cluster, rows.generation, rows.index, subject.id, subject.project, subject.job, kind)
+    text = "/".join(map(str, (*made, rule.place, number, values.get("instance", ""), values.get("attempt", 0))))
+    return hashlib.sha256(text.encode(errors="surrogatepass")).hexdigest()[:24]

@@ -1,0 +1,1 @@
+"""The rows of the run table: what a snapshot holds."""

@@ -1,0 +1,173 @@
+"""The rows of what users apply (projects, jobs, plugins, secrets) and of access tokens."""
+
+from __future__ import annotations
+
+import re
+from enum import StrEnum
+from typing import Final
+
+from agent.runtable import levels
+from agent.runtable.rows.base_row import Count, FrozenRow, Row
+
+SECRET_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,99}")
+SECRET_BYTES_MAX: Final = 64 * 1024
+
+
+class Namespace(FrozenRow, frozen=True):
+    """A namespace of a project. Its values override those of the project."""
+
+    config: dict[str, str] = {}
+    variables: dict[str, str] = {}
+
+
+class PoolSize(FrozenRow, frozen=True):
+    """The number of slots that an operator has given a pool, when and why."""
+
+    slots: Count
+    at_ms: int
+    who: str
+    why: str = ""
+
+
+class Project(Row):
+    """The content of a project's optimus.yaml.
+
+    Attributes:
+        presets: {name: window fields}.
+        pools: {name: slots}, from `config`.
+        sizes: of pools that an operator has set. They apply in place of `pools`, until they are reset.
+        until_ms: of a project for tests (`projects_for_tests.py`): when it is deleted; 0 = it is an ordinary one.
+        runs: the runs that a project for tests has had.
+    """
+
+    config: dict[str, str] = {}
+    variables: dict[str, str] = {}
+    presets: dict[str, dict[str, str]] = {}
+    namespaces: dict[str, Namespace] = {}
+    pools: dict[str, Count] = {}
+    sizes: dict[str, PoolSize] = {}
+    until_ms: Count = 0
+    runs: list[str] = []
+
+    @property
+    def slots(self) -> dict[str, int]:
+        """The slots of each pool that apply now."""
+        return {**self.pools, **{name: size.slots for name, size in self.sizes.items()}}
+
+
+class DependencyKind(StrEnum):
+    """The kinds of dependencies of a job."""
+
+    JOB = "job"
+    HTTP = "http"
+    COMMAND = "command"
+
+
+class Dependency(FrozenRow, frozen=True):
+    """One dependency of a job.
+
+    Attributes:
+        project, name: the job it depends on; other dependencies have only a name.
+    """
+
+    kind: DependencyKind
+    project: str
+    name: str
+
+
+class Job(FrozenRow, frozen=True):
+    """An applied job.
+
+    Attributes:
+        spec: hash of the blob with the JobSpec and the hashes of its assets. Most other fields are for listings.
+        dependencies: those of its spec, to find circles whenever jobs are applied (`dependencies.py`).
+    """
+
+    namespace: str
+    spec: str
+    owner: str
+    description: str
+    interval: str
+    task: str
+    updated_at_ms: int
+    dependencies: tuple[Dependency, ...] = ()
+
+
+class TableRead(FrozenRow, frozen=True):
+    """A resource that a job reads, with the rules of its dialect for finding the writers (`writers.py`).
+
+    Attributes:
+        name: it can have the marks of `util/table_names.py`.
+        any_case: whether letter case makes no difference.
+        partitions: whether `$` begins the name of a part of a table.
+        spelled: words that a writer's name must have in this letter case nevertheless.
+    """
+
+    name: str
+    any_case: bool = False
+    partitions: bool = False
+    spelled: tuple[str, ...] = ()
+
+
+class JobResources(FrozenRow, frozen=True):
+    """What an applied job reads and writes. It connects jobs (`job_graph.py`).
+
+    Attributes:
+        destination: the name of the resource that it writes, "" if unknown.
+        sources: the names of the resources that it reads. They are compared with `destination` as texts.
+        destinations: what it writes for all values of `for_each`; () = just `destination`.
+        reads: what it reads for all values. They are compared with `destinations` by their rules.
+    """
+
+    destination: str = ""
+    sources: tuple[str, ...] = ()
+    destinations: tuple[str, ...] = ()
+    reads: tuple[TableRead, ...] = ()
+
+    def at_level(self, level: int) -> JobResources:
+        """Return the row as a cluster of a feature level stores it."""
+        return self if level >= levels.TABLE_NAMES else JobResources(self.destination, self.sources)
+
+
+class Plugin(FrozenRow, frozen=True):
+    """The YAML of a plugin, as its author wrote it."""
+
+    yaml: str
+    updated_at_ms: int
+
+
+class Secret(FrozenRow, frozen=True):
+    """An encrypted value. The keyring of each agent can decrypt it, the table cannot."""
+
+    ciphertext: bytes
+    updated_at_ms: int
+
+
+class Role(StrEnum):
+    """What the bearer of a token may do."""
+
+    VIEWER = "viewer"  # read
+    USER = "user"  # also change projects, jobs, secrets and runs
+    ADMIN = "admin"  # also change the cluster and its tokens
+
+
+class Token(FrozenRow, frozen=True):
+    """An access token.
+
+    Attributes:
+        digest: SHA-256 of the token, hexadecimal. The token itself is not stored.
+        last: its last characters, by which its owner can recognise it.
+        expires_at_ms: None = it is valid until it is deleted.
+    """
+
+    role: Role
+    digest: str
+    last: str
+    created_at_ms: Count
+    created_by: str
+    expires_at_ms: Count | None = None
+
+
+def secret_key(project: str, namespace: str, name: str) -> str:
+    """Return the key of a secret in the table. namespace "" = for the whole project."""
+    return f"{project}/{namespace}/{name}"

@@ -1,0 +1,133 @@
+"""The rows of notifications: what a job asks for, the notifications themselves, and endpoints that fail.
+
+They contain no address, header or secret. `place` says where in the bundle's job the endpoint is found, which is read
+at delivery.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+import msgspec
+
+from agent.runtable.rows.audit import Audit
+from agent.runtable.rows.base_row import Count, FrozenRow
+
+
+class EventKind(StrEnum):
+    """What a notification is about."""
+
+    FAILURE = "failure"  # a run has ended as failed or upstream_failed
+    SUCCESS = "success"  # a run has succeeded
+    RETRY = "retry"  # an instance has failed, and waits for its retry
+    SLA_MISS = "sla_miss"  # a run or an instance takes longer than its SLA
+    REPLAY = "replay"  # a replay has begun or ended
+    RESOLVED = "resolved"  # a run succeeded after its failure was notified, or a replay ran missed ticks
+    MISSED = "missed"  # ticks of a schedule got no run
+
+
+class EventState(StrEnum):
+    """The state of a notification."""
+
+    WAITING = "waiting"  # for its next try
+    DELIVERED = "delivered"  # its endpoint has accepted it
+    GIVEN_UP = "given_up"  # it was not delivered in time, or another try would not help
+
+
+class NotificationRule(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """One kind of notification that a run sends to one endpoint; fixed when the run is accepted.
+
+    Attributes:
+        endpoint: its name. Notifications to the same name stay in order.
+        place: where the endpoint is found in the bundle's job.
+        instance, within_ms: of SLA_MISS only: how long this instance may take, or the whole run if it is "".
+        resolves: whether to notify as well when the failed run has succeeded after all.
+        deadline, due_ms: of SLA_MISS only: when the run of a tick must be done, as in the job file and for its tick.
+    """
+
+    on: EventKind
+    endpoint: str
+    place: str
+    instance: str = ""
+    within_ms: Count | None = None
+    resolves: bool = False
+    deadline: str = ""
+    due_ms: Count | None = None
+
+
+class Unsent(FrozenRow, frozen=True):
+    """A notification of a test, which is not sent."""
+
+    kind: EventKind
+    endpoint: str
+    instance: str = ""
+
+
+class Event(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """One notification to one endpoint.
+
+    Attributes:
+        id: the idempotency key, the same at every try and never used again.
+        run_id: the run or replay; "" = there is none, because ticks were missed.
+        at_ms: when the event happened.
+        state, reason, instance, attempt, message: the content.
+        tries: how many tries have failed.
+        next_due_ms: the earliest time of the next try.
+        give_up_ms: when it is given up.
+        error: of the last try, or why it was given up; "" = it was delivered, or not tried yet.
+        ended_ms: when it was delivered or given up.
+        audit: who asked for another try.
+        last_tick_ms, ticks: of missed ticks: the last one, and how many there are. `scheduled_at_ms` is the first one.
+        failed: the instance whose failure has caused the event; "" = none.
+        exit_code: of that instance, or of the task of a successful run.
+        item: that instance's value of `for_each`, as JSON. A long one is cut, and is a text then.
+    """
+
+    id: str
+    kind: EventKind
+    endpoint: str
+    place: str
+    run_id: str
+    project: str
+    namespace: str
+    job: str
+    bundle: str
+    scheduled_at_ms: Count
+    at_ms: int
+    next_due_ms: int
+    give_up_ms: int
+    state: str = ""
+    reason: str = ""
+    instance: str = ""
+    attempt: int = 0
+    message: str = ""
+    tries: Count = 0
+    error: str = ""
+    ended_ms: int | None = None
+    audit: tuple[Audit, ...] = ()
+    last_tick_ms: Count = 0
+    ticks: Count = 0
+    failed: str = ""
+    exit_code: int | None = None
+    item: str = ""
+
+    @property
+    def outcome(self) -> EventState:
+        """The state of the notification."""
+        if self.ended_ms is None:
+            return EventState.WAITING
+        return EventState.GIVEN_UP if self.error else EventState.DELIVERED
+
+
+class Endpoint(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """An endpoint that gets no request for a while.
+
+    Attributes:
+        failures: in a row; 0 = it has accepted the last notification and asked for a pause.
+        held_ms: the end of the pause.
+        error: the last error.
+    """
+
+    failures: Count = 0
+    held_ms: int = 0
+    error: str = ""

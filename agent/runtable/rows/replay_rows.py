@@ -1,0 +1,196 @@
+"""The rows of replays, which run jobs for ticks of the past (docs/design/waiting.md).
+
+A row says what to do and how far that is. Its runs are created a few at a time, so the row is as small with ten
+thousand ticks as with ten.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import Final
+
+import msgspec
+
+from agent.runtable.rows.audit import Audit
+from agent.runtable.rows.base_row import Count
+
+PARALLEL_MAX: Final = 100  # active runs of a replay: a cancel ends all of them and must be short (P12)
+TICKS_MAX: Final = 100_000  # per replay, of all its jobs together
+JOBS_MAX: Final = 200  # per replay
+JOBS_BYTES_MAX: Final = 1024 * 1024  # of the templates of all its runs, as the row is written again with each run
+STRETCHES_MAX: Final = 100  # per job
+
+
+class ReplayState(StrEnum):
+    """The state of a replay."""
+
+    RUNNING = "running"  # creates runs, or waits for them to end
+    SUCCESS = "success"
+    FAILED = "failed"  # all ticks are done and some failed, or it stopped at a failure
+    CANCELLED = "cancelled"
+
+
+class Reprocess(StrEnum):
+    """Which ticks are run again that have already had a run.
+
+    The names are those of `reprocess_behavior` in Airflow's backfills.
+    """
+
+    NONE = "none"  # only ticks without a run
+    FAILED = "failed"  # also those whose last run did not succeed
+    COMPLETED = "completed"  # all
+
+
+class ReplayJob(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """One job of a replay, as it was when the replay was accepted.
+
+    Attributes:
+        run: an encoded `SubmitRun`, the template of its runs. Its id and time are not used.
+        bundle: the blob that it names.
+        interval, location, start_date: its schedule.
+        stretches: (from, to), both inclusive, in order and without overlap. Ticks within them belong to the replay.
+        total: the number of its ticks.
+        at_once: how many active runs the job may have, 0 = any number. More would only be held.
+    """
+
+    project: str
+    job: str
+    run: bytes
+    bundle: str
+    interval: str
+    location: str
+    start_date: str
+    stretches: tuple[tuple[Count, Count], ...]
+    total: Count = 0
+    at_once: Count = 0
+
+    @property
+    def first_ms(self) -> int:
+        """The start of its first stretch."""
+        return self.stretches[0][0]
+
+    def has(self, tick_ms: int) -> bool:
+        """Return whether a tick of the job belongs to the replay."""
+        return any(first_ms <= tick_ms <= last_ms for first_ms, last_ms in self.stretches)
+
+
+class ReplayPlan(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """What a replay does; fixed when it is accepted.
+
+    Attributes:
+        jobs: the requested job, then its downstream jobs, each after those it depends on.
+        reverse: start with the last tick.
+        parallel: how many runs may be active.
+        stop_on_failure: create no more runs after a failure.
+        gated: its runs also wait for the dependencies of their jobs outside of this replay.
+    """
+
+    jobs: tuple[ReplayJob, ...]
+    reverse: bool = False
+    parallel: Count = 1
+    stop_on_failure: bool = False
+    reprocess: Reprocess = Reprocess.COMPLETED
+    gated: bool = False
+
+    @property
+    def total(self) -> int:
+        """The number of its ticks."""
+        return sum(job.total for job in self.jobs)
+
+    def position(self, project: str, job: str) -> int | None:
+        """Return the position of a job in `jobs`, or None if the job does not belong to this replay."""
+        keys = ((planned.project, planned.job) for planned in self.jobs)
+        return next((position for position, key in enumerate(keys) if key == (project, job)), None)
+
+    def comes_after(self, tick_ms: int, before_ms: int | None) -> bool:
+        """Return whether a tick comes later in this replay than another tick of its job.
+
+        Args:
+            before_ms: the other tick; None = before all ticks.
+        """
+        if before_ms is None:
+            return True
+        return tick_ms < before_ms if self.reverse else tick_ms > before_ms
+
+
+class Progress(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """How far a replay has come with one of its jobs.
+
+    Attributes:
+        cursor: the last tick that was considered in this round; None = none yet.
+        reached: the furthest cursor of all rounds; None = none yet.
+        exhausted: no tick is left in this round.
+        made: the number of ticks that got a run.
+        passed: the number of ticks that got none.
+        counts: how many of `made` have ended in each state. The last run of a tick counts.
+    """
+
+    cursor: Count | None = None
+    reached: Count | None = None
+    exhausted: bool = False
+    made: Count = 0
+    passed: Count = 0
+    counts: Mapping[str, Count] = {}
+
+
+class Replay(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """A replay and its progress.
+
+    Attributes:
+        progress: of each job of its plan, in the same order.
+        round: 1, and one more with each resume. A round goes over all ticks and skips those that are done.
+        whole: some round was completed.
+        stopped: a run of this round has failed, and `stop_on_failure` is set.
+        failed_again: this round repeats ticks whose run failed. Every round repeats those whose run was cancelled.
+    """
+
+    id: str
+    plan: ReplayPlan
+    who: str
+    via: str
+    created_at_ms: int
+    progress: tuple[Progress, ...]
+    state: ReplayState = ReplayState.RUNNING
+    round: Count = 1
+    whole: bool = False
+    stopped: bool = False
+    failed_again: bool = False
+    cancelled_by: str | None = None
+    finished_at_ms: int | None = None
+    audit: tuple[Audit, ...] = ()
+
+    @property
+    def final(self) -> bool:
+        """Whether it has ended."""
+        return self.state is not ReplayState.RUNNING
+
+    @property
+    def exhausted(self) -> bool:
+        """Whether no tick of any job is left in this round."""
+        return all(progress.exhausted for progress in self.progress)
+
+    @property
+    def goes_on(self) -> bool:
+        """Whether it will create more runs, as soon as fewer than `parallel` are active."""
+        return not (self.final or self.stopped or self.cancelled_by is not None or self.exhausted)
+
+    @property
+    def made(self) -> int:
+        """The number of ticks that got a run."""
+        return sum(progress.made for progress in self.progress)
+
+    @property
+    def passed(self) -> int:
+        """The number of ticks that got none."""
+        return sum(progress.passed for progress in self.progress)
+
+    @property
+    def counts(self) -> dict[str, int]:
+        """How many of `made` have ended in each state."""
+        return dict(sum((Counter(progress.counts) for progress in self.progress), Counter()))
+
+    def count(self, *states: str) -> int:
+        """Return how many ticks have ended in these states."""
+        return sum(progress.counts.get(state, 0) for progress in self.progress for state in states)

@@ -1,0 +1,159 @@
+"""The rows of schedules: when each job is due, whether its schedule runs, and the ticks that got no run.
+
+The table stores when a job is due as the user wrote it. Only the leader computes ticks, because the time zone databases
+of two hosts can differ (`agent/leader/due_ticks.py`).
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from functools import lru_cache
+from typing import Final
+
+from agent.runtable.rows.base_row import NEVER, Count, FrozenRow
+
+
+class Timetable(FrozenRow, frozen=True):
+    """When a job is due, as in its file.
+
+    Attributes:
+        interval: "" = never.
+        catch_up: whether every tick that was missed gets its run later.
+    """
+
+    interval: str
+    location: str = "UTC"
+    start_date: str = ""
+    end_date: str = ""
+    catch_up: bool = False
+
+
+class ScheduleTerms(FrozenRow, frozen=True):
+    """What a job file says about its schedule.
+
+    Attributes:
+        start_within_ms: a tick gets no run that could only start later than this after it; None = it always does.
+        depends_on_past: whether a run waits for that of the tick before.
+        at_once: how many of the job's runs may be active; 0 = any number.
+        obstacle: why no tick can have a run, such as a parameter without a default; "" = nothing.
+        disable_after: so many failed runs in a row disable the schedule; 0 = never.
+        after: the job (`project/job`) whose successful ticks are the ticks of this one; "" = it has a timetable.
+        deadlines: when a tick's run must be done, as in the job file (`3h`, `07:00`).
+    """
+
+    timetable: Timetable
+    start_within_ms: Count | None = None
+    depends_on_past: bool = False
+    at_once: Count = 0
+    obstacle: str = ""
+    deadlines: tuple[str, ...] = ()
+    after: str = ""
+    disable_after: Count = 0
+
+    @property
+    def scheduled(self) -> bool:
+        """Whether the job has a schedule."""
+        return bool(self.timetable.interval or self.after)
+
+
+@lru_cache(maxsize=10_000)
+def shared(terms: ScheduleTerms) -> ScheduleTerms:
+    """Return the first known object that is equal: thousands of jobs have the same terms."""
+    return terms
+
+
+class OffReason(StrEnum):
+    """Why a schedule is disabled."""
+
+    OPERATOR = "disabled"  # disabled by a user
+    FAILURES = "failures"  # too many of its runs have failed in a row
+    NOT_TAKEN_OVER = "not_taken_over"  # another scheduler runs the job, until it is enabled here
+
+
+class Off(FrozenRow, frozen=True):
+    """Since when a schedule is disabled, and why.
+
+    Attributes:
+        text: the reason that the operator gave.
+    """
+
+    reason: OffReason
+    at_ms: int
+    who: str = ""
+    text: str = ""
+
+
+class Stretch(FrozenRow, frozen=True):
+    """A timetable that was replaced at `until_ms`. Its ticks up to then still count."""
+
+    timetable: Timetable
+    until_ms: int
+
+
+class MissedReason(StrEnum):
+    """Why a tick got no run."""
+
+    OUTAGE = "outage"  # the cluster could not create it in time, and the job does not catch up
+    LATE = "late"  # it could only start later than the job allows
+    DISABLED = "disabled"  # the schedule was disabled
+    RESTORED = "restored"  # the cluster was restored, and may have run it before
+    REPLAYED = "replayed"  # a replay runs it, or has
+    IMPORTED = "imported"  # another scheduler has run it
+    INVALID = "invalid"  # no run can be made of the job
+
+
+SETTLED_ELSEWHERE: Final = frozenset({MissedReason.REPLAYED, MissedReason.IMPORTED})
+"""Reasons of ticks that have a run, only not one of the schedule."""
+
+
+class Missed(FrozenRow, frozen=True):
+    """Ticks in a row that got no run, for the same reason.
+
+    Attributes:
+        first_ms, last_ms: the first and the last of them.
+        message: more about the reason.
+    """
+
+    first_ms: int
+    last_ms: int
+    count: Count
+    reason: MissedReason
+    message: str = ""
+
+
+class Schedule(FrozenRow, frozen=True):
+    """The schedule of a job. It stays when the job is deleted.
+
+    How far it has come is its *mark* (`schedule_ticks.py`): every tick up to it has had its run or a reason.
+
+    Attributes:
+        revision: grows with each change, so that the leader's decisions about an older state are stale.
+        off: None = it is enabled.
+        earlier: timetables that were replaced while ticks of them may be due, oldest first.
+        missed: the newest ticks without a run, oldest first.
+        since_ms: earlier ticks are not this cluster's: the job was new, renamed, or ran elsewhere.
+        skip_ms, skip_reason: ticks up to this time that are later than the mark get no run, for this reason.
+        failures: how many runs in a row have failed, if `disable_after` counts them.
+        pending: ticks of the job in `terms.after` that have succeeded and are not decided yet, in the order of success.
+        overdue_ms: deadlines up to this time send no further notification. One was sent about a tick without a run, or
+            they had passed when they were applied.
+        followed_ms: the latest tick of the job in `terms.after` that was decided.
+    """
+
+    terms: ScheduleTerms
+    revision: Count = 0
+    off: Off | None = None
+    earlier: tuple[Stretch, ...] = ()
+    missed: tuple[Missed, ...] = ()
+    since_ms: int = NEVER
+    skip_ms: int = NEVER
+    skip_reason: MissedReason = MissedReason.DISABLED
+    overdue_ms: int = NEVER
+    pending: tuple[int, ...] = ()
+    failures: Count = 0
+    followed_ms: int = NEVER
+
+    @property
+    def runs(self) -> bool:
+        """Whether its ticks get runs now."""
+        return self.off is None and not self.terms.obstacle and (self.terms.scheduled or bool(self.earlier))

@@ -1,0 +1,221 @@
+"""The concurrency limit of a job: how many of its runs may be active at a time, and what happens to the others (R2).
+
+`apply` checks the limit when a run is accepted or brought back, and each time a run of the job ends. So no election and
+no race lets two through. Each run is checked against the limit with which it was accepted; a newer spec applies to
+newer runs. All active runs of the job count, whatever their own limits are.
+
+A run starts at once if it has no limit, or if there is room and no earlier run waits. Otherwise its `overlap` decides:
+
+    queue            it is *held* behind the runs that were accepted before it
+    skip             it ends at once
+    cancel_previous  of the older runs that are not being ended, the newest `max_active - 1` stay and the others are
+                     cancelled; it is held until enough of them have ended (P3)
+
+If there is no room for a run that an operator brings back, it is held, whatever its `overlap` says: the operator wants
+exactly that run.
+
+A held run waits for its queue time-out at most (P1). Its own time begins when it becomes active, or once its gates are
+open if it has any. The first in the queue starts as soon as its own limit allows; later ones never overtake it.
+
+An active run that only waits for its dependencies *lends* its place (`Run.lends`), because it may wait for the result
+of another run of its job. It does not count against a run of an earlier tick, nor against a retried one, and these pass
+the queue to use its place. Its gates and sensors go on. If the place is in use when they are met, the run is held
+again, as the first in the queue. So the limit holds for hooks and tasks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from itertools import takewhile
+from typing import Final
+
+from agent.runtable import levels
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.model import Audit, InstanceState, Overlap, Reason, Run, RunState
+from agent.runtable.runs import gates, lifecycle, sensors
+from agent.runtable.runs.places import Places
+from agent.runtable.table import Table
+from agent.util.text import listed
+
+RUN_IDS_MAX: Final = 3  # run ids in one message
+
+
+def is_limited(run: Run) -> bool:
+    """Return whether the run may have to wait for others of its job."""
+    return run.max_active > 0 and run.overlap is not Overlap.ALLOW
+
+
+def job_of(run: Run) -> JobKey:
+    """Return the job whose limit applies to the run."""
+    return run.project, run.job
+
+
+def may_start(table: Table, run: Run) -> bool:
+    """Return whether a run that is not in the table yet could start now."""
+    if not is_limited(run):
+        return True
+    places = Places(table, job_of(run))
+    cancels = run.overlap is Overlap.CANCEL_PREVIOUS and not run.retried
+    return places.is_free(run.max_active) or (not cancels and places.is_lent_to(run))
+
+
+def queue_is_full(table: Table, run: Run, *, returns: bool = False) -> bool:
+    """Return whether the run would have to wait in a queue that is full (P12). returns: it is being brought back."""
+    if run.behind:
+        return len(table.concurrency.behind(job_of(run))) >= table.rows.limits.held_max
+    waits = returns or run.overlap is Overlap.QUEUE  # a run that cancels others makes the queue shorter
+    held = table.concurrency.held(job_of(run))
+    return waits and not may_start(table, run) and len(held) >= table.rows.limits.held_max
+
+
+def accept(table: Table, run: Run) -> list[str]:
+    """Add a new run to the table, as its limit allows. Return the ids of the changed runs, its own last.
+
+    A run that waits for its past gets no place yet. It is accepted again when it has one to take.
+    """
+    if run.behind:
+        table.add_run(run)
+        return [run.id]
+    starts = may_start(table, run)
+    if starts or run.overlap is Overlap.SKIP:
+        table.add_run(run)
+        if not starts:
+            _skip(table, run)
+        return [run.id]
+    _hold(table, run)
+    older = _cancel_older(table, run) if run.overlap is Overlap.CANCEL_PREVIOUS else []
+    return [*older, run.id]
+
+
+def bring_back(table: Table, run: Run) -> None:
+    """Put a run that had ended back into the table. Gates that were not open wait again."""
+    run.held, run.lends, run.retried = False, False, table.rows.level >= levels.SENSORS_YIELD
+    if run.behind or may_start(table, run):
+        _start(table, run)
+    else:
+        _hold(table, run)
+
+
+def give_back(table: Table, run: Run) -> None:
+    """Take its place, or its place in the queue, from a run that waits for its past again."""
+    _start(table, run)
+
+
+def settle(table: Table, run: Run) -> list[str]:
+    """Let a run lend its place while it waits for its dependencies, and take it back for its work.
+
+    Returns the ids of the held runs that this has started.
+    """
+    if table.rows.level < levels.SENSORS_YIELD or run.behind:
+        return []
+    if run.held:
+        changed = Places(table, job_of(run)).is_lent_to(run)
+    elif run.lends:
+        changed = _is_met(run) and not _take_place(table, run)
+    else:
+        changed = run.lends = _only_waits(run)
+    return start_held(table, job_of(run)) if changed else []
+
+
+def _only_waits(run: Run) -> bool:
+    """Return whether a run waits for its dependencies, and has done no work since it was accepted or brought back."""
+    if run.ending or run.started_at_ms is not None:
+        return False
+    waits = any(gate.waits for gate in run.gates) or sensors.verdict(run) is InstanceState.PENDING
+    return waits and not is_at_work(run)
+
+
+def is_at_work(run: Run) -> bool:
+    """Return whether a hook or the task of a run is under way, or waits for a slot or a retry."""
+    return any(not (i.plan.sensor or i.final or i.state is InstanceState.PENDING) for i in run.instances)
+
+
+def _is_met(run: Run) -> bool:
+    return run.begun and sensors.verdict(run) is InstanceState.SUCCESS
+
+
+def _take_place(table: Table, run: Run) -> bool:
+    """Let a run that has lent its place begin its work, or hold it. Return whether it has its place."""
+    if not is_limited(run) or Places(table, job_of(run)).working < run.max_active:
+        run.lends = False
+        return True
+    if run.ending:  # its last command has succeeded while it was being stopped; there is nothing to tear down
+        lifecycle.end_early(table, run, Reason.CANCELLED, teardown=True)
+    else:
+        _hold(table, run)
+    return False
+
+
+def start_held(table: Table, job: JobKey) -> list[str]:
+    """Start held runs of a job, in order, while there is room. Return their ids."""
+    started = []
+    while table.concurrency.held(job) and (run := Places(table, job).next_held()) is not None:
+        _start(table, run)
+        started.append(run.id)
+    return started
+
+
+def _start(table: Table, run: Run) -> None:
+    run.held = run.lends = False
+    run.state = RunState.RUNNING if any(instance.attempts for instance in run.instances) else RunState.QUEUED
+    gates.start_time(run, table.rows.time_ms)
+    table.add_run(run)
+
+
+def expire(table: Table, run: Run) -> None:
+    """End a held run at its queue time-out. Its fail hook does not run, as it would need room as well."""
+    message = f"no place was free in time: {describe_limit(table, run)}"
+    lifecycle.give_up(table, run, Reason.QUEUE_TIMEOUT, message)
+
+
+def end_late(table: Table, run: Run) -> None:
+    """End a run, held or not, whose first work has not started as soon as its job demands."""
+    assert run.start_within_ms is not None
+    why = f": {describe_limit(table, run)}" if run.held else ""
+    message = f"it could not start within {run.start_within_ms / 1000:g} s (behavior.start_within){why}"
+    lifecycle.give_up(table, run, Reason.LATE, message)
+
+
+def describe_limit(table: Table, run: Run) -> str:
+    """Describe which runs are active, the limit, and how many runs wait before this one."""
+    names = [other.id for other in _runs(table, table.concurrency.active(job_of(run))) if other.id != run.id]
+    places = "1 run" if run.max_active == 1 else f"{run.max_active} runs"
+    have = f"run {names[0]} has its place" if len(names) == 1 else f"runs {listed(names, RUN_IDS_MAX)} have theirs"
+    ahead = sum(1 for _ in takewhile(lambda run_id: run_id != run.id, table.concurrency.held(job_of(run))))
+    wait = f"; before it {ahead} {'waits' if ahead == 1 else 'wait'} as well" if ahead else ""
+    return f"the job {run.job} may have {places} at a time, and {have}{wait}"
+
+
+def _hold(table: Table, run: Run) -> None:
+    run.held, run.state = True, RunState.QUEUED
+    run.deadline_ms = table.rows.time_ms + run.queue_timeout_ms
+    if table.rows.level >= levels.SENSORS_YIELD:
+        table.rows.runs.pop(run.id, None)  # the row becomes the last, as a restart derives the queue from their order
+    table.add_run(run)
+
+
+def _skip(table: Table, run: Run) -> None:
+    run.displaced = table.rows.level >= levels.SCHEDULES
+    message = f"{describe_limit(table, run)} (overlap: skip)"
+    for instance in run.instances:
+        lifecycle.set_state(table, run, instance, InstanceState.SKIPPED, None, message)
+
+
+def _cancel_older(table: Table, run: Run) -> list[str]:
+    """Cancel surplus older runs. Return held ones first, so that none of them starts while the others end."""
+    job = job_of(run)
+    unfinished = _runs(table, [*table.concurrency.active(job), *table.concurrency.held(job)])
+    others = [other for other in unfinished if other is not run and not other.ending]
+    surplus = others[: max(0, len(others) - (run.max_active - 1))]
+    what = f"cancel, as run {run.id} of the job was accepted (overlap: cancel_previous)"
+    for older in surplus:
+        older.cancelled_by = f"run {run.id}"
+        older.displaced = table.rows.level >= levels.SCHEDULES
+        older.audit.append(Audit(table.rows.time_ms, run.requested_by, run.via, what))
+        lifecycle.end_early(table, older, Reason.CANCELLED, teardown=False, close_lost=False)
+    return [older.id for older in sorted(surplus, key=lambda older: not older.held)]
+
+
+def _runs(table: Table, run_ids: Iterable[str]) -> Sequence[Run]:
+    """Return runs in an order that depends on rows only: the order of an index may change in a restart."""
+    return sorted((table.rows.runs[run_id] for run_id in run_ids), key=lambda run: (run.created_at_ms, run.id))

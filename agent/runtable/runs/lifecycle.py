@@ -1,0 +1,555 @@
+"""The transitions of runs: which instances become ready, what a failure leads to, and when a run is over.
+
+Every function here takes the table and a run in it, and is called in `apply` only. `set_state` is the one place that
+changes the state of an instance.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from agent.runtable import levels
+from agent.runtable.notify import notifications
+from agent.runtable.rows.gate_rows import GateKind, GateState
+from agent.runtable.rows.model import (
+    INSTANCE_FINAL,
+    MAX_ATTEMPTS,
+    SIDE_KINDS,
+    WAITED_KEPT,
+    Attempt,
+    AttemptState,
+    FinishedRow,
+    Instance,
+    InstanceKind,
+    InstanceState,
+    OnAgentLost,
+    Origin,
+    Past,
+    Reason,
+    RetryPolicy,
+    Run,
+    RunState,
+)
+from agent.runtable.runs import items, replays, sensors
+from agent.runtable.runs.backoff import retry_delay_ms
+from agent.runtable.runs.transitions import allowed
+from agent.runtable.runs.trigger_rules import Decision, decide
+from agent.runtable.table import Table, pack_run
+from agent.runtable.ticks import schedules
+from agent.runtable.ticks.replay_ticks import GOOD
+
+BAD = frozenset({InstanceState.FAILED, InstanceState.UPSTREAM_FAILED, InstanceState.CANCELLED})
+DONE = frozenset({InstanceState.SUCCESS, InstanceState.SKIPPED})
+BY_HAND = frozenset({Reason.CANCELLED, Reason.MARKED})
+LOST = frozenset({Reason.AGENT_LOST, Reason.FENCED})
+WAITING = frozenset({InstanceState.PENDING, InstanceState.SCHEDULED, InstanceState.UP_FOR_RETRY})
+BLOCKED_S = 60.0  # before a blocked attempt is repeated; doubles each time
+TEARDOWN_MS = 3_600_000  # the time for the teardown after the run's time is over
+_STATES = {
+    Decision.RUN: InstanceState.SCHEDULED,
+    Decision.SKIPPED: InstanceState.SKIPPED,
+    Decision.UPSTREAM_FAILED: InstanceState.UPSTREAM_FAILED,
+    Decision.WAIT: InstanceState.PENDING,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class FinishedRun:
+    """A run that has left the table. The history stores `record`.
+
+    Attributes:
+        freed: runs that waited for a run that the table has forgotten to make room for this one.
+        noted: it has left the table before, and got a note since.
+    """
+
+    run: Run
+    record: bytes
+    freed: tuple[str, ...] = ()
+    noted: bool = False
+
+
+def set_state(
+    table: Table,
+    run: Run,
+    instance: Instance,
+    state: InstanceState,
+    reason: Reason | None = None,
+    message: str = "",
+) -> None:
+    """Set the state of an instance, and the deadline of that state."""
+    assert allowed(instance.state, state), f"{run.id}/{instance.plan.name}: {instance.state} -> {state}"
+    now_ms = table.rows.time_ms
+    instance.state = state
+    instance.since_ms = now_ms
+    instance.reason = reason
+    instance.message = message
+    instance.due_ms = None
+    if instance.plan.sensor is not None:
+        _set_sensor_deadline(table, run, instance)
+    elif state is InstanceState.SCHEDULED:
+        instance.due_ms = now_ms + run.queue_timeout_ms
+    elif state is InstanceState.RUNNING and instance.plan.timeout_ms is not None and instance.items is None:
+        instance.due_ms = now_ms + instance.plan.timeout_ms  # `regain` corrects this for work that started earlier
+    elif state is InstanceState.UP_FOR_RETRY:
+        instance.due_ms = now_ms + _delay_ms(run, instance)
+        if not instance.attempts[-1].waited:
+            notifications.retried(table, run, instance)
+    table.index_instance(run, instance)
+
+
+def _set_sensor_deadline(table: Table, run: Run, instance: Instance) -> None:
+    """Set the deadline of a sensor's state: the next try, the end of a try, or the end of its whole wait."""
+    now_ms, plan = table.rows.time_ms, instance.plan.sensor
+    assert plan is not None
+    if instance.state is InstanceState.SCHEDULED:
+        if not instance.until_ms:
+            sensors.begin(table, run, instance)
+        instance.due_ms = instance.until_ms
+    elif instance.state is InstanceState.RUNNING:
+        instance.due_ms = min(now_ms + sensors.TRY_MS, instance.until_ms)
+    elif instance.state is InstanceState.UP_FOR_RETRY:
+        instance.due_ms = min(now_ms + plan.every_ms, instance.until_ms)
+
+
+def _delay_ms(run: Run, instance: Instance) -> int:
+    retry, try_number = instance.plan.retry, tries(instance)
+    rule = retry.rule(_exit_code(instance))
+    if rule is not None and rule.delay_s is not None:
+        return round(rule.delay_s * 1000)
+    last = instance.last
+    assert last is not None
+    if last.blocked:
+        retry = RetryPolicy(delay_s=BLOCKED_S, exponential=True)
+        try_number = sum(attempt.blocked for attempt in instance.current)
+    return retry_delay_ms(
+        delay_s=retry.delay_s,
+        exponential=retry.exponential,
+        max_delay_s=retry.max_delay_s,
+        dag=f"{run.project}/{run.job}",
+        task=instance.plan.name,
+        logical=str(run.scheduled_at_ms),
+        try_number=try_number,
+    )
+
+
+def tries(instance: Instance) -> int:
+    """Return how many tries count against the retries. Lost, blocked, waiting and cleared attempts do not."""
+    return sum(1 for attempt in instance.current if attempt.counts and not attempt.open)
+
+
+def settle(table: Table, run: Run) -> None:
+    """Decide every pending instance that can be decided.
+
+    One pass is enough, because `after` only names earlier instances.
+
+    Nothing is decided before the run has begun: it may be held (`concurrency.py`) or wait at its gates (`gates.py`).
+    """
+    if not run.begun:
+        return
+    _end_needless_sensors(table, run)
+    sensors.start_time(table, run)
+    for instance in run.instances:
+        if instance.state is InstanceState.PENDING and instance.dropped:
+            set_state(table, run, instance, InstanceState.SKIPPED, None, items.DROPPED)
+        elif instance.state is InstanceState.PENDING and not instance.plan.item_of:
+            state = _decide(run, instance)
+            if state is InstanceState.SCHEDULED and instance.plan.latest_only and schedules.is_overtaken(table, run):
+                set_state(table, run, instance, InstanceState.SKIPPED, None, "a later tick of the job is due")
+            elif state is InstanceState.SCHEDULED and instance.items and not instance.relist:
+                set_state(table, run, instance, InstanceState.RUNNING)
+            elif state is not InstanceState.PENDING:
+                set_state(table, run, instance, state)
+        if instance.items is not None:
+            _settle_items(table, run, instance)
+
+
+def _settle_items(table: Table, run: Run, task: Instance) -> None:
+    """Start the items of a task as far as it allows, and end the task after the last of them."""
+    found = run.items_of(task)
+    waiting = [item for item in found if item.state is InstanceState.PENDING]
+    if task.final:
+        for item in waiting:
+            set_state(table, run, item, task.state, task.reason, task.message)
+    elif task.runs_items:
+        for item in waiting[: items.room(task, found)]:
+            set_state(table, run, item, InstanceState.SCHEDULED)
+        if all(item.final for item in found):
+            set_state(table, run, task, *items.result(task, found, [as_seen(item) for item in found]))
+
+
+def _end_needless_sensors(table: Table, run: Run) -> None:
+    """End the sensors of a run that cannot start any more because another one was not met."""
+    if sensors.verdict(run) in {InstanceState.SUCCESS, InstanceState.PENDING}:
+        return
+    for sensor in sensors.of_run(run):
+        attempt = sensor.open_attempt
+        if attempt is not None:
+            attempt.stop_wanted = attempt.stop_wanted or Reason.TIMEOUT
+        elif not sensor.final:
+            set_state(table, run, sensor, *sensors.after_try(run, sensor, table.rows.time_ms))
+
+
+def sensor_due(table: Table, run: Run, sensor: Instance) -> None:
+    """Try a waiting sensor again, or end it if its time is over."""
+    if sensor.state is InstanceState.UP_FOR_RETRY and table.rows.time_ms < sensor.until_ms:
+        set_state(table, run, sensor, InstanceState.SCHEDULED)
+    else:
+        set_state(table, run, sensor, *sensors.after_try(run, sensor, table.rows.time_ms))
+
+
+def _decide(run: Run, instance: Instance) -> InstanceState:
+    plan = instance.plan
+    if plan.sensor is not None:
+        return InstanceState.SCHEDULED
+    sensed = sensors.verdict(run)
+    if sensed is not InstanceState.SUCCESS:
+        return sensed
+    before = [_seen(run, name) for name in plan.after]
+    if plan.kind is InstanceKind.FAIL:
+        return _decide_fail_hook(run, before)
+    setups = [] if plan.kind is InstanceKind.SETUP else [as_seen(setup) for setup in _of_kind(run, InstanceKind.SETUP)]
+    return _STATES[decide(plan.trigger_rule, before, setups)]
+
+
+def _decide_fail_hook(run: Run, before: list[InstanceState]) -> InstanceState:
+    """Decide a fail hook. It runs if anything failed except other fail hooks, which only set the order.
+
+    Teardowns come later and have not ended yet.
+    """
+    core = [as_seen(instance) for instance in run.instances if instance.plan.kind not in SIDE_KINDS]
+    if any(state in BAD for state in core):
+        ordered = all(state in INSTANCE_FINAL for state in before)
+        return InstanceState.SCHEDULED if ordered else InstanceState.PENDING
+    if all(state in INSTANCE_FINAL for state in core):
+        return InstanceState.SKIPPED
+    return InstanceState.PENDING
+
+
+def _seen(run: Run, name: str) -> InstanceState:
+    instance = run.instance(name)
+    assert instance is not None, f"{run.id}: {name} is not in the run"
+    return as_seen(instance)
+
+
+def as_seen(instance: Instance) -> InstanceState:
+    """Return the state that later instances and the run see: an allowed failure is a success."""
+    if instance.dropped:
+        return InstanceState.SKIPPED
+    allowed_to = instance.plan.allow_failure and instance.state is InstanceState.FAILED
+    return InstanceState.SUCCESS if allowed_to else instance.state
+
+
+def _of_kind(run: Run, kind: InstanceKind) -> list[Instance]:
+    return [instance for instance in run.instances if instance.plan.kind is kind]
+
+
+def end_early(table: Table, run: Run, reason: Reason, *, teardown: bool, close_lost: bool = True) -> None:
+    """End a run before its time, or at the end of it.
+
+    Args:
+        teardown: end its teardown too.
+        close_lost: see `stop`.
+    """
+    if teardown or run.state is RunState.QUEUED or not run.begun:  # no work has started: nothing to tear down
+        run.teardown_until_ms = 0
+    instances = [instance for instance in run.instances if not run.spares(instance)]
+    stop(table, run, instances, reason, close_lost=close_lost)
+
+
+def time_out(table: Table, run: Run) -> None:
+    """End the work of a run whose time is over. Its fail hooks and its teardown get another hour."""
+    again, run.reason = run.reason is Reason.TIMEOUT, Reason.TIMEOUT
+    if table.rows.level >= levels.LATE_FAIL_HOOKS and run.teardown_until_ms is None:
+        run.teardown_until_ms = table.rows.time_ms + TEARDOWN_MS
+    end_early(table, run, Reason.TIMEOUT, teardown=again)
+    if any(run.spares(instance) and not instance.final for instance in run.instances):
+        run.teardown_until_ms = table.rows.time_ms + TEARDOWN_MS
+        table.deadlines.add_run(run)
+    else:
+        run.teardown_until_ms = 0
+
+
+def give_up(table: Table, run: Run, reason: Reason, message: str) -> None:
+    """End a run before its first work, because it has waited too long. None of its hooks run."""
+    run.reason = reason
+    for instance in run.instances:
+        if not instance.final:
+            set_state(table, run, instance, InstanceState.CANCELLED, reason, message)
+
+
+def stop(table: Table, run: Run, instances: Iterable[Instance], reason: Reason, *, close_lost: bool = True) -> None:
+    """End instances: what waits is cancelled at once; what may be running is first asked to stop (P3).
+
+    A lost agent cannot be asked. With `close_lost` its attempts are closed: an operator has stated that the work has
+    ended, or the run's time is over. Without it they stay open, and an agent that adopts the work stops it.
+    """
+    for instance in instances:
+        attempt = instance.open_attempt
+        if attempt is not None:
+            attempt.stop_wanted = attempt.stop_wanted or reason
+            if instance.state is InstanceState.UNKNOWN and close_lost:
+                _close_without_report(table, run, instance, attempt, unproven=reason is Reason.TIMEOUT)
+        elif instance.state in WAITING:
+            why = f"it waited in vain: {instance.message}" if instance.blocked else ""
+            set_state(table, run, instance, InstanceState.CANCELLED, reason, why)
+
+
+def lose(table: Table, run: Run, instance: Instance, attempt: Attempt) -> None:
+    """Handle the loss of the agent of an open attempt, as the job or an earlier request to stop wants it.
+
+    Work that cannot be fenced waits, whatever the job wants, because it may continue (P3). Some of it can be adopted by
+    another agent (`agents.adopt`).
+    """
+    if not instance.outlives_loss or _only_lists(table, instance):
+        _close_without_report(table, run, instance, attempt, unproven=False)
+    elif run.reason is Reason.TIMEOUT and not run.spares(instance):  # no later deadline would end it (P1)
+        _close_without_report(table, run, instance, attempt, unproven=True)
+    else:
+        why = "" if attempt.fenceable else f": the executor {instance.plan.executor} cannot be fenced"
+        goes_on = "goes on without it" if attempt.engine else f"may go on there{why}"
+        message = f"the agent {attempt.agent} is lost, and the work {goes_on}"
+        set_state(table, run, instance, InstanceState.UNKNOWN, Reason.AGENT_LOST, message)
+
+
+def regain(table: Table, run: Run, instance: Instance, attempt: Attempt) -> None:
+    """Make an unknown instance scheduled or running again: its agent has returned, or another one has adopted the work.
+
+    The time-out counts from the start of the work.
+    """
+    if attempt.state is AttemptState.ASSIGNED:
+        set_state(table, run, instance, InstanceState.SCHEDULED)
+        return
+    set_state(table, run, instance, InstanceState.RUNNING)
+    assert attempt.started_at_ms is not None
+    if instance.due_ms is not None:
+        instance.due_ms -= max(0, table.rows.time_ms - attempt.started_at_ms)
+        table.index_instance(run, instance)
+
+
+def _close_without_report(table: Table, run: Run, instance: Instance, attempt: Attempt, *, unproven: bool) -> None:
+    """Close an attempt without a report from its agent."""
+    attempt.finished_at_ms = table.rows.time_ms
+    attempt.unproven = unproven
+    attempt.message = f"the agent {attempt.agent} was lost" + (", and the work may go on there" if unproven else "")
+    close_attempt(table, run, instance, attempt, Reason.AGENT_LOST, reported=False)
+
+
+def close_attempt(
+    table: Table,
+    run: Run,
+    instance: Instance,
+    attempt: Attempt,
+    reason: Reason | None,
+    *,
+    reported: bool = True,
+    by_itself: bool = False,
+) -> None:
+    """Close an attempt whose work has ended, and decide what follows.
+
+    Args:
+        reason: None = it succeeded.
+        reported: whether its agent has reported the end.
+        by_itself: no stop had reached the work.
+    """
+    stop_wanted = None if by_itself else attempt.stop_wanted
+    if reason is None:
+        attempt.state = AttemptState.SUCCESS
+        if instance.items is not None and instance.mark is None:
+            stopped = run.ending and not run.spares(instance)
+            set_state(table, run, instance, InstanceState.CANCELLED if stopped else InstanceState.RUNNING, run.reason)
+            return
+        set_state(table, run, instance, instance.mark or InstanceState.SUCCESS)
+        return
+    if attempt.outputs is None:
+        attempt.outputs = next((earlier.outputs for earlier in instance.current[-2:-1]), None)
+    if reason is Reason.EXIT_CODE and stop_wanted is None and attempt.exit_code in instance.plan.skip_exit_codes:
+        attempt.state = AttemptState.SKIPPED
+        message = f"exit code {attempt.exit_code} means that there was nothing to do"
+        set_state(table, run, instance, InstanceState.SKIPPED, None, message)
+        return
+    attempt.reason = stop_wanted or reason
+    attempt.state = AttemptState.CANCELLED if attempt.reason in BY_HAND else AttemptState.FAILED
+    attempt.waited = _is_waiting(instance, attempt.reason)
+    attempt.counts = attempt.reason not in LOST and not attempt.blocked and not attempt.waited
+    _forget_waits(instance)
+    if attempt.waited and instance.plan.sensor is not None and instance.mark is None and not run.ending:
+        set_state(table, run, instance, *sensors.after_try(run, instance, table.rows.time_ms))
+        return
+    state, why = _after_failure(table, run, instance, attempt.reason, reported=reported)
+    set_state(table, run, instance, state, why, attempt.message)
+
+
+def _is_waiting(instance: Instance, reason: Reason) -> bool:
+    """Return whether the newest attempt has found that something is not ready yet. It then uses up no retry."""
+    if instance.plan.sensor is not None:
+        return reason not in LOST | BY_HAND
+    rule = instance.plan.retry.rule(_exit_code(instance))
+    return rule is not None and rule.wait
+
+
+def _forget_waits(instance: Instance) -> None:
+    """Forget the oldest attempts that have only waited, so that a long wait does not fill the table (P12)."""
+    waited = [attempt.number for attempt in instance.attempts if attempt.waited]
+    if len(waited) > WAITED_KEPT:
+        forgotten = waited[:-WAITED_KEPT]
+        instance.attempts = [attempt for attempt in instance.attempts if attempt.number not in forgotten]
+
+
+def _after_failure(
+    table: Table, run: Run, instance: Instance, reason: Reason, *, reported: bool
+) -> tuple[InstanceState, Reason]:
+    if instance.mark is not None:
+        return instance.mark, Reason.MARKED
+    if not run.spares(instance):
+        if run.cancelled_by is not None:  # a cancel takes precedence over a retry (R9)
+            return InstanceState.CANCELLED, Reason.CANCELLED
+        if run.reason is Reason.TIMEOUT:
+            return InstanceState.FAILED, Reason.TIMEOUT
+    if reason is Reason.QUEUE_TIMEOUT or len(instance.current) >= MAX_ATTEMPTS:
+        return InstanceState.FAILED, reason
+    if _must_not_repeat(table, instance, reason, reported=reported):
+        return InstanceState.FAILED, reason
+    if reason in LOST:
+        return InstanceState.SCHEDULED, reason
+    rule = instance.plan.retry.rule(_exit_code(instance))
+    again = tries(instance) <= instance.plan.retry.count and (rule is None or rule.retry)
+    last = instance.attempts[-1]
+    return InstanceState.UP_FOR_RETRY if again or last.blocked or last.waited else InstanceState.FAILED, reason
+
+
+def unblock(table: Table, project: str, namespace: str) -> tuple[str, ...]:
+    """Retry instances that are blocked because a secret was missing: one was set. Return the runs.
+
+    namespace "" = the whole project. Cost: proportional to unfinished runs, which is fine as secrets are rarely set.
+    """
+    found = []
+    for run in table.rows.runs.values():
+        if run.project == project and namespace in {"", run.namespace}:
+            for instance in run.instances:
+                if instance.blocked:
+                    set_state(table, run, instance, InstanceState.SCHEDULED)
+                    found.append(run.id)
+    return tuple(dict.fromkeys(found))
+
+
+def _exit_code(instance: Instance) -> int | None:
+    """Return the exit code with which the newest attempt failed, or None if it failed otherwise."""
+    last = instance.last
+    return last.exit_code if last is not None and last.reason is Reason.EXIT_CODE else None
+
+
+def _must_not_repeat(table: Table, instance: Instance, reason: Reason, *, reported: bool) -> bool:
+    """Return whether work may have begun and has no known result, and its job forbids to run such work again.
+
+    No work has begun if the agent reports that nothing had started.
+    """
+    last = instance.attempts[-1]
+    lost, forbidden = reason in LOST, instance.plan.on_agent_lost is OnAgentLost.FAIL
+    if table.rows.level >= levels.NEVER_TWICE:
+        lost = lost or (reason is Reason.EXECUTOR_ERROR and last.exit_code is None)  # its engine has lost it
+        forbidden = not instance.plan.rerun and not _only_lists(table, instance)
+    return forbidden and (not reported or (lost and last.started_at_ms is not None))
+
+
+def _only_lists(table: Table, instance: Instance) -> bool:
+    """Return whether the attempts of an instance only find its items. They start no work, and can be repeated."""
+    return instance.plan.at_once is not None and table.rows.level >= levels.ITEMS
+
+
+def finish_if_over(table: Table, run: Run) -> FinishedRun | None:
+    """If every instance has ended, end the run and remove it from the table."""
+    if not all(instance.final for instance in run.instances):
+        return None
+    run.state, run.reason = _result(table, run)
+    run.finished_at_ms = table.rows.time_ms
+    notifications.ended(table, run, more=schedules.count_failures(table, run))
+    table.remove_run(run)
+    run.held = False
+    return record(table, run)
+
+
+def record(table: Table, run: Run) -> FinishedRun:
+    """Add the small row of a run that has just ended or was marked, and return its record for the history."""
+    rows = table.rows
+    row = FinishedRow(
+        run.project,
+        run.job,
+        run.scheduled_at_ms,
+        run.origin,
+        run.state,
+        rows.index,
+        rows.time_ms,
+        run.pipeline,
+        run.replay,
+        _past(table, run) if rows.level >= levels.SCHEDULES else Past.BY_STATE,
+    )
+    if run.project in rows.projects or run.origin is not Origin.TEST:  # else its test has ended
+        table.add_finished(run.id, row)
+    replays.run_ended(table, run)
+    schedules.succeeded(table, run)
+    freed: list[str] = []
+    while len(rows.finished) > rows.limits.finished_max:
+        oldest = table.deadlines.oldest_finished()
+        assert oldest is not None
+        freed += table.forget_finished(oldest)
+    return FinishedRun(run, pack_run(run), tuple(freed))
+
+
+def record_note(table: Table, run: Run) -> FinishedRun:
+    """Return the new record of an ended run that got a note. Its small row now names this record."""
+    row = table.rows.finished.pop(run.id, None)
+    if row is not None:
+        if table.rows.level >= levels.NEVER_TWICE:  # a note must not make it the newest run of its tick
+            row = replace(row, ended_index=row.ended_index or row.index)
+        table.add_finished(run.id, replace(row, index=table.rows.index, finished_at_ms=table.rows.time_ms))
+    return FinishedRun(run, pack_run(run), noted=True)
+
+
+def _past(table: Table, run: Run) -> Past:
+    """Return what the end of a run means for later ticks."""
+    if run.displaced or run.reason is Reason.LATE:
+        return Past.IGNORED
+    if run.state is RunState.SUCCESS:
+        return Past.BY_STATE
+    if run.shut_by is not None and run.shut_by.plan.kind is GateKind.PAST:
+        return Past.WAITED
+    tasks = {as_seen(task) for task in _deciding(table, run) if task.plan.kind is InstanceKind.TASK}
+    return Past.DONE if run.state not in GOOD and tasks and tasks <= DONE else Past.BY_STATE
+
+
+def _deciding(table: Table, run: Run) -> list[Instance]:
+    """Return the instances that decide the result of a run. A task stands for its items, also if it was marked."""
+    core = [instance for instance in run.instances if instance.plan.kind not in SIDE_KINDS]
+    return core if table.rows.level < levels.ITEMS else [instance for instance in core if not instance.plan.item_of]
+
+
+def _result(table: Table, run: Run) -> tuple[RunState, Reason | None]:
+    """Return the result of a run whose instances have ended.
+
+    A failed fail hook or teardown does not change it; any other failure fails the run. Without one the run ends as its
+    task did, successful or skipped.
+    """
+    core = _deciding(table, run)
+    states = {as_seen(instance) for instance in core}
+    if run.cancelled_by is not None and any(
+        i.state is InstanceState.CANCELLED and not i.dropped for i in run.instances
+    ):
+        return RunState.CANCELLED, Reason.CANCELLED
+    if run.reason in {Reason.QUEUE_TIMEOUT, Reason.LATE}:
+        return RunState.FAILED, run.reason
+    shut_by = run.shut_by
+    if shut_by is not None:
+        skips = shut_by.state is GateState.SKIPPED
+        return (RunState.SKIPPED if skips else RunState.UPSTREAM_FAILED), Reason.TIMEOUT if shut_by.timed_out else None
+    if run.reason is Reason.TIMEOUT and states & BAD:
+        return RunState.FAILED, Reason.TIMEOUT
+    if sensors.verdict(run) is InstanceState.UPSTREAM_FAILED:
+        unmet = next(sensor for sensor in sensors.of_run(run) if sensor.state in BAD)
+        return RunState.UPSTREAM_FAILED, unmet.reason
+    if states & BAD:
+        return RunState.FAILED, next((i.reason for i in core if as_seen(i) is InstanceState.FAILED), None)
+    skipped = all(task.state is InstanceState.SKIPPED for task in core if task.plan.kind is InstanceKind.TASK)
+    return (RunState.SKIPPED if skipped else RunState.SUCCESS), None

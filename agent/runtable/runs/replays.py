@@ -1,0 +1,382 @@
+"""The transitions of replays: which ticks get runs, what the end of a run changes, and when a replay is over.
+
+`apply.py` calls these functions. It passes in `execute`, which creates and cancels runs by the same commands as for any
+other run. So the limits and refusals are the same.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from itertools import pairwise
+from typing import Final
+
+from msgspec.structs import replace
+
+from agent.runtable import codec
+from agent.runtable import commands as c
+from agent.runtable.notify import notifications, tick_notifications
+from agent.runtable.rows.audit import Audit, added, because
+from agent.runtable.rows.model import FinishedRow, Origin, Run, RunState
+from agent.runtable.rows.replay_rows import (
+    JOBS_BYTES_MAX,
+    JOBS_MAX,
+    PARALLEL_MAX,
+    STRETCHES_MAX,
+    TICKS_MAX,
+    Progress,
+    Replay,
+    ReplayJob,
+    ReplayPlan,
+    ReplayState,
+)
+from agent.runtable.runs import requests
+from agent.runtable.runs.plan_validation import well_formed
+from agent.runtable.table import Table
+from agent.runtable.ticks.replay_ticks import BAD, Gates, TickDecision, decide_tick, key_of, run_id_of
+
+ACTIVE_MAX: Final = 100  # unfinished replays (P12)
+KEPT_MAX: Final = 500  # ended replays, for listings; the oldest are deleted first (P12)
+Execute = Callable[[codec.AnyCommand], str]  # applies a command as part of this one and returns its code
+ReplayCommand = c.CreateReplay | c.ReplayTicks | c.CancelReplay | c.ResumeReplay
+
+
+def carry_out(table: Table, cmd: ReplayCommand, execute: Execute) -> tuple[str, str]:
+    """Apply a command about a replay. Return a code, and the id of the replay or of what conflicts with it."""
+    if isinstance(cmd, c.CreateReplay):
+        return _create(table, cmd)
+    if isinstance(cmd, c.ReplayTicks):
+        return _create_runs(table, cmd, execute), cmd.replay_id
+    if isinstance(cmd, c.CancelReplay):
+        return _cancel(table, cmd, execute), cmd.replay_id
+    return _resume(table, cmd)
+
+
+# -- accepting ---------------------------------------------------------------------------------------------------------
+
+
+def _create(table: Table, cmd: c.CreateReplay) -> tuple[str, str]:
+    rows = table.rows
+    earlier = requests.earlier_result(table, cmd)
+    if earlier is not None:
+        return earlier
+    code = _refuse(table, cmd)
+    if code is not None:
+        return code, cmd.replay_id
+    conflict = find_conflict(table, cmd.plan)
+    if conflict is not None:
+        return conflict
+    audit = (Audit(rows.time_ms, cmd.who, cmd.via, because("create", cmd.why), cmd.address),)
+    progress = (Progress(),) * len(cmd.plan.jobs)
+    replay = Replay(cmd.replay_id, cmd.plan, cmd.who, cmd.via, rows.time_ms, progress, audit=audit)
+    table.put_replay(replay)
+    notifications.replayed(table, replay)
+    requests.remember(table, cmd, cmd.replay_id)
+    _forget_old(table)
+    return "ok", cmd.replay_id
+
+
+def _refuse(table: Table, cmd: c.CreateReplay) -> str | None:
+    rows, plan = table.rows, cmd.plan
+    if cmd.replay_id in rows.replays:
+        return "exists"
+    if any(job.project not in rows.projects for job in plan.jobs):
+        return "unknown_project"
+    if not cmd.replay_id or cmd.keep_ms <= 0 or not _is_valid(plan):
+        return "invalid"
+    if table.bytes_used >= rows.limits.bytes_max:
+        return "table_full"
+    return requests.refuse(table, cmd)
+
+
+def _is_valid(plan: ReplayPlan) -> bool:
+    """Return whether the plan is within the limits and runs can be created from it."""
+    jobs = plan.jobs
+    if not 1 <= len(jobs) <= JOBS_MAX or len({(job.project, job.job) for job in jobs}) < len(jobs):
+        return False
+    if sum(len(job.run) for job in jobs) > JOBS_BYTES_MAX or plan.total > TICKS_MAX:
+        return False
+    return 1 <= plan.parallel <= PARALLEL_MAX and all(map(_can_run, jobs))
+
+
+def _can_run(job: ReplayJob) -> bool:
+    run = codec.decode(job.run)
+    if not isinstance(run, c.SubmitRun) or run.origin is not Origin.REPLAY or run.request or run.replay:
+        return False
+    if (run.project, run.job, run.bundle) != (job.project, job.job, job.bundle):
+        return False
+    if not notifications.well_formed(run.instances, run.wants):
+        return False
+    if not well_formed(run.instances) or min(run.timeout_ms, run.queue_timeout_ms, run.keep_ms) <= 0:
+        return False
+    if not 1 <= len(job.stretches) <= STRETCHES_MAX:
+        return False
+    return all(first <= last for first, last in job.stretches) and _apart(job.stretches)
+
+
+def _apart(stretches: Iterable[tuple[int, int]]) -> bool:
+    return all(first[1] < second[0] for first, second in pairwise(stretches))
+
+
+def find_conflict(table: Table, plan: ReplayPlan, of: str = "") -> tuple[str, str] | None:
+    """Return why these ticks cannot run now and the id of the replay or run that conflicts, or None.
+
+    Args:
+        of: the replay they belong to, if it exists already.
+
+    Cost: proportional to unfinished runs and replays.
+    """
+    rows, jobs = table.rows, {(job.project, job.job): job for job in plan.jobs}
+    active = [replay for replay in rows.replays.values() if not replay.final]
+    for replay in active:
+        for other in replay.plan.jobs:
+            job = jobs.get((other.project, other.job))
+            if job is not None and not _apart(sorted((*job.stretches, *other.stretches))):
+                return "replay_overlap", replay.id
+    if len(active) >= ACTIVE_MAX:
+        return "too_many_replays", ""
+    for run in rows.runs.values():
+        job = jobs.get((run.project, run.job))
+        if job is not None and job.has(run.scheduled_at_ms) and not (of and run.replay == of):
+            return "run_in_range", run.id
+    return None
+
+
+# -- ticks -------------------------------------------------------------------------------------------------------------
+
+
+def _create_runs(table: Table, cmd: c.ReplayTicks, execute: Execute) -> str:
+    """Create the runs of ticks, in order, while there is room."""
+    replay = table.rows.replays.get(cmd.replay_id)
+    if replay is None:
+        return "unknown_replay"
+    if cmd.job >= len(replay.progress):
+        return "invalid"
+    progress = replay.progress[cmd.job]
+    if not replay.goes_on or progress.exhausted or (cmd.round, cmd.cursor) != (replay.round, progress.cursor):
+        return "stale"
+    if not _in_order(replay, cmd) or len(cmd.gates) not in {0, len(cmd.ticks)}:
+        return "invalid"
+    gates = cmd.gates or ((),) * len(cmd.ticks)
+    code = _decide_ticks(table, replay, cmd.job, zip(cmd.ticks, gates, strict=True), execute)
+    replay = table.rows.replays[cmd.replay_id]
+    if code == "ok" and cmd.done and replay.goes_on:
+        replay = _changed(replay, cmd.job, replace(replay.progress[cmd.job], exhausted=True))
+        table.put_replay(replace(replay, whole=replay.whole or replay.exhausted))
+        end_if_over(table, replay.id)
+        return "ok"
+    moved = replay.progress[cmd.job].cursor != cmd.cursor
+    return "ok" if moved else "stale" if code == "ok" else code
+
+
+def _decide_ticks(
+    table: Table, replay: Replay, position: int, ticks: Iterable[tuple[int, Gates]], execute: Execute
+) -> str:
+    """Decide about ticks in order. Return "ok" after all of them, else the reason to stop."""
+    for tick_ms, gates in ticks:
+        replay = table.rows.replays[replay.id]
+        decision = decide_tick(table, replay, position, tick_ms, gates)
+        if not isinstance(decision, TickDecision):
+            return "stale"
+        if decision.run:
+            if not replay.goes_on or len(table.replaying.runs(replay.id)) >= replay.plan.parallel:
+                return "stale"  # a run that failed as soon as it was created stops the replay
+            code = _make_run(table, replay, position, tick_ms, gates, execute)
+            if code != "ok":
+                return code
+        _pass(table, table.rows.replays[replay.id], position, tick_ms, decision)
+    return "ok"
+
+
+def _in_order(replay: Replay, cmd: c.ReplayTicks) -> bool:
+    job, before_ms = replay.plan.jobs[cmd.job], cmd.cursor
+    for tick_ms in cmd.ticks:
+        if not (replay.plan.comes_after(tick_ms, before_ms) and job.has(tick_ms)):
+            return False
+        before_ms = tick_ms
+    return True
+
+
+def _make_run(table: Table, replay: Replay, position: int, tick_ms: int, gates: Gates, execute: Execute) -> str:
+    """Submit the run of a tick. An earlier run that it replaces stays, but no longer stands for the tick."""
+    run = codec.run_of(replay.plan.jobs[position])
+    key, ticks = key_of(replay, position, tick_ms), table.rows.ticks
+    old = ticks.pop(key, None)
+    run_id = run_id_of(replay, position, tick_ms)
+    code = execute(replace(run, run_id=run_id, scheduled_at_ms=tick_ms, gates=gates, replay=replay.id))
+    if old is not None:
+        ticks.setdefault(key, old)  # if no run was created
+    return code
+
+
+def _pass(table: Table, replay: Replay, position: int, tick_ms: int, decision: TickDecision) -> None:
+    """Move the cursor of a job past a tick."""
+    plan, progress = replay.plan, replay.progress[position]
+    counts = dict(progress.counts)
+    if decision.run and decision.before is not None:
+        _add(counts, decision.before, -1)
+    progress = replace(
+        progress,
+        cursor=tick_ms,
+        reached=tick_ms if plan.comes_after(tick_ms, progress.reached) else progress.reached,
+        made=progress.made + (decision.run and decision.before is None),
+        passed=progress.passed + (decision.new and not decision.run),
+        counts=counts,
+    )
+    table.put_replay(_changed(replay, position, progress))
+
+
+def _changed(replay: Replay, position: int, progress: Progress) -> Replay:
+    """Return the row with new progress of one job."""
+    return replace(replay, progress=(*replay.progress[:position], progress, *replay.progress[position + 1 :]))
+
+
+# -- runs that end or return -------------------------------------------------------------------------------------------
+
+
+def run_ended(table: Table, run: Run) -> None:
+    """Count a run that has left the table, if a replay created it, and end that replay if it is over."""
+    replay = _count(table, run.id, run, 1)
+    if replay is not None and replay.plan.stop_on_failure and run.state in BAD:
+        table.put_replay(replace(replay, stopped=True))
+    end_if_over(table, run.replay)
+
+
+def run_returns(table: Table, run: Run) -> None:
+    """Stop counting a finished run that is brought back. Call this while the run still has its final state."""
+    _count(table, run.id, run, -1)
+
+
+def run_replaced(table: Table, run_id: str, row: FinishedRow) -> None:
+    """Stop counting a finished run whose place another one takes. Call this while it still stands for its tick."""
+    _count(table, run_id, row, -1)
+
+
+def _count(table: Table, run_id: str, run: Run | FinishedRow, number: int) -> Replay | None:
+    """Count a run by its state and return its replay, if it is the replay's last run of its tick."""
+    replay = table.rows.replays.get(run.replay)
+    position = replay.plan.position(run.project, run.job) if replay is not None else None
+    if replay is None or position is None:
+        return None
+    if table.rows.ticks.get(key_of(replay, position, run.scheduled_at_ms)) != run_id:
+        return None
+    progress = replay.progress[position]
+    counts = dict(progress.counts)
+    _add(counts, run.state, number)
+    replay = _changed(replay, position, replace(progress, counts=counts))
+    table.put_replay(replay)
+    return replay
+
+
+def _add(counts: dict[str, int], state: RunState, number: int) -> None:
+    counts[state] = counts.get(state, 0) + number
+    if not counts[state]:
+        del counts[state]
+
+
+def end_if_over(table: Table, replay_id: str) -> None:
+    """End a replay that creates no more runs, once all its runs have ended."""
+    replay = table.rows.replays.get(replay_id)
+    if replay is None or replay.final or replay.goes_on or table.replaying.runs(replay_id):
+        return
+    if replay.cancelled_by is not None:
+        state = ReplayState.CANCELLED
+    else:
+        state = ReplayState.FAILED if replay.stopped or replay.count(*BAD) else ReplayState.SUCCESS
+    _end(table, replay, state)
+
+
+def _end(table: Table, replay: Replay, state: ReplayState) -> None:
+    """End a replay. This is the one place where that happens, so that its notifications are created."""
+    replay = replace(replay, state=state, finished_at_ms=table.rows.time_ms)
+    table.put_replay(replay)
+    notifications.replayed(table, replay)
+    if state is ReplayState.SUCCESS:
+        tick_notifications.filled(table, replay)
+    _forget_old(table)
+
+
+def _forget_old(table: Table) -> None:
+    """Delete old ended replays: they are kept as long as the small rows of finished runs, and up to a limit (P12)."""
+    rows = table.rows
+    replays = rows.replays.values()
+    ended = sorted((replay.finished_at_ms, replay.id) for replay in replays if replay.finished_at_ms is not None)
+    too_many = len(ended) - KEPT_MAX
+    for number, (ended_at_ms, replay_id) in enumerate(ended):
+        if number < too_many or ended_at_ms + rows.limits.finished_keep_ms <= rows.time_ms:
+            table.forget_replay(rows.replays[replay_id])
+
+
+# -- operators ---------------------------------------------------------------------------------------------------------
+
+
+def _cancel(table: Table, cmd: c.CancelReplay, execute: Execute) -> str:
+    replay = table.rows.replays.get(cmd.replay_id)
+    if replay is None:
+        return "unknown_replay"
+    if replay.final:
+        return "replay_final"
+    who = replay.cancelled_by or cmd.who  # the first one; the audit has them all
+    what = "cancel, assumed stopped" if cmd.assume_stopped else "cancel"
+    table.put_replay(replace(_audited(table, replay, cmd, what), cancelled_by=who))
+    for run_id in _last_jobs_first(table, replay):  # so that no run fails because an awaited one was cancelled
+        cancel = c.CancelRun(
+            table.rows.time_ms,
+            run_id,
+            cmd.who,
+            cmd.via,
+            assume_stopped=cmd.assume_stopped,
+            address=cmd.address,
+            why=cmd.why,
+        )
+        execute(cancel)
+    end_if_over(table, cmd.replay_id)
+    return "ok"
+
+
+def _last_jobs_first(table: Table, replay: Replay) -> list[str]:
+    """Return the ids of its unfinished runs, each before those that it may wait for."""
+    runs = [table.rows.runs[run_id] for run_id in table.replaying.runs(replay.id)]
+    positions = {(job.project, job.job): position for position, job in enumerate(replay.plan.jobs)}
+    return [run.id for run in sorted(runs, key=lambda run: (-positions.get((run.project, run.job), 0), run.id))]
+
+
+def _resume(table: Table, cmd: c.ResumeReplay) -> tuple[str, str]:
+    replay = table.rows.replays.get(cmd.replay_id)
+    if replay is None:
+        return "unknown_replay", cmd.replay_id
+    if not replay.final:
+        return "replay_not_final", cmd.replay_id
+    again = BAD if cmd.failed else (RunState.CANCELLED,)
+    if replay.whole and not replay.count(*again):
+        return "nothing_to_resume", cmd.replay_id
+    conflict = find_conflict(table, replay.plan, replay.id)
+    if conflict is not None:
+        return conflict
+    what = "resume, the failed ones again" if cmd.failed else "resume"
+    table.put_replay(
+        replace(
+            _audited(table, replay, cmd, what),
+            state=ReplayState.RUNNING,
+            round=replay.round + 1,
+            progress=tuple(replace(progress, cursor=None, exhausted=False) for progress in replay.progress),
+            stopped=False,
+            failed_again=cmd.failed,
+            cancelled_by=None,
+            finished_at_ms=None,
+        )
+    )
+    return "ok", cmd.replay_id
+
+
+def _audited(table: Table, replay: Replay, cmd: c.CancelReplay | c.ResumeReplay, what: str) -> Replay:
+    entry = Audit(table.rows.time_ms, cmd.who, cmd.via, because(what, cmd.why), cmd.address)
+    return replace(replay, audit=added(replay.audit, entry))
+
+
+# -- display -----------------------------------------------------------------------------------------------------------
+
+
+def unfinished(table: Table, replay: Replay) -> Iterator[Run]:
+    """Yield the unfinished runs of a replay, oldest first."""
+    runs = [table.rows.runs[run_id] for run_id in table.replaying.runs(replay.id)]
+    yield from sorted(runs, key=lambda run: (run.created_at_ms, run.scheduled_at_ms, run.id))

@@ -1,0 +1,1 @@
+"""Read-only views of the run table: explanations, progress and statistics."""

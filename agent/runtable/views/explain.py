@@ -1,0 +1,341 @@
+"""Explanations of a run (P11): what each instance waits for, since when and until when."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from types import MappingProxyType
+from typing import Final
+
+from agent.runtable.assignment.placement import adopts, fits, takes
+from agent.runtable.indexes.ready_queue import InstanceKey, SchedulingKey, need_of
+from agent.runtable.rows.agent_rows import Agent
+from agent.runtable.rows.audit import MARK_ENDED
+from agent.runtable.rows.model import Attempt, Audit, Instance, InstanceKind, InstanceState, Reason, Run, TriggerRule
+from agent.runtable.runs import items, sensors
+from agent.runtable.runs.lifecycle import as_seen, tries
+from agent.runtable.table import Table
+from agent.runtable.views.explain_gates import gate_sentence
+from agent.runtable.views.explain_limits import why_held, why_no_room
+from agent.runtable.views.explain_past import why_behind
+from agent.util.text import listed
+from agent.util.timestamps import timestamp
+
+_NONE: Final[Mapping[tuple[str, int], Unproven]] = MappingProxyType({})
+_NONE_SILENT: Final[Mapping[str, int]] = MappingProxyType({})
+_STATE_VERBS: Final = {
+    InstanceState.SUCCESS: "succeeded",
+    InstanceState.SKIPPED: "was skipped",
+    InstanceState.CANCELLED: "was cancelled",
+    InstanceState.UPSTREAM_FAILED: "failed",
+}
+STOP_GRACE_MS: Final = 10_000  # between SIGTERM and SIGKILL, as the worker requests it
+
+
+@dataclass(frozen=True, slots=True)
+class Explanation:
+    """The explanation of one instance.
+
+    Attributes:
+        since_ms, until_ms: milliseconds since the epoch. until_ms None = it has ended, or what it waits for has no
+            deadline.
+    """
+
+    instance: str
+    state: str
+    why: str
+    since_ms: int
+    until_ms: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class Unproven:
+    """An attempt that stays open because its agent cannot prove its end (P3). since_ms: as in `Explanation`."""
+
+    since_ms: int
+    error: str
+
+
+def explain(
+    table: Table,
+    run: Run,
+    unproven: Mapping[tuple[str, int], Unproven] = _NONE,
+    silent_ms: Mapping[str, int] = _NONE_SILENT,
+) -> list[Explanation]:
+    """Explain each instance of the run, in order. For a final one, explain its result.
+
+    Args:
+        unproven: the attempts whose end cannot be proven, by (instance, number).
+        silent_ms: how long the leader has not heard from an agent, for agents where that matters.
+    """
+    return [_explanation(table, run, i, unproven, silent_ms) for i in run.instances]
+
+
+def _explanation(
+    table: Table,
+    run: Run,
+    instance: Instance,
+    unproven: Mapping[tuple[str, int], Unproven],
+    silent_ms: Mapping[str, int],
+) -> Explanation:
+    name, attempt = instance.plan.name, instance.open_attempt
+    unproven_end = unproven.get((name, attempt.number)) if attempt is not None else None
+    if attempt is None or unproven_end is None:
+        why = _why(table, run, instance)
+        if attempt is not None and attempt.agent in silent_ms:
+            seconds = silent_ms[attempt.agent] // 1000
+            why += f"; the leader has received nothing from that agent for {seconds} s, and may declare it lost"
+        return Explanation(name, instance.state, why, instance.since_ms, _until_ms(run, instance))
+    since = timestamp(unproven_end.since_ms)
+    why = (
+        f"attempt {attempt.number} on {attempt.agent} cannot be proven to have ended, since {since}: "
+        f"{unproven_end.error}. It stays open because its work may still run. The agent keeps stopping it until its "
+        "end is proven"
+    )
+    return Explanation(name, instance.state, why, instance.since_ms, None)
+
+
+def _until_ms(run: Run, instance: Instance) -> int | None:
+    """Return the deadline of what an instance waits for: its own, that of its stop, or else the run's."""
+    if instance.final:
+        return None
+    attempt = instance.open_attempt
+    if attempt is not None and attempt.stop_wanted is not None and instance.state is not InstanceState.UNKNOWN:
+        return _stop_requested_ms(run, instance, attempt.stop_wanted) + STOP_GRACE_MS
+    deadlines = (instance.due_ms, run.end_due_ms, run.start_due_ms)
+    return min((due_ms for due_ms in deadlines if due_ms is not None), default=None)
+
+
+def _stop_requested_ms(run: Run, instance: Instance, reason: Reason) -> int:
+    """Return when a stop was requested, by an operator or a deadline."""
+    if reason is Reason.TIMEOUT:
+        own_ms = run.deadline_ms if instance.plan.timeout_ms is None else instance.since_ms + instance.plan.timeout_ms
+        return min(own_ms, run.deadline_ms)
+    if reason is Reason.QUEUE_TIMEOUT:
+        return instance.since_ms + run.queue_timeout_ms
+    command = _operator_command(run, instance, reason)
+    return instance.since_ms if command is None else command.at_ms
+
+
+def _operator_command(run: Run, instance: Instance, reason: Reason) -> Audit | None:
+    """Return the last audit entry that cancelled or marked the instance, or None."""
+    verbs = (
+        ("cancel",)
+        if reason is Reason.CANCELLED
+        else (f"mark {instance.plan.name} ", "mark all unfinished ", MARK_ENDED)
+    )
+    entries = (entry for entry in run.audit if entry.what.startswith(verbs))
+    return max(entries, key=lambda entry: entry.at_ms, default=None)
+
+
+def _why(table: Table, run: Run, instance: Instance) -> str:
+    if instance.final:
+        return _why_final(run, instance)
+    if instance.runs_items:
+        found = run.items_of(instance)
+        return f"{sum(item.final for item in found)} of its {len(found)} items have ended"
+    return _why_open(table, run, instance)
+
+
+def _why_open(table: Table, run: Run, instance: Instance) -> str:
+    attempt = instance.open_attempt
+    if instance.state is InstanceState.UNKNOWN:
+        assert attempt is not None
+        return _why_unknown(table, instance, attempt)
+    if attempt is not None and attempt.stop_wanted is not None:
+        return (
+            f"is being stopped ({attempt.stop_wanted}): attempt {attempt.number} on {attempt.agent} has not ended yet; "
+            "it is killed after its grace period"
+        )
+    if instance.state is InstanceState.PENDING:
+        return why_held(table, run) if run.held else _why_pending(table, run, instance)
+    if instance.state is InstanceState.UP_FOR_RETRY:
+        return _why_retried(instance)
+    if instance.state is InstanceState.RUNNING:
+        assert attempt is not None
+        before = f", which has adopted it from {attempt.earlier[-1]}" if attempt.earlier else ""
+        return f"attempt {attempt.number} is running on {attempt.agent}{before}"
+    if attempt is not None:
+        how = f"adopted from {attempt.earlier[-1]} by" if attempt.earlier else "assigned to"
+        return f"attempt {attempt.number} was {how} {attempt.agent}, which has not reported its start yet"
+    return _why_not_assigned(table, need_of(run, instance), (run.id, instance.plan.name))
+
+
+def _why_unknown(table: Table, instance: Instance, attempt: Attempt) -> str:
+    """Explain an instance whose agent is lost: which agent can adopt the work, or what can end it."""
+    if not attempt.engine:
+        by_hand = "an operator who cancels or marks it with `--assume-stopped`, or for the run's time-out"
+        if attempt.agent not in table.rows.agents:
+            return (
+                f"the agent {attempt.agent} was removed from the cluster and can no longer report the end of attempt "
+                f"{attempt.number}: waits for {by_hand}"
+            )
+        return f"{instance.message} (attempt {attempt.number}): waits for a report of that agent, for {by_hand}"
+    executor, agents = instance.plan.executor, sorted(table.rows.agents.values(), key=lambda agent: agent.id)
+    if any(adopts(agent, executor, attempt.engine) for agent in agents):
+        return f"{instance.message}: attempt {attempt.number} is about to be adopted by another agent"
+    out = "; ".join(_unavailable([agent for agent in agents if agent.adoptable.get(executor) == attempt.engine]))
+    return (
+        f"{instance.message}: attempt {attempt.number} waits for an agent whose executor {executor!r} reaches the same "
+        f"engine, or for the run's time-out{'; ' if out else ''}{out}"
+    )
+
+
+def _why_retried(instance: Instance) -> str:
+    if instance.blocked:
+        return (
+            f"attempt {instance.number} could not start: {instance.message}. This uses up no retry. The next "
+            "attempt follows after this wait, or at once when a secret of the project is set"
+        )
+    last = instance.attempts[-1]
+    if last.waited:
+        how = f"exit code {last.exit_code}" if last.reason is Reason.EXIT_CODE else str(last.reason)
+        until = f", at most until {timestamp(instance.until_ms)}" if instance.until_ms else ""
+        return (
+            f"is not ready yet: attempt {last.number} on {last.agent} ended with {how}, and {_tries(instance)} so far. "
+            f"The next follows after this wait{until}"
+        )
+    left = instance.plan.retry.count - tries(instance) + 1
+    return f"try {tries(instance)} failed ({instance.reason}); waits for its retry, {left} left"
+
+
+def _tries(instance: Instance) -> str:
+    """Return how many attempts there were since the last clear."""
+    count = instance.number - instance.clears
+    return f"there {'was' if count == 1 else 'were'} {count} attempt{'' if count == 1 else 's'}"
+
+
+def _why_final(run: Run, instance: Instance) -> str:
+    if instance.dropped:
+        return items.DROPPED
+    shut_by = run.shut_by
+    if shut_by is not None and not instance.attempts and not instance.reason:
+        return f"not started: {gate_sentence(shut_by)}"
+    if instance.state is InstanceState.UPSTREAM_FAILED:
+        return f"not started: {_by_rule(run, instance)}"
+    if instance.state is InstanceState.SKIPPED and not instance.message:
+        return "nothing failed" if instance.plan.kind is InstanceKind.FAIL else f"skipped: {_by_rule(run, instance)}"
+    message = f": {instance.message}" if instance.message else ""
+    return f"{instance.state}{_how(instance)}{message}{_by_operator(run, instance)}"
+
+
+def _how(instance: Instance) -> str:
+    """Return the reason and where it occurred; "" after a success."""
+    if not instance.reason:
+        return ""
+    if not instance.attempts or instance.items:  # the message names the items
+        return f" ({instance.reason})"
+    last = instance.attempts[-1]
+    code = f" {last.exit_code}" if instance.reason is Reason.EXIT_CODE else ""
+    return f" ({instance.reason}{code}, attempt {last.number} on {last.agent})"
+
+
+def _by_operator(run: Run, instance: Instance) -> str:
+    """Return the operator's command that ended the instance; "" = none did."""
+    if instance.reason not in {Reason.CANCELLED, Reason.MARKED}:
+        return ""
+    command = _operator_command(run, instance, instance.reason)
+    return "" if command is None else f"; requested by {command.who}: {command.what}"
+
+
+def _by_rule(run: Run, instance: Instance) -> str:
+    """Return the states that decided its trigger rule: of earlier instances that did not succeed, or of all."""
+    before = [earlier for earlier in run.instances if _comes_before(earlier, instance)]
+    decisive = [earlier for earlier in before if as_seen(earlier) is not InstanceState.SUCCESS] or before
+    states = ", ".join(f"{earlier.plan.name} {_STATE_VERBS.get(earlier.state, earlier.state)}" for earlier in decisive)
+    rule = instance.plan.trigger_rule
+    return states if rule is TriggerRule.ALL_SUCCESS else f"{states} (trigger rule {rule})"
+
+
+def _comes_before(earlier: Instance, instance: Instance) -> bool:
+    """Return whether the trigger rule of `instance` considers `earlier`, or it is a sensor."""
+    if earlier.plan.sensor is not None:
+        return instance.plan.sensor is None and earlier.state is not InstanceState.SUCCESS
+    sets_up = earlier.plan.kind is InstanceKind.SETUP and instance.plan.kind is not InstanceKind.SETUP
+    return sets_up or earlier.plan.name in instance.plan.after
+
+
+def _why_pending(table: Table, run: Run, instance: Instance) -> str:
+    task = run.instance(instance.plan.item_of)
+    if task is not None:
+        limit = f"which runs at most {task.plan.at_once} of its items at once"
+        return f"waits for {task.plan.name}, {limit if task.runs_items else f'which is {task.state}'}"
+    if run.behind:
+        return why_behind(table, run)
+    if not run.begun:
+        waiting = sum(gate.waits for gate in run.gates)
+        return f"waits for the dependencies of its run: {waiting} of {len(run.gates)} are not met yet"
+    if instance.plan.kind is InstanceKind.FAIL and sensors.verdict(run) is InstanceState.SUCCESS:
+        return "waits for a failure of an earlier hook or the task"
+    awaited = [earlier.plan.name for earlier in run.instances if not earlier.final and _comes_before(earlier, instance)]
+    rule = instance.plan.trigger_rule
+    return f"waits for {', '.join(awaited)}" + ("" if rule is TriggerRule.ALL_SUCCESS else f" (trigger rule {rule})")
+
+
+def _why_not_assigned(table: Table, need: SchedulingKey, key: InstanceKey) -> str:
+    """Return the first obstacle to an assignment: no engine, no label, no available agent, a full pool, no slot."""
+    executor, constraints = need.executor, need.constraints
+    agents = sorted(table.rows.agents.values(), key=lambda agent: agent.id)
+    with_engine = [agent for agent in agents if executor in agent.executors]
+    if not with_engine:
+        return f"{no_agent_has(table, executor)}; waits until one has"
+    suited = [agent for agent in with_engine if fits(agent, need)]
+    if not suited:
+        missing = [f"{label}={value}" for label, value in constraints if not _any_has(with_engine, label, value)]
+        labels = missing or [f"{label}={value}" for label, value in constraints]
+        which = f"has {_labels(labels)}" if missing else f"has all of {_labels(labels)}"
+        return f"no agent with executor {executor!r} {which}; waits until one has"
+    able = [agent for agent in suited if takes(agent) and agent.slots]
+    out = "; ".join(_unavailable(suited))
+    if not able:
+        return f"waits for an agent {_with(need)}: {out}"
+    if table.rows.hold_ms:
+        return (
+            "waits: after a recovery or restore, former agents of the cluster may still run work; a new leader assigns "
+            f"nothing for {table.rows.hold_ms / 1000:g} s"
+        )
+    no_room = why_no_room(table, need, key)
+    if no_room is not None:
+        return no_room
+    if any(len(table.assigned.get(agent.id, ())) < agent.slots for agent in able):
+        return "is about to be assigned"
+    full = f"all {len(able)} agents {_with(need)} are full" if len(able) > 1 else f"agent {able[0].id} is full"
+    slots = sum(agent.slots for agent in able)
+    return f"waits for a slot: {full} ({slots} slot{'s' if slots != 1 else ''}){'; ' if out else ''}{out}"
+
+
+def _any_has(agents: list[Agent], label: str, value: str) -> bool:
+    return any(agent.labels.get(label) == value for agent in agents)
+
+
+def _labels(labels: list[str]) -> str:
+    return f"the label{'s' if len(labels) > 1 else ''} {', '.join(labels)}"
+
+
+def _with(need: SchedulingKey) -> str:
+    labels = [f"{label}={value}" for label, value in need.constraints]
+    return f"with executor {need.executor!r}" + (f" and {_labels(labels)}" if labels else "")
+
+
+def _unavailable(agents: list[Agent]) -> list[str]:
+    """Return which of these agents get no work, and why."""
+    lost = [agent.id for agent in agents if agent.lost]
+    draining = [agent.id for agent in agents if agent.draining and not agent.lost]
+    full = [agent.id for agent in agents if takes(agent) and not agent.slots]
+    found = (lost, "lost"), (draining, "draining"), (full, "out of disk space")
+    return [_are(names, what) for names, what in found if names]
+
+
+def _are(names: list[str], what: str) -> str:
+    return f"agent{'s' if len(names) > 1 else ''} {listed(names)} {'are' if len(names) > 1 else 'is'} {what}"
+
+
+def agents_with(table: Table, executor: str) -> list[Agent]:
+    """Return the agents that can get work of this executor: they are not lost, and its engine answers them."""
+    return [agent for agent in table.rows.agents.values() if executor in agent.executors and not agent.lost]
+
+
+def no_agent_has(table: Table, executor: str) -> str:
+    """Return the message for an empty result of `agents_with`, with the executors that are ready."""
+    ready = sorted({name for agent in table.rows.agents.values() if not agent.lost for name in agent.executors})
+    return f"no agent has the executor {executor!r} ready (ready: {', '.join(ready) or 'none'})"

@@ -1,0 +1,204 @@
+"""Explanations of gates: the runs and ticks that each one waits for, since when and until when (P11, R22)."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import dataclass
+from types import MappingProxyType
+from typing import Final
+
+from agent.runtable.rows.gate_rows import Gate, GateKind, GateState, OnFailure, TriggerRule
+from agent.runtable.rows.model import Run, RunState
+from agent.runtable.runs.past import past_run
+from agent.runtable.table import Table
+from agent.runtable.ticks.awaited_ticks import NoRun, is_met, no_run
+from agent.runtable.ticks.tick_runs import run_state, tick_run
+from agent.runtable.views.explain_past import TICK_BEFORE, describe_past, why_behind
+from agent.util.timestamps import timestamp
+
+AWAITED_MAX: Final = 1000  # shown per gate, those that keep it closed first (P12)
+FORGOTTEN: Final = "forgotten"
+_NONE: Final[Mapping[str, str]] = MappingProxyType({})
+_GOOD: Final = frozenset({RunState.SUCCESS.value})
+_BAD: Final = frozenset({RunState.FAILED.value, RunState.CANCELLED.value, RunState.UPSTREAM_FAILED.value, NoRun.MISSED})
+_NO_RUN: Final = {
+    NoRun.MISSING: "no run yet",
+    NoRun.EARLIER: "no run, because its schedule began later here",
+    NoRun.DISABLED: "no run, because its schedule is disabled or was",
+    NoRun.MISSED: "no run, because it was missed",
+}
+
+
+_NEVER_GIVEN: Final = frozenset({NoRun.DISABLED, NoRun.MISSED})
+
+
+@dataclass(frozen=True, slots=True)
+class Awaited:
+    """A run or tick that a gate waits for.
+
+    Attributes:
+        run_id: "" = there is no run yet.
+        scheduled_at_ms: of a tick.
+        state: that of the run, or what its absence means (`NoRun`).
+    """
+
+    job: str
+    run_id: str
+    scheduled_at_ms: int | None
+    state: str
+
+
+@dataclass(frozen=True, slots=True)
+class GateExplanation:
+    """The explanation of one gate. Times are milliseconds since the epoch.
+
+    Attributes:
+        until_ms: None = it no longer waits, or waits as long as the awaited run takes.
+        count: how many runs or ticks it waits for. `awaited` holds the first of them.
+    """
+
+    kind: str
+    what: str
+    state: str
+    why: str
+    since_ms: int
+    until_ms: int | None
+    count: int
+    awaited: tuple[Awaited, ...]
+
+
+def explain_gates(table: Table, run: Run, final_states: Mapping[str, str] = _NONE) -> list[GateExplanation]:
+    """Explain each gate of the run, in order, with the current state of what it waits for.
+
+    Args:
+        final_states: the final states of runs that the table has forgotten, by id.
+    """
+    return [_explanation(table, run, gate, final_states) for gate in run.gates]
+
+
+def _explanation(table: Table, run: Run, gate: Gate, final_states: Mapping[str, str]) -> GateExplanation:
+    if gate.plan.kind is GateKind.PAST:
+        return _past(table, run, gate)
+    if run.behind:
+        why = f"not reached yet: the run first waits for {TICK_BEFORE}"
+        return GateExplanation(gate.plan.kind, what_of(gate), gate.state, why, gate.since_ms, None, 0, ())
+    awaited = _awaited(table, gate, final_states)
+    awaited.sort(key=lambda run: run.state in _GOOD or is_met(gate.plan, run.state))
+    return GateExplanation(
+        gate.plan.kind,
+        what_of(gate),
+        gate.state,
+        _why(gate, awaited),
+        gate.since_ms,
+        gate.due_ms,
+        len(awaited),
+        tuple(awaited[:AWAITED_MAX]),
+    )
+
+
+def _past(table: Table, run: Run, gate: Gate) -> GateExplanation:
+    """Explain the gate of a run that depends on its past."""
+    found = past_run(table, run)
+    why = why_behind(table, run) if gate.waits else f"{_ended(gate)}; {describe_past(table, found)}"
+    awaited: tuple[Awaited, ...] = ()
+    if found is not None:
+        run_id, past = found
+        awaited = (Awaited(f"{past.project}/{past.job}", run_id, past.scheduled_at_ms, past.state),)
+    return GateExplanation(
+        gate.plan.kind, what_of(gate), gate.state, why, gate.since_ms, gate.due_ms, len(awaited), awaited
+    )
+
+
+def _awaited(table: Table, gate: Gate, final_states: Mapping[str, str]) -> list[Awaited]:
+    plan = gate.plan
+    job = f"{plan.project}/{plan.job}"
+    if plan.kind is GateKind.RUN:
+        state = run_state(table, plan.run_id) or final_states.get(plan.run_id, FORGOTTEN)
+        return [Awaited(job, plan.run_id, None, state)]
+    found = []
+    for tick_ms in plan.ticks_ms:
+        run_id, state = tick_run(table, plan.project, plan.job, tick_ms) or ("", no_run(table, plan, tick_ms))
+        if state is NoRun.MISSING and gate.state is GateState.OPEN:  # so the run existed
+            state = FORGOTTEN
+        found.append(Awaited(job, run_id, tick_ms, state))
+    return found
+
+
+def what_of(gate: Gate) -> str:
+    """Return what a gate waits for, as text."""
+    plan = gate.plan
+    if plan.kind is GateKind.PAST:
+        return TICK_BEFORE
+    if plan.kind is GateKind.RUN:
+        return f"run {plan.run_id} of {plan.project}/{plan.job}"
+    if plan.kind is GateKind.HTTP:
+        return f"http {plan.name}"
+    ticks = f"{len(plan.ticks_ms)} ticks" if len(plan.ticks_ms) != 1 else f"tick {timestamp(plan.ticks_ms[0])}"
+    return f"{plan.project}/{plan.job}: {ticks}"
+
+
+def gate_sentence(gate: Gate) -> str:
+    """Describe how a gate ended its run."""
+    if gate.timed_out:
+        return f"the wait for {what_of(gate)} has timed out"
+    return f"skipped because of {what_of(gate)}" if gate.state is GateState.SKIPPED else f"{what_of(gate)} failed"
+
+
+def _why(gate: Gate, awaited: list[Awaited]) -> str:
+    rule = "" if gate.plan.rule is TriggerRule.ALL_SUCCESS else f" (trigger rule {gate.plan.rule})"
+    if gate.plan.kind is GateKind.HTTP:
+        return _why_http(gate) + rule
+    progress = _progress(gate, awaited)
+    if not gate.waits:
+        return f"{_ended(gate)}; {progress}{rule}"
+    repeatable = gate.plan.on_failure is OnFailure.WAIT and (
+        gate.plan.replay or any(run.state in _BAD for run in awaited)
+    )
+    after = "; a failed run can still be repeated" if repeatable else ""
+    if after and gate.plan.replay:
+        after += f", unless replay {gate.plan.replay} has created it"
+    return f"waits: {progress}{rule}" + (after if gate.plan.kind is GateKind.TICKS else "")
+
+
+def _progress(gate: Gate, awaited: list[Awaited]) -> str:
+    """Return how far the awaited runs are, and the command that creates those which the schedule does not."""
+    if len(awaited) == 1:
+        state = awaited[0].state
+        progress = f"it has {_NO_RUN[state]}" if isinstance(state, NoRun) else f"it is {state}"
+    else:
+        counts = Counter(run.state for run in awaited)
+        progress = f"{sum(counts[state] for state in _GOOD)} of {len(awaited)} succeeded"
+        progress += f", {counts[FORGOTTEN]} are forgotten" if counts[FORGOTTEN] > 1 else ""
+        progress += "".join(
+            f", {counts[state]} with {text}"
+            for state, text in _NO_RUN.items()
+            if state is not NoRun.MISSING and counts[state]
+        )
+    lacking = (run for run in awaited if run.state in _NEVER_GIVEN and not is_met(gate.plan, run.state))
+    missed = [run.scheduled_at_ms or 0 for run in lacking]
+    if missed:
+        progress += f"; `{replay_command(awaited[0].job, min(missed), max(missed))}` runs what was missed"
+    return progress
+
+
+def replay_command(job: str, first_ms: int, last_ms: int) -> str:
+    """Return the command that runs a job for the ticks between two of them. job: `project/name`."""
+    project, _slash, name = job.partition("/")
+    between = " ".join(map(timestamp, dict.fromkeys((first_ms, last_ms))))
+    return f"prime replay create --project {project} {name} {between}"
+
+
+def _why_http(gate: Gate) -> str:
+    if gate.state is GateState.OPEN:
+        return f"met: {gate.message}"
+    last = f"{gate.asked} requests, last response: {gate.message}" if gate.asked else "no request yet"
+    if not gate.waits:
+        return f"{_ended(gate)}; {last}"
+    return f"waits for a 2xx response: {last}; next request at {timestamp(gate.next_ms)}"
+
+
+def _ended(gate: Gate) -> str:
+    if gate.timed_out:
+        return "timed out"
+    return {GateState.OPEN: "met", GateState.SKIPPED: "its run is skipped"}.get(gate.state, "its run cannot start")

@@ -1,0 +1,100 @@
+"""Explanations of held runs, and of instances that wait for a pool (P11)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from agent.runtable.assignment.pools import ALL_REPLAYS, ALL_TESTS, limits_of, replays_max, slots_of, tests_max
+from agent.runtable.assignment.reservations import Reservation, Reservations
+from agent.runtable.indexes.pool_index import required_slots
+from agent.runtable.indexes.ready_queue import InstanceKey, PoolKey, SchedulingKey, need_of
+from agent.runtable.rows.audit import because
+from agent.runtable.rows.model import Overlap, Run
+from agent.runtable.runs.concurrency import describe_limit, job_of
+from agent.runtable.table import Table
+from agent.util.text import listed
+
+HOLDERS_MAX: Final = 3  # in one message
+
+
+def why_held(table: Table, run: Run) -> str:
+    """Explain a held run: the limit, and the active runs."""
+    if run.lends:
+        return f"its dependencies are met, and it waits for the place that it has lent: {describe_limit(table, run)}"
+    ending = "; those are being cancelled" if run.overlap is Overlap.CANCEL_PREVIOUS else ""
+    active = [table.rows.runs[run_id] for run_id in table.concurrency.active(job_of(run))]
+    shared = len(active) > run.max_active and any(other.lends for other in active)
+    lent = "; a run that waits for its dependencies shares its place with earlier and retried runs" if shared else ""
+    return f"waits for its place: {describe_limit(table, run)}{ending}{lent}"
+
+
+def why_no_room(table: Table, need: SchedulingKey, key: InstanceKey) -> str | None:
+    """Explain why pools and shares have no room for a waiting instance. None = they have."""
+    if not limits_of(need):
+        return None
+    reservations = Reservations(table)
+    pool, kept = reservations.capacity.full(need), reservations.against(need)
+    if pool is None:
+        return None if kept is None else f"waits for {_name(kept.pool)}: {_kept_for(kept)}"
+    why = _why_full(table, need, pool)
+    if reservations.has_turn(need) and reservations.queue.head(need) == key:
+        return f"{why}; it is next, and free slots are kept for it"
+    return f"{why}; {_kept_for(kept)}" if kept is not None and kept.pool == pool else why
+
+
+def _name(pool: PoolKey) -> str:
+    return {ALL_REPLAYS: "a slot for replays", ALL_TESTS: "a slot for tests"}.get(pool, f"the pool {pool[1]}")
+
+
+def _kept_for(kept: Reservation) -> str:
+    return f"free slots are kept for {'/'.join(kept.instance)}, which is next and needs {kept.slots}"
+
+
+def _why_full(table: Table, need: SchedulingKey, pool: PoolKey) -> str:
+    """Explain which pool is full, how many slots it has and which instances take them.
+
+    Args:
+        pool: the result of `PoolCapacity.full`.
+    """
+    if pool == ALL_REPLAYS:
+        most, taken = replays_max(table), table.taken.replays
+        return f"waits for a slot: replays may take {most} slots of the cluster, and have taken {taken}"
+    if pool == ALL_TESTS:
+        most, taken = tests_max(table), table.taken.tests
+        return f"waits for a slot: tests may take {most} slots of the cluster, and have taken {taken}"
+    required, slots, taken = dict(required_slots(need))[pool], slots_of(table, pool), table.taken.slots.get(pool, 0)
+    project, name = pool
+    size = table.rows.projects[project].sizes.get(name)
+    set_by = f" (set by {because(size.who, size.why)})" if size is not None else ""
+    if slots is None:
+        return (
+            f"waits for the pool {name}, which project {project} does not have; set its slots in the config "
+            f"pool.{name}, or with `prime pool set`"
+        )
+    if required > slots:
+        remedy = f"raise pool.{name}" if size is None else "raise it with `prime pool set`"
+        return f"waits for the pool {name}, which has {_slots(slots)}{set_by}: it needs {required}; {remedy}"
+    usage = f"{taken} of {_slots(slots)}{set_by} taken, by {_holders(table, pool)}"
+    return f"waits for the pool {name}: {usage}; it needs {required}"
+
+
+def _holders(table: Table, pool: PoolKey) -> str:
+    """Return the instances that have slots of a pool, the longest first.
+
+    Checks all open attempts: at most one per slot.
+    """
+    found = []
+    for keys in table.assigned.values():
+        for run_id, name in keys:
+            run = table.rows.runs[run_id]
+            instance = run.instance(name)
+            assert instance is not None
+            attempt = instance.open_attempt
+            assert attempt is not None
+            if pool in dict(required_slots(need_of(run, instance))):
+                found.append((attempt.assigned_at_ms, f"{run_id}/{name}"))
+    return listed([name for _since_ms, name in sorted(found)], HOLDERS_MAX)
+
+
+def _slots(count: int) -> str:
+    return f"{count} slot{'' if count == 1 else 's'}"

@@ -1,0 +1,129 @@
+"""Statistics of the table, for metrics and the list of limits. They are computed on request.
+
+Some need a look at every unfinished run, so `apply` and the planner do not use them.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from agent.runtable.assignment.placement import fits, takes
+from agent.runtable.assignment.pools import ALL_REPLAYS, slots_of
+from agent.runtable.assignment.reservations import Reservations
+from agent.runtable.indexes.pool_index import required_slots
+from agent.runtable.indexes.ready_queue import PoolKey, SchedulingKey
+from agent.runtable.rows.model import InstanceState, Run, RunState
+from agent.runtable.table import Table
+from agent.runtable.views.run_progress import Progress, progress_of
+
+POOLS_MAX: Final = 100  # reported separately; the others are summed up
+OTHERS: Final[PoolKey] = ("", "")
+
+
+def used(table: Table) -> dict[str, int]:
+    """Return what `Limits` bounds, under the same names. Limits of time and share have no count."""
+    rows = table.rows
+    return {
+        "runs_max": len(rows.runs),
+        "bytes_max": table.bytes_used,
+        "finished_max": len(rows.finished),
+        "agents_max": len(rows.agents),
+        "removed_max": len(rows.removed),
+        "requests_max": len(rows.requests),
+        "held_max": table.concurrency.longest(),
+    }
+
+
+class Tally:
+    """Counts unfinished runs and their instances, a part at a time, because there may be many.
+
+    Attributes:
+        runs, instances: by state.
+        blocked: instances whose last attempt could not start, because something that it needs is missing.
+        waiting: runs that have not begun: held (*place*), or with closed *gates*.
+        late: runs that could have started long ago (`run_progress.py`).
+    """
+
+    def __init__(self, now_ms: int = 0) -> None:
+        """Start with zero. now_ms: the time at which a run is late."""
+        self._now_ms = now_ms
+        self.late = self.blocked = 0
+        self.runs: dict[str, int] = {RunState.QUEUED: 0, RunState.RUNNING: 0}
+        self.instances: dict[str, int] = dict.fromkeys(InstanceState, 0)
+        self.waiting = {"place": 0, "gates": 0}
+
+    def count(self, runs: Iterable[Run]) -> None:
+        """Count runs, without those that have ended meanwhile."""
+        for run in runs:
+            if run.final:
+                continue
+            self.runs[run.state] += 1
+            self.late += progress_of(run, self._now_ms) is Progress.LATE
+            for instance in run.instances:
+                self.instances[instance.state] += 1
+                self.blocked += instance.blocked
+            if not run.begun:
+                self.waiting["place" if run.held else "gates"] += 1
+
+
+def agents(table: Table) -> Mapping[str, int]:
+    """Return the number of agents that are *alive*, *draining* and *lost*."""
+    found = {"alive": 0, "draining": 0, "lost": 0}
+    for agent in table.rows.agents.values():
+        found["lost" if agent.lost else "draining" if agent.draining else "alive"] += 1
+    return found
+
+
+def instances_ready(table: Table) -> Mapping[str, int]:
+    """Return how many instances could start, by what they wait for.
+
+    *agent*: an available one with their executor and labels. *pool*: room in a pool. *replays*: the share of all slots
+    for replays. *slot*: a free slot of an agent.
+    """
+    reservations, found = Reservations(table), {"slot": 0, "pool": 0, "replays": 0, "agent": 0}
+    for need, queues in table.waiting.needs.items():
+        found[_waits_for(table, reservations, need)] += sum(len(queue.keys) for queue in queues.values())
+    return found
+
+
+def _waits_for(table: Table, reservations: Reservations, need: SchedulingKey) -> str:
+    if not any(takes(agent) and fits(agent, need) for agent in table.rows.agents.values()):
+        return "agent"
+    kept = reservations.against(need)
+    pool = reservations.capacity.full(need) or (kept.pool if kept is not None else None)
+    return "slot" if pool is None else "replays" if pool == ALL_REPLAYS else "pool"
+
+
+def longest_wait_ms(table: Table, now_ms: int) -> int:
+    """Return how long the longest waiting instance has waited for a slot; 0 = none waits."""
+    for run_id, name in table.ready:
+        instance = table.rows.runs[run_id].instance(name)
+        assert instance is not None
+        return max(0, now_ms - instance.since_ms)
+    return 0
+
+
+def pools(table: Table) -> dict[PoolKey, tuple[int, int]]:
+    """Return (slots, taken) of each pool by name. Pools above `POOLS_MAX` are summed up as `OTHERS`."""
+    taken, found = table.taken.slots, dict[PoolKey, tuple[int, int]]()
+    sizes = {
+        (project, name): slots for project, row in table.rows.projects.items() for name, slots in row.slots.items()
+    }
+    for number, key in enumerate(sorted(sizes)):
+        shown = key if number < POOLS_MAX else OTHERS
+        slots, in_use = found.get(shown, (0, 0))
+        found[shown] = slots + sizes[key], in_use + taken.get(key, 0)
+    return found
+
+
+def waiting_for_pools(table: Table) -> Counter[PoolKey]:
+    """Return how many instances that could start need slots of each pool. Some of them may wait for other things."""
+    found = Counter[PoolKey]()
+    for need, queues in table.waiting.needs.items():
+        count = sum(len(queue.keys) for queue in queues.values())
+        for key, _slots in required_slots(need):
+            if key in dict(need.pools) or slots_of(table, key) is not None:  # not every project has a pool for replays
+                found[key] += count
+    return found

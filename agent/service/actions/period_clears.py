@@ -1,0 +1,138 @@
+"""Clears all runs of a job whose ticks are in a period, in one command."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from agent.errors import Refusal
+from agent.jobspec.jobspec import ScheduleSpec
+from agent.runtable import commands as c
+from agent.runtable.rows.model import InstanceKind, Origin, Run, RunState
+from agent.runtable.ticks.tick_runs import runs_of_ticks
+from agent.service.actions.retry_selection import to_clear, with_companions
+from agent.service.context import Caller, Context, refuse_large
+from agent.service.jobs.catalog import Catalog
+from agent.service.queries import Queries
+from agent.service.submit.replay_request import ReplayRequest, range_of, text_of
+from agent.util.text import listed
+from agent.util.timestamps import milliseconds
+
+RUNS_MAX: Final = 200  # in one command, which blocks each agent while it is applied (P12)
+NAMED_MAX: Final = 5  # run ids in one message
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PeriodClear:
+    """A request to clear the runs of a job.
+
+    Args:
+        start, end: as in `ReplayRequest`.
+        instances, downstream, only_failed: as in `Runs.clear`.
+        task: also the task, without naming it.
+        assume_stopped: the caller confirms that work on lost agents has ended.
+        why: the caller's reason.
+    """
+
+    project: str
+    job: str
+    start: str
+    end: str | None = None
+    instances: Collection[str] = ()
+    task: bool = False
+    downstream: bool = False
+    only_failed: bool = False
+    assume_stopped: bool = False
+    why: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class TickClear:
+    """What a clear does with the run of a tick.
+
+    Attributes:
+        state: of the run before.
+        run: None = its record was deleted.
+        names: the instances that run again.
+        left: why none does, "" if some do.
+    """
+
+    run_id: str
+    tick_ms: int
+    state: RunState
+    run: Run | None = None
+    names: tuple[str, ...] = ()
+    left: str = ""
+
+
+class PeriodClears:
+    """The use case."""
+
+    def __init__(self, context: Context, catalog: Catalog, queries: Queries) -> None:
+        self._context, self._catalog, self._queries = context, catalog, queries
+
+    async def plan(self, request: PeriodClear) -> Sequence[TickClear]:
+        """Return what `clear` would do now, by tick. Raises Refusal like `clear`."""
+        table = self._context.replica.table
+        row = self._catalog.applied(request.project, request.job)
+        schedule = (await self._catalog.job_blob(row)).job.schedule if row is not None else ScheduleSpec()
+        period = ReplayRequest(request.project, request.job, request.start, request.end)
+        first, last, _last_from = range_of(period, schedule)
+        if first > last:
+            raise Refusal("invalid", f"the start {text_of(first)} is after the end {text_of(last)}", 422)
+        found = runs_of_ticks(table, request.project, request.job, milliseconds(first), milliseconds(last))
+        if not found and row is None:
+            self._catalog.job(request.project, request.job)  # raises a Refusal that suggests a name
+        if len(found) > RUNS_MAX:
+            text = f"expected a period with at most {RUNS_MAX} runs, got {len(found)}; clear a part of it at a time"
+            raise Refusal("too_large", text, 413)
+        return [await self._of_tick(request, TickClear(*each)) for each in found]
+
+    async def clear(self, request: PeriodClear, caller: Caller) -> tuple[int, Sequence[TickClear]]:
+        """Run instances of the ended runs again, of all these runs or none.
+
+        Return the log index, and what was done with the run of each tick. Raises Refusal: "unknown_job", "invalid",
+        "unknown_instance", "too_large", "nothing_to_clear", "not_proven_stopped", "stale", ...
+        """
+        context, planned = self._context, await self.plan(request)
+        chosen = [(each.run, each.names) for each in planned if each.run is not None and each.names]
+        if not chosen:
+            raise Refusal("nothing_to_clear", "none of the runs in this period can be cleared; see --dry-run", 409)
+        unproven = [run.id for run, _names in chosen if any(instance.unproven for instance in run.instances)]
+        if unproven and not request.assume_stopped:
+            text = "their work may still run on a lost agent; if it has ended, confirm it with `--assume-stopped`"
+            raise Refusal("not_proven_stopped", f"{listed(unproven, NAMED_MAX)}: {text}", 409)
+        cleared = [c.ClearedRun(run.id, names, *await self._queries.record(run.id)) for run, names in chosen]
+        command = c.ClearRuns(
+            context.now_ms(),
+            tuple(cleared),
+            caller.name,
+            context.agent,
+            "clear",
+            request.assume_stopped,
+            caller.address,
+            await self._queries.forgotten_before([run for run, _names in chosen]),
+            context.reason(request.why),
+        )
+        refuse_large(command, "choose a shorter period")
+        return (await context.propose(command)).index, planned
+
+    async def _of_tick(self, request: PeriodClear, found: TickClear) -> TickClear:
+        try:
+            run = await self._queries.run(found.run_id)
+        except Refusal as refusal:
+            if refusal.code != "unknown_run":
+                raise
+            return replace(found, left="its record was deleted; a replay creates a new run")
+        found = replace(found, run=run, state=run.state)
+        if not run.final:
+            return replace(found, left="it has not ended")
+        if run.origin is Origin.EXTERNAL:
+            return replace(found, left="another scheduler ran it")
+        task = [instance.plan.name for instance in run.instances if instance.plan.kind is InstanceKind.TASK]
+        names = [*request.instances, *(task if request.task else ())]
+        selected = to_clear(run, names, downstream=request.downstream, only_failed=request.only_failed)
+        return (
+            replace(found, names=with_companions(run, selected)) if selected else replace(found, left="nothing failed")
+        )

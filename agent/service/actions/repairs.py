@@ -1,0 +1,153 @@
+"""The repair of an ended run: a new run takes its place, with the job as it is applied now."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace as with_values
+
+from msgspec.structs import replace
+
+from agent.errors import Refusal
+from agent.jobspec import bundle as bundles
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.files.params import defaults
+from agent.jobspec.jobspec import JobSpec
+from agent.runtable import commands as c
+from agent.runtable.rows.gate_rows import GateKind, GatePlan
+from agent.runtable.rows.model import Origin, Overlap, Run
+from agent.service.actions.retry_selection import held_up_by, nothing_to_retry, to_retry, with_companions
+from agent.service.actions.run_actions import LATER_SHOWN, RunActions, refuse_external, refuse_replaced, refuse_unproven
+from agent.service.context import Accepted, Caller, Context, RunRequest, new_id
+from agent.service.jobs.catalog import Catalog
+from agent.service.queries import Queries
+from agent.service.submit.gates import ticks_gates
+from agent.service.submit.instance_plans import without_sensors
+from agent.service.submit.runs import Runs, check_request, request_key, run_template
+from agent.util.text import listed
+from agent.util.timestamps import moment
+
+
+class Repairs:
+    """The use case."""
+
+    def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs, actions: RunActions) -> None:
+        self._context, self._catalog, self._queries = context, catalog, queries
+        self._runs, self._actions = runs, actions
+
+    async def repeat(
+        self,
+        run_id: str,
+        request: RunRequest,
+        caller: Caller,
+        *,
+        only_failed: bool = True,
+        assume_stopped: bool = False,
+    ) -> Accepted:
+        """Create a run for the same scheduled time, with the job, plugins and variables that are applied now.
+
+        It takes the place of the ended run, which stays as it is. Later runs of the job that ended only because of that
+        one run again. Raises Refusal.
+
+        Args:
+            run_id: the ended run.
+            request: config and params to change. The others are those of the ended run.
+            caller: the operator.
+            only_failed: refuse a run that has succeeded.
+            assume_stopped: see `RunActions`.
+        """
+        context, run = self._context, await self._queries.run(run_id)
+        key, keep_ms = request_key(context, request, run.project, caller)
+        if key not in context.replica.table.rows.requests:
+            self._refuse_repetition(run, only_failed=only_failed, assume_stopped=assume_stopped)
+        check_request(request)
+        row = self._catalog.job(run.project, run.job)
+        blob = await self._catalog.job_blob(row)
+        request, hints = await self._with_earlier_values(run, blob.job, request)
+        at = moment(run.scheduled_at_ms)
+        prepared = await self._runs.prepare(run.project, row.namespace, blob, request, at)
+        gates = await self._gates(run, prepared.bundle)
+        _record, ended_index = await self._queries.record(run.id)
+        later = held_up_by(context.replica.table, run)
+        waits = run.origin is Origin.SCHEDULE or bool(run.gates) or any(i.plan.sensor for i in run.instances)
+        plans = prepared.plans if waits else without_sensors(prepared.plans)
+        await context.store([bundles.encode(prepared.bundle)], also=prepared.bundle.assets.values())
+        new = replace(
+            run_template(prepared, caller, context, run.origin),
+            run_id=new_id(),
+            scheduled_at_ms=run.scheduled_at_ms,
+            request=key,
+            body_hash=request.body_hash,
+            keep_ms=keep_ms,
+            overlap=Overlap.QUEUE if prepared.max_active else prepared.overlap,  # the operator wants exactly this run
+            instances=plans,
+            gates=gates,
+            replay=run.replay,
+        )
+        alarms = (*run.alarms, run.id) if run.alarmed else run.alarms
+        command = c.RepeatRun(
+            context.now_ms(),
+            new,
+            run.id,
+            ended_index,
+            alarms,
+            assume_stopped,
+            caller.address,
+            context.reason(request.why),
+        )
+        applied = await context.propose(command)
+        notes = (*prepared.notes, *hints)
+        if applied.run_id == new.run_id and later:
+            notes = (*notes, await self._retry_later(later, caller, request.why))
+        duplicate = applied.code == "duplicate" and applied.run_id != new.run_id
+        return Accepted(applied.index, await self._queries.accepted(applied.run_id), duplicate, notes=notes)
+
+    def _refuse_repetition(self, run: Run, *, only_failed: bool, assume_stopped: bool) -> None:
+        if not run.final:
+            raise Refusal("run_not_final", f"run {run.id} has not ended: {run.state}; cancel it first, or wait", 409)
+        refuse_external(run)
+        if run.pipeline:
+            text = (
+                f"run {run.id} belongs to pipeline {run.pipeline}, whose other runs wait for this very run; start "
+                f"a new pipeline with `prime job run {run.job} --pipeline`"
+            )
+            raise Refusal("in_pipeline", text, 409)
+        refuse_replaced(self._context, run)
+        if not to_retry(run, only_failed=only_failed):
+            raise nothing_to_retry(f"run {run.id}")
+        refuse_unproven(run, assume_stopped=assume_stopped)
+
+    async def _with_earlier_values(
+        self, run: Run, job: JobSpec, request: RunRequest
+    ) -> tuple[RunRequest, tuple[str, ...]]:
+        """Return the request with the params, config and window of the ended run's request, and notes."""
+        if run.origin is Origin.SCHEDULE and not run.repeats:
+            return request, ()
+        bundle = await self._queries.bundle(run)
+        usual = defaults(bundle.job.params)
+        given = {name: value for name, value in bundle.params.items() if name not in usual or usual[name] != value}
+        params = {**{name: value for name, value in given.items() if name in job.params}, **request.params}
+        config = {**bundle.overrides, **request.config}
+        request = with_values(request, params=params, config=config, interval=bundle.interval)
+        own = ", ".join(bundle.own_assets)
+        return request, ((f"run {run.id} had its own {own}; this run has what is applied",) if own else ())
+
+    async def _gates(self, run: Run, bundle: Bundle) -> tuple[GatePlan, ...]:
+        """Return what the new run waits for. A run of a replay waits for the same as the ended one."""
+        if run.origin is Origin.REPLAY:
+            return tuple(gate.plan for gate in run.gates if gate.plan.kind is not GateKind.PAST)
+        scheduled = run.origin is Origin.SCHEDULE
+        if not scheduled and not run.gates:
+            return ()
+        at = moment(run.scheduled_at_ms)
+        return await ticks_gates(self._catalog, bundle, at, strict=not scheduled, scheduled=scheduled)
+
+    async def _retry_later(self, later: Sequence[str], caller: Caller, why: str) -> str:
+        """Retry later runs that could not start because of the ended run. Return a note about them."""
+        try:
+            runs = [await self._queries.run(run_id) for run_id in later]
+            await self._actions.retry_all([(run, with_companions(run, to_retry(run))) for run in runs], caller, why=why)
+        except Refusal as refusal:
+            return (
+                f"later runs that waited for it do not run again: {refusal.message}; use `prime run retry {later[0]}`"
+            )
+        return f"runs again too, as they waited for it: {listed(later, LATER_SHOWN)}"

@@ -1,0 +1,119 @@
+"""Selects the instances of a run that are run again."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from agent.errors import Refusal
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
+from agent.runtable.rows.model import SIDE_KINDS, FinishedRow, Instance, InstanceKind, InstanceState, Past, Run
+from agent.runtable.runs import sensors
+from agent.runtable.table import Table
+from agent.runtable.ticks.tick_runs import counting_run
+from agent.util.text import listed
+
+LATER_MAX: Final = 200  # runs that one retry brings back besides its own (P12)
+NAMES_SHOWN: Final = 20  # instances in one message
+UNSUCCESSFUL: Final = frozenset({InstanceState.FAILED, InstanceState.UPSTREAM_FAILED, InstanceState.CANCELLED})
+
+
+def to_retry(run: Run, *, only_failed: bool = True) -> list[str]:
+    """Return the instances that a retry runs again, none if all succeeded.
+
+    They include instances that were skipped because of a failed one.
+    """
+    selected = [i.plan.name for i in _current(run) if not only_failed or i.state in UNSUCCESSFUL]
+    skipped = {i.plan.name for i in _current(run) if i.state is InstanceState.SKIPPED}
+    unmet = sensors.verdict(run) is not InstanceState.SUCCESS
+    if run.shut_by is not None or unmet:  # a dependency skipped them all, not their own trigger rules
+        return [*selected, *(name for name in skipped if name not in selected)]
+    return [*selected, *(name for name in with_downstream(run, selected) if name in skipped)]
+
+
+def to_clear(run: Run, names: Collection[str], *, downstream: bool, only_failed: bool) -> list[str]:
+    """Return the instances that a clear runs again, none if it wants failed ones only and none has failed.
+
+    Args:
+        run: the run.
+        names: of instances. Default: all.
+        downstream: also the instances that come after them.
+        only_failed: of these, only those that failed, were cancelled, or did not start because of that.
+    """
+    existing = [instance.plan.name for instance in _current(run)]
+    for name in names:
+        if name not in existing:
+            missing = f"has no instance {name!r}" if run.instance(name) is None else f"has dropped the item {name!r}"
+            raise Refusal("unknown_instance", f"run {run.id} {missing}; it has {listed(existing, NAMES_SHOWN)}", 404)
+    selected = with_items(run, names) if names else existing
+    if downstream:
+        selected = with_downstream(run, selected)
+    if only_failed:
+        failed = {instance.plan.name for instance in run.instances if instance.state in UNSUCCESSFUL}
+        selected = [name for name in existing if name in failed.intersection(selected)]
+    return selected
+
+
+def _current(run: Run) -> list[Instance]:
+    """Return the instances of a run without the items whose values are no longer in their list."""
+    return [instance for instance in run.instances if not instance.dropped]
+
+
+def with_items(run: Run, names: Collection[str]) -> list[str]:
+    """Return these instances, each task with all its items."""
+    items = [instance.plan.name for instance in _current(run) if instance.plan.item_of in names]
+    return list(dict.fromkeys((*names, *items)))
+
+
+def _with_tasks(run: Run, names: Collection[str]) -> set[str]:
+    """Return these instances, each item with its task if that has ended: it waits for the item again."""
+    tasks = {instance.plan.item_of for instance in run.instances if instance.plan.name in names}
+    return {*names, *(task.plan.name for task in run.instances if task.plan.name in tasks and task.final)}
+
+
+def with_downstream(run: Run, names: Collection[str]) -> list[str]:
+    """Return these instances and all that come after them."""
+    selected = _with_tasks(run, names)
+    later: set[str] = set()
+    first = {i.plan.kind for i in run.instances if i.plan.name in selected} & {InstanceKind.SENSOR, InstanceKind.SETUP}
+    for instance in run.instances:  # in order: each after those that it waits for
+        plan = instance.plan
+        after_first = plan.kind is not InstanceKind.SENSOR and first - {plan.kind}  # `after` does not name these
+        if not plan.item_of and (after_first or selected.intersection(plan.after)):
+            selected.add(plan.name)
+            later.add(plan.name)
+    return list(selected.union(with_items(run, later)))
+
+
+def with_companions(run: Run, selected: Collection[str]) -> tuple[str, ...]:
+    """Return these instances and the hooks that must be cleared with them, in the run's order.
+
+    Fail hooks and teardowns are always included, because it is decided again whether they run. Setup hooks are included
+    if a teardown has already undone them. Airflow does the same.
+    """
+    torn_down = any(i.plan.kind is InstanceKind.TEARDOWN and i.final for i in run.instances)
+    kinds = {*SIDE_KINDS, *({InstanceKind.SETUP} if torn_down else ())}
+    hooks = [i.plan.name for i in run.instances if i.plan.kind in kinds and i.final]
+    chosen = {*_with_tasks(run, selected), *hooks}
+    return tuple(i.plan.name for i in run.instances if i.plan.name in chosen)
+
+
+def held_up_by(table: Table, run: Run) -> list[str]:
+    """Return the runs of later ticks that ended only because this one had not succeeded, oldest first.
+
+    There may be more than LATER_MAX of them.
+    """
+    job, found = (run.project, run.job), list[str]()
+    tick_ms = table.past.after(job, run.scheduled_at_ms) if run.origin in TICK_ORIGINS else None
+    while tick_ms is not None and len(found) < LATER_MAX:
+        newest = counting_run(table, *job, tick_ms)
+        if newest is None or not isinstance(newest[1], FinishedRow) or newest[1].past is not Past.WAITED:
+            break
+        found.append(newest[0])
+        tick_ms = table.past.after(job, tick_ms)
+    return found
+
+
+def nothing_to_retry(subject: str) -> Refusal:
+    """Return the refusal of a retry without anything to do. what: the run or pipeline."""
+    return Refusal("nothing_to_retry", f"everything in {subject} has succeeded; use --all to run it again", 409)

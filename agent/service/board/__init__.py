@@ -1,0 +1,1 @@
+"""The summaries that the web console shows: overview, list of jobs, grid and search."""

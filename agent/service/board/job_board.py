@@ -1,0 +1,330 @@
+"""The state of each applied job with its newest runs, kept up to date in memory.
+
+A list of 5,000 jobs would otherwise need 5,000 look-ups in the history for each request. The board reads the history
+once, at the first request, and then follows the changes. Runs of replays are left out, because hundreds of
+them would hide the others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import statistics
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from itertools import islice
+from typing import Final
+from weakref import ref
+
+from agent.runtable.rows.catalog_rows import Job
+from agent.runtable.rows.model import Origin, Run, RunState
+from agent.runtable.rows.schedule_rows import OffReason
+from agent.runtable.table import Table
+from agent.runtable.ticks.tick_runs import tick_run
+from agent.runtable.views.run_progress import LATE_MS, Progress, late_from_ms, progress_of
+from agent.service.context import Context
+from agent.service.jobs.schedule_status import INVALID, ScheduleStatus, TickFinder
+from agent.store.history import START, HistoryGap
+from agent.store.history_summaries import RunSummary
+
+RECENT: Final = 20  # runs of a job
+SLICE: Final = 50  # jobs before other requests get their turn
+BATCH: Final = 250  # jobs in one read of the history
+ENDED_BATCH: Final = 5000  # runs in one read of the history
+
+JobKey = tuple[str, str]
+
+
+class JobState(StrEnum):
+    """The state of a job, the most urgent first: of its unfinished runs and of the last one that has ended."""
+
+    FAILED = "failed"
+    UPSTREAM_FAILED = "upstream_failed"
+    LATE = "late"
+    WAITING = "waiting"
+    RUNNING = "running"
+    QUEUED = "queued"
+    SUCCESS = "success"
+    CANCELLED = "cancelled"
+    SKIPPED = "skipped"
+    DISABLED = "disabled"
+    NONE = "none"  # it had no run
+
+
+ATTENTION: Final = frozenset({JobState.FAILED, JobState.UPSTREAM_FAILED, JobState.LATE})
+FAILURES: Final = frozenset({RunState.FAILED.value, RunState.UPSTREAM_FAILED.value})
+URGENCY: Final = {state: number for number, state in enumerate(JobState)}
+OFF: Final = frozenset({OffReason.OPERATOR.value, OffReason.NOT_TAKEN_OVER.value})
+
+
+@dataclass(frozen=True, slots=True)
+class RecentRun:
+    """A run of a job. state: of the run, or `Progress` if it has not ended."""
+
+    id: str
+    scheduled_at_ms: int
+    created_at_ms: int
+    state: str
+    started_at_ms: int | None
+    finished_at_ms: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class JobRow:
+    """A job on the board.
+
+    Attributes:
+        schedule: None = it has none.
+        runs: the newest ones, oldest first.
+        failures: how many of the last runs have failed in a row, at most RECENT.
+        median_ms: the usual duration of a successful run.
+        changes_ms: when the row changes although nothing else does, None = never.
+        recently_failed: one of its newest runs has failed, whatever came afterwards.
+    """
+
+    project: str
+    name: str
+    job: Job
+    state: JobState
+    schedule: ScheduleStatus | None = None
+    runs: tuple[RecentRun, ...] = ()
+    failures: int = 0
+    median_ms: int | None = None
+    changes_ms: int | None = None
+    recently_failed: bool = False
+
+
+Board = Mapping[JobKey, JobRow]
+
+
+@dataclass(slots=True)
+class _Seen:
+    """How far the board has followed the table and the history."""
+
+    table: ref[Table]
+    runs: int
+    schedules: int
+    gaps: tuple[HistoryGap, ...]
+    position: tuple[int, int] = START
+
+
+class JobBoard:
+    """The board. Call `read` before each use of its rows.
+
+    Attributes:
+        changes: how many times rows were changed.
+    """
+
+    def __init__(self, context: Context) -> None:
+        """Create an empty board. It reads nothing until it is used."""
+        self._context = context
+        self.changes = 0
+        self._rows: dict[JobKey, JobRow] = {}
+        self._ended: dict[JobKey, list[RecentRun]] = {}  # oldest first
+        self._seen: _Seen | None = None
+        self._ticks = TickFinder()
+        self._reading = asyncio.Lock()
+
+    async def read(self) -> Board:
+        """Return the rows of all applied jobs as they are now."""
+        async with self._reading:
+            changed = await self._follow()
+            now_ms, rows = self._context.now_ms(), self._context.replica.table.rows
+            if changed is None:
+                self._rows = {}
+                changed = self._applied()
+            changed |= {key for key, row in self._rows.items() if row.changes_ms and row.changes_ms <= now_ms}
+            self.changes += bool(changed)
+            for number, (project, name) in enumerate(changed, 1):
+                job = rows.jobs.get(project, {}).get(name)
+                if job is None:
+                    self._rows.pop((project, name), None)
+                    self._ended.pop((project, name), None)
+                else:
+                    self._rows[project, name] = self._row(project, name, job, now_ms)
+                if number % SLICE == 0:
+                    await asyncio.sleep(0)
+            return self._rows
+
+    async def at(self, keys: list[JobKey], at_ms: int) -> dict[JobKey, RecentRun]:
+        """Return the run of each job that was the newest at a time."""
+        replica, found = self._context.replica, dict[JobKey, RecentRun]()
+        for number in range(0, len(keys), BATCH):
+            batch = keys[number : number + BATCH]
+            ended = await asyncio.to_thread(replica.history.newest, batch, 1, at_ms + 1)
+            found |= {(run.project, run.job): _recent_ended(run) for run in ended}
+        table, now_ms = replica.table, self._context.now_ms()
+        for project, name in keys:
+            run_id = next(table.listing.newest(project, name, before=(at_ms + 1, "")), None)
+            run = table.rows.runs[run_id] if run_id is not None else None
+            known = found.get((project, name))
+            if run is not None and (known is None or run.created_at_ms >= known.created_at_ms):
+                found[project, name] = _recent(run, progress_of(run, now_ms))
+        return found
+
+    # -- following the changes ---------------------------------------------------------------------------------------
+
+    async def _follow(self) -> set[JobKey] | None:
+        """Read what has changed since the last call. Return the jobs concerned, None = all."""
+        replica = self._context.replica
+        table, seen = replica.table, self._seen
+        runs = schedules = None
+        if seen is not None and seen.table() is table and seen.gaps == replica.history.gaps:
+            runs, schedules = table.run_changes.since(seen.runs), table.schedule_changes.since(seen.schedules)
+        now = _Seen(ref(table), table.run_changes.count, table.schedule_changes.count, replica.history.gaps)
+        leaving = list(replica.history_writer.runs.values())  # first, so that no run is missed on its way
+        if seen is None or runs is None or schedules is None:
+            now.position = await self._load()
+            changed = None
+        else:
+            now.position, ended = await self._read_ended(seen.position)
+            changed = {*ended, *self._jobs_of(runs), *map(_key, schedules)}
+            await self._load_jobs([key for key in changed if key not in self._ended and self._is_applied(key)])
+        for run in leaving:
+            self._add(_summary(run))
+        self._seen = now
+        return changed
+
+    def _applied(self) -> set[JobKey]:
+        return {(project, name) for project, jobs in self._context.replica.table.rows.jobs.items() for name in jobs}
+
+    def _is_applied(self, key: JobKey) -> bool:
+        project, name = key
+        return name in self._context.replica.table.rows.jobs.get(project, {})
+
+    def _jobs_of(self, run_ids: Iterable[str]) -> Iterator[JobKey]:
+        rows = self._context.replica.table.rows
+        for run_id in dict.fromkeys(run_ids):
+            run = rows.runs.get(run_id) or rows.finished.get(run_id)
+            if run is not None:
+                yield run.project, run.job
+
+    async def _load(self) -> tuple[int, int]:
+        """Read the newest runs of all jobs. Return the position up to which that is complete."""
+        self._ended = {}
+        position: tuple[int, int] = await asyncio.to_thread(self._context.replica.history.last)
+        await self._load_jobs(list(self._applied()))
+        return position
+
+    async def _load_jobs(self, keys: list[JobKey]) -> None:
+        history = self._context.replica.history
+        for at in range(0, len(keys), BATCH):
+            batch = keys[at : at + BATCH]
+            self._ended |= {key: [] for key in batch}
+            for run in reversed(await asyncio.to_thread(history.newest, batch, RECENT)):  # each job's oldest first
+                self._ended[run.project, run.job].append(_recent_ended(run))
+
+    async def _read_ended(self, position: tuple[int, int]) -> tuple[tuple[int, int], set[JobKey]]:
+        """Add the runs that the history got after a position. Return the new position and their jobs."""
+        jobs: set[JobKey] = set()
+        while True:
+            ended = await asyncio.to_thread(self._context.replica.history.summaries_after, position, ENDED_BATCH)
+            for run in ended:
+                self._add(run)
+                jobs.add((run.project, run.job))
+            if ended:
+                position = ended[-1].log_index, ended[-1].ordinal
+            if len(ended) < ENDED_BATCH:
+                return position, jobs
+
+    def _add(self, run: RunSummary) -> None:
+        """Add a run that has ended, or has ended again."""
+        runs = self._ended.get((run.project, run.job))
+        if runs is None or run.origin == Origin.REPLAY:
+            return
+        new = _recent_ended(run)
+        runs[:] = [known for known in runs if known.id != new.id]
+        runs.append(new)
+        runs.sort(key=lambda known: (known.created_at_ms, known.id))
+        del runs[:-RECENT]
+
+    # -- rows --------------------------------------------------------------------------------------------------------
+
+    def _row(self, project: str, name: str, job: Job, now_ms: int) -> JobRow:
+        table = self._context.replica.table
+        status = self._ticks.status(table.rows, project, name, now_ms)
+        run_ids = islice(table.listing.newest(project, name), 5 * RECENT)
+        open_runs = [run for run in map(table.rows.runs.__getitem__, run_ids) if run.origin is not Origin.REPLAY]
+        going = [(run, progress_of(run, now_ms)) for run in reversed(open_runs[:RECENT])]
+        ended = [run for run in self._ended.get((project, name), ()) if run.id not in table.rows.runs]
+        took = [
+            run.finished_at_ms - run.started_at_ms
+            for run in ended
+            if run.state == RunState.SUCCESS and run.finished_at_ms is not None and run.started_at_ms is not None
+        ]
+        counted = [run for run in ended if run.state not in FAILURES or not _is_repaired(table, project, name, run)]
+        runs = tuple([*ended, *(_recent(run, progress) for run, progress in going)][-RECENT:])
+        times = [late_from_ms(run) for run in open_runs]
+        if status is not None:
+            times += [status.next_ms, None if status.due_ms is None else status.due_ms + LATE_MS]
+        return JobRow(
+            project,
+            name,
+            job,
+            _state(counted, [progress for _run, progress in going], status, now_ms),
+            status,
+            runs,
+            _failures(counted),
+            round(statistics.median(took)) if took else None,
+            min((at_ms for at_ms in times if at_ms is not None and at_ms > now_ms), default=None),
+            any(run.state in FAILURES for run in runs),
+        )
+
+
+def _key(key: str) -> JobKey:
+    project, _, name = key.partition("/")
+    return project, name
+
+
+def _summary(run: Run) -> RunSummary:
+    return RunSummary(
+        run.id,
+        run.project,
+        run.job,
+        run.origin,
+        run.state,
+        run.scheduled_at_ms,
+        run.created_at_ms,
+        run.started_at_ms,
+        run.finished_at_ms,
+    )
+
+
+def _recent_ended(run: RunSummary) -> RecentRun:
+    return RecentRun(
+        run.run_id, run.scheduled_at_ms, run.created_at_ms, run.state, run.started_at_ms, run.finished_at_ms
+    )
+
+
+def _recent(run: Run, progress: Progress) -> RecentRun:
+    return RecentRun(run.id, run.scheduled_at_ms, run.created_at_ms, progress, run.started_at_ms, None)
+
+
+def _is_repaired(table: Table, project: str, name: str, run: RecentRun) -> bool:
+    """Return whether another run of the same tick has succeeded, such as that of a replay."""
+    newest = tick_run(table, project, name, run.scheduled_at_ms)
+    return newest is not None and newest[0] != run.id and newest[1] == RunState.SUCCESS
+
+
+def _failures(ended: list[RecentRun]) -> int:
+    """Return how many of the last runs have failed in a row. Those that were skipped or cancelled do not count."""
+    count = 0
+    for run in reversed(ended):
+        if run.state == RunState.SUCCESS:
+            break
+        count += run.state in FAILURES
+    return count
+
+
+def _state(ended: list[RecentRun], going: list[Progress], status: ScheduleStatus | None, now_ms: int) -> JobState:
+    last = ended[-1].state if ended else JobState.NONE.value
+    if status is not None and status.reason in OFF and not going:
+        return JobState.DISABLED
+    if last in FAILURES:
+        return JobState(last)
+    if status is not None and status.reason == INVALID:
+        return JobState.FAILED
+    states = [JobState(progress.value) for progress in going]
+    if status is not None and status.due_ms is not None and status.due_ms + LATE_MS <= now_ms:
+        states.append(JobState.LATE)
+    return min(states, key=URGENCY.__getitem__, default=JobState(last))

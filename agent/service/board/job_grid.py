@@ -1,0 +1,96 @@
+"""The runs of a job with the states of their instances, as a grid of runs and instances."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from agent.errors import Refusal
+from agent.runtable.indexes.listing import key_of
+from agent.runtable.rows.model import InstanceKind, Run
+from agent.runtable.views.run_progress import progress_of
+from agent.service.board.overview import cause
+from agent.service.context import Context
+from agent.service.jobs.catalog import Catalog
+from agent.service.queries import LIST_MAX, Queries
+from agent.store.history import RunFilter, encode_cursor
+
+PAGES_MAX: Final = 10  # of runs that are read to find some that no replay has created
+
+
+@dataclass(frozen=True, slots=True)
+class Column:
+    """A run. cells, attempts: the state and the number of attempts of its instances."""
+
+    run: Run
+    state: str
+    why: str
+    cells: dict[str, str]
+    attempts: dict[str, int]
+
+
+@dataclass(frozen=True, slots=True)
+class Grid:
+    """The runs, oldest first. instances: of all these runs, with the type of each hook."""
+
+    instances: dict[str, str | None]
+    columns: list[Column]
+    more: bool
+
+
+class JobGrids:
+    """The use case."""
+
+    def __init__(self, context: Context, catalog: Catalog, queries: Queries) -> None:
+        self._context, self._catalog, self._queries = context, catalog, queries
+
+    async def of(self, project: str, job: str, limit: int, around: str | None, *, replays: bool, items: bool) -> Grid:
+        """Return the newest runs of a job, or those around one. Raises Refusal("unknown_job", "unknown_run").
+
+        items: whether the items of a `for_each` get rows of their own.
+        """
+        self._catalog.job(project, job)
+        cursor = await self._after(project, job, limit, around) if around is not None else None
+        runs: list[Run] = []
+        for _ in range(PAGES_MAX):
+            page = await self._queries.page(RunFilter(project=project, job=job), limit, cursor)
+            runs += [run for run in page.runs if replays or not run.replay]
+            cursor = page.next_cursor
+            if cursor is None or len(runs) >= limit:
+                break
+        more = cursor is not None or len(runs) > limit
+        runs = runs[:limit][::-1]
+        instances: dict[str, str | None] = {}
+        for run in reversed(runs):  # the newest run has the order of today
+            for instance in run.instances:
+                kind = instance.plan.kind
+                if items or not instance.plan.item_of:
+                    instances.setdefault(instance.plan.name, None if kind is InstanceKind.TASK else kind.value)
+        return Grid(instances, [self._column(run, items=items) for run in runs], more)
+
+    async def _after(self, project: str, job: str, limit: int, around: str) -> str | None:
+        """Return the cursor from which the runs around this one follow. None: it is among the newest."""
+        run = await self._queries.run(around)
+        if (run.project, run.job) != (project, job):
+            raise Refusal("unknown_run", f"run {run.id} is of the job {run.project}/{run.job}", 404)
+        since = RunFilter(project=project, job=job, since_ms=run.created_at_ms)
+        page = await self._queries.page(since, LIST_MAX)
+        if page.next_cursor is not None:  # far back: it becomes the newest
+            return encode_cursor(run.created_at_ms + 1, "")
+        skipped = len(page.runs) - limit // 2 - 1
+        return encode_cursor(*key_of(page.runs[skipped - 1])) if skipped > 0 else None
+
+    def _column(self, run: Run, *, items: bool) -> Column:
+        state = run.state.value if run.final else progress_of(run, self._context.now_ms()).value
+        failed = run.final and state in {"failed", "upstream_failed"}
+        attempts: dict[str, int] = {}
+        for instance in run.instances:
+            row = instance.plan.name if items else instance.plan.item_of or instance.plan.name
+            attempts[row] = max(attempts.get(row, 0), instance.number)
+        return Column(
+            run,
+            state,
+            ": ".join(filter(None, cause(run))) if failed else "",
+            {instance.plan.name: instance.state.value for instance in run.instances},
+            attempts,
+        )

@@ -1,0 +1,593 @@
+"""The use cases for projects, plugins, jobs and secrets."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime
+from functools import cache
+from importlib.metadata import entry_points
+from typing import Final, NamedTuple
+
+import msgspec
+
+from agent.errors import Refusal
+from agent.executor_registry import GROUP
+from agent.jobspec.bundle import INCREMENTAL
+from agent.jobspec.errors import Position, Problem, Severity, has_errors, in_text_order
+from agent.jobspec.files.job import ParsedJob, parse_job
+from agent.jobspec.files.plugin import BUILTIN, parse_plugin, script_asset
+from agent.jobspec.files.plugin import Plugin as PluginSpec
+from agent.jobspec.files.pools import QUEUE_LABEL, pools_of
+from agent.jobspec.files.project import runs_elsewhere, wrong_settings
+from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.job_checks import check_job, encoding_problems, relocate
+from agent.jobspec.jobspec import WindowSpec
+from agent.jobspec.limits import size_problems
+from agent.jobspec.render.config_names import ConfigNames, config_names
+from agent.jobspec.render.dry_run import can_be_tried, trial_time, unrelated, without_reported
+from agent.jobspec.render.notifications import unresolved
+from agent.jobspec.render.resources import lasting_resources
+from agent.jobspec.timing.window import NO_TRUNCATION
+from agent.project.resource_rows import resource_row
+from agent.runtable import codec, levels
+from agent.runtable import commands as c
+from agent.runtable.apply import Applied
+from agent.runtable.rows.audit import By
+from agent.runtable.rows.catalog_rows import (
+    SECRET_BYTES_MAX,
+    SECRET_NAME,
+    Job,
+    JobResources,
+    Namespace,
+    Plugin,
+    Project,
+    Secret,
+    secret_key,
+)
+from agent.runtable.table import Table
+from agent.service.context import ANONYMOUS, Accepted, Caller, Context, JobFile, not_found
+from agent.service.jobs.dependencies import broken_circles, dependency_rows, missing_jobs, refuse_circle, relative_name
+from agent.service.jobs.followed_jobs import FOLLOWED_MAX, follower_notes, follower_warnings
+from agent.service.jobs.job_validation import Scope, invalid, kept_positions, refuse_newer_features, scope_of
+from agent.service.jobs.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
+from agent.service.jobs.schedule_status import TickFinder
+from agent.service.jobs.schedule_terms import followed_key, terms_of
+from agent.service.notification_secrets import SecretCheck, secret_check
+from agent.service.pools import size_notes
+from agent.store.errors import BlobError
+from agent.util.text import listed
+from agent.util.timestamps import moment
+from agent.worker.workspace import safe_path
+
+log: Final = logging.getLogger(__name__)
+
+JOB_BLOBS_MAX: Final = 256  # cached in memory; fewer than a pipeline's jobs would make the cache useless for it
+JOBS_AT_A_TIME: Final = 16  # checked in a thread before other requests get their turn
+NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_\-.]{0,219}")
+
+
+_job_decoder: Final = msgspec.json.Decoder(JobBlob)
+
+
+class _Checked(NamedTuple):
+    """A job file after the checks."""
+
+    parsed: ParsedJob
+    problems: list[Problem]
+    resources: JobResources
+
+
+class Catalog:
+    """The use cases for everything that users apply."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._job_blobs: dict[str, JobBlob] = {}  # by hash, the most recently used at the end
+        self._ticks = TickFinder()
+
+    # -- projects --------------------------------------------------------------------------------------------------
+
+    def projects(self) -> dict[str, Project]:
+        """Return all projects by name."""
+        return self._context.replica.table.rows.projects
+
+    def project(self, name: str) -> Project:
+        """Return a project. Raises Refusal("unknown_project")."""
+        projects = self.projects()
+        if name not in projects:
+            raise not_found("unknown_project", "project", name, projects)
+        return projects[name]
+
+    async def put_project(
+        self,
+        name: str,
+        *,
+        config: dict[str, str] | None = None,
+        variables: dict[str, str] | None = None,
+        presets: dict[str, dict[str, str]] | None = None,
+        namespaces: dict[str, Namespace] | None = None,
+        caller: Caller = ANONYMOUS,
+    ) -> Accepted:
+        """Create or change a project. Arguments that are None leave their part unchanged."""
+        for any_name in (name, *(namespaces or ())):
+            check_name(any_name)
+        pools, invalid_pools = pools_of(config) if config is not None else (None, {})
+        for key, message in (invalid_pools | wrong_settings(config or {})).items():
+            raise Refusal("invalid", f"config {key}: {message}", 422)
+        by, now_ms = self._context.by(caller), self._context.now_ms()
+        command = c.PutProject(now_ms, name, config, variables, presets, namespaces, pools, by)
+        applied = await self._context.propose(command)
+        return Accepted(applied.index, names=(name,), notes=size_notes(self.project(name)) if pools else ())
+
+    async def _ensure_project(self, name: str, caller: Caller) -> None:
+        if name not in self.projects():
+            await self.put_project(name, caller=caller)
+
+    # -- plugins ---------------------------------------------------------------------------------------------------
+
+    def plugins(self, project: str) -> dict[str, PluginSpec]:
+        """Return the plugins that jobs of the project can use, including the built-in ones."""
+        rows = self._context.replica.table.rows.plugins.get(project, {})
+        return {**BUILTIN, **{name: _parsed(name, row.yaml) for name, row in rows.items()}}
+
+    async def put_plugins(self, project: str, files: Sequence[tuple[str, str]], caller: Caller = ANONYMOUS) -> Accepted:
+        """Apply plugins, all or none. files: (path, YAML text). Raises Refusal("spec_invalid") with every problem."""
+        rows: dict[str, Plugin] = {}
+        problems: list[Problem] = []
+        for path, text in files:
+            plugin, plugin_problems = parse_plugin(text, path)
+            problems += plugin_problems
+            if plugin is None:
+                continue
+            if plugin.name in rows:
+                problems.append(Problem(path, 1, 1, "name", f"two of the files define the plugin {plugin.name}"))
+            rows[plugin.name] = Plugin(text, self._context.now_ms())
+        if has_errors(problems):
+            raise invalid(problems)
+        await self._ensure_project(project, caller)
+        by, now_ms = self._context.by(caller), self._context.now_ms()
+        applied = await self._context.propose(c.PutPlugins(now_ms, project, rows, by))
+        return Accepted(applied.index, names=tuple(rows), warnings=tuple(problems))
+
+    # -- jobs ------------------------------------------------------------------------------------------------------
+
+    def jobs(self, project: str, namespace: str | None = None) -> dict[str, Job]:
+        """Return the jobs of a project, or of one of its namespaces, by name."""
+        self.project(project)
+        jobs = self._context.replica.table.rows.jobs.get(project, {})
+        return {name: job for name, job in sorted(jobs.items()) if namespace in (None, job.namespace)}
+
+    def job(self, project: str, name: str) -> Job:
+        """Return a job. Raises Refusal("unknown_project", "unknown_job")."""
+        self.project(project)
+        jobs = self._context.replica.table.rows.jobs.get(project, {})
+        if name not in jobs:
+            raise not_found("unknown_job", f"job in project {project} called", name, jobs)
+        return jobs[name]
+
+    def applied(self, project: str, name: str) -> Job | None:
+        """Return a job, None if it is not applied."""
+        return self._context.replica.table.rows.jobs.get(project, {}).get(name)
+
+    async def job_blob(self, job: Job) -> JobBlob:
+        """Return an applied job with its spec. Callers must not change it, because it is cached."""
+        blob = self._job_blobs.pop(job.spec, None)
+        if blob is None:
+            blob = _job_decoder.decode(await self._context.load(job.spec))
+        self._job_blobs[job.spec] = blob
+        if len(self._job_blobs) > JOB_BLOBS_MAX:
+            del self._job_blobs[next(iter(self._job_blobs))]
+        return blob
+
+    async def job_blobs(self, jobs: Sequence[Job]) -> dict[str, JobBlob]:
+        """Return applied jobs with their specs, by `Job.spec`. Those that cannot be read now are missing."""
+        found, missing = await asyncio.to_thread(self._read_job_blobs, {job.spec for job in jobs})
+        for digest in missing:
+            try:
+                found[digest] = _job_decoder.decode(await self._context.load(digest))
+            except BlobError:
+                log.warning("the content of a job is missing", extra={"blob": digest})
+        return found
+
+    def _read_job_blobs(self, digests: Collection[str]) -> tuple[dict[str, JobBlob], list[str]]:
+        found, missing = {}, []
+        for digest in digests:
+            try:
+                found[digest] = _job_decoder.decode(self._context.blobs.get(digest))
+            except BlobError:
+                missing.append(digest)
+        return found, missing
+
+    async def with_ticks(self, project: str, blob: JobBlob) -> JobBlob:
+        """Return a job with the timetable of the job that it runs after, directly or through others.
+
+        A job with a timetable of its own is returned as it is. Raises BlobError.
+        """
+        own = schedule = blob.job.schedule
+        for _ in range(FOLLOWED_MAX):
+            row = self.applied(*followed_key(project, schedule.after)) if schedule.after else None
+            if row is None:
+                break
+            project = followed_key(project, schedule.after)[0]
+            schedule = (await self.job_blob(row)).job.schedule
+        if schedule is own:
+            return blob
+        job = replace(blob.job, schedule=replace(schedule, after=own.after))
+        return msgspec.structs.replace(blob, job=job)
+
+    async def config_names(self, project: str, blob: JobBlob) -> ConfigNames:
+        """Return the names by which a run can override the config of a job's task."""
+        script = script_asset(blob.assets)
+        text = "" if script is None else (await self._context.load(blob.assets[script])).decode(errors="replace")
+        return config_names(blob.job, self.plugins(project).get(blob.job.task.name), text)
+
+    def inferred_upstreams(self, project: str, name: str) -> tuple[str, ...]:
+        """Return the jobs, as `project/job`, on which a job depends only because of what its task reads."""
+        return tuple(map("/".join, self._context.replica.table.graph.inferred((project, name))))
+
+    async def put_jobs(
+        self,
+        project: str,
+        namespace: str,
+        files: Sequence[JobFile],
+        caller: Caller = ANONYMOUS,
+        *,
+        dry_run: bool = False,
+        move: bool = False,
+    ) -> Accepted:
+        """Apply jobs, all or none. With `dry_run` they are only checked. With `move` they can change their namespace.
+
+        Raises Refusal: "spec_invalid" with every problem of every file, "too_large" for assets beyond their limits.
+        """
+        check_name(project)
+        check_name(namespace)
+        checked, warnings, resources = await self.check(project, files, namespace)
+        if dry_run:
+            return Accepted(self._context.replica.applied_index, warnings=warnings)
+        names = [blob.job.name for blob in checked]
+        await self._ensure_project(project, caller)
+        if not move:
+            self._refuse_other_namespace(project, namespace, names)
+        digests = await self._context.store([msgspec.json.encode(blob, order="deterministic") for blob in checked])
+        now_ms = self._context.now_ms()
+        rows = {
+            blob.job.name: _row(project, namespace, digest, blob, now_ms)
+            for blob, digest in zip(checked, digests, strict=True)
+        }
+        by_name = dict(zip(names, checked, strict=True))
+        empty = await self._newly_empty_windows(project, by_name)
+        before = schedules_before(self._context.replica.table, project, names)
+        applied = await self._put(project, rows, by_name, resources, self._context.by(caller), move=move)
+        table = self._context.replica.table
+        warnings += missing_jobs(table, project, by_name)
+        warnings += broken_circles(table, project, by_name) if resources else ()
+        warnings += follower_warnings(table, project, by_name, self._ticks)
+        notes = schedule_notes(table, project, before, self._ticks)
+        notes += follower_notes(table, project, names, self._ticks)
+        notes += self._notes(empty, reads_queries=bool(resources))
+        return Accepted(applied.index, names=tuple(names), warnings=warnings, notes=notes)
+
+    def _notes(self, empty: Sequence[str], *, reads_queries: bool) -> tuple[str, ...]:
+        """Return what the owners of these jobs should know, one sentence for all jobs concerned.
+
+        empty: the jobs whose window has no length.
+        """
+        notes = []
+        if reads_queries and not self._knows_resources():
+            notes.append(
+                "no upstreams are inferred from queries yet, because the cluster has agents of an older release: "
+                "upgrade them, then apply the jobs again"
+            )
+        elif reads_queries and self._context.replica.table.rows.level < levels.TABLE_NAMES:
+            notes.append(
+                "names of tables are compared as texts, and only for the first value of for_each, because the cluster "
+                "has agents of an older release: upgrade them, then apply the jobs again"
+            )
+        if empty:
+            remedy = f"add `window: {{preset: {INCREMENTAL}}}` for the time since the previous tick"
+            text = "without task.window a run covers no time, as in Optimus"
+            notes.append(f"{listed(empty, NAMED_MAX)}: {text}; {remedy}")
+        return tuple(notes)
+
+    async def _newly_empty_windows(self, project: str, blobs: Mapping[str, JobBlob]) -> list[str]:
+        """Return the scheduled jobs whose window has no length, and that are new or had another one."""
+        found = []
+        for name, blob in blobs.items():
+            if blob.job.schedule.interval and blob.job.task.window == WindowSpec(truncate_to=NO_TRUNCATION):
+                row = self.applied(project, name)
+                if row is None or (await self.job_blob(row)).job.task.window != blob.job.task.window:
+                    found.append(name)
+        return found
+
+    def _knows_resources(self) -> bool:
+        """Return whether all agents of the cluster know the command that stores resources."""
+        return self._context.replica.table.rows.level >= codec.LEVELS[c.ApplyJobs]
+
+    async def _put(
+        self,
+        project: str,
+        rows: dict[str, Job],
+        blobs: dict[str, JobBlob],
+        resources: dict[str, JobResources],
+        by: By,
+        *,
+        move: bool,
+    ) -> Applied:
+        table, now_ms = self._context.replica.table, self._context.now_ms()
+        refuse_circle(table, project, rows, blobs)
+        try:
+            return await self._context.propose(
+                self._put_command(project, rows, blobs, resources, by, now_ms, move=move)
+            )
+        except Refusal as refusal:
+            if refusal.code == "dependency_circle":  # because of jobs that were applied meanwhile
+                refuse_circle(table, project, rows, blobs)
+            raise
+
+    def _put_command(
+        self,
+        project: str,
+        rows: dict[str, Job],
+        blobs: dict[str, JobBlob],
+        resources: dict[str, JobResources],
+        by: By,
+        now_ms: int,
+        *,
+        move: bool,
+    ) -> c.PutJobs | c.ApplyJobs | c.PutScheduledJobs:
+        """Return the newest command to store jobs that all agents know."""
+        for blob in blobs.values():
+            refuse_newer_features(self._context, blob.job)
+        level = self._context.replica.table.rows.level
+        if level < codec.LEVELS[c.ApplyJobs] and not move:
+            return c.PutJobs(now_ms, project, rows, by)
+        if level < codec.LEVELS[c.PutScheduledJobs] and not move:
+            return c.ApplyJobs(now_ms, project, rows, resources, by)
+        terms = {name: terms_of(project, blob.job) for name, blob in blobs.items()}
+        external = runs_elsewhere(self.project(project).config)
+        return c.PutScheduledJobs(now_ms, project, rows, resources, terms, external, move, by)
+
+    def _refuse_other_namespace(self, project: str, namespace: str, names: Sequence[str]) -> None:
+        jobs = self._context.replica.table.rows.jobs.get(project, {})
+        for name in names:
+            if name in jobs and jobs[name].namespace != namespace:
+                existing = jobs[name].namespace
+                raise Refusal(
+                    "job_elsewhere",
+                    f"the job {name!r} already exists in the namespace {existing!r}, and names are unique in a "
+                    "project: move it with `job apply --move`, or choose another name",
+                    409,
+                )
+
+    async def check(
+        self, project: str, files: Sequence[JobFile], trial_namespace: str | None = None
+    ) -> tuple[list[JobBlob], tuple[Problem, ...], dict[str, JobResources]]:
+        """Check jobs against the project's plugins, presets and executors, and store their assets. Raises Refusal.
+
+        Returns the jobs, warnings about them, and what they read and write, by name. Many jobs can take seconds, so the
+        checks run in a thread, a few jobs at a time.
+
+        trial_namespace: the namespace for a trial rendering with its variables and secrets, None = no trial.
+        """
+        for file in files:
+            check_assets(file)
+        check = self._checker(project, trial_namespace)
+        checked: list[_Checked] = []
+        for first in range(0, len(files), JOBS_AT_A_TIME):
+            checked += await self._context.renderer.in_thread(
+                project, lambda batch: list(map(check, batch)), files[first : first + JOBS_AT_A_TIME]
+            )
+        problems = [problem for result in checked for problem in result.problems]
+        problems += _duplicate_names(files, [result.parsed for result in checked])
+        if has_errors(problems):
+            raise invalid(list(dict.fromkeys(problems)))  # several jobs may report the same error in a this.yaml
+        blobs = [await self._store(file, result.parsed) for file, result in zip(files, checked, strict=True)]
+        resources = {blob.job.name: result.resources for blob, result in zip(blobs, checked, strict=True)}
+        known = {name: task for name, task in resources.items() if task != JobResources()}
+        return blobs, tuple(dict.fromkeys(problems)), known
+
+    def _checker(self, project: str, trial_namespace: str | None) -> Callable[[JobFile], _Checked]:
+        """Return a function that parses and checks a job against the current run table. That function blocks."""
+        table = self._context.replica.table
+        row = table.rows.projects.get(project, Project())
+        presets, pools = tuple(row.presets), row.slots
+        queues = known_queues(table)
+        plugins = self.plugins(project)
+        executors = known_executors(table)
+        scope = scope_of(self._context, project, trial_namespace, plugins) if trial_namespace is not None else None
+        now = moment(self._context.now_ms())
+        check_secret = secret_check(self._context, project, trial_namespace or "")
+
+        def judge(file: JobFile) -> _Checked:
+            parsed, resources = parse_job(file.text, file.path, file.parents), JobResources()
+            if parsed.draft is None:
+                return _Checked(parsed, list(parsed.problems), resources)
+            spec_problems = check_job(
+                parsed.draft,
+                plugins,
+                file.path,
+                positions=parsed.positions,
+                presets=presets,
+                assets=tuple(file.assets),
+                executors=executors,
+                pools=pools,
+                queues=queues,
+            )
+            problems = [*parsed.problems, *unrelated(spec_problems, parsed.problems)]
+            if scope is not None and can_be_tried([*parsed.problems, *spec_problems]):
+                launch = not has_errors(problems)
+                trial_problems, resources = _trial(scope, file, parsed, now, check_secret, launch=launch)
+                problems += unrelated(without_reported(trial_problems, spec_problems), parsed.problems)
+            problems += encoding_problems(file.assets, file.path)
+            return _Checked(parsed, in_text_order(problems, file.path), resources)
+
+        return judge
+
+    async def _store(self, file: JobFile, parsed: ParsedJob) -> JobBlob:
+        assert parsed.job is not None
+        paths = list(file.assets)
+        digests = await asyncio.to_thread(self._context.blobs.put_all, [file.assets[path] for path in paths])
+        return JobBlob(
+            parsed.job,
+            dict(zip(paths, digests, strict=True)),
+            file.path,
+            kept_positions(parsed.positions),
+            tuple(sorted(file.assets.keys() & set(file.executable))),
+            project_retry="behavior.retry" not in parsed.positions,
+        )
+
+    async def delete_job(self, project: str, namespace: str, name: str, caller: Caller = ANONYMOUS) -> Accepted:
+        """Delete a job. Its runs and their history are kept."""
+        job = self.job(project, name)
+        if job.namespace != namespace:
+            raise not_found("unknown_job", f"job in namespace {namespace} called", name, self.jobs(project, namespace))
+        by, now_ms = self._context.by(caller), self._context.now_ms()
+        before = self._context.replica.table.graph.downstreams((project, name))
+        applied = await self._context.propose(c.DeleteJob(now_ms, project, namespace, name, by))
+        after = self._context.replica.table.graph.downstreams((project, name))  # without those that read what it wrote
+        notes = []
+        if dependents := [relative_name(project, key) for key in after]:
+            notes.append(f"applied jobs still depend on it: {listed(dependents, NAMED_MAX)}")
+        if readers := [relative_name(project, key) for key in before if key not in after]:
+            notes.append(f"jobs read what it wrote, and no longer wait for it: {listed(readers, NAMED_MAX)}")
+        return Accepted(applied.index, names=(name,), notes=tuple(notes))
+
+    # -- secrets ---------------------------------------------------------------------------------------------------
+
+    def secrets(self, project: str) -> list[tuple[str, str, int]]:
+        """Return (namespace, name, updated_at_ms) of each secret. An empty namespace means the whole project."""
+        self.project(project)
+        secrets = []
+        for key, secret in sorted(self._context.replica.table.rows.secrets.items()):
+            owner, namespace, name = key.split("/")
+            if owner == project:
+                secrets.append((namespace, name, secret.updated_at_ms))
+        return secrets
+
+    def external_secrets(self, project: str) -> list[tuple[str, str, str]]:
+        """Return (namespace, name, kind of its source) of each secret that this agent gets from elsewhere."""
+        return self._context.renderer.external.listed(project)
+
+    async def put_secret(
+        self, project: str, namespace: str, name: str, value: str, caller: Caller = ANONYMOUS
+    ) -> Accepted:
+        """Create or replace a secret. It is encrypted before it leaves this method."""
+        self.project(project)
+        if not SECRET_NAME.fullmatch(name):
+            message = f"invalid secret name {name!r}: expected at most 100 letters, digits and '_', no digit first"
+            raise Refusal("invalid_name", message, 422)
+        if namespace:
+            check_name(namespace)
+        if "\0" in value:
+            raise Refusal(
+                "invalid", "a secret cannot contain a NUL character, because environment variables cannot", 422
+            )
+        if len(value.encode()) > SECRET_BYTES_MAX:
+            raise Refusal("too_large", f"a secret can have at most {SECRET_BYTES_MAX} bytes", 413)
+        sealed = self._context.keyring.encrypt(value, context=secret_key(project, namespace, name))
+        by, now_ms = self._context.by(caller), self._context.now_ms()
+        applied = await self._context.propose(c.PutSecret(now_ms, project, namespace, name, Secret(sealed, now_ms), by))
+        return Accepted(applied.index, names=(name,))
+
+    async def delete_secret(self, project: str, namespace: str, name: str, caller: Caller = ANONYMOUS) -> Accepted:
+        """Delete a secret. Raises Refusal("unknown_secret")."""
+        by, now_ms = self._context.by(caller), self._context.now_ms()
+        applied = await self._context.propose(c.DeleteSecret(now_ms, project, namespace, name, by))
+        return Accepted(applied.index, names=(name,))
+
+
+def check_name(name: str) -> None:
+    """Raise Refusal("invalid_name") unless `name` is valid for a project, a namespace or a job."""
+    if not NAME.fullmatch(name):
+        raise Refusal(
+            "invalid_name", f"invalid name {name!r}: expected at most 220 letters, digits, '_', '-' and '.'", 422
+        )
+
+
+def _trial(
+    scope: Scope, file: JobFile, parsed: ParsedJob, now: datetime, check_secret: SecretCheck, *, launch: bool
+) -> tuple[list[Problem], JobResources]:
+    """Return the problems of a trial rendering, and what the task reads and writes.
+
+    A missing secret is only a warning, because it can still be set before the first run.
+
+    launch: whether to check what would be executed, too.
+    """
+    assert parsed.draft is not None
+    blob = JobBlob(parsed.draft, dict.fromkeys(file.assets, ""), file.path, dict(parsed.positions))
+    bundle, at = scope.bundle(blob), trial_time(parsed.draft, now)
+    trial = scope.attempt(bundle, blob, at, file.assets, launch=launch)
+    missing = (replace(problem, severity=Severity.WARNING) for problem in trial.missing)
+    warnings = [*unresolved(bundle, scope.secrets, file.path, check_secret)]
+    resources = JobResources()
+    if trial.task is not None:
+        found = lasting_resources(bundle, trial.task, at, scope.secrets, file.assets)
+        warnings += found.problems
+        resources = resource_row(found)
+    placed = (relocate(problem, file.path, parsed.positions, file.assets) for problem in warnings)
+    return [*trial.problems, *missing, *trial.warnings, *placed], resources
+
+
+def _duplicate_names(files: Sequence[JobFile], parsed: Sequence[ParsedJob]) -> Iterator[Problem]:
+    """Yield a problem for each job name that an earlier file already uses."""
+    first: dict[str, str] = {}
+    for file, parsed_job in zip(files, parsed, strict=True):
+        name = parsed_job.draft.name if parsed_job.draft is not None else ""
+        if name in first:
+            at = parsed_job.positions.get("name", Position(file.path, 1, 1))
+            message = f"the job name {name!r} is already used in {first[name]}"
+            yield Problem(*at, "name", message)
+        if name:
+            first.setdefault(name, file.path)
+
+
+def known_executors(table: Table) -> frozenset[str]:
+    """Return the executors that are installed here or reported by an agent of the cluster."""
+    elsewhere = {name for agent in table.rows.agents.values() for name in agent.executors}
+    return _installed_executors() | elsewhere
+
+
+def known_queues(table: Table) -> frozenset[str]:
+    """Return the queues that agents of the cluster serve."""
+    return frozenset(agent.labels.get(QUEUE_LABEL, "") for agent in table.rows.agents.values())
+
+
+@cache
+def _installed_executors() -> frozenset[str]:
+    return frozenset(point.name for point in entry_points(group=GROUP))
+
+
+def _parsed(name: str, text: str) -> PluginSpec:
+    """Parse a plugin from the run table. It was checked before it was applied."""
+    plugin, problems = parse_plugin(text, f"plugin {name}")
+    assert plugin is not None, problems
+    return plugin
+
+
+def check_assets(file: JobFile) -> None:
+    """Raise Refusal("invalid_path", "too_large") for assets with invalid paths or beyond their limits."""
+    for path in file.assets:
+        try:
+            safe_path(path)
+        except ValueError as error:
+            raise Refusal("invalid_path", f"{file.path}: {error}", 422) from error
+    for text in size_problems({path: len(data) for path, data in file.assets.items()}):
+        raise Refusal("too_large", f"{file.path}: {text}", 413)
+
+
+def _row(project: str, namespace: str, digest: str, blob: JobBlob, now_ms: int) -> Job:
+    job = blob.job
+    return Job(
+        namespace,
+        digest,
+        job.owner,
+        job.description[:200],
+        job.schedule.text,
+        job.task.name,
+        now_ms,
+        dependency_rows(project, job),
+    )

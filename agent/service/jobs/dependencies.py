@@ -1,0 +1,128 @@
+"""The dependencies of applied jobs: conversion to rows, and checks for circles and missing jobs."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.jobspec import DependencySpec, JobSpec
+from agent.jobspec.render.compile import spec_file
+from agent.jobspec.yaml_document import nearest_to_few
+from agent.runtable.handlers.projects_for_tests import tested_project
+from agent.runtable.indexes.dependencies import JobKey, awaited_jobs, circle, edges_of
+from agent.runtable.indexes.job_graph import JobGraph
+from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job
+from agent.runtable.runs.gates import GATES_MAX
+from agent.runtable.table import Table
+from agent.service.jobs.job_validation import invalid, placed
+from agent.service.jobs.schedule_terms import followed_key
+
+ENTANGLED: Final = (
+    "more than 1000 dependencies form circles of jobs that read from each other, and it does not wait for them"
+)
+CROWDED: Final = (
+    f"it depends on more than {GATES_MAX} jobs, so its scheduled runs cannot start; "
+    "put /* @ignoreupstream */ before some tables, and name the jobs that matter under `dependencies`"
+)
+
+
+def job_key(project: str, dependency: DependencySpec) -> JobKey:
+    """Return the key of the job that a dependency names. project: the project of the dependent job.
+
+    In the project of a test, the name of the tested project stands for the project of the test.
+    """
+    named, slash, name = dependency.job.partition("/")
+    if slash and named == tested_project(project):
+        return project, name
+    return (named, name) if slash else (project, named)
+
+
+def relative_name(project: str, key: JobKey) -> str:
+    """Return the name of a job as used within `project`: other projects' jobs have their project in front."""
+    return key[1] if key[0] == project else "/".join(key)
+
+
+def dependency_rows(project: str, job: JobSpec) -> tuple[Dependency, ...]:
+    """Convert the dependencies of a job for its row. project: the job's project."""
+    return tuple(_row(project, dependency) for dependency in job.dependencies)
+
+
+def _row(project: str, dependency: DependencySpec) -> Dependency:
+    if dependency.http is not None:
+        return Dependency(DependencyKind.HTTP, "", dependency.http.name)
+    if dependency.command is not None:
+        return Dependency(DependencyKind.COMMAND, "", dependency.command.name)
+    return Dependency(DependencyKind.JOB, *job_key(project, dependency))
+
+
+def refuse_circle(table: Table, project: str, rows: Mapping[str, Job], blobs: Mapping[str, JobBlob]) -> None:
+    """Raise Refusal("spec_invalid") with the whole circle if these jobs would depend on each other in a circle.
+
+    rows, blobs: the jobs to apply, by name.
+    """
+    new = {(project, name): row for name, row in rows.items()}
+    cycle = circle(edges_of(table.rows.jobs, new), new)
+    if cycle is None:
+        return
+    at = next(index for index, key in enumerate(cycle) if key in new)  # applied jobs alone have no circle
+    cycle = [*cycle[at:-1], *cycle[:at], cycle[at]]
+    text = f"jobs would depend on each other in a circle: {' -> '.join(relative_name(project, key) for key in cycle)}"
+    raise invalid([_problem(project, blobs[cycle[0][1]], cycle[1], text, Severity.ERROR)])
+
+
+def missing_jobs(table: Table, project: str, blobs: Mapping[str, JobBlob]) -> tuple[Problem, ...]:
+    """Return warnings for dependencies on jobs that are not applied. blobs: the dependent jobs by name."""
+    jobs = table.rows.jobs
+    missing = [
+        (blob, key)
+        for name, blob in blobs.items()
+        if (row := jobs.get(project, {}).get(name)) is not None
+        for key in awaited_jobs(row)
+        if key[1] not in jobs.get(key[0], {})
+    ]
+    hints: dict[JobKey, str] = {}
+    for upstream in {key[0] for _blob, key in missing}:
+        names = {key[1] for _blob, key in missing if key[0] == upstream}
+        hints |= {(upstream, name): hint for name, hint in nearest_to_few(names, jobs.get(upstream, {})).items()}
+    until = "until then only an imported run of another scheduler can satisfy this dependency"
+    return tuple(
+        _problem(project, blob, key, f"the job {'/'.join(key)} is not applied{hints[key]}; {until}", Severity.WARNING)
+        for blob, key in missing
+    )
+
+
+def broken_circles(table: Table, project: str, blobs: Mapping[str, JobBlob]) -> tuple[Problem, ...]:
+    """Return warnings about the inferred dependencies of these jobs: circles, and too many. blobs: by name."""
+    graph = table.graph
+    found = []
+    for cycle in graph.circles:
+        names = [name for owner, name in cycle.jobs if owner == project and name in blobs]
+        if names:
+            found.append(_warning(blobs[names[0]], cycle.text(project)))
+    found += [_warning(blobs[name], ENTANGLED) for name in sorted(blobs) if (project, name) in graph.entangled]
+    found += [_warning(blobs[name], CROWDED) for name in sorted(blobs) if is_crowded(graph, (project, name))]
+    return tuple(found)
+
+
+def is_crowded(graph: JobGraph, key: JobKey) -> bool:
+    """Return whether a job has more upstreams than a run can wait for."""
+    return len(graph.upstreams(key)) > GATES_MAX
+
+
+def _warning(blob: JobBlob, text: str) -> Problem:
+    return placed([Problem(spec_file(blob.job), 1, 1, "", text, Severity.WARNING)], blob)[0]
+
+
+def _problem(project: str, blob: JobBlob, upstream: JobKey, text: str, severity: Severity) -> Problem:
+    numbers = [
+        number
+        for number, dependency in enumerate(blob.job.dependencies)
+        if dependency.job and job_key(project, dependency) == upstream
+    ]
+    key = f"dependencies[{numbers[0]}].job" if numbers else "dependencies"
+    after = blob.job.schedule.after
+    if after and key not in blob.positions and followed_key(project, after) == upstream:
+        key = "schedule.after"
+    return placed([Problem(spec_file(blob.job), 1, 1, key, text, severity)], blob)[0]

@@ -1,0 +1,116 @@
+"""What an apply would change about the inferred dependencies (docs/design/dependencies.md, "The plan")."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
+
+import msgspec
+
+from agent.errors import Refusal
+from agent.jobspec.errors import PluginError
+from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.render.dry_run import trial_time
+from agent.jobspec.render.resources import tried_resources
+from agent.project.resource_rows import resource_row
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.indexes.job_graph import JobGraph
+from agent.runtable.rows.base_row import FrozenRow
+from agent.runtable.rows.catalog_rows import Job, JobResources
+from agent.runtable.rows.model import TableImage
+from agent.service.jobs.dependencies import CROWDED, ENTANGLED, dependency_rows, is_crowded, relative_name
+from agent.service.jobs.job_validation import Scope
+
+
+class _Draft(FrozenRow, frozen=True):
+    """The rows that an apply would store, as far as the graph reads them. resources: None = they are not known."""
+
+    name: str
+    job: Job
+    resources: JobResources | None
+
+
+_decoder: Final = msgspec.msgpack.Decoder(_Draft)
+
+
+@dataclass(frozen=True, slots=True)
+class DependencyChange:
+    """An inferred dependency of `job` on `on` that begins or ends. resource: what one writes and the other reads."""
+
+    job: JobKey
+    on: JobKey
+    added: bool
+    resource: str
+
+
+@dataclass(frozen=True, slots=True)
+class DependencyPlan:
+    """The changes in all projects, sorted, and what would become wrong with the dependencies."""
+
+    changes: tuple[DependencyChange, ...]
+    warnings: tuple[str, ...]
+
+
+def draft_of(scope: Scope, blob: JobBlob, assets: Mapping[str, bytes], now: datetime) -> bytes:
+    """Return what `plan_dependencies` needs to know about a job. It renders the task, and blocks meanwhile."""
+    spec = blob.job
+    try:
+        found = tried_resources(scope.bundle(blob), trial_time(spec, now), scope.secrets, assets)
+    except (Refusal, PluginError):  # its plugin is not applied yet
+        found = None
+    job = Job(scope.namespace, "", "", "", spec.schedule.text, "", 0, dependency_rows(scope.project, spec))
+    return msgspec.msgpack.encode(_Draft(spec.name, job, resource_row(found) if found is not None else None))
+
+
+async def plan_dependencies(
+    rows: TableImage, project: str, drafts: Sequence[bytes], deleted: Collection[str]
+) -> DependencyPlan:
+    """Return what applying and deleting jobs of a project would change. Raises Refusal("invalid") for a wrong draft."""
+    jobs = {name: dict(some) for name, some in rows.jobs.items()}  # copies, because the table changes meanwhile
+    resources = {name: dict(some) for name, some in rows.resources.items()}
+    alone = {name for name, row in rows.projects.items() if row.until_ms}
+    level = rows.level
+
+    def compare() -> DependencyPlan:
+        own_jobs, own_resources = dict(jobs.get(project, {})), dict(resources.get(project, {}))
+        for name in deleted:
+            own_jobs.pop(name, None)
+        for draft in map(_decode, drafts):
+            own_jobs[draft.name] = draft.job
+            if draft.resources is not None:
+                own_resources[draft.name] = draft.resources.at_level(level)
+        before = JobGraph(jobs, resources, alone)
+        planned = {**jobs, project: own_jobs}
+        after = JobGraph(planned, {**resources, project: own_resources}, alone)
+        keys = sorted((owner, name) for owner, some in planned.items() for name in some)
+        return DependencyPlan(tuple(_changes(before, after, keys)), tuple(_warnings(before, after, keys, project)))
+
+    return await asyncio.to_thread(compare)
+
+
+def _decode(draft: bytes) -> _Draft:
+    try:
+        return _decoder.decode(draft)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        raise Refusal("invalid", f"drafts: expected the `draft` of a planned job, unchanged: {error}", 422) from error
+
+
+def _changes(before: JobGraph, after: JobGraph, keys: Sequence[JobKey]) -> Iterator[DependencyChange]:
+    """Yield the changes. A dependency that moves into the job's spec, or out of it, is none."""
+    for key in keys:
+        for graph, other in ((after, before), (before, after)):
+            for upstream in graph.inferred(key):
+                if upstream not in other.upstreams(key):
+                    yield DependencyChange(key, upstream, graph is after, graph.resource(key, upstream))
+
+
+def _warnings(before: JobGraph, after: JobGraph, keys: Sequence[JobKey], project: str) -> Iterator[str]:
+    yield from (circle.text(project) for circle in after.circles if circle not in before.circles)
+    for key in keys:
+        if key in after.entangled and key not in before.entangled:
+            yield f"{relative_name(project, key)}: {ENTANGLED}"
+        if is_crowded(after, key) and not is_crowded(before, key):
+            yield f"{relative_name(project, key)}: {CROWDED}"

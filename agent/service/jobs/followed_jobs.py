@@ -1,0 +1,98 @@
+"""Warnings about jobs with `schedule.after` that get no runs, because the job that they run after has no ticks."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.job_checks import without_schedule
+from agent.jobspec.render.compile import spec_file
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.schedule_rows import OffReason
+from agent.runtable.table import Table
+from agent.runtable.ticks.schedules import key_of
+from agent.service.jobs.dependencies import relative_name
+from agent.service.jobs.job_validation import placed
+from agent.service.jobs.schedule_notes import NAMED_MAX
+from agent.service.jobs.schedule_status import INVALID, TickFinder
+from agent.service.jobs.schedule_terms import followed_key
+from agent.util.text import listed
+
+FOLLOWED_MAX: Final = 100  # jobs that run after each other (P12)
+
+
+def follower_warnings(
+    table: Table, project: str, blobs: Mapping[str, JobBlob], finder: TickFinder
+) -> tuple[Problem, ...]:
+    """Return a warning for each of these jobs that runs after a job without ticks. blobs: just applied, by name.
+
+    Of a chain of these jobs, only the first gets one. `missing_jobs` reports an upstream that is not applied.
+    """
+    warnings: list[Problem] = []
+    for blob in blobs.values():
+        if not blob.job.schedule.after:
+            continue
+        upstream = followed_key(project, blob.job.schedule.after)
+        together = upstream[0] == project and upstream[1] in blobs
+        if together and blobs[upstream[1]].job.schedule.after:
+            continue
+        if cause := _first_cause(table, project, upstream, finder):
+            problem = Problem(spec_file(blob.job), 1, 1, "schedule.after", f"starts no runs: {cause}", Severity.WARNING)
+            warnings += placed([problem], blob)
+    return tuple(warnings)
+
+
+def follower_notes(table: Table, project: str, names: Collection[str], finder: TickFinder) -> tuple[str, ...]:
+    """Return a note for each of these jobs that has no ticks while other jobs run after it.
+
+    names: jobs that were just applied or disabled. The notes leave them out as followers.
+    """
+    changed = {(project, name) for name in names}
+    notes = []
+    for name in names:
+        followers = _followers(table, (project, name), changed)
+        if followers and (cause := _first_cause(table, project, (project, name), finder)):
+            named = listed([relative_name(project, key) for key in followers], NAMED_MAX)
+            notes.append(f"the jobs after {name} get no runs ({named}): {cause}")
+    return tuple(notes)
+
+
+def _followers(table: Table, job: JobKey, left_out: Collection[JobKey]) -> list[JobKey]:
+    """Return the applied jobs with an enabled schedule that run after a job, directly or through others."""
+    found, pending = set(), [job]
+    while pending:
+        for key in table.schedule_changes.followers.get(key_of(*pending.pop()), ()):
+            follower = followed_key("", key)
+            is_new = follower not in found and follower not in left_out
+            if is_new and _is_applied(table, follower) and table.rows.schedules[key].runs:
+                found.add(follower)
+                pending.append(follower)
+    return sorted(found)
+
+
+def _first_cause(table: Table, project: str, job: JobKey, finder: TickFinder) -> str:
+    """Return why a job gets no more ticks, following `after` to the job with a timetable. "" if it gets some."""
+    for _ in range(FOLLOWED_MAX):
+        name = relative_name(project, job)
+        if not _is_applied(table, job):  # the same command may still apply it
+            break
+        status = finder.status(table.rows, *job, table.rows.time_ms)
+        if status is None:
+            return without_schedule(name)
+        if status.reason == OffReason.NOT_TAKEN_OVER:  # the other scheduler reports its ticks
+            break
+        if status.reason == INVALID:
+            return f"the schedule of {name} cannot run: {status.message}"
+        if status.reason:
+            return f"the schedule of {name} is disabled until `job enable` starts it again"
+        after = table.rows.schedules[key_of(*job)].terms.after
+        if not after:
+            return f"the schedule of {name} has no more ticks" if status.due_ms is status.next_ms is None else ""
+        job = followed_key("", after)
+    return ""
+
+
+def _is_applied(table: Table, job: JobKey) -> bool:
+    return job[1] in table.rows.jobs.get(job[0], {})

@@ -1,0 +1,245 @@
+"""What an apply would change: the differences between job files and the applied jobs."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from enum import StrEnum
+from typing import Any, Final
+
+from agent.jobspec.bundle import variables_of
+from agent.jobspec.errors import has_errors
+from agent.jobspec.files.job import parse_job
+from agent.jobspec.files.job_dump import plain_job
+from agent.jobspec.files.project import runs_elsewhere
+from agent.jobspec.job_blob import JobBlob
+from agent.leader.due_ticks import Upcoming
+from agent.runtable.rows.catalog_rows import Job, Namespace, Project
+from agent.runtable.rows.model import TableImage
+from agent.runtable.rows.schedule_rows import ScheduleTerms
+from agent.runtable.ticks.schedules import key_of
+from agent.service.context import Context, JobFile
+from agent.service.jobs.catalog import JOBS_AT_A_TIME, Catalog, check_assets, check_name
+from agent.service.jobs.dependency_plans import DependencyPlan, draft_of, plan_dependencies
+from agent.service.jobs.job_validation import Scope, invalid, scope_of
+from agent.service.jobs.schedule_status import TickFinder
+from agent.service.jobs.schedule_terms import terms_of
+from agent.service.run_diff import NO_TEXT, unified
+from agent.store.blobs import name_of
+from agent.store.errors import BlobError
+from agent.util.timestamps import moment
+
+OF_PROJECT: Final = "of the project"  # the value of behavior.retry in a job that sets none
+APPLIED: Final = "applied"
+PLANNED: Final = "planned"
+
+
+class Effect(StrEnum):
+    """What an apply does to a job."""
+
+    NEW = "new"
+    CHANGED = "changed"
+    UNCHANGED = "unchanged"
+
+
+@dataclass(frozen=True, slots=True)
+class JobPlan:
+    """What an apply would change about one job.
+
+    Attributes:
+        changes: (key, value before, value after) of an applied job; None means that there is no value.
+        texts: unified diffs of texts with several lines, by key, and of assets, by `assets/PATH`.
+        next_ms: the next tick (before, after) if the schedule is new or changes, else None. Each can be None.
+        draft: what `JobPlans.dependencies` needs to know about the job.
+    """
+
+    name: str
+    effect: Effect
+    changes: tuple[tuple[str, Any, Any], ...] = ()
+    texts: Mapping[str, str] = field(default_factory=dict)
+    next_ms: tuple[int | None, int | None] | None = None
+    draft: bytes = b""
+
+
+class JobPlans:
+    """Compares job files with the applied jobs. It stores nothing."""
+
+    def __init__(self, context: Context, catalog: Catalog) -> None:
+        self._context = context
+        self._catalog = catalog
+        self._ticks, self._upcoming = TickFinder(), Upcoming()
+
+    async def plan(
+        self,
+        project: str,
+        namespace: str,
+        files: Sequence[JobFile],
+        config: Mapping[str, str] | None = None,
+        *,
+        variables: Mapping[str, str] | None = None,
+        presets: Mapping[str, Mapping[str, str]] | None = None,
+        namespaces: Mapping[str, Namespace] | None = None,
+    ) -> list[JobPlan]:
+        """Return what applying these files to a namespace would change, in their order. The project can be new.
+
+        config, variables, presets, namespaces: the project's settings, if the same apply replaces them.
+        Raises Refusal: "spec_invalid" for files with errors, "too_large" for assets beyond their limits.
+        """
+        check_name(project)
+        check_name(namespace)
+        for file in files:
+            check_assets(file)
+        row = self._context.replica.table.rows.projects.get(project, Project())
+        config = row.config if config is None else config
+        external = runs_elsewhere(config)
+        own = {**row.namespaces, **(namespaces or {})}.get(namespace, Namespace())
+        scope = replace(
+            scope_of(self._context, project, namespace, self._catalog.plugins(project)),
+            variables=variables_of(
+                config, own.config, row.variables if variables is None else variables, own.variables
+            ),
+            presets=dict(row.presets if presets is None else presets),
+        )
+        now = moment(self._context.now_ms())
+        plans: list[JobPlan] = []
+        for first in range(0, len(files), JOBS_AT_A_TIME):
+            batch = files[first : first + JOBS_AT_A_TIME]
+            blobs = await self._context.renderer.in_thread(project, _read, batch)
+            drafts = await self._context.renderer.in_thread(project, _drafts, scope, batch, blobs, now)
+            rows = {blob.job.name: self._catalog.applied(project, blob.job.name) for blob in blobs}
+            applied = await self._catalog.job_blobs([job for job in rows.values() if job is not None])
+            for file, blob, draft in zip(batch, blobs, drafts, strict=True):
+                before = rows[blob.job.name]
+                plan = await self._compare(project, namespace, file, blob, before, applied)
+                next_ms = self._next_ms(project, blob, before, external=external)
+                plans.append(replace(plan, next_ms=next_ms, draft=draft))
+        return plans
+
+    async def dependencies(
+        self, project: str, drafts: Sequence[bytes], deleted: Collection[str] = ()
+    ) -> DependencyPlan:
+        """Return the inferred dependencies that would begin or end, in all projects. Raises Refusal("invalid").
+
+        drafts: those of the plans of all jobs to apply. deleted: the jobs that the same apply deletes.
+        """
+        check_name(project)
+        return await plan_dependencies(self._context.replica.table.rows, project, drafts, deleted)
+
+    async def _compare(
+        self,
+        project: str,
+        namespace: str,
+        file: JobFile,
+        blob: JobBlob,
+        row: Job | None,
+        applied: Mapping[str, JobBlob],
+    ) -> JobPlan:
+        name = blob.job.name
+        if row is None:
+            return JobPlan(name, Effect.NEW)
+        if row.spec not in applied:  # its content is missing on all agents, and the apply brings it back
+            return JobPlan(name, Effect.CHANGED)
+        old = applied[row.spec]
+        before, after = _facts(row.namespace, old), _facts(namespace, blob)
+        changes, texts = [], {}
+        for key in sorted({*before, *after}):
+            was, now = before.get(key), after.get(key)
+            if was == now:
+                continue
+            if any(isinstance(value, str) and "\n" in value for value in (was, now)):
+                texts[key] = unified(str(was or ""), str(now or ""), APPLIED, PLANNED)
+            else:
+                changes.append((key, was, now))
+        for path in sorted({*old.assets, *blob.assets}):
+            if old.assets.get(path) != blob.assets.get(path):
+                was, now = await self._text(old.assets.get(path)), _text(file.assets.get(path))
+                diff = self._context.renderer.in_thread(project, unified, was, now, APPLIED, PLANNED)
+                texts[f"assets/{path}"] = await diff
+        return JobPlan(name, Effect.CHANGED if changes or texts else Effect.UNCHANGED, tuple(changes), texts)
+
+    async def _text(self, digest: str | None) -> str:
+        try:
+            return _text(await self._context.load(digest) if digest is not None else None)
+        except BlobError:
+            return "(not available)"
+
+    def _next_ms(
+        self, project: str, blob: JobBlob, applied: Job | None, *, external: bool
+    ) -> tuple[int | None, int | None] | None:
+        """Return the next tick before and after the apply, None if the schedule does not change."""
+        rows, name = self._context.replica.table.rows, blob.job.name
+        now_ms, terms = self._context.now_ms(), terms_of(project, blob.job)
+        row = rows.schedules.get(key_of(project, name))
+        if applied is not None and row is not None:
+            same = (row.terms.timetable, row.terms.obstacle, row.terms.after)
+            if same == (terms.timetable, terms.obstacle, terms.after):
+                return None
+        elif not terms.scheduled:
+            return None
+        status = self._ticks.status(rows, project, name, now_ms)
+        before_ms = None if status is None else status.due_ms or status.next_ms
+        return before_ms, self._after_ms(rows, key_of(project, name), terms, applied, now_ms, external=external)
+
+    def _after_ms(
+        self, rows: TableImage, key: str, terms: ScheduleTerms, applied: Job | None, now_ms: int, *, external: bool
+    ) -> int | None:
+        """Return the first tick that a schedule gives a run to after the apply, None if it is disabled or has ended."""
+        row, timetable = rows.schedules.get(key), terms.timetable
+        if row is None:
+            disabled = external or (applied is not None and bool(applied.interval))  # as in `runtable/schedules.py`
+            from_start = timetable.catch_up and timetable.start_date
+        else:
+            disabled, from_start = row.off is not None, ""
+        if disabled or terms.obstacle:
+            return None
+        return self._upcoming.next_ms(timetable, 0 if from_start else now_ms)
+
+
+def _read(files: Sequence[JobFile]) -> list[JobBlob]:
+    """Return the jobs as an apply would store them. Raises Refusal("spec_invalid") with the errors of all files."""
+    parsed = [parse_job(file.text, file.path, file.parents) for file in files]
+    problems = [problem for job in parsed for problem in job.problems]
+    if has_errors(problems):
+        raise invalid(problems)
+    return [
+        JobBlob(
+            job.job,
+            {path: name_of(data) for path, data in file.assets.items()},
+            executable=tuple(sorted(file.assets.keys() & set(file.executable))),
+            project_retry="behavior.retry" not in job.positions,
+        )
+        for file, job in zip(files, parsed, strict=True)
+        if job.job is not None
+    ]
+
+
+def _drafts(scope: Scope, files: Sequence[JobFile], blobs: Sequence[JobBlob], now: datetime) -> list[bytes]:
+    return [draft_of(scope, blob, file.assets, now) for file, blob in zip(files, blobs, strict=True)]
+
+
+def _facts(namespace: str, blob: JobBlob) -> dict[str, Any]:
+    """Return the values of a job by their keys. Where its file lies does not count."""
+    facts = dict(_flat("", plain_job(blob.job)))
+    facts |= {f"assets/{path} executable": True for path in blob.executable}
+    facts |= {"behavior.retry": OF_PROJECT} if blob.project_retry else {}
+    return {**facts, "namespace": namespace}
+
+
+def _flat(key: str, value: Any) -> Iterator[tuple[str, Any]]:
+    """Yield the values of nested lists and mappings by keys such as `hooks[0].config.TABLE`."""
+    if isinstance(value, dict) and value:
+        for name, inner in value.items():
+            yield from _flat(f"{key}.{name}" if key else name, inner)
+    elif isinstance(value, list) and value:
+        for number, inner in enumerate(value):
+            yield from _flat(f"{key}[{number}]", inner)
+    else:
+        yield key, value
+
+
+def _text(data: bytes | None) -> str:
+    try:
+        return (data or b"").decode()
+    except UnicodeDecodeError:
+        return NO_TEXT

@@ -1,0 +1,195 @@
+"""Validation of jobs by a trial rendering, before a job is applied and before a run is accepted (P11)."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+
+import msgspec
+
+from agent.errors import Refusal
+from agent.jobspec import bundle as bundles
+from agent.jobspec.bundle import EXECUTOR_KEY, Bundle, Planned
+from agent.jobspec.errors import PluginError, Position, Problem, has_errors
+from agent.jobspec.files import params
+from agent.jobspec.files.plugin import Plugin
+from agent.jobspec.files.project import retry_of
+from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.job_checks import relocate
+from agent.jobspec.jobspec import RETRY_COUNT, RETRY_DELAY_S, JobSpec, RetryAction, RetrySpec, WindowSpec
+from agent.jobspec.render.dry_run import Trial, try_bundle
+from agent.jobspec.template_lookups import Masked
+from agent.jobspec.timing.cron_sets import EXCEPT
+from agent.runtable import levels
+from agent.runtable.rows.catalog_rows import Namespace, Project
+from agent.service.context import Context
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scope:
+    """Everything from the run table that the jobs of a namespace are rendered with, copied for use in other threads.
+
+    Args:
+        plugins: the project's plugins by name.
+        presets: the project's windows by name.
+        executor: the default executor.
+        secrets: the names of existing secrets, with masked values.
+        fallback: executors to use instead of unavailable ones, in development.
+        pools: the slots of the project's pools.
+        retry: the project's default for jobs without `behavior.retry`.
+    """
+
+    project: str
+    namespace: str
+    plugins: Mapping[str, Plugin]
+    variables: dict[str, str]
+    presets: Mapping[str, Mapping[str, str]]
+    executor: str
+    secrets: Masked
+    fallback: Mapping[str, str]
+    pools: Mapping[str, int]
+    retry: RetrySpec = field(default_factory=RetrySpec)
+
+    def bundle(self, blob: JobBlob) -> Bundle:
+        """Return the bundle of a run of this job. Raises Refusal("spec_invalid") for an unknown plugin."""
+        window = blob.job.task.window
+        preset = bundles.find_preset(self.presets, window.preset) if window is not None else None
+        try:
+            used = bundles.used_plugins(blob.job, self.plugins)
+        except PluginError as error:
+            raise invalid(placed([Problem(blob.path, 1, 1, "", str(error))], blob)) from error
+        job = bundles.with_window_rules(blob.job)
+        if blob.project_retry:
+            job = replace(job, behavior=replace(job.behavior, retry=self.retry))
+        return Bundle(
+            job=job,
+            project=self.project,
+            namespace=self.namespace,
+            plugins=used,
+            variables=self.variables,
+            preset=WindowSpec(**preset) if preset is not None else None,
+            assets=blob.assets,
+            executable=blob.executable,
+            executor=self.executor,
+            params=params.defaults(blob.job.params),
+        )
+
+    def executor_of(self, planned: Planned) -> str:
+        """Return the executor to use. In development it may replace an unavailable one; a note reports that."""
+        return self.fallback.get(planned.executor, planned.executor)
+
+    def attempt(
+        self, bundle: Bundle, blob: JobBlob, at: datetime, assets: Mapping[str, bytes], *, launch: bool = True
+    ) -> Trial:
+        """Render a bundle with `***` for secrets. Problems refer to the files of the job's author. It blocks meanwhile.
+
+        Args:
+            bundle: the bundle to render.
+            blob: the job that the bundle was made of.
+            at: the scheduled time, with a time zone.
+            assets: the raw content of the assets by path.
+            launch: whether to check what would be executed, too.
+        """
+        executor = self.executor_of if launch else None
+        trial = try_bundle(bundle, at=at, secrets=self.secrets, assets=assets, executor=executor)
+        return replace(
+            trial,
+            problems=placed(trial.problems, blob),
+            missing=placed(trial.missing, blob),
+            warnings=placed(trial.warnings, blob),
+        )
+
+
+def scope_of(context: Context, project: str, namespace: str, plugins: Mapping[str, Plugin]) -> Scope:
+    """Return the scope of a namespace as of now. A project or namespace that does not exist yet counts as empty."""
+    table = context.replica.table
+    row = table.rows.projects.get(project, Project())
+    scope = row.namespaces.get(namespace, Namespace())
+    return Scope(
+        project=project,
+        namespace=namespace,
+        plugins=plugins,
+        variables=bundles.variables_of(row.config, scope.config, row.variables, scope.variables),
+        presets=dict(row.presets),
+        executor={**row.config, **scope.config}.get(EXECUTOR_KEY, ""),
+        secrets=Masked(frozenset(context.renderer.secrets(table, project, namespace))),
+        fallback=context.fallback,
+        pools=row.slots,
+        retry=_retry_of(row.config),
+    )
+
+
+def refuse_newer_features(context: Context, job: JobSpec) -> None:
+    """Raise Refusal("feature_level") for a job that needs what not all agents of the cluster know."""
+    waits = any(rule.action is RetryAction.WAIT for rule in job.behavior.retry.rules)
+    commands = any(dependency.command is not None for dependency in job.dependencies)
+    latest = job.task.latest_only or any(hook.latest_only for hook in job.hooks)
+    joined = ";" in job.schedule.interval or EXCEPT in job.schedule.interval
+    needs = {
+        "dependencies[].command": commands,
+        "behavior.retry.rules[].action: wait": waits,
+        "latest_only": latest,
+        "hooks[].instance": any(hook.instance for hook in job.hooks),
+        "hooks[].after": any(hook.after for hook in job.hooks),
+        "task.for_each": job.task.for_each is not None,
+        "schedule.after": bool(job.schedule.after),
+        "several intervals or schedule.except": joined,
+    }
+    what = next((key for key, needed in needs.items() if needed), "")
+    if what and context.replica.table.rows.level < levels.TASK_KEYS:
+        text = f"{job.name}: {what} needs feature level {levels.TASK_KEYS}; upgrade all agents of the cluster first"
+        raise Refusal("feature_level", text, 409)
+    if context.replica.table.rows.level < levels.LONG_INTEGERS and params.has_long_default(job.params):
+        text = f"{job.name}: a param's default beyond 64 bits needs feature level {levels.LONG_INTEGERS}"
+        raise Refusal("feature_level", f"{text}; upgrade all agents of the cluster first", 409)
+
+
+def _retry_of(config: Mapping[str, str]) -> RetrySpec:
+    """Return the retries of jobs without `behavior.retry`. As in such a block, a missing value is that of Optimus."""
+    try:
+        retry = retry_of(config)
+    except ValueError:  # prime 0.2.0 has not checked these keys
+        retry = None
+    if retry is None:
+        return RetrySpec()
+    count, delay_s = retry
+    return RetrySpec(
+        count=RETRY_COUNT if count is None else count, delay_s=RETRY_DELAY_S if delay_s is None else delay_s
+    )
+
+
+def placed(problems: Collection[Problem], blob: JobBlob) -> tuple[Problem, ...]:
+    """Move problems of rendering to their place in the author's files. Without a known path they stay as they are."""
+    if not blob.path:
+        return tuple(problems)
+    return tuple(relocate(problem, blob.path, blob.positions, blob.assets) for problem in problems)
+
+
+def invalid(problems: Collection[Problem]) -> Refusal:
+    """Return the refusal of files with errors. It has all problems."""
+    errors = [problem for problem in problems if has_errors([problem])]
+    more = f" (and {len(errors) - 1} more)" if len(errors) > 1 else ""
+    return Refusal("spec_invalid", f"{errors[0]}{more}", 422, problems=tuple(problems))
+
+
+def with_config(blob: JobBlob, config: Mapping[str, str]) -> JobBlob:
+    """Override values of the task's config by those of a request. These have no position in the job's file."""
+    task = replace(blob.job.task, config={**blob.job.task.config, **config})
+    overridden = overridden_keys(config)
+    positions = {key: position for key, position in blob.positions.items() if key not in overridden}
+    return msgspec.structs.replace(blob, job=replace(blob.job, task=task), positions=positions)
+
+
+def overridden_keys(config: Mapping[str, str]) -> frozenset[str]:
+    """Return the keys of overridden config values, in the form that problems use."""
+    return frozenset(f"task.config.{key}" for key in config)
+
+
+def kept_positions(positions: Mapping[str, Position]) -> dict[str, Position]:
+    """Return the positions that problems of rendering can refer to."""
+    return {
+        key: position
+        for key, position in positions.items()
+        if key.startswith(("task", "hooks", "labels", "dependencies", "schedule.after"))
+    }

@@ -1,0 +1,126 @@
+"""What the owners of jobs should know about their schedules after an apply, in one sentence for all jobs concerned."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import groupby
+from operator import itemgetter
+from typing import Final
+
+from agent.runtable import codec
+from agent.runtable import commands as c
+from agent.runtable.rows.schedule_rows import OffReason, Schedule
+from agent.runtable.table import Table
+from agent.runtable.ticks import schedule_ticks
+from agent.runtable.ticks.schedules import key_of
+from agent.service.jobs.schedule_status import TickFinder, count_ticks
+from agent.util.text import listed
+from agent.util.timestamps import timestamp
+
+NAMED_MAX: Final = 10  # jobs that a note names
+LOOKED_AT_MAX: Final = 100  # jobs whose first tick is computed
+
+Before = Mapping[str, Schedule | None]
+"""The schedules of jobs by name, as they were before an apply. None = the job had no schedule, or was not applied."""
+
+
+def schedules_before(table: Table, project: str, names: Sequence[str]) -> Before:
+    """Return the schedules of applied jobs."""
+    jobs = table.rows.jobs.get(project, {})
+    return {name: table.rows.schedules.get(key_of(project, name)) if name in jobs else None for name in names}
+
+
+def schedule_notes(table: Table, project: str, before: Before, finder: TickFinder) -> tuple[str, ...]:
+    """Return notes about the schedules of jobs that were just applied."""
+    jobs = table.rows.jobs.get(project, {})
+    scheduled = [name for name in before if name in jobs and jobs[name].interval]
+    if not scheduled:
+        return ()
+    if table.rows.level < codec.LEVELS[c.PutScheduledJobs]:
+        text = "schedules do not run, because the cluster has agents of an older release"
+        return (f"{text}: upgrade them, then enable the schedules with `job enable`: {_named(scheduled)}",)
+    rows = _rows(table, project, scheduled)
+    elsewhere = [name for name, row in rows.items() if row.off and row.off.reason is OffReason.NOT_TAKEN_OVER]
+    disabled = [name for name, row in rows.items() if row.off and row.off.reason is OffReason.OPERATOR]
+    notes = []
+    if elsewhere:
+        notes.append(
+            f"schedules that do not run until you take them over from the other scheduler with `job enable`: "
+            f"{_named(elsewhere)}"
+        )
+    if disabled:
+        notes.append(f"disabled schedules, which `job enable` starts again: {_named(disabled)}")
+    return (*first_ticks(table, project, [name for name in rows if _is_new(before[name], rows[name])], finder), *notes)
+
+
+def _is_new(before: Schedule | None, row: Schedule) -> bool:
+    return (
+        before is None or before.terms.timetable != row.terms.timetable or before.terms.obstacle != row.terms.obstacle
+    )
+
+
+def first_ticks(table: Table, project: str, names: Sequence[str], finder: TickFinder) -> tuple[str, ...]:
+    """Return notes about the first ticks of schedules that are new, or were just changed or enabled."""
+    rows = _rows(table, project, names)
+    obstacles: dict[str, list[str]] = {}
+    for name, row in rows.items():
+        if row.terms.obstacle:
+            obstacles.setdefault(row.terms.obstacle, []).append(name)
+    notes = [f"no runs by the schedule of {_named(jobs)}: {obstacle}" for obstacle, jobs in obstacles.items()]
+    running = {name: row for name, row in rows.items() if row.runs and row.terms.timetable.interval}
+    marks = {name: schedule_ticks.mark_ms(table.rows, project, name) for name in running}
+
+    def first_ms(name: str) -> int | None:
+        return finder.first_ms(running[name], marks[name])
+
+    if len(running) > NAMED_MAX:
+        notes.append(f"the schedules of {len(running)} jobs run now; `schedule list --due 24h` shows their next ticks")
+        catching_up = [name for name, row in running.items() if row.terms.timetable.catch_up][:LOOKED_AT_MAX]
+        behind = [name for name in catching_up if (at_ms := first_ms(name)) is not None and at_ms <= table.rows.time_ms]
+        if behind:
+            notes.append(f"past ticks get runs too, because of catch_up, as those of {', '.join(behind[:NAMED_MAX])}")
+    else:
+        notes += _of_each(running, {name: first_ms(name) for name in running}, table.rows.time_ms)
+    behind = [name for name, row in running.items() if _goes_on(row, marks[name], finder)]
+    if behind:
+        notes.append(
+            "ticks that were due before catch_up was removed still get their runs; `job disable` and then `job enable` "
+            f"pass them over: {_named(behind)}"
+        )
+    return tuple(notes)
+
+
+def _goes_on(row: Schedule, mark_ms: int, finder: TickFinder) -> bool:
+    """Return whether a schedule that no longer catches up still has to, for ticks from before its last change."""
+    if row.terms.timetable.catch_up or not any(stretch.timetable.catch_up for stretch in row.earlier):
+        return False
+    oldest_ms = finder.undecided_ms(row, mark_ms)
+    return oldest_ms is not None and oldest_ms <= row.earlier[-1].until_ms
+
+
+def _of_each(rows: Mapping[str, Schedule], first: Mapping[str, int | None], now_ms: int) -> Iterator[str]:
+    """Yield notes about the first tick of each schedule. first: these ticks, None = there is none."""
+    following = [(timestamp(at_ms), name) for name, at_ms in first.items() if at_ms is not None and at_ms > now_ms]
+    if following:
+        by_tick = groupby(sorted(following), itemgetter(0))
+        notes = "; ".join(f"{tick} {', '.join(name for _tick, name in jobs)}" for tick, jobs in by_tick)
+        yield f"first ticks: {notes}"
+    past = [
+        f"{name} {count_ticks(rows[name].terms.timetable, at_ms, now_ms)} since {timestamp(at_ms)}"
+        for name, at_ms in first.items()
+        if at_ms is not None and at_ms <= now_ms
+    ]
+    if past:
+        yield f"past ticks that get runs now, because of catch_up: {'; '.join(past)}"
+    if ended := [name for name, at_ms in first.items() if at_ms is None]:
+        yield f"no more ticks before the end_date: {_named(ended)}"
+
+
+def _rows(table: Table, project: str, names: Sequence[str]) -> dict[str, Schedule]:
+    """Return the schedules of jobs. A job may have been renamed meanwhile, or was stored while the cluster had none."""
+    found = {name: table.rows.schedules.get(key_of(project, name)) for name in names}
+    return {name: row for name, row in found.items() if row is not None}
+
+
+def _named(names: Sequence[str]) -> str:
+    return listed(names, NAMED_MAX)

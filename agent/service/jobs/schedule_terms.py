@@ -1,0 +1,49 @@
+"""What the job files say about schedules, in the form of the run table."""
+
+from __future__ import annotations
+
+from agent.jobspec.jobspec import BehaviorSpec, JobSpec
+from agent.jobspec.render.notifications import deadlines_of
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.model import Overlap
+from agent.runtable.rows.schedule_rows import ScheduleTerms, Timetable
+
+
+def terms_of(project: str, job: JobSpec) -> ScheduleTerms:
+    """Return what a job says about its schedule. project: the job's project."""
+    schedule, behavior = job.schedule, job.behavior
+    timetable = Timetable(
+        schedule.interval, schedule.location, schedule.start_date, schedule.end_date, behavior.catch_up
+    )
+    start_within_ms = None if behavior.start_within_s is None else round(1000 * behavior.start_within_s)
+    at_once, _overlap = limits_of(behavior)
+    past = behavior.depends_on_past
+    after = "/".join(followed_key(project, schedule.after)) if schedule.after else ""
+    return ScheduleTerms(
+        timetable, start_within_ms, past, at_once, _obstacle(job), deadlines_of(job), after, behavior.disable_after or 0
+    )
+
+
+def followed_key(project: str, after: str) -> JobKey:
+    """Return the key of the job in `schedule.after`. project: that of the job that runs after it."""
+    owner, slash, name = after.partition("/")
+    return (owner, name) if slash else (project, owner)
+
+
+def _obstacle(job: JobSpec) -> str:
+    """Return why the schedule cannot give a run to any tick, or ""."""
+    missing = [name for name, param in job.params.items() if param.default is None]
+    if not missing:
+        return ""
+    return f"a scheduled run needs a default for each parameter, and params.{missing[0]} has none"
+
+
+def limits_of(behavior: BehaviorSpec) -> tuple[int, Overlap]:
+    """Return how many runs of a job may be active, 0 = any number, and what happens to runs beyond that.
+
+    `max_active_runs` alone implies `queue`. `overlap` alone implies one active run. `allow` starts every run.
+    """
+    overlap = behavior.overlap
+    if overlap is None:
+        return (behavior.max_active_runs, Overlap.QUEUE) if behavior.max_active_runs else (0, Overlap.ALLOW)
+    return (0 if overlap is Overlap.ALLOW else behavior.max_active_runs or 1), overlap

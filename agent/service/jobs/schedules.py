@@ -1,0 +1,263 @@
+"""The use cases for the schedules of applied jobs."""
+
+from __future__ import annotations
+
+import asyncio
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import islice
+from typing import Final
+from weakref import ref
+
+import msgspec
+
+from agent.errors import Refusal
+from agent.jobspec.files.job import JOB_NAME
+from agent.jobspec.files.node_reader import CHARACTERS
+from agent.runtable import commands as c
+from agent.runtable.rows.catalog_rows import Job, JobResources
+from agent.runtable.rows.model import NEVER, Origin, Run
+from agent.runtable.rows.schedule_rows import Missed, OffReason, Schedule
+from agent.runtable.table import Table
+from agent.runtable.ticks.schedules import key_of
+from agent.service.context import ANONYMOUS, Accepted, Caller, Context, one_line
+from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.dependencies import refuse_circle, relative_name
+from agent.service.jobs.followed_jobs import follower_notes
+from agent.service.jobs.schedule_notes import NAMED_MAX, first_ticks
+from agent.service.jobs.schedule_statistics import ScheduleStatistics
+from agent.service.jobs.schedule_status import ScheduleStatus, State, TickFinder, state_of, ticks_after
+from agent.service.jobs.schedule_terms import terms_of
+from agent.service.queries import Queries
+from agent.store.history import RunFilter
+from agent.util.text import listed
+
+LOOKED_AT_MAX: Final = 10_000  # schedules in one request of a list
+SLICE: Final = 100  # of them before other requests get their turn
+
+
+@dataclass(frozen=True, slots=True)
+class SchedulePage:
+    """A page of a list of schedules, by project and name. next_cursor: None on the last page."""
+
+    schedules: list[ScheduleStatus]
+    next_cursor: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class JobTicks:
+    """The ticks of a job.
+
+    Attributes:
+        status: None = the job has no schedule now.
+        past: the runs of ticks, and ranges of ticks without a run, newest first.
+        next_ms: the next ticks, none if the schedule is disabled.
+    """
+
+    status: ScheduleStatus | None
+    past: list[Run | Missed]
+    next_ms: list[int]
+
+
+class Schedules:
+    """The use cases for schedules.
+
+    Attributes:
+        statistics: for metrics. Read the changes before using them.
+    """
+
+    def __init__(self, context: Context, catalog: Catalog, queries: Queries) -> None:
+        self._context, self._catalog, self._queries = context, catalog, queries
+        self._ticks = TickFinder()
+        self.statistics = ScheduleStatistics()
+        self._sorted: dict[str, list[str]] = {}  # the names of jobs by project
+        self._sorted_for: tuple[ref[Table], int] | None = None
+
+    # -- changes -----------------------------------------------------------------------------------------------------
+
+    async def enable(self, project: str, names: Sequence[str], caller: Caller = ANONYMOUS) -> Accepted:
+        """Let the schedules of jobs run, all or none. Raises Refusal("unknown_job", "no_schedule")."""
+        jobs = self._scheduled(project, names)
+        rows = self._context.replica.table.rows.schedules
+        found = {name: rows.get(key_of(project, name)) for name in jobs}
+        terms = {name: row.terms for name, row in found.items() if row is not None and row.off is not None}
+        for name in [name for name, row in found.items() if row is None]:
+            terms[name] = terms_of(project, (await self._catalog.job_blob(jobs[name])).job)
+        index = self._context.replica.applied_index
+        if terms:
+            command = c.EnableSchedules(self._context.now_ms(), project, terms, self._context.by(caller))
+            index = (await self._context.propose(command)).index
+        notes = first_ticks(self._context.replica.table, project, list(terms), self._ticks)
+        if unchanged := [name for name in jobs if name not in terms]:
+            notes = (*notes, f"already enabled: {listed(unchanged, NAMED_MAX)}")
+        return Accepted(index, names=tuple(terms), notes=notes)
+
+    async def disable(
+        self, project: str, names: Sequence[str], reason: str, caller: Caller = ANONYMOUS, *, external: bool = False
+    ) -> Accepted:
+        """Give the jobs no more runs by their schedules, all or none. Their runs go on.
+
+        Raises Refusal("unknown_job", "no_schedule", "invalid").
+
+        Args:
+            project: of the jobs.
+            names: of the jobs.
+            reason: the operator's words.
+            caller: the operator.
+            external: another scheduler runs the jobs from now on. Jobs that depend on them wait for its reports.
+        """
+        reason = one_line(reason)
+        if not reason:
+            raise Refusal("invalid", "reason: expected a text", 422)
+        jobs = self._scheduled(project, names)
+        rows = self._context.replica.table.rows.schedules
+        elsewhere = [name for name in jobs if _runs_elsewhere(rows.get(key_of(project, name)))]
+        here = [name for name in jobs if name not in elsewhere]
+        changed = [name for name in here if external or _reason(rows[key_of(project, name)]) != reason]
+        index = self._context.replica.applied_index
+        if changed:
+            by = self._context.by(caller)
+            command = c.DisableSchedules(self._context.now_ms(), project, tuple(changed), reason, by, external)
+            index = (await self._context.propose(command)).index
+        notes = list(follower_notes(self._context.replica.table, project, changed, self._ticks))
+        if elsewhere and not external:
+            text = "disabled already, because another scheduler runs them"
+            notes.append(f"{text}: {listed(elsewhere, NAMED_MAX)}")
+        return Accepted(index, names=tuple(changed), notes=tuple(notes))
+
+    def _scheduled(self, project: str, names: Sequence[str]) -> dict[str, Job]:
+        """Return these jobs. Raises Refusal unless all of them are applied and have a schedule."""
+        jobs = {name: self._catalog.job(project, name) for name in names}
+        if missing := [name for name, job in jobs.items() if not job.interval]:
+            raise Refusal("no_schedule", f"without schedule.interval: {listed(missing, NAMED_MAX)}", 422)
+        return jobs
+
+    async def rename(self, project: str, name: str, new_name: str, caller: Caller = ANONYMOUS) -> Accepted:
+        """Give a job another name, with which its schedule continues. Its earlier runs keep the old name.
+
+        Raises Refusal("unknown_job", "invalid_name", "exists", "spec_invalid").
+        """
+        row = self._catalog.job(project, name)
+        if not JOB_NAME.fullmatch(new_name):
+            raise Refusal("invalid_name", f"invalid name {new_name!r}: expected 3 to 220 {CHARACTERS}", 422)
+        context, table = self._context, self._context.replica.table
+        if self._catalog.applied(project, new_name) is not None:
+            raise Refusal("exists", f"the project {project} has a job {new_name!r} already", 409)
+        blob = await self._catalog.job_blob(row)
+        blob = msgspec.structs.replace(blob, job=replace(blob.job, name=new_name))
+        (digest,) = await context.store([msgspec.json.encode(blob, order="deterministic")], also=blob.assets.values())
+        now_ms = context.now_ms()
+        new_row = msgspec.structs.replace(row, spec=digest, updated_at_ms=now_ms)
+        refuse_circle(table, project, {new_name: new_row}, {new_name: blob})
+        resources = table.rows.resources.get(project, {}).get(name, JobResources())
+        if self._catalog.applied(project, name) is not row:
+            raise Refusal("stale", f"the job {name} was changed meanwhile; try again", 409)
+        by = context.by(caller)
+        command = c.RenameJob(now_ms, project, name, new_name, new_row, resources, terms_of(project, blob.job), by)
+        applied = await context.propose(command)
+        notes = [f"change the name in its file too ({blob.path}), or `job apply` creates the job {name} again"]
+        if dependents := [relative_name(project, key) for key in table.graph.downstreams((project, name))]:
+            text = "change these jobs too, because their runs wait for the old name"
+            notes.append(f"{text}: {listed(dependents, NAMED_MAX)}")
+        return Accepted(applied.index, names=(new_name,), notes=tuple(notes))
+
+    # -- reads -------------------------------------------------------------------------------------------------------
+
+    def state(self, project: str, name: str, job: Job) -> State:
+        """Return the state of an applied job's schedule."""
+        return state_of(self._context.replica.table.rows, project, name, job)
+
+    def status(self, project: str, name: str) -> ScheduleStatus | None:
+        """Return the status of a job's schedule, or None if it has none or is not applied."""
+        return self._ticks.status(self._context.replica.table.rows, project, name, self._context.now_ms())
+
+    async def page(
+        self,
+        *,
+        project: str | None = None,
+        namespace: str | None = None,
+        state: State | None = None,
+        due_within_ms: int | None = None,
+        limit: int,
+        cursor: str = "",
+    ) -> SchedulePage:
+        """Return schedules that match. A page can be short, because a request looks at LOOKED_AT_MAX schedules only.
+
+        due_within_ms: only schedules with a tick that is due, or will be in this time.
+        """
+        if project is not None:
+            self._catalog.project(project)
+        rows, now_ms = self._context.replica.table.rows, self._context.now_ms()
+        found: list[ScheduleStatus] = []
+        last, number = "", 0
+        for owner, name in self._after(cursor, project):
+            if len(found) == limit or number == LOOKED_AT_MAX:
+                return SchedulePage(found, last)
+            number += 1
+            if number % SLICE == 0:
+                await asyncio.sleep(0)
+            last = key_of(owner, name)
+            job = rows.jobs.get(owner, {}).get(name)
+            if job is None or namespace not in (None, job.namespace):  # None: it was deleted meanwhile
+                continue
+            status = self._ticks.status(rows, owner, name, now_ms)
+            if status is None or state not in (None, status.state):
+                continue
+            at_ms = status.due_ms if status.due_ms is not None else status.next_ms
+            if due_within_ms is None or (at_ms is not None and at_ms <= now_ms + due_within_ms):
+                found.append(status)
+        return SchedulePage(found, None)
+
+    def _after(self, cursor: str, project: str | None) -> Iterator[tuple[str, str]]:
+        """Yield (project, name) of all jobs in order, from the one after the cursor."""
+        first, _, last = cursor.partition("/")
+        owners = sorted(self._context.replica.table.rows.jobs) if project is None else [project]
+        for owner in owners:
+            if owner >= first:
+                names = self._names(owner)
+                for number in range(bisect_right(names, last) if owner == first else 0, len(names)):
+                    yield owner, names[number]
+
+    def _names(self, project: str) -> list[str]:
+        """Return the names of a project's jobs in order. They are sorted again only after a job has changed."""
+        table = self._context.replica.table
+        state = (ref(table), table.job_changes)  # a weak reference, so that a replaced table can be freed
+        if self._sorted_for != state:
+            self._sorted_for = state
+            self._sorted.clear()
+        if project not in self._sorted:
+            self._sorted[project] = sorted(table.rows.jobs.get(project, {}))
+        return self._sorted[project]
+
+    async def ticks(self, project: str, name: str, limit: int, following: int) -> JobTicks:
+        """Return the newest ticks of a job and the next ones.
+
+        Args:
+            limit: the number of past runs and ranges.
+            following: the number of next ticks.
+        """
+        self._catalog.job(project, name)
+        runs = await self._queries.page(RunFilter(project=project, job=name, origin=Origin.SCHEDULE.value), limit)
+        row, status = self._context.replica.table.rows.schedules.get(key_of(project, name)), self.status(project, name)
+        known_from_ms = runs.runs[-1].scheduled_at_ms if runs.next_cursor is not None else NEVER
+        missed = [] if row is None else [ticks for ticks in row.missed if ticks.last_ms > known_from_ms]
+        past: list[Run | Missed] = [*runs.runs, *missed]
+        past.sort(key=_newest_ms, reverse=True)
+        next_ms: list[int] = []
+        if status is not None and status.timetable is not None and status.state is State.ENABLED:
+            next_ms = list(islice(ticks_after(status.timetable, self._context.now_ms()), following))
+        return JobTicks(status, past[:limit], next_ms)
+
+
+def _newest_ms(ticks: Run | Missed) -> int:
+    return ticks.last_ms if isinstance(ticks, Missed) else ticks.scheduled_at_ms
+
+
+def _runs_elsewhere(row: Schedule | None) -> bool:
+    return row is None or (row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER)
+
+
+def _reason(row: Schedule) -> str | None:
+    """Return why a schedule is disabled, None if it is enabled."""
+    return row.off.text if row.off is not None else None

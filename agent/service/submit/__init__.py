@@ -1,0 +1,1 @@
+"""The use cases that create runs: by request, by schedule and by replay."""

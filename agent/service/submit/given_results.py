@@ -1,0 +1,107 @@
+"""Runs of tests: instances get the results that the test has chosen, and waits are taken out."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from agent.errors import Refusal
+from agent.jobspec.bundle import Bundle, plan
+from agent.jobspec.given import FAILURE, HTTP, REAL_ITEM, GivenResult, item_number
+from agent.jobspec.limits import leaves_folder
+from agent.jobspec.yaml_document import nearest
+from agent.runtable import levels
+from agent.runtable.rows.model import InstancePlan
+from executors.given import NAME as GIVEN
+
+Given = Sequence[GivenResult] | str
+"""The results of an instance, one for each attempt; or a word: `real`, and for dependencies `met` and `fails`."""
+
+ALL: Final = "all"  # every instance that is not named
+REAL: Final = "real"
+FAILS: Final = "fails"
+WAIT_S: Final = 0.2  # between two tries of something that is not ready yet
+
+
+def with_given(bundle: Bundle, given: Mapping[str, Given], folder: Path | None, level: int) -> Bundle:
+    """Return the bundle of a test.
+
+    Args:
+        given: by `JOB/INSTANCE`, `JOB/TASK.NUMBER` or `JOB/http:NAME`. What is not named succeeds
+            without doing anything.
+        folder: where the files of results are written; None = on some other agent, perhaps.
+        level: the feature level of the cluster.
+
+    Raises:
+        Refusal: there is no such instance, a file cannot be written, or older agents would ignore an item's result.
+    """
+    names = [instance.name for instance in plan(bundle)]
+    names += [f"{HTTP}{dependency.http.name}" for dependency in bundle.dependencies if dependency.http is not None]
+    own = {name.partition("/")[2]: result for name, result in given.items() if name.startswith(f"{bundle.job.name}/")}
+    task = bundle.job.task
+    items = [name for name in own if task.for_each is not None and item_number(name, task.name) is not None]
+    if items and level < levels.GIVEN_RESULTS:
+        text = f"given: {items[0]} needs feature level {levels.GIVEN_RESULTS}; upgrade all agents of the cluster first"
+        raise Refusal("feature_level", text, 409)
+    for name in own:
+        if name not in names and name not in items:
+            text = f"given: the job {bundle.job.name} has no instance {name!r}{nearest(name, names)}"
+            raise Refusal("invalid", text, 422)
+    usual = given.get(ALL, ())
+    results = {name: _results(own.get(name, usual), folder) for name in (*names, *items)}
+    if results[task.name] is not None:
+        results |= {REAL_ITEM + name: () for name in items if results[name] is None}
+    return replace(bundle, given={name: chosen for name, chosen in results.items() if chosen is not None})
+
+
+def _results(given: Given, folder: Path | None) -> tuple[GivenResult, ...] | None:
+    """Return the results of an instance, None if it does its work."""
+    if isinstance(given, str):
+        return None if given == REAL else (FAILURE,) if given == FAILS else ()
+    return tuple(replace(result, files=_files(result.files, folder)) for result in given)
+
+
+def _files(files: Mapping[str, str], folder: Path | None) -> dict[str, str]:
+    if files and folder is None:
+        text = "given: files can only be written for tests on a single agent, which all tasks share with the test"
+        raise Refusal("invalid", text, 422)
+    for path in files:
+        if leaves_folder(path):
+            raise Refusal("invalid", f"given: the file {path!r} leaves the folder of the test", 422)
+    return {str(folder / path): text for path, text in files.items()} if folder is not None else {}
+
+
+def plans_of_test(bundle: Bundle, plans: Iterable[InstancePlan], level: int) -> tuple[InstancePlan, ...]:
+    """Return the instances of a test, without delays. level: the feature level of the cluster."""
+    return tuple(_without_waits(_given(bundle, plan, level)) for plan in plans)
+
+
+def _given(bundle: Bundle, plan: InstancePlan, level: int) -> InstancePlan:
+    """Return the plan of an instance that may have results.
+
+    Items share the plan of their task. If any of them does its work, the plan stays, and the worker replaces the
+    executor of the others.
+    """
+    has_real_item = plan.at_once is not None and any(name.startswith(REAL_ITEM) for name in bundle.given)
+    if plan.name not in bundle.given or has_real_item:
+        return plan
+    results, sensor = bundle.given[plan.name], plan.sensor
+    if sensor is not None and results and results[-1].exit_code and level >= levels.GIVEN_RESULTS:
+        sensor = msgspec.structs.replace(sensor, tries_max=len(results))  # the last result would repeat for ever
+    return msgspec.structs.replace(plan, executor=GIVEN, constraints=(), pool="", sensor=sensor)
+
+
+def _without_waits(plan: InstancePlan) -> InstancePlan:
+    rules = tuple(
+        msgspec.structs.replace(rule, delay_s=WAIT_S if rule.wait else 0.0 if rule.delay_s is not None else None)
+        for rule in plan.retry.rules
+    )
+    retry = msgspec.structs.replace(plan.retry, delay_s=0.0, exponential=False, max_delay_s=None, rules=rules)
+    sensor = plan.sensor
+    if sensor is not None:
+        sensor = msgspec.structs.replace(sensor, every_ms=min(sensor.every_ms, round(WAIT_S * 1000)))
+    return msgspec.structs.replace(plan, retry=retry, sensor=sensor)

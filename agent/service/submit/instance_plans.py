@@ -1,0 +1,84 @@
+"""The instances of a run, as its job describes them, in the form of the run table."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from agent.jobspec.bundle import Bundle, Planned, SensorSpec, spec_of
+from agent.jobspec.files.pools import labels_of, pool_of
+from agent.jobspec.jobspec import WAIT_S_MIN, HookSpec, JobSpec, OnFailure, RetryAction, RetrySpec, TaskSpec
+from agent.jobspec.jobspec import RetryRule as RetryRuleSpec
+from agent.runtable.rows.model import InstanceKind, InstancePlan, RetryPolicy, RetryRule, SensorPlan
+from agent.service.jobs.job_validation import Scope
+
+
+def without_sensors(plans: Sequence[InstancePlan]) -> tuple[InstancePlan, ...]:
+    """Return the instances of a run that does not wait for its job's dependencies."""
+    return tuple(plan for plan in plans if plan.sensor is None)
+
+
+def instance_plan(scope: Scope, bundle: Bundle, planned: Planned) -> InstancePlan:
+    """Return the row of an instance. scope: decides about executors and pools."""
+    scheduler = bundle.job.metadata.scheduler
+    spec = spec_of(bundle.job, planned.name)
+    if isinstance(spec, SensorSpec):
+        return InstancePlan(
+            planned.name,
+            InstanceKind.SENSOR,
+            planned.plugin,
+            executor=scope.executor_of(planned),
+            constraints=labels_of(scheduler),
+            priority_weight=scheduler.priority_weight,
+            sensor=_sensor(bundle.job, spec.position),
+        )
+    return InstancePlan(
+        planned.name,
+        InstanceKind(planned.place.value),
+        planned.plugin,
+        planned.after,
+        scope.executor_of(planned),
+        _retry(bundle.job.behavior.retry),
+        None if planned.timeout_s is None else whole_ms(planned.timeout_s),
+        bundle.job.behavior.on_agent_lost,
+        labels_of(scheduler),
+        planned.rule,
+        planned.allow_failure,
+        planned.skip_exit_codes,
+        pool_of(scheduler, scope.pools),
+        scheduler.pool_slots,
+        scheduler.priority_weight,
+        latest_only=planned.latest_only,
+        at_once=_at_once(spec),
+    )
+
+
+def _at_once(spec: TaskSpec | HookSpec) -> int | None:
+    """Return how many instances of a task with `for_each` may run at once; 0 = any number, None = it has none."""
+    if not isinstance(spec, TaskSpec) or spec.for_each is None:
+        return None
+    return spec.for_each.at_once or 0
+
+
+def _sensor(job: JobSpec, position: int) -> SensorPlan:
+    dependency = job.dependencies[position]
+    assert dependency.command is not None
+    skips = dependency.on_failure is OnFailure.SKIP
+    return SensorPlan(whole_ms(dependency.command.every_s), whole_ms(dependency.timeout_s), skips)
+
+
+def _retry(spec: RetrySpec) -> RetryPolicy:
+    return RetryPolicy(
+        spec.count, spec.delay_s, spec.exponential_backoff, spec.max_delay_s, tuple(_rule(spec, r) for r in spec.rules)
+    )
+
+
+def _rule(spec: RetrySpec, rule: RetryRuleSpec) -> RetryRule:
+    if rule.action is not RetryAction.WAIT:
+        return RetryRule(rule.exit_code, rule.action is RetryAction.RETRY, rule.delay_s)
+    delay_s = max(WAIT_S_MIN, spec.delay_s) if rule.delay_s is None else rule.delay_s
+    return RetryRule(rule.exit_code, retry=True, delay_s=delay_s, wait=True)
+
+
+def whole_ms(seconds: float) -> int:
+    """Return a duration of a job file in milliseconds, at least 1."""
+    return max(1, int(seconds * 1000))

@@ -1,0 +1,460 @@
+"""The use cases that create runs: submit one, or import one of another scheduler."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+import msgspec
+
+from agent.errors import Refusal
+from agent.jobspec import bundle as bundles
+from agent.jobspec.bundle import Bundle, Planned
+from agent.jobspec.errors import PluginError, Problem
+from agent.jobspec.files import params
+from agent.jobspec.files.params import Value
+from agent.jobspec.intervals import on_clock_of_window
+from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.job_checks import ignored_variables, relocate
+from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.render.dry_run import Trial
+from agent.jobspec.ticks import latest_tick
+from agent.jobspec.timing import duration
+from agent.jobspec.timing.window import Interval
+from agent.runtable import codec
+from agent.runtable import commands as c
+from agent.runtable.rows.catalog_rows import Namespace
+from agent.runtable.rows.model import InstancePlan, Origin, Overlap, Run, RunState
+from agent.runtable.rows.notification_rows import NotificationRule
+from agent.runtable.views.explain import agents_with, no_agent_has
+from agent.service.context import Accepted, Caller, Context, JobFile, RunRequest, new_id
+from agent.service.jobs.catalog import Catalog, check_assets, check_name
+from agent.service.jobs.job_validation import (
+    Scope,
+    invalid,
+    overridden_keys,
+    refuse_newer_features,
+    scope_of,
+    with_config,
+)
+from agent.service.jobs.schedule_terms import limits_of
+from agent.service.notifications import notification_rules
+from agent.service.queries import Queries
+from agent.service.submit.gates import run_gates, ticks_gates
+from agent.service.submit.given_results import plans_of_test, with_given
+from agent.service.submit.instance_plans import instance_plan, whole_ms, without_sensors
+from agent.store.blobs import name_of
+from agent.store.errors import BlobMissing
+from agent.util.text import listed
+from agent.util.timestamps import milliseconds
+
+MINTED_KEEP_MS: Final = 600_000
+LATER_SHOWN: Final = 5  # run ids in one message
+KEY_CHARACTERS_MAX: Final = 256
+YEAR_10000_S: Final = 253_402_300_800
+CONFIG_KEY: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.\-]*")
+
+
+@dataclass(frozen=True, slots=True)
+class Prepared:
+    """Everything that a run is proposed with. digest: the hash of its bundle, which must be stored first."""
+
+    bundle: Bundle
+    digest: str
+    plans: tuple[InstancePlan, ...]
+    timeout_ms: int
+    queue_timeout_ms: int
+    max_active: int
+    overlap: Overlap
+    notes: tuple[str, ...]
+    notifications: tuple[NotificationRule, ...]
+
+
+class Runs:
+    """The use cases."""
+
+    def __init__(self, context: Context, catalog: Catalog, queries: Queries) -> None:
+        self._context = context
+        self._catalog = catalog
+        self._queries = queries
+
+    # -- submit ----------------------------------------------------------------------------------------------------
+
+    async def of_request(self, project: str, key: str, caller: Caller) -> Run:
+        """Return the run of the caller's request with this key. Raises Refusal("unknown_request", "no_leader")."""
+        replica, scoped = self._context.replica, scoped_key(project, caller, key)
+        if scoped not in replica.table.rows.requests:
+            await self._queries.catch_up(f"request {key!r}")  # this agent may not have it yet (P6)
+        request = replica.table.rows.requests.get(scoped)
+        if request is None:
+            text = f"{caller.name} has not requested a run in {project!r} with the key {key!r}, or the key has expired"
+            raise Refusal("unknown_request", text, 404)
+        return await self._queries.run(request.run_id)
+
+    async def submit(self, project: str, job: str, request: RunRequest, caller: Caller) -> Accepted:
+        """Submit a run of an applied job. When this returns, a majority has the run on disk, and it will end (P1).
+
+        Raises Refusal: "unknown_project", "unknown_job", "spec_invalid", "idempotency_conflict", "table_full", ...
+        """
+        row = self._catalog.job(project, job)
+        blob = await self._catalog.job_blob(row)
+        accepted = await self._submit(project, row.namespace, blob, request, caller)
+        if request.origin is not Origin.MANUAL:
+            return accepted
+        notes = _tick_notes(blob.job, request.scheduled_at) if request.scheduled_at is not None else ()
+        return replace(accepted, notes=(*accepted.notes, *notes, *self._follower_notes(project, job)))
+
+    def _follower_notes(self, project: str, job: str) -> tuple[str, ...]:
+        """Return a note if other jobs run after this one, because a manual run does not start them."""
+        table = self._context.replica.table
+        keys = table.schedule_changes.followers.get(f"{project}/{job}", ())
+        followers = sorted(key for key in keys if table.rows.schedules[key].runs)
+        if not followers:
+            return ()
+        return (f"a manual run does not start the jobs that run after {job}; --downstream does: {listed(followers)}",)
+
+    async def submit_file(
+        self, project: str, namespace: str, file: JobFile, request: RunRequest, caller: Caller
+    ) -> Accepted:
+        """Submit a run of a job from its file, without applying it."""
+        check_name(project)
+        check_name(namespace)
+        (blob,), _warnings, _resources = await self._catalog.check(project, [file])
+        if project not in self._catalog.projects():
+            await self._catalog.put_project(project, namespaces={namespace: Namespace()}, caller=caller)
+        return await self._submit(project, namespace, blob, request, caller)
+
+    async def _submit(
+        self, project: str, namespace: str, blob: JobBlob, request: RunRequest, caller: Caller
+    ) -> Accepted:
+        context = self._context
+        check_request(request)
+        self._check_interval(request)
+        blob = await self._with_assets(blob, request.assets)
+        at = request.scheduled_at or this_second(context)
+        prepared = await self.prepare(project, namespace, blob, request, at)
+        waits = request.check_dependencies
+        if self._is_test(project):
+            waits, gates = True, run_gates(self._catalog, prepared.bundle, {})
+        else:
+            gates = await ticks_gates(self._catalog, prepared.bundle, at) if waits else ()
+        bundle = bundles.encode(prepared.bundle)
+        await context.store([bundle], also=prepared.bundle.assets.values(), names=[prepared.digest])
+        key, keep_ms = request_key(context, request, project, caller)
+        run_id = new_id()
+        applied = await context.propose(
+            c.SubmitRun(
+                context.now_ms(),
+                run_id,
+                project,
+                namespace,
+                prepared.bundle.job.name,
+                milliseconds(at),
+                request.origin,
+                caller.name,
+                context.agent,
+                key,
+                request.body_hash,
+                keep_ms,
+                prepared.digest,
+                prepared.timeout_ms,
+                prepared.queue_timeout_ms,
+                prepared.plans if waits else without_sensors(prepared.plans),
+                prepared.max_active,
+                prepared.overlap,
+                gates,
+                wants=prepared.notifications,
+                why=context.reason(request.why),
+            )
+        )
+        run = await self._queries.accepted(applied.run_id)
+        return Accepted(applied.index, run, applied.code == "duplicate" and run.id != run_id, notes=prepared.notes)
+
+    def _check_interval(self, request: RunRequest) -> None:
+        """Raise Refusal if a run cannot have the data interval of its request."""
+        if request.interval is None:
+            return
+        if request.check_dependencies:
+            text = "a run with a window of its own has no ticks, so it cannot wait for those of its dependencies"
+            raise Refusal("invalid", text, 422)
+        if self._context.replica.table.rows.level < codec.LEVELS[c.PutScheduledJobs]:
+            text = "agents of an older release would use the job's own window: upgrade them first"
+            raise Refusal("feature_level", text, 409)
+
+    async def _with_assets(self, blob: JobBlob, assets: Mapping[str, bytes]) -> JobBlob:
+        """Store new content for assets of a job, and return the job with it. Raises Refusal."""
+        if not assets:
+            return blob
+        try:
+            bundles.check_asset_names(blob.assets, assets)
+        except ValueError as error:
+            raise Refusal("invalid", str(error), 422) from error
+        check_assets(JobFile(blob.path, "", assets))
+        digests = await asyncio.to_thread(self._context.blobs.put_all, list(assets.values()))
+        return msgspec.structs.replace(blob, assets={**blob.assets, **dict(zip(assets, digests, strict=True))})
+
+    def scope(self, project: str, namespace: str) -> Scope:
+        """Return the current scope of a namespace. It reads every plugin and secret, so reuse it for several jobs."""
+        return scope_of(self._context, project, namespace, self._catalog.plugins(project))
+
+    async def prepare(
+        self,
+        project: str,
+        namespace: str,
+        blob: JobBlob,
+        request: RunRequest,
+        at: datetime,
+        scope: Scope | None = None,
+    ) -> Prepared:
+        """Check a run and return everything that it is proposed with (P11). Stores nothing. Raises Refusal.
+
+        at: the scheduled time of the run. scope: the namespace's scope, if the caller has it.
+        """
+        scope = scope or self.scope(project, namespace)
+        blob = with_config(await self._catalog.with_ticks(project, blob), request.config)
+        upstreams = self._catalog.inferred_upstreams(project, blob.job.name)
+        plain = scope.bundle(blob)
+        bundle = replace(
+            plain,
+            params=_params(blob, request),
+            upstreams=upstreams,
+            interval=_interval(plain, request),
+            overrides=dict(request.config),
+            own_assets=tuple(sorted(request.assets)),
+        )
+        test = self._is_test(project)
+        if request.given and not test:
+            raise Refusal(
+                "invalid", f"given: only tests have chosen results, and {project} is no project of a test", 422
+            )
+        level = self._context.replica.table.rows.level
+        if test:
+            folder = None if self._context.tests is None else self._context.tests / project
+            bundle = with_given(
+                bundle, request.given, folder if folder is not None and folder.is_dir() else None, level
+            )
+        planned = (await self._check(scope, bundle, blob, request, at)).planned
+        prepared = await self._prepared(scope, bundle, planned, () if test else self._notes(scope, bundle, planned))
+        return replace(prepared, plans=plans_of_test(bundle, prepared.plans, level)) if test else prepared
+
+    def _is_test(self, project: str) -> bool:
+        row = self._context.replica.table.rows.projects.get(project)
+        return row is not None and row.until_ms > 0
+
+    async def prepare_scheduled(self, scope: Scope, blob: JobBlob) -> Prepared:
+        """Return everything that the scheduled runs of an applied job are proposed with. Raises Refusal.
+
+        Nothing is rendered: the job was tried when it was applied, and what fails now fails the run, which is reported.
+        """
+        blob = await self._catalog.with_ticks(scope.project, blob)
+        upstreams = self._catalog.inferred_upstreams(scope.project, blob.job.name)
+        bundle = replace(scope.bundle(blob), upstreams=upstreams)
+        try:
+            planned = bundles.plan(bundle)
+        except PluginError as error:
+            raise Refusal("spec_invalid", str(error), 422) from error
+        return await self._prepared(scope, bundle, planned, scheduled=True)
+
+    async def _prepared(
+        self,
+        scope: Scope,
+        bundle: Bundle,
+        planned: Sequence[Planned],
+        notes: tuple[str, ...] = (),
+        *,
+        scheduled: bool = False,
+    ) -> Prepared:
+        behavior = bundle.job.behavior
+        refuse_newer_features(self._context, bundle.job)
+        return Prepared(
+            bundle,
+            name_of(bundles.encode(bundle)),
+            tuple(instance_plan(scope, bundle, instance) for instance in planned),
+            whole_ms(behavior.timeout_s),
+            whole_ms(behavior.queue_timeout_s),
+            *limits_of(behavior),
+            notes,
+            await notification_rules(self._context, bundle, scheduled=scheduled),
+        )
+
+    async def _check(self, scope: Scope, bundle: Bundle, blob: JobBlob, request: RunRequest, at: datetime) -> Trial:
+        """Render the run with masked secrets. Raises Refusal with all errors before anything is accepted (P11)."""
+        in_thread = self._context.renderer.in_thread
+        try:
+            trial = await in_thread(scope.project, self._render, scope, bundle, blob, at)
+        except BlobMissing:
+            await self._context.fetch_missing(bundle.assets.values())
+            trial = await in_thread(scope.project, self._render, scope, bundle, blob, at)
+        overridden = overridden_keys(request.config)
+        sent = {relocate(Problem(path, 1, 1, "", ""), blob.path, {}, request.assets).file for path in request.assets}
+        problems = [
+            replace(problem, message=f"{problem.message} (the value is from the request)")
+            if problem.key in overridden or problem.file in sent
+            else problem
+            for problem in (*trial.problems, *trial.missing)
+        ]
+        if problems:
+            raise invalid(problems)
+        return trial
+
+    def _render(self, scope: Scope, bundle: Bundle, blob: JobBlob, at: datetime) -> Trial:
+        assets = {path: self._context.blobs.get(digest) for path, digest in bundle.assets.items()}
+        return scope.attempt(bundle, blob, at, assets)
+
+    def _notes(self, scope: Scope, bundle: Bundle, planned: Sequence[Planned]) -> tuple[str, ...]:
+        """Return hints about a run that is accepted anyway."""
+        stand_ins = {
+            f"executor {instance.executor} is not available; using {scope.executor_of(instance)} without images instead"
+            for instance in planned
+            if scope.executor_of(instance) != instance.executor
+        }
+        waiting: dict[str, list[str]] = {}
+        table = self._context.replica.table
+        for instance in planned:
+            if not agents_with(table, scope.executor_of(instance)):
+                waiting.setdefault(scope.executor_of(instance), []).append(instance.name)
+        absent = [
+            f"{no_agent_has(table, executor)}: {', '.join(names)} {'waits' if len(names) == 1 else 'wait'} until one "
+            f"has, at most {duration.format(timedelta(seconds=bundle.job.behavior.queue_timeout_s))}"
+            for executor, names in sorted(waiting.items())
+        ]
+        unused = sorted(ignored_variables(bundle.job.task).items())
+        return (*sorted(stand_ins), *absent, *(f"the config {key} {message}" for key, message in unused))
+
+    # -- runs of other schedulers ----------------------------------------------------------------------------------
+
+    async def report(self, project: str, job: str, at: datetime, state: str, caller: Caller) -> Accepted:
+        """Record the result of a run in another scheduler. See `runtable/external_runs.py`.
+
+        The project must exist, but the job does not have to be applied. Raises Refusal("unknown_project", "invalid").
+        """
+        self._catalog.project(project)
+        check_name(job)
+        _check_time(at)
+        context = self._context
+        row = context.replica.table.rows.jobs.get(project, {}).get(job)
+        run_id, namespace = new_id(), row.namespace if row is not None else ""
+        at_ms = milliseconds(at)
+        command = c.ImportRun(
+            context.now_ms(),
+            run_id,
+            project,
+            namespace,
+            job,
+            at_ms,
+            RunState(state),
+            caller.name,
+            context.agent,
+            caller.address,
+        )
+        applied = await context.propose(command)
+        run = await self._queries.accepted(applied.run_id)
+        return Accepted(applied.index, run, duplicate=applied.code == "duplicate" and run.id != run_id)
+
+
+def _tick_notes(job: JobSpec, at: datetime) -> tuple[str, ...]:
+    """Return a note if a manual run has the time of a tick, because it does not count as the run of the tick."""
+    if not job.schedule.interval or latest_tick(job.schedule, at) != at:
+        return ()
+    tick = f"{at.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}"
+    remedy = f"`prime replay create {job.name} {tick}` creates one that does"
+    return (f"jobs that wait for the tick {tick} do not count this manual run; {remedy}",)
+
+
+def this_second(context: Context) -> datetime:
+    """Return the scheduled time of a run whose request has none: now, in whole seconds."""
+    return datetime.fromtimestamp(context.now_ms() // 1000, UTC)
+
+
+def request_key(context: Context, request: RunRequest, project: str, caller: Caller) -> tuple[str, int]:
+    """Return the scoped key of a request, and for how many milliseconds it is stored.
+
+    A request without a key gets one, so that this agent can safely repeat its proposal (P2).
+    """
+    key, keep_ms = request.key, context.replica.table.rows.limits.request_keep_ms
+    if not key:
+        key, keep_ms = f"minted {new_id()}", MINTED_KEEP_MS
+    return scoped_key(project, caller, key), keep_ms
+
+
+def scoped_key(project: str, caller: Caller, key: str) -> str:
+    """Return a client's key as stored in the run table. Each caller and project has separate keys (P2)."""
+    return f"{caller.principal}/{project}/{key}"
+
+
+def run_template(prepared: Prepared, caller: Caller, context: Context, origin: Origin = Origin.REPLAY) -> c.SubmitRun:
+    """Return the template for runs of a job that stand for ticks, without id, time and request.
+
+    If the job limits its active runs, those of a replay wait (`queue`), whatever its `overlap` is. Otherwise ticks that
+    the user requested would be skipped, or each run would cancel the previous one.
+    """
+    bundle = prepared.bundle
+    waits = origin is Origin.REPLAY and prepared.max_active
+    return c.SubmitRun(
+        context.now_ms(),
+        "",
+        bundle.project,
+        bundle.namespace,
+        bundle.job.name,
+        0,
+        origin,
+        caller.name,
+        context.agent,
+        "",
+        "",
+        MINTED_KEEP_MS,
+        prepared.digest,
+        prepared.timeout_ms,
+        prepared.queue_timeout_ms,
+        prepared.plans,
+        prepared.max_active,
+        Overlap.QUEUE if waits else prepared.overlap,
+        wants=prepared.notifications,
+        depends_on_past=prepared.bundle.job.behavior.depends_on_past,
+    )
+
+
+def check_request(request: RunRequest) -> None:
+    """Raise Refusal("invalid") if the request has an invalid key, config or time."""
+    if len(request.key) > KEY_CHARACTERS_MAX:
+        raise Refusal("invalid", f"an Idempotency-Key can have at most {KEY_CHARACTERS_MAX} characters", 422)
+    for key in request.config:
+        if not CONFIG_KEY.fullmatch(key):
+            raise Refusal("invalid", f"invalid name of a config value: {key!r}", 422)
+    if request.scheduled_at is not None:
+        _check_time(request.scheduled_at)
+
+
+def _interval(bundle: Bundle, request: RunRequest) -> Interval | None:
+    """Return the data interval of a request in UTC, None = that of the job. Raises Refusal("invalid")."""
+    if request.interval is None:
+        return None
+    try:
+        interval = on_clock_of_window(bundle, request.interval)
+    except OverflowError as error:
+        raise Refusal("invalid", "window must be in the years 1970 to 9999", 422) from error
+    _check_time(interval.start, "window.start")
+    _check_time(interval.end, "window.end")
+    if interval.start >= interval.end:
+        text = f"expected window.start before window.end, got {interval.start} and {interval.end}"
+        raise Refusal("invalid", text, 422)
+    return interval
+
+
+def _check_time(at: datetime, name: str = "scheduled_at") -> None:
+    if not 0 <= at.timestamp() < YEAR_10000_S:  # in UTC, in which it is stored and shown
+        raise Refusal("invalid", f"{name} must be in the years 1970 to 9999", 422)
+
+
+def _params(blob: JobBlob, request: RunRequest) -> dict[str, Value]:
+    """Return the values of all the job's parameters. Raises Refusal("params_invalid") with all errors."""
+    values, errors = params.values(blob.job.params, request.params)
+    if errors:
+        problems = [Problem("", 0, 0, f"params.{name}", message) for name, message in errors.items()]
+        text = "; ".join(f"{problem.key}: {problem.message}" for problem in problems)
+        raise Refusal("params_invalid", text, 422, problems=problems)
+    return values

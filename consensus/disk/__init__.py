@@ -1,0 +1,1 @@
+"""The log on disk: write-ahead log, votes and snapshots."""

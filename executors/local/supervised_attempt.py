@@ -1,0 +1,373 @@
+"""One attempt in the supervisor: its task, output, limits and records, from the order to the end.
+
+Each attempt has a thread of its own, which may block: a slow disk or much output of one attempt does not delay others.
+
+The order of a start:
+
+1. The thread writes the record. Every process of an attempt therefore has one.
+2. It checks for the stop file. The agent writes the stop file before it looks for the record. If a stop and a start
+   coincide, at least one of them therefore sees the other.
+3. It checks the not-after and starts the task at once.
+
+The supervisor imports this file, so it uses the standard library only.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import os
+import select
+import signal
+import time
+from collections.abc import Collection
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from executors.local.attempt_socket import AttemptSocket
+from executors.local.cgroups import Cgroup
+from executors.local.memory_limit import CgroupLimit, MemoryLimit, WatchedLimit
+from executors.local.reaper import Reaper
+from executors.local.supervisor_order import Order
+from executors.local.task_output import TaskOutput
+from executors.local.task_start import NotInCgroup, TooLate, start_task, why_not_run
+from executors.log_writer import SegmentWriter
+from executors.pidfd import open_pidfd
+from executors.process_state import EXIT, NO_SPACE, RECORD, STOP, note_task, sync_directory, write_json
+from executors.procfs import Marks, boot_id, program_of, start_ticks, start_ticks_of_child, trees
+
+_KILLED_S: Final = 0.01  # after a failure: the time until killed processes are looked for again
+_RESCAN_S: Final = 0.1  # while killing processes: interval between searches for new ones
+_RECORD_RETRY_S: Final = 1.0  # on a full disk: interval between tries to write exit.json
+_LEFT_BYTES_MAX: Final = 1024 * 1024  # of a file that an ended task may leave on a full disk; outputs are smaller
+_NAMES_MAX: Final = 3  # programs that a message names
+
+
+def _kill(pid: int, number: signal.Signals) -> None:
+    # EPERM: a set-uid process. This process cannot kill it, so the attempt lasts until it ends by itself.
+    with contextlib.suppress(ProcessLookupError, PermissionError):
+        os.kill(pid, number)
+
+
+@functools.cache
+def _own_start_ticks() -> int | None:
+    return start_ticks(os.getpid())
+
+
+class SupervisedAttempt:
+    """One attempt. All methods except `wake` are for its own thread. Call `close` at the end in any case."""
+
+    def __init__(self, order: Order, reaper: Reaper) -> None:
+        self.name = order.name
+        self.marks = Marks(order.directory, order.limit_us, supervisor=os.getpid())
+        self._order, self._reaper = order, reaper
+        self._state = Path(order.state)
+        self._task = 0  # pid; also the number of the session and the process group that it leads
+        self._task_fd = -1  # a handle on that process
+        self._status: int | None = None  # wait status, once it has ended
+        self._finished_at_ms = 0
+        self._stop_at: float | None = None  # CLOCK_MONOTONIC time of the SIGKILL
+        self._stopped = False  # a stop came while the task was running
+        self._started_at_ms = 0
+        self._left: dict[int, str] = {}  # processes that outlived the task: pid, program
+        self._limit: MemoryLimit | None = None
+        self._limit_check_s = 0.0  # CLOCK_MONOTONIC time
+        self._memory_used: int | None = None  # in bytes, once that was more than the limit
+        self._output: TaskOutput | None = None
+        self._socket: AttemptSocket | None = None
+        self._must_stop = False
+        self._wake_fd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+        self._poll = select.epoll()
+        self._poll.register(self._wake_fd, select.EPOLLIN)
+
+    def wake(self, *, stop: bool = False) -> None:
+        """Let the thread look at its processes again, and stop the attempt if `stop`. `Reaper` calls this."""
+        self._must_stop |= stop
+        os.eventfd_write(self._wake_fd, 1)
+
+    def close(self) -> None:
+        """Release what belongs to the attempt. Its connections end, so its end must be on record."""
+        self._reaper.remove(self)
+        if self._socket is not None:
+            self._socket.close()
+        self._poll.close()
+        for fd in (self._wake_fd, self._task_fd):
+            if fd >= 0:
+                os.close(fd)
+
+    def _write_record(self) -> None:
+        """Write the record of this process and the attempt: `process_records.Record`."""
+        record = {
+            "name": self._order.name,
+            "labels": self._order.labels,
+            "directory": self._order.directory,
+            "log_directory": self._order.log_directory,
+            "pid": os.getpid(),
+            "start_ticks": _own_start_ticks(),
+            "limit_us": self._order.limit_us,
+            "boot_id": boot_id(),
+            "started_at_ms": self._started_at_ms,
+            "limits": self._limits(),
+            "cgroup": self._limit.cgroup if self._limit is not None else "",
+            "shared": True,
+        }
+        write_json(self._state / RECORD, record)
+
+    def _limits(self) -> str:
+        """Return which limits are in force, for the attempt's record."""
+        if self._limit is None:
+            return ""
+        return f"its processes may use {self._order.memory_bytes} bytes of memory together: {self._limit.enforced_by}"
+
+    def start(self) -> bool:
+        """Start the task. Returns True if it runs. The result is recorded before this returns."""
+        self._started_at_ms = time.time_ns() // 10**6
+        writer = SegmentWriter(Path(self._order.log_directory), limit_bytes=self._order.log_limit_bytes)
+        self._output = TaskOutput(writer, self._poll)
+        self._socket = AttemptSocket(self._state, self._poll)
+        self._reaper.add(self)
+        cgroup = self._limit_memory()
+        self._write_record()
+        sync_directory(self._state.parent)
+        if (self._state / STOP).exists():
+            message, refused = "a stop was requested before the start", True
+        else:
+            message, refused = self._start_task(self._output.task_fds, cgroup)
+        if not message:
+            return True
+        self._finish()
+        self._write_exit(None, "executor_error", message, refused=refused)
+        return False
+
+    def _limit_memory(self) -> Cgroup | None:
+        """Prepare the limit of the memory. Returns the cgroup that the task has to enter."""
+        order = self._order
+        if order.memory_bytes is None:
+            return None
+        if order.cgroups is not None:
+            try:
+                cgroup = Cgroup(order.cgroups, order.name, order.memory_bytes)
+            except OSError:  # no longer delegated, or too many: the record says which limit is in force
+                pass
+            else:
+                self._limit = CgroupLimit(cgroup)
+                return cgroup
+        self._limit = WatchedLimit(self._roots, order.memory_bytes)
+        return None
+
+    def _start_task(self, output: tuple[int, int], cgroup: Cgroup | None) -> tuple[str, bool]:
+        """Start the task. Returns (why it does not run, refused); ("", False) if it runs."""
+        order = self._order
+        try:
+            try:
+                self._task = start_task(order, output, cgroup)
+            except NotInCgroup:
+                assert cgroup is not None
+                assert order.memory_bytes is not None
+                cgroup.remove()
+                self._limit = WatchedLimit(self._roots, order.memory_bytes)
+                self._write_record()
+                self._task = start_task(order, output, None)
+        except TooLate:
+            return f"the start came after its not-after ({order.not_after_s:.3f} s after boot)", True
+        except OSError as error:
+            if error.errno in NO_SPACE:  # a change of owner can exceed the user's quota
+                raise
+            return why_not_run(order, error), False
+        self._task_fd = open_pidfd(self._task)
+        self._poll.register(self._task_fd, select.EPOLLIN | select.EPOLLET)  # it stays readable after the end
+        ticks = start_ticks_of_child(self._task)
+        self.marks = replace(self.marks, task=(self._task, ticks))
+        note_task(self._state, self._task, ticks)
+        return "", False
+
+    def run(self) -> None:
+        """Copy output and stop on request until the task has ended. Then kill its descendants and record the end."""
+        assert self._output is not None
+        assert self._socket is not None
+        while self._is_running():
+            waits_s = [
+                wait_s
+                for wait_s in (self._check_memory(), self._enforce(), self._output.settle())
+                if wait_s is not None
+            ]
+            for fd, _ in self._poll.poll(min(waits_s, default=None)):
+                if fd == self._wake_fd:
+                    os.eventfd_read(fd)
+                    if self._must_stop:
+                        self._begin_stop(self._order.stop_grace_s)
+                elif fd in self._socket:
+                    grace_s = self._socket.read(fd)
+                    if grace_s is not None:
+                        self._begin_stop(grace_s)
+                elif fd != self._task_fd:
+                    self._output.read(fd)
+        self._finish()
+        self._write_end()
+
+    def _finish(self) -> None:
+        """Complete the log. All processes have ended."""
+        if self._output is not None:
+            self._output.finish()
+        if self._limit is not None:
+            if self._memory_used is None:
+                self._memory_used = self._limit.exceeded()
+            self._limit.close()
+
+    def _check_memory(self) -> float | None:
+        """Kill all processes if they use too much memory. Returns the seconds until the next check; None = never."""
+        if self._limit is None or self._status is not None or self._memory_used is not None:
+            return None
+        now_s = time.monotonic()
+        if now_s >= self._limit_check_s:
+            self._memory_used = self._limit.exceeded()
+            if self._memory_used is not None:
+                self._stop_at = now_s
+            self._limit_check_s = now_s + self._limit.check_s
+        return self._limit_check_s - now_s
+
+    def _is_running(self) -> bool:
+        """Return whether any process of the attempt is running."""
+        return self._task_runs() or bool(self._reaper.orphans_of(self.name))
+
+    def _task_runs(self) -> bool:
+        if self._task and self._status is None:
+            pid, status = os.waitpid(self._task, os.WNOHANG)
+            if pid:
+                self._status, self._finished_at_ms = status, time.time_ns() // 10**6
+        return self._task > 0 and self._status is None
+
+    def _roots(self) -> list[int]:
+        """Return processes that all others of the attempt descend from."""
+        return [*([self._task] if self._task and self._status is None else []), *self._reaper.orphans_of(self.name)]
+
+    def _enforce(self) -> float | None:
+        """Kill processes that must not live any longer. Returns the seconds until the next check; None = never."""
+        if self._stop_at is None:
+            if self._status is None:
+                return None
+        else:
+            left_s = self._stop_at - time.monotonic()
+            if left_s > 0:
+                return left_s  # also for processes that outlive the task: the grace of a stop is for all
+        for pid in trees(self._roots()):
+            if self._stop_at is None and pid not in self._left:
+                self._left[pid] = program_of(pid)
+            _kill(pid, signal.SIGKILL)
+        return _RESCAN_S
+
+    def _begin_stop(self, grace_s: float) -> None:
+        """Send SIGTERM to all processes, and SIGKILL after the grace. Of several stops the earliest deadline counts."""
+        runs = self._task_runs()  # a task that has ended by now was not stopped
+        stop_at = time.monotonic() + grace_s
+        if self._stop_at is not None:
+            self._stop_at = min(self._stop_at, stop_at)
+            return
+        self._stop_at, self._stopped = stop_at, runs
+        group = 0
+        if runs:  # after the task is reaped, its pid may belong to another process
+            group = self._task
+            with contextlib.suppress(ProcessLookupError, PermissionError):  # as in _kill
+                os.killpg(group, signal.SIGTERM)
+        for pid, process_group in trees(self._roots()).items():
+            if process_group != group:
+                _kill(pid, signal.SIGTERM)
+
+    def _write_end(self) -> None:
+        assert self._status is not None
+        assert self._output is not None
+        code = os.waitstatus_to_exitcode(self._status)
+        # Without a valid record, the agent cannot ask for a stop: it kills the processes, after writing the stop file.
+        stopped = self._stopped or (code == -signal.SIGKILL and (self._state / STOP).exists())
+        notes = []
+        if code < 0:
+            notes.append(
+                f"ended by {signal.Signals(-code).name if -code in set(signal.Signals) else f'signal {-code}'}"
+            )
+            code = 128 - code
+        out_of_memory = code != 0 and self._memory_used is not None
+        if out_of_memory:
+            notes.append(f"out of memory: {self._memory_used} bytes used, limit {self._order.memory_bytes} bytes")
+        if self._left:
+            notes.append(_describe_left(self._left.values()))
+        facts = {}
+        if self._output.error:
+            facts = {"log_bytes_dropped": str(self._output.dropped_bytes), "log_error": self._output.error}
+        reason = "oom" if out_of_memory else "exit_code" if code else None
+        self._write_exit(code, reason, "; ".join(notes), facts=facts, stopped=stopped)
+
+    def _write_exit(
+        self,
+        code: int | None,
+        reason: str | None,
+        message: str,
+        *,
+        refused: bool = False,
+        facts: dict[str, str] | None = None,
+        stopped: bool | None = None,
+    ) -> None:
+        end = {
+            "name": self._order.name,
+            "exit_code": code,
+            "reason": reason,
+            "message": message,
+            "refused": refused,
+            "started_at_ms": self._started_at_ms,
+            # Not before the start, though the clock may be set back.
+            "finished_at_ms": max(self._started_at_ms, self._finished_at_ms or time.time_ns() // 10**6),
+            "facts": facts or {},
+            "stopped": stopped,
+        }
+        while True:
+            try:
+                self._state.mkdir(mode=0o700, exist_ok=True)  # it may have been removed
+                if (self._state / EXIT).exists():  # by an agent that has given up this process
+                    return
+                write_json(self._state / EXIT, end)
+            except (FileNotFoundError, FileExistsError, NotADirectoryError):
+                return  # the directory above is gone, and with it the agent's data: the result has no reader
+            except OSError as error:  # the end counts only once it is recorded, so wait for space
+                if error.errno in NO_SPACE:
+                    self._make_room()
+                time.sleep(_RECORD_RETRY_S)
+            else:
+                return
+
+    def _make_room(self) -> None:
+        """Remove large files from the attempt's own directory. They could otherwise keep the disk full for ever.
+
+        Uses open folders and follows no links, because other work of the same user may be changing them.
+        """
+        with contextlib.suppress(OSError):
+            for _path, _folders, files, folder in os.fwalk(self._order.directory):
+                for name in files:
+                    if os.stat(name, dir_fd=folder, follow_symlinks=False).st_size > _LEFT_BYTES_MAX:
+                        os.unlink(name, dir_fd=folder)
+
+    def undo_start(self) -> None:
+        """Undo a start that found the disk full before the task had begun, so that it can be repeated."""
+        self._kill_all()
+        (self._state / RECORD).unlink(missing_ok=True)
+        self._finish()
+
+    def abort(self, message: str) -> None:
+        """End all processes after the start or this program has failed. If there is a record, record the end too."""
+        self._kill_all()
+        if (self._state / RECORD).exists():
+            self._write_exit(None, "executor_error", message)
+        self._finish()
+
+    def _kill_all(self) -> None:
+        while self._is_running():
+            for pid in trees(self._roots()):
+                _kill(pid, signal.SIGKILL)
+            time.sleep(_KILLED_S)
+
+
+def _describe_left(programs: Collection[str]) -> str:
+    """Describe processes that were ended because they outlived their task."""
+    names = ", ".join(sorted(set(filter(None, programs)))[:_NAMES_MAX])
+    if len(programs) == 1:
+        return f"1 process that it left behind was ended: {names}"
+    return f"{len(programs)} processes that it left behind were ended: {names}"

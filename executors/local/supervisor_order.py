@@ -1,0 +1,74 @@
+"""The agent's order to a supervisor, and how it is sent. The supervisor imports this file: standard library only."""
+
+from __future__ import annotations
+
+import json
+import socket
+import struct
+from dataclasses import asdict, dataclass
+from typing import Final
+
+from executors.local.cgroups import CgroupParent
+from executors.privileges import User
+
+_BYTES_MAX: Final = 16 * 1024 * 1024
+_LENGTH: Final = struct.Struct("!I")
+
+
+@dataclass(frozen=True, slots=True)
+class Order:
+    """The agent's order to a supervisor: the fields of `AttemptSpec`, with paths as strings and all defaults filled in.
+
+    Attributes:
+        state: the directory of the attempt's state files.
+        limit_us: the mark of its processes, see `procfs.limit_mark`.
+        root: the directory above all attempts' directories, to which the user gets access.
+        user: the user it runs as; None = the agent's own.
+        cgroups: where the attempt's cgroup is created, to limit its memory; None = the supervisor enforces the limit.
+    """
+
+    name: str
+    state: str
+    limit_us: int
+    directory: str
+    log_directory: str
+    command: list[str]
+    environment: dict[str, str]
+    labels: dict[str, str]
+    memory_bytes: int | None
+    not_after_s: float
+    stop_grace_s: float
+    log_limit_bytes: int
+    root: str
+    user: User | None
+    cgroups: CgroupParent | None = None  # new fields need a default: an older agent may start this supervisor
+
+    def encode(self) -> bytes:
+        """Return the length and the JSON, as sent over the socket."""
+        body = json.dumps({name: getattr(self, name) for name in self.__slots__}, default=asdict).encode()
+        if len(body) > _BYTES_MAX:
+            raise ValueError(f"{self.name}: environment and command are {len(body)} bytes, {_BYTES_MAX} at most")
+        return _LENGTH.pack(len(body)) + body
+
+
+def receive_order(report: socket.socket) -> Order | None:
+    """Read the order. Returns None if the agent closed the socket before its end: then there is no start."""
+
+    def receive(count: int) -> bytes:
+        data = b""
+        while len(data) < count and (piece := report.recv(min(count - len(data), 1024 * 1024))):
+            data += piece
+        return data
+
+    head = receive(_LENGTH.size)
+    length = _LENGTH.unpack(head)[0] if len(head) == _LENGTH.size else 0
+    body = receive(min(length, _BYTES_MAX))
+    if not length or len(body) != length:
+        return None
+    fields = json.loads(body)
+    user, cgroups = fields.pop("user"), fields.pop("cgroups", None)
+    return Order(
+        **fields,
+        user=User(**user) if user is not None else None,
+        cgroups=CgroupParent(**cgroups) if cgroups is not None else None,
+    )

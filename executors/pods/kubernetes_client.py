@@ -1,0 +1,341 @@
+"""The client of the Kubernetes API server: blocking calls that return values or raise an `ExecutorError`.
+
+Only this module uses the `kubernetes` SDK. Importing it is slow, so `executors.kubernetes` does that in `open`. The SDK
+provides the configuration (kubeconfig, contexts, service accounts, renewed credentials, TLS, proxies) and the
+connection. Requests and responses are plain JSON, because the SDK's models drop unknown fields.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from datetime import UTC, datetime
+from http import HTTPStatus
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+import urllib3
+from kubernetes import client, config
+from kubernetes.client.exceptions import ApiException
+
+from executors.container_common import in_time
+from executors.errors import Busy, EngineUnreachable, ExecutorError, NoRoom, Unsettled
+from executors.pods.kubernetes_manifest import CONTAINER, FINALIZER, secret_manifest, selector
+from executors.pods.kubernetes_parse import ENDED_ANNOTATION, Pod, parse_pod
+
+CONNECT_TIMEOUT_S: Final = 5.0
+READ_BYTES: Final = 64 * 1024
+PAGE: Final = 500  # pods in one response
+BUSY_S_MAX: Final = 60.0
+CONFLICT_S: Final = 0.2  # pause after another write came first
+_MERGE: Final = "application/strategic-merge-patch+json"
+_AWAY: Final = frozenset({HTTPStatus.UNAUTHORIZED, HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.FORBIDDEN})
+# Refusals of a creation with the general reason `Forbidden`: only the message identifies them.
+_NO_QUOTA: Final = "exceeded quota: "
+_NOT_READY: Final = ("status unknown for quota: ", "not yet ready to handle request")  # for the first seconds
+# Reasons of a Status (`metav1.StatusReason`).
+_ALREADY_EXISTS: Final = "AlreadyExists"
+_CONFLICT: Final = "Conflict"
+_NOT_FOUND: Final = "NotFound"
+Query = tuple[tuple[str, str], ...]
+
+
+class Refused(ExecutorError):
+    """A request that the API server refused. status: of HTTP; why: the Status object's reason, such as `NotFound`.
+
+    One HTTP status has several reasons: 409 can mean that a name is taken, or that two writes coincided.
+    """
+
+    def __init__(self, message: str, status: int, why: str) -> None:
+        super().__init__(message)
+        self.status, self.why = status, why
+
+
+class Streaming:
+    """A streamed response. `hang_up` may be called from another thread."""
+
+    def __init__(self, response: urllib3.HTTPResponse, operation: str) -> None:
+        self._response = response
+        self._operation = operation
+        self._chunks = response.stream(READ_BYTES)
+
+    def read(self) -> bytes:
+        """Return the next bytes; empty at the end. Raises EngineUnreachable if the stream breaks or stays silent."""
+        with _reaching(self._operation):
+            return next(self._chunks, b"")
+
+    def hang_up(self) -> None:
+        """Make a pending `read` return."""
+        with suppress(OSError, RuntimeError, ValueError):  # it has ended by itself, so no read is pending
+            self._response.shutdown()
+
+    def close(self) -> None:
+        """Close the connection without reading the rest, which may be endless."""
+        self._response.close()
+
+
+class KubernetesClient:
+    """A connection to one API server. Its methods are thread-safe. Raises EngineUnreachable.
+
+    Args:
+        context: of the kubeconfig; "" = its current one, or the service account of the agent's own pod.
+        timeout_s: for one response.
+        connections: kept open.
+    """
+
+    def __init__(self, context: str, *, timeout_s: float, connections: int) -> None:
+        settings = client.Configuration()
+        given = os.environ.get("KUBECONFIG")
+        try:
+            if given or context or not os.environ.get("KUBERNETES_SERVICE_HOST"):
+                config.load_kube_config(given, context=context or None, client_configuration=settings)
+            else:
+                config.load_incluster_config(client_configuration=settings)
+        except Exception as error:  # any error of the parsers, or of the programs named in a kubeconfig
+            raise EngineUnreachable(
+                f"no Kubernetes is configured ({error}): set KUBECONFIG, or run the agent in a pod with an account"
+            ) from error
+        settings.retries = False  # the caller decides what to retry
+        settings.keep_alive = True
+        settings.connection_pool_maxsize = connections
+        self.url = str(settings.host)
+        self._timeout = (CONNECT_TIMEOUT_S, timeout_s)
+        self._api = client.ApiClient(settings)
+
+    def close(self) -> None:
+        """Close all connections."""
+        self._api.close()
+
+    # ---- requests
+
+    def _send(
+        self,
+        operation: str,
+        method: str,
+        path: str,
+        query: Query,
+        body: Any,
+        content: str,
+        timeout: tuple[float, float],
+    ) -> urllib3.HTTPResponse:
+        """Send a request and return a successful response. Raises EngineUnreachable, Busy, Unsettled, Refused."""
+        headers = {"Accept": "application/json, */*", "Content-Type": content}
+        request = self._api.param_serialize(
+            method, path, query_params=list(query), header_params=headers, body=body, auth_settings=["BearerToken"]
+        )
+        with _reaching(operation, self.url):
+            response: urllib3.HTTPResponse = self._api.call_api(*request, _request_timeout=timeout).response
+            if response.status < HTTPStatus.BAD_REQUEST:
+                return response
+            why, message = _status_of(response.data)
+        raise _failure(operation, response.status, why, message, response.headers, creating=method == "POST")
+
+    def _ask(
+        self,
+        operation: str,
+        method: str,
+        path: str,
+        query: Query = (),
+        body: Any = None,
+        content: str = "application/json",
+    ) -> dict[str, Any]:
+        response = self._send(operation, method, path, query, body, content, self._timeout)
+        with _reaching(operation, self.url):
+            found: dict[str, Any] = json.loads(response.data)
+        return found
+
+    # ---- pods
+
+    def pod(self, namespace: str, object_name: str) -> Pod | None:
+        """Return the Pod of that name; None = there is none."""
+        try:
+            return parse_pod(self._ask(f"looking for pod {object_name}", "GET", _pods(namespace, object_name)))
+        except Refused as error:
+            if error.why == _NOT_FOUND:
+                return None
+            raise
+
+    def create_pod(self, namespace: str, manifest: Mapping[str, Any], not_after_s: float = float("inf")) -> Pod | None:
+        """Create a Pod. Returns None if the name is taken. Raises StartRefused after `not_after_s` (CLOCK_BOOTTIME)."""
+        in_time(not_after_s)
+        name = manifest["metadata"]["name"]
+        try:
+            return parse_pod(self._ask(f"creating pod {name} in {namespace}", "POST", _pods(namespace), body=manifest))
+        except Refused as error:
+            if error.why == _ALREADY_EXISTS:
+                return None
+            raise
+
+    def create_secret(self, pod: Pod, values: Mapping[str, bytes], not_after_s: float = float("inf")) -> bool:
+        """Create the Secret that the Pod waits for. Returns False if it exists. Raises as `create_pod`."""
+        in_time(not_after_s)
+        manifest = secret_manifest(pod.secret, pod.object_name, pod.uid, values)
+        path = f"/api/v1/namespaces/{pod.namespace}/secrets"
+        try:
+            self._ask(f"creating the secret of pod {pod.object_name}", "POST", path, body=manifest)
+        except Refused as error:
+            if error.why == _ALREADY_EXISTS:
+                return False
+            raise
+        return True
+
+    def end_pod(self, pod: Pod, why: str, grace_s: int) -> None:
+        """Delete exactly this Pod, so that its node ends it, SIGTERM first. why: see `ENDED_ANNOTATION`."""
+        if pod.ended_by_agent is None and pod.deleted_ms is None:
+            self._change(pod, {"annotations": {ENDED_ANNOTATION: why}})
+        self._delete(pod, grace_s)
+
+    def remove_pod(self, pod: Pod) -> None:
+        """Remove exactly this Pod at once, after its outcome was read or because it cannot begin."""
+        self._change(pod, {"$deleteFromPrimitiveList/finalizers": [FINALIZER]})
+        self._delete(pod, 0)
+
+    def _change(self, pod: Pod, metadata: Mapping[str, Any]) -> None:
+        body = {"metadata": {"uid": pod.uid, **metadata}}  # a Pod with another UID is not changed
+        path = _pods(pod.namespace, pod.object_name)
+        with self._unless_gone(pod):
+            self._ask(f"changing pod {pod.object_name}", "PATCH", path, body=body, content=_MERGE)
+
+    def _delete(self, pod: Pod, grace_s: int) -> None:
+        body = {"preconditions": {"uid": pod.uid}, "gracePeriodSeconds": grace_s}
+        with self._unless_gone(pod):
+            self._ask(f"deleting pod {pod.object_name}", "DELETE", _pods(pod.namespace, pod.object_name), body=body)
+
+    @contextmanager
+    def _unless_gone(self, pod: Pod) -> Iterator[None]:
+        """Ignore a refusal if exactly this Pod is gone. Raises Busy if it exists and another write came first."""
+        try:
+            yield
+        except Refused as error:
+            if error.why == _NOT_FOUND:
+                return
+            if error.status not in (HTTPStatus.CONFLICT, HTTPStatus.UNPROCESSABLE_ENTITY):
+                raise
+            now = self.pod(pod.namespace, pod.object_name)
+            if now is None or now.uid != pod.uid:
+                return
+            if error.why == _CONFLICT:
+                raise Busy(str(error), CONFLICT_S) from error
+            raise
+
+    def pods(self, namespace: str, labels: str) -> list[Pod]:
+        """Return all pods with these labels (`kubernetes_manifest.selector`)."""
+        found: list[Pod] = []
+        after = ""
+        while True:
+            query = (("labelSelector", labels), ("limit", str(PAGE)), ("continue", after))
+            page = self._ask(f"listing pods in {namespace}", "GET", _pods(namespace), query)
+            found += map(parse_pod, page["items"])
+            after = page["metadata"].get("continue") or ""
+            if not after:
+                return found
+
+    # ---- streams
+
+    def version(self, namespace: str) -> str:
+        """Return the resource version from which a watch reports everything that happens from now on."""
+        page = self._ask(f"listing pods in {namespace}", "GET", _pods(namespace), (("limit", "1"),))
+        return str(page["metadata"]["resourceVersion"])
+
+    def watch(self, namespace: str, version: str, lasts_s: int) -> Streaming:
+        """Stream the changes of attempts' pods after `version`, as lines of JSON. Raises Refused: 410 = too old."""
+        query = (
+            ("watch", "1"),
+            ("labelSelector", selector({})),
+            ("resourceVersion", version),
+            ("allowWatchBookmarks", "true"),
+            ("timeoutSeconds", str(lasts_s)),
+        )
+        operation = f"watching pods in {namespace}"
+        timeout = (CONNECT_TIMEOUT_S, lasts_s + CONNECT_TIMEOUT_S)
+        return Streaming(
+            self._send(operation, "GET", _pods(namespace), query, None, "application/json", timeout), operation
+        )
+
+    def logs(self, pod: Pod, since_ns: int, silence_s: float, *, follow: bool) -> Streaming:
+        """Stream the container's output, each line with its time. follow: until the container ends."""
+        query: Query = (("container", CONTAINER), ("timestamps", "true"), ("follow", "true" if follow else "false"))
+        if since_ns:  # in whole seconds, as the API requires
+            since = datetime.fromtimestamp(since_ns // 10**9, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+            query += (("sinceTime", since),)
+        operation = f"reading the log of pod {pod.object_name}"
+        path = f"{_pods(pod.namespace, pod.object_name)}/log"
+        return Streaming(
+            self._send(operation, "GET", path, query, None, "text/plain", (CONNECT_TIMEOUT_S, silence_s)), operation
+        )
+
+    # ---- place
+
+    def namespace_uid(self, namespace: str) -> str:
+        """Return the namespace's UID, which is unique across clusters."""
+        found = self._ask(f"looking for namespace {namespace}", "GET", f"/api/v1/namespaces/{namespace}")
+        return str(found["metadata"]["uid"])
+
+    def own_address(self) -> str | None:
+        """Return the address by which this host reaches the API server; None if that runs on this host."""
+        url = urlsplit(self.url)
+        with _reaching("looking for this host's address", self.url):
+            family, kind, _, _, address = socket.getaddrinfo(url.hostname, url.port or 443, type=socket.SOCK_DGRAM)[0]
+            with socket.socket(family, kind) as probe:
+                probe.connect(address)  # sends nothing
+                found = str(probe.getsockname()[0])
+        return None if found.startswith("127.") or found == "::1" else found
+
+
+def _pods(namespace: str, object_name: str = "") -> str:
+    return f"/api/v1/namespaces/{namespace}/pods" + (f"/{object_name}" if object_name else "")
+
+
+@contextmanager
+def _reaching(operation: str, url: str = "the API server") -> Iterator[None]:
+    try:
+        yield
+    except (ApiException, urllib3.exceptions.HTTPError, OSError, config.ConfigException) as error:
+        why = " ".join(str(error).split())  # the SDK's message has several lines
+        raise EngineUnreachable(f"{operation}: {url} does not respond ({why})") from error
+    except json.JSONDecodeError as error:
+        raise EngineUnreachable(f"{operation}: {url} is not a Kubernetes API: its response is not JSON") from error
+
+
+def _failure(
+    operation: str, status: int, why: str | None, message: str, headers: Mapping[str, str], *, creating: bool
+) -> ExecutorError:
+    """Return the error for an error response. A refused creation is final: nothing was created.
+
+    Args:
+        operation: The operation, for the message.
+        status: The HTTP status.
+        why: The reason of the Status object. None: the response has none, so a proxy has sent it.
+        message: The message.
+        headers: Of the response.
+        creating: The request was to create something.
+    """
+    text = f"{operation}: the API server responded with {status}: {message}"
+    if status == HTTPStatus.TOO_MANY_REQUESTS:
+        after = headers.get("Retry-After", "")
+        return Busy(text, min(float(after), BUSY_S_MAX) if after.isdigit() else 1.0)
+    if status == HTTPStatus.SERVICE_UNAVAILABLE:
+        return EngineUnreachable(text)
+    if creating and why == _CONFLICT:  # two requests updated one ResourceQuota at the same time: nothing was created
+        return Busy(text, CONFLICT_S)
+    if creating and why and status == HTTPStatus.FORBIDDEN:
+        if any(text in message for text in _NOT_READY):
+            return Busy(text, 1.0)
+        return NoRoom(text) if _NO_QUOTA in message else Refused(text, status, why)
+    if why is None or status >= HTTPStatus.INTERNAL_SERVER_ERROR or status in _AWAY:
+        return Unsettled(text)
+    return Refused(text, status, why)
+
+
+def _status_of(data: bytes) -> tuple[str | None, str]:
+    """Return reason and message of an error response; the reason is None if it is not a Status object."""
+    try:
+        found = json.loads(data)
+        if found["kind"] == "Status":
+            return str(found.get("reason") or ""), str(found.get("message") or "")
+    except (ValueError, KeyError, TypeError):
+        pass
+    return None, data[:500].decode(errors="replace").strip()

@@ -1,0 +1,52 @@
+"""Files that the Kubernetes executor reads and writes on the agent's own disk. All functions block."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from executors.base import AttemptSpec, Outcome
+from executors.errors import ExecutorError
+from executors.pods.kubernetes_manifest import OUTPUTS_FILE, File, Manifests, manifests
+from executors.pods.kubernetes_parse import Pod, outputs_of
+
+
+def pod_template(path: str) -> dict[str, Any]:
+    """Read the Pod template, a Pod in YAML; path "" = an empty one. Raises ExecutorError."""
+    if not path:
+        return {}
+    import yaml
+
+    try:
+        found: dict[str, Any] = yaml.safe_load(Path(path).read_text())
+    except (OSError, ValueError, yaml.YAMLError) as error:
+        raise ExecutorError(f"kubernetes executor: the pod template {path} cannot be read: {error}") from error
+    trial = AttemptSpec("trial", Path(), Path(), image="none", environment={"A": ""})
+    try:
+        strange = sorted(found.keys() - {"apiVersion", "kind", "metadata", "spec"})
+        manifests(trial, {}, "secret", "none", found)
+    except (AttributeError, KeyError, TypeError) as error:
+        raise ExecutorError(f"kubernetes executor: the pod template {path} is not a Pod ({error!r})") from error
+    if strange:
+        raise ExecutorError(f"kubernetes executor: the pod template {path} has {strange[0]!r}, which no Pod has")
+    return found
+
+
+def read_manifests(spec: AttemptSpec, secret: str, fetch_image: str, template: Mapping[str, Any]) -> Manifests:
+    """Read `in/`, and return the manifests for it and the spec."""
+    root = spec.directory / "in"
+    found = sorted(path for path in root.rglob("*") if path.is_file() and not path.is_symlink())
+    files = {str(path.relative_to(root)): File(path.read_bytes(), path.stat().st_mode & 0o777) for path in found}
+    return manifests(spec, files, secret, fetch_image, template)
+
+
+def bring_outputs(pod: Pod, outcome: Outcome, directory: Path) -> Outcome:
+    """Write the task's outputs to the file that the agent reads. Returns the outcome, with a note on any loss."""
+    data, note = outputs_of(pod)
+    if data is not None:
+        file = directory / OUTPUTS_FILE
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_bytes(data)
+    return replace(outcome, message=note) if note else outcome

@@ -1,0 +1,155 @@
+"""Repairs over HTTP: a run with a mended spec in place of a failed one, and a run that is marked by hand."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Any
+
+from agent.leader.scheduler import run_schedules
+from tests.api.harness import Prime, in_loop, job_yaml, prime
+from tests.api.routes.test_own_window import JOBS, WINDOW, encoded, spec
+from tests.api.routes.test_past import DAYS, PAST, SECONDS, asked, runs
+
+LATEST = {"latest": True}
+PARAMS = "params:\n  country: {type: string, default: ID}\n  day: {type: string, default: monday}\n"
+
+
+async def apply(agent: Prime, more: str = "", name: str = "chain", **config: str) -> None:
+    specs = [{"path": "job.yaml", "yaml": job_yaml(name, **config) + more}]
+    await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": specs})
+
+
+async def retry(agent: Prime, run: Any, sent: object = LATEST, **more: Any) -> Any:
+    return await agent.ok("POST", f"/api/v1/runs/{run['id']}/retry", sent, **more)
+
+
+async def refused(agent: Prime, run: Any, action: str, sent: object) -> tuple[int, str]:
+    return await agent.refused("POST", f"/api/v1/runs/{run['id']}/{action}", sent)
+
+
+@in_loop
+async def test_a_mended_job_runs_in_place_of_the_failed_run_with_the_values_of_its_request(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, PARAMS, MOCK_EXIT_CODE="1", A="x", B="y")
+        sent = {"params": {"country": "SG"}, "config": {"A": "1"}, "scheduled_at": "2024-01-01T00:00:00Z"}
+        failed = await agent.ended((await agent.submit("chain", sent))["id"])
+        await apply(agent, PARAMS.replace("monday", "sunday"), MOCK_EXIT_CODE="0", A="x", B="z")
+        key = {"headers": {"Idempotency-Key": "k"}}
+        made = (await retry(agent, failed, {**LATEST, "config": {"C": "2"}}, **key))["run"]
+        again = await retry(agent, failed, {**LATEST, "config": {"C": "2"}}, **key)
+        assert (again["run"]["id"], again["duplicate"]) == (made["id"], True)
+        done = await agent.ended(made["id"])
+        assert (done["state"], done["repeats"], done["origin"]) == ("success", failed["id"], "manual")
+        assert done["scheduled_at"] == failed["scheduled_at"]
+        shown = await agent.ok("GET", f"/api/v1/runs/{made['id']}")
+        assert shown["params"] == {"country": "SG", "day": "sunday"}
+        envs = (await agent.ok("GET", f"/api/v1/runs/{made['id']}/assets"))["assets"][0]["envs"]
+        assert {name: envs[name] for name in "ABC"} == {"A": "1", "B": "z", "C": "2"}
+        assert (await agent.ok("GET", f"/api/v1/runs/{made['id']}/diff"))["against"] == failed["id"]
+        assert (await agent.ok("GET", f"/api/v1/runs/{failed['id']}"))["run"]["state"] == "failed"
+        assert await refused(agent, made, "retry", LATEST) == (409, "nothing_to_retry")
+        third = (await retry(agent, made, {**LATEST, "only_failed": False}))["run"]
+        assert (await agent.ended(third["id"]))["repeats"] == made["id"]
+
+
+@in_loop
+async def test_the_window_of_the_request_is_kept_and_its_assets_are_named(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await agent.ok("POST", JOBS, {"specs": [spec()]})
+        run = await agent.submit("hello", {"window": WINDOW, "assets": {"query.sql": encoded("select 2")}})
+        await agent.ended(run["id"])
+        done = await retry(agent, run, {**LATEST, "only_failed": False})
+        assert "query.sql" in done["notes"][-1]
+        await agent.ended(done["run"]["id"])
+        (rendered,) = (await agent.ok("GET", f"/api/v1/runs/{done['run']['id']}/assets"))["assets"]
+        assert (rendered["window"], rendered["assets"]["query.sql"]) == (WINDOW, "select 1")
+
+
+@in_loop
+async def test_a_scheduled_run_is_replaced_and_later_ones_that_wait_for_it_go_on(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        agent.tasks.append(asyncio.create_task(run_schedules(agent.replica, agent.service.scheduled_runs)))
+        await agent.ok("PUT", "/api/v1/projects/p", {})
+        await apply(agent, SECONDS + PAST, MOCK_EXIT_CODE="1")
+        await agent.until(lambda: len(agent.replica.table.rows.runs) > 1)
+        await agent.ok("POST", "/api/v1/projects/p/schedules/disable", {"jobs": ["chain"], "reason": "it fails"})
+        failed, following, *_later = await runs(agent)
+        await apply(agent, SECONDS + PAST, MOCK_EXIT_CODE="0")
+        made = (await retry(agent, failed))["run"]
+        assert ((await agent.ended(made["id"]))["state"], made["origin"]) == ("success", "schedule")
+        assert (await agent.ended(following["id"]))["state"] == "failed"  # it has begun, with the spec of its own tick
+        for action, sent in (("retry", {}), ("retry", LATEST), ("mark", {"state": "success", "reason": "x"})):
+            assert await refused(agent, failed, action, sent) == (409, "run_replaced")
+
+
+@in_loop
+async def test_later_runs_of_a_replay_that_ended_because_of_the_failed_one_run_again(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await agent.ok("PUT", "/api/v1/projects/p", {})
+        await agent.ok("PUT", "/api/v1/projects/p/secrets/CODE", {"value": "3"})
+        await apply(agent, DAYS + PAST, MOCK_EXIT_CODE="{{ .secret.CODE }}")
+        made = (await agent.ok("POST", "/api/v1/replays", asked()))["replay"]
+        await agent.ok("GET", f"/api/v1/replays/{made['id']}/wait?timeout=30")
+        first, *later = await runs(agent)
+        await agent.ok("PUT", "/api/v1/projects/p/secrets/CODE", {"value": "0"})
+        done = await retry(agent, first)
+        assert all(each["id"] in done["notes"][-1] for each in later)
+        assert [(await agent.ended(each["id"]))["state"] for each in later] == ["success", "success"]
+        assert (done["run"]["replay"], done["run"]["repeats"]) == (made["id"], first["id"])
+        counts = (await agent.ok("GET", f"/api/v1/replays/{made['id']}"))["replay"]["counts"]
+        assert counts == {"success": 3}
+
+
+@in_loop
+async def test_a_repetition_is_refused_where_it_cannot_take_the_place(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, MOCK_DURATION_MS="gate")
+        run = await agent.submit("chain")
+        assert await refused(agent, run, "retry", LATEST) == (409, "run_not_final")
+        await agent.ok("POST", f"/api/v1/runs/{run['id']}/cancel")
+        await agent.ended(run["id"])
+        assert await refused(agent, run, "retry", {"params": {"a": 1}}) == (422, "invalid")
+        assert await refused(agent, run, "retry", {**LATEST, "downstream": True}) == (422, "invalid")
+        assert await refused(agent, run, "retry", {**LATEST, "params": {"a": 1}}) == (422, "params_invalid")
+        await apply(agent, MOCK_EXIT_CODE="{{ .secret.NONE }}")
+        assert await refused(agent, run, "retry", LATEST) == (422, "spec_invalid")
+        await agent.ok("DELETE", "/api/v1/projects/p/namespaces/n/jobs/chain")
+        assert await refused(agent, run, "retry", LATEST) == (404, "unknown_job")
+        sent = {"scheduled_at": "2024-01-01T00:00:00Z", "state": "failed"}
+        imported = (await agent.ok("POST", "/api/v1/projects/p/jobs/other/imported", sent))["run"]
+        assert await refused(agent, imported, "retry", LATEST) == (409, "external")
+        assert await refused(agent, imported, "mark", {"state": "success", "reason": "x"}) == (409, "external")
+
+
+@in_loop
+async def test_an_ended_run_is_marked_with_a_reason_and_its_pipeline_goes_on(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, name="first", MOCK_EXIT_CODE="1")
+        await apply(agent, "dependencies: [{job: first}]\n", name="second")
+        sent = {"scope": "upstream"}
+        pipeline = (await agent.ok("POST", "/api/v1/projects/p/jobs/second/pipelines", sent))["pipeline"]
+        up, down = pipeline["runs"]
+        assert (await agent.ended(up["id"]))["state"] == "failed"
+        assert (await agent.ended(down["id"]))["state"] == "upstream_failed"
+        assert await refused(agent, up, "retry", LATEST) == (409, "in_pipeline")
+        for wrong in (
+            {},
+            {"reason": " "},
+            {"reason": "x", "instance": "container"},
+            {"reason": "x", "state": "failed"},
+        ):
+            assert await refused(agent, up, "mark", {"state": "success", **wrong}) == (409, "run_final")
+        answer = await agent.ok("POST", f"/api/v1/runs/{up['id']}/mark", {"state": "success", "reason": "by\nhand"})
+        assert pipeline["id"] in answer["notes"][0]
+        marked = answer["run"]
+        assert (marked["state"], marked["reason"], marked["audit"][-1]["what"]) == (
+            "success", "marked", "mark success: by hand",
+        )  # fmt: skip
+        assert [attempt["state"] for attempt in marked["instances"][0]["attempts"]] == ["failed"]
+        assert await refused(agent, up, "mark", {"state": "success", "reason": "x"}) == (409, "run_final")
+        await agent.ok("POST", f"/api/v1/pipelines/{pipeline['id']}/retry")
+        assert (await agent.ended(down["id"]))["state"] == "success"
+        assert len((await agent.ended(up["id"]))["instances"][0]["attempts"]) == 1
+        listed = (await agent.ok("GET", "/api/v1/runs?job=first&state=success"))["runs"]
+        assert [run["id"] for run in listed] == [up["id"]]

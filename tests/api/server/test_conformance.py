@@ -1,0 +1,113 @@
+"""The HTTP face against its own OpenAPI document: every route, data that fits and data that does not."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from agent.api.app import ROUTES
+from agent.api.server import routing
+from agent.api.server.openapi import document
+from tests.api.harness import in_loop, in_loop_for, prime
+
+LIMIT_S = 900  # some thousand requests, on one busy core
+STREAM_S = "10"  # how long the events of a run that another request has started again are followed
+CONFIG = """
+[parameters]
+run = "{run}"
+timeout = 1  # of a long poll for a run that another request has started again
+
+# Ten thousand jobs in a body take seconds where other tests run and each line is counted.
+[[operations]]
+include-method = ["POST", "PUT"]
+request-timeout = 100
+
+# A number that the agent will never reach is a good `min_index`, and 504 its honest answer.
+[checks.not_a_server_error]
+expected-statuses = ["2xx", "3xx", "4xx", "504"]
+
+# A schema cannot say what makes a job valid, nor that an earlier request has lowered a limit.
+[checks.positive_data_acceptance]
+expected-statuses = ["2xx", "400", "404", "409", "410", "422", "429", "504"]
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(LIMIT_S + 60)
+@in_loop_for(LIMIT_S + 30)
+async def test_every_route_keeps_to_its_document(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(routing, "MIN_INDEX_WAIT_S", 0.02)
+    async with prime(tmp_path / "agent", tests=True) as agent:
+        await agent.apply(MOCK_OUTPUT="out\n")
+        run = await agent.ended((await agent.submit())["id"])
+        config = tmp_path / "schemathesis.toml"
+        config.write_text(CONFIG.format(run=run["id"]))
+        done = await asyncio.to_thread(_schemathesis, config, str(agent.client.make_url("/openapi.json")), tmp_path)
+        assert done.returncode == 0, done.stdout[-20_000:] + done.stderr[-2000:]
+
+
+def _schemathesis(config: Path, url: str, directory: Path) -> subprocess.CompletedProcess[str]:
+    arguments = ["--config-file", str(config), "run", url, "--phases", "coverage,fuzzing", "--max-examples", "5"]
+    arguments += ["--exclude-operation-id", "followChanges"]  # it never ends
+    arguments += ["--seed", "1", "--generation-database", "none", "--no-color", "--request-timeout", STREAM_S]
+    arguments += ["--warnings", "off"]  # a failure is the last that is printed
+    return subprocess.run(
+        [str(Path(sys.executable).with_name("st")), *arguments],
+        cwd=directory,
+        capture_output=True,
+        text=True,
+        timeout=LIMIT_S,
+        check=False,
+    )
+
+
+def test_every_operation_says_what_it_answers_and_how_it_refuses() -> None:
+    made = document(ROUTES, "1")
+    for path, operations in made["paths"].items():
+        for method, operation in operations.items():
+            good = [status for status in operation["responses"] if status.startswith("2")]
+            assert len(good) == 1, (method, path)
+            for status, response in operation["responses"].items():
+                assert all(one["schema"] for one in response["content"].values()), (method, path, status)
+            problem = operation["responses"]["500"]["content"]["application/problem+json"]
+            assert problem["schema"] == {"$ref": "#/components/schemas/ProblemDetails"}
+    assert len({one["operationId"] for all_ in made["paths"].values() for one in all_.values()}) == len(ROUTES)
+
+
+def test_whatever_the_document_refers_to_is_there() -> None:
+    made = document(ROUTES, "1")
+    text = json.dumps(made)
+    names = set(re.findall(r'"\$ref": "#/components/schemas/([^"]+)"', text))
+    assert len(names) > 20
+    assert names <= made["components"]["schemas"].keys()
+
+
+@in_loop
+async def test_what_watches_an_agent_may_ask_for_the_head_alone(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        for path in ("/healthz", "/readyz", "/openapi.json"):
+            async with agent.client.head(path) as response:
+                assert response.status == 200
+                assert await response.read() == b""
+
+
+def test_schemas_have_names_that_a_generated_client_can_use_for_its_types() -> None:
+    schemas = document(ROUTES, "1")["components"]["schemas"]
+    assert [name for name, schema in schemas.items() if not name.isidentifier() or schema["title"] != name] == []
+    assert list(schemas["PlannedTickView"]["properties"]) == ["project", "job", "scheduled_at", "window", "run", "why"]
+    assert schemas["PlannedTickView"]["properties"]["window"] == {"$ref": "#/components/schemas/WindowView"}
+
+
+def test_the_query_parameters_without_a_default_are_required() -> None:
+    paths = document(ROUTES, "1")["paths"]
+    for route in ROUTES:
+        parameters = paths[route.path][route.method.lower()]["parameters"]
+        required = {one["name"] for one in parameters if one["in"] == "query" and one.get("required")}
+        assert required == {field.encode_name for field in msgspec.structs.fields(route.query) if field.required}

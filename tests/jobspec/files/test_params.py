@@ -1,0 +1,105 @@
+"""Parameters: typed, with defaults, and told of when they do not fit."""
+
+from __future__ import annotations
+
+import math
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from agent.jobspec.files.params import DIGITS_MAX, Value, defaults, read, values
+from agent.jobspec.jobspec import ParamSpec, ParamType
+
+DECLARED = {
+    "day": ParamSpec(default="monday"),
+    "count": ParamSpec(type=ParamType.INTEGER),
+    "share": ParamSpec(type=ParamType.NUMBER, default="0.5"),
+    "dry": ParamSpec(type=ParamType.BOOLEAN, default="true"),
+}
+
+
+@pytest.mark.parametrize(
+    ("kind", "given_value", "value"),
+    [
+        (ParamType.STRING, "", ""),
+        (ParamType.STRING, "a\nb", "a\nb"),
+        (ParamType.INTEGER, "+007", 7),
+        (ParamType.INTEGER, -3, -3),
+        (ParamType.NUMBER, ".5", 0.5),
+        (ParamType.NUMBER, "3", 3),
+        (ParamType.NUMBER, "3.0", 3.0),
+        (ParamType.NUMBER, "-18446744073709551617", -(2**64) - 1),
+        (ParamType.INTEGER, "18446744073709551617", 2**64 + 1),
+        (ParamType.INTEGER, 2**64 + 1, 2**64 + 1),
+        pytest.param(ParamType.INTEGER, "0" * 5000 + "7", 7, id="zeros"),
+        (ParamType.NUMBER, 3, 3),
+        (ParamType.NUMBER, 2.5, 2.5),
+        (ParamType.BOOLEAN, "false", False),
+        (ParamType.BOOLEAN, True, True),
+    ],
+)
+def test_a_value_is_read_by_its_type(kind: ParamType, given_value: object, value: Value) -> None:
+    found = read(kind, given_value)
+    assert (found, type(found)) == (value, type(value))
+
+
+@pytest.mark.parametrize(
+    ("kind", "given_value", "words"),
+    [
+        (ParamType.STRING, 7, "expected a text, got 7"),
+        (ParamType.STRING, None, "expected a text, got None"),
+        (ParamType.INTEGER, "7.0", "expected a whole number, got '7.0'"),
+        (ParamType.INTEGER, 7.0, "expected a whole number, got 7.0"),
+        (ParamType.INTEGER, True, "expected a whole number, got True"),
+        pytest.param(ParamType.INTEGER, 10**DIGITS_MAX, "too large", id="long"),
+        pytest.param(ParamType.INTEGER, "9" * 5000, "too large", id="long text"),
+        (ParamType.NUMBER, "1e999", "too large a number"),
+        (ParamType.NUMBER, math.inf, "expected a number"),
+        (ParamType.NUMBER, True, "expected a number, got True"),
+        (ParamType.BOOLEAN, "yes", "expected true or false, got 'yes'"),
+        (ParamType.BOOLEAN, 1, "expected true or false, got 1"),
+        (ParamType.BOOLEAN, ["x" * 500], "expected true or false, got "),
+    ],
+)
+def test_what_is_not_of_the_type_is_refused(kind: ParamType, given_value: object, words: str) -> None:
+    with pytest.raises(ValueError, match=words.replace(".", "[.]")) as caught:
+        read(kind, given_value)
+    assert len(str(caught.value)) < 200
+
+
+def test_a_run_has_the_defaults_and_what_it_is_given() -> None:
+    assert defaults(DECLARED) == {"day": "monday", "share": 0.5, "dry": True}
+    assert values(DECLARED, {"count": 3, "day": "x"}) == ({"day": "x", "count": 3, "share": 0.5, "dry": True}, {})
+
+
+def test_all_that_is_wrong_is_told() -> None:
+    _made, wrong = values(DECLARED, {"cuont": 1, "share": "x"})
+    assert wrong == {
+        "cuont": "the job has no such parameter; did you mean 'count'? Known: count, day, dry, share",
+        "share": "expected a number, got 'x'",
+        "count": "a whole number is required, as the job gives no default: --param count=VALUE",
+    }
+
+
+JSON = st.recursive(
+    st.none() | st.booleans() | st.integers() | st.floats() | st.text(),
+    lambda some: st.lists(some, max_size=2) | st.dictionaries(st.text(), some, max_size=2),
+    max_leaves=4,
+)
+
+
+@given(st.sampled_from(ParamType), JSON)
+def test_whatever_is_sent_is_read_or_refused(kind: ParamType, sent: object) -> None:
+    kinds: dict[ParamType, type | tuple[type, ...]] = {
+        ParamType.STRING: str,
+        ParamType.INTEGER: int,
+        ParamType.NUMBER: (int, float),
+        ParamType.BOOLEAN: bool,
+    }
+    try:
+        found = read(kind, sent)
+    except ValueError:
+        return
+    assert isinstance(found, kinds[kind])
+    assert read(kind, found) == found

@@ -1,0 +1,240 @@
+"""The dependencies between jobs that write a resource and jobs that read it."""
+
+from __future__ import annotations
+
+import random
+from itertools import pairwise
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from agent.runtable import commands as c
+from agent.runtable import levels
+from agent.runtable.indexes import job_graph
+from agent.runtable.indexes.dependencies import JobKey, circle, in_order
+from agent.runtable.indexes.job_graph import INFERRED_MAX, JobGraph
+from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job, JobResources, TableRead
+from agent.runtable.table import Table
+from tests.runtable.builders import START_MS, Driver
+
+
+def job(*written: str, interval: str = "@daily") -> Job:
+    named = tuple(Dependency(DependencyKind.JOB, "p", name) for name in written)
+    return Job("n", "hash", "o", "", interval, "sql", 1, named)
+
+
+def graph(jobs: dict[str, Job], **resources: str) -> JobGraph:
+    """resources: what each job writes and reads, such as `b="t < s u"`; jobs that are not named have a schedule."""
+    rows = {name: JobResources(*_split(text)) for name, text in resources.items()}
+    return JobGraph({"p": {**dict.fromkeys(rows, job()), **jobs}}, {"p": rows})
+
+
+def _split(text: str) -> tuple[str, tuple[str, ...]]:
+    destination, _, sources = text.partition("<")
+    return destination.strip(), tuple(sources.split())
+
+
+def names(keys: object) -> str:
+    assert isinstance(keys, tuple | list)
+    return " ".join(name for _project, name in keys)
+
+
+def test_who_writes_a_resource_is_upstream_of_who_reads_it_in_any_project() -> None:
+    jobs = {"p": {"reader": job("named")}, "q": {"one": job(), "two": job()}}
+    wrote, other = JobResources("t", ("u",)), JobResources("t")
+    found = JobGraph(jobs, {"p": {"reader": JobResources("x", ("t", "nobody"))}, "q": {"one": wrote, "two": other}})
+    assert found.upstreams(("p", "reader")) == (("p", "named"), ("q", "one"), ("q", "two"))
+    assert found.inferred(("p", "reader")) == (("q", "one"), ("q", "two"))
+    assert found.downstreams(("q", "two")) == [("p", "reader")]
+    assert found.resource(("p", "reader"), ("q", "one")) == "t"
+    assert found.resource(("p", "reader"), ("p", "named")) == ""
+    for unknown in (("p", "nobody"), ("z", "z")):
+        assert list(found.upstreams(unknown)) == list(found.inferred(unknown)) == list(found.unscheduled(unknown)) == []
+
+
+def test_a_job_does_not_wait_for_itself_and_for_a_written_dependency_once() -> None:
+    found = graph({"b": job("a")}, a="t < t", b="x < t x")
+    assert names(found.upstreams(("p", "a"))) == ""
+    assert names(found.upstreams(("p", "b"))) == "a"
+    assert names(found.inferred(("p", "b"))) == ""
+
+
+def test_a_writer_without_a_schedule_is_never_awaited() -> None:
+    found = graph({"a": job(interval="")}, a="t", b="< t", c="t")
+    assert names(found.upstreams(("p", "b"))) == "c"
+    assert names(found.unscheduled(("p", "b"))) == "a"
+    assert names(found.downstreams(("p", "a"))) == ""
+
+
+def test_the_alphabetically_last_inferred_dependency_of_a_circle_does_not_count() -> None:
+    found = graph({"c": job("b")}, a="ta < tc", b="tb < ta", c="tc < tb", d="td < tc")
+    assert found.dropped == {(("p", "b"), ("p", "a"))}  # c depends on b by its spec
+    (circle_,) = found.circles
+    assert names(circle_.jobs) == "b a c b"
+    assert circle_.resources == ("ta", "tc", "")
+    assert all(name in circle_.text("q") for name in ("p/a", "p/b", "p/c", "ta", "tc"))
+    assert "p/" not in circle_.text("p")
+    assert [names(found.upstreams(("p", name))) for name in "abcd"] == ["c", "", "b", "c"]
+
+
+def test_too_many_entangled_jobs_lose_all_their_inferred_dependencies(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(job_graph, "CIRCLE_EDGES_MAX", 2)
+    found = graph({}, a="ta < tb tc", b="tb < tc", c="tc < ta", d="td < ta")
+    assert len(found.dropped) == 4
+    assert found.circles == ()
+    assert names(found.upstreams(("p", "d"))) == "a"
+
+
+def test_circles_are_reported_up_to_a_number_p12(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(job_graph, "CIRCLES_MAX", 1)
+    found = graph({}, a="ta < tb", b="tb < ta", c="tc < td", d="td < tc")
+    assert (len(found.dropped), len(found.circles)) == (2, 1)
+
+
+def test_a_resource_with_many_writers_is_bounded_p12() -> None:
+    rows = {f"j{number:04}": "t < t" for number in range(500)}
+    found = graph({"m": job(interval="")}, m="x < t", **rows)
+    assert len(found.upstreams(("p", "m"))) == INFERRED_MAX
+
+
+# -- by the rules of a dialect -----------------------------------------------------------------------------------------
+
+
+def ruled(jobs: dict[str, Job] | None = None, **resources: str) -> JobGraph:
+    """Like `graph`, with rows that have the rules. The first of several destinations is that of the first value."""
+    rows = {}
+    for name, text in resources.items():
+        written, sources = _split(text)
+        first, *others = written.split() or [""]
+        reads = tuple(TableRead(source, any_case=True) for source in sources)
+        rows[name] = JobResources(first, sources, (first, *others) if others else (), reads)
+    return JobGraph({"p": {**dict.fromkeys(rows, job()), **(jobs or {})}}, {"p": rows})
+
+
+def test_only_a_reader_with_rules_finds_further_writers() -> None:
+    rows = {
+        "old_reader": JobResources("", ("a", "B", "c2")),
+        "new_reader": JobResources("", ("a", "B"), reads=tuple(TableRead(name, True) for name in ("a", "B", "c2"))),
+        "a": JobResources("a", (), ("a1", "a2")),
+        "b": JobResources("b"),
+        "c": JobResources("c1", (), ("c1", "c2")),
+    }
+    found = JobGraph({"p": dict.fromkeys(rows, job())}, {"p": rows})
+    assert names(found.upstreams(("p", "old_reader"))) == "a"
+    assert names(found.upstreams(("p", "new_reader"))) == "a b c"
+    assert [found.resource(("p", "new_reader"), ("p", name)) for name in "abcd"] == ["a", "b", "c2", ""]
+
+
+def test_a_wildcard_finds_neither_its_own_job_nor_a_writer_twice() -> None:
+    found = ruled({"r": job("named"), "m": job(interval="")}, r="t_all < t_… t_a", a="t_a t_b", named="t_c", m="t_m")
+    assert names(found.upstreams(("p", "r"))) == "named a"
+    assert names(found.unscheduled(("p", "r"))) == "m"
+    assert [found.resource(("p", "r"), ("p", name)) for name in ("named", "m")] == ["t_c", "t_m"]
+
+
+@pytest.mark.parametrize(("loose", "certain"), [("T_Z", "t_a"), ("t_…", "t_a"), ("t_…", "T_A")])
+def test_a_circle_loses_its_least_certain_dependency(loose: str, certain: str) -> None:
+    found = ruled(a=f"t_a < {loose}", z=f"t_z < {certain}")
+    assert found.dropped == {(("p", "a"), ("p", "z"))}
+    assert [one.resources for one in found.circles] == [("t_z", "t_a")]
+
+
+def test_a_circle_is_reported_once_and_wildcards_entangle_only_themselves(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(job_graph, "CIRCLE_EDGES_MAX", 2)
+    found = ruled(a="t_a < t_…", b="t_b < t_a t_…", c="t_c < t_b", x="x < y", y="y < x")
+    assert [names(found.upstreams(("p", name))) for name in "abcxy"] == ["", "a", "b", "y", ""]
+    assert (len(found.circles), names(sorted(found.entangled))) == (1, "a b")
+
+
+def test_a_wildcard_with_many_writers_displaces_no_other_upstream_p12() -> None:
+    found = ruled(r="< a_… z", z="z", **{f"j{number:03}": f"a_{number}" for number in range(300)})
+    assert len(found.upstreams(("p", "r"))) == INFERRED_MAX
+    assert ("p", "z") in found.upstreams(("p", "r"))
+
+
+NAME = st.sampled_from(["t0", "T0", "t1", "T1", "t_*", "t_2026"])
+READ = NAME | st.sampled_from(["t…", "t_20…"])
+APPLIED = st.dictionaries(
+    st.sampled_from("abcdef"),
+    st.tuples(st.lists(NAME, min_size=1, max_size=2), st.lists(READ, max_size=3), st.booleans()),
+)
+
+
+@given(APPLIED)
+def test_applying_jobs_again_removes_no_dependency_and_adds_only_their_own(
+    rows: dict[str, tuple[list[str], list[str], bool]],
+) -> None:
+    old = {name: JobResources(wrote[0], tuple(read[:2])) for name, (wrote, read, _) in rows.items()}
+    new = {
+        name: JobResources(wrote[0], tuple(read[:2]), tuple(wrote), tuple(TableRead(one, True) for one in read))
+        for name, (wrote, read, again) in rows.items()
+        if again
+    }
+    jobs = {"p": dict.fromkeys(rows, job())}
+    before, after = JobGraph(jobs, {"p": old}), JobGraph(jobs, {"p": old | new})
+    assert circle(after.upstreams, [("p", name) for name in rows]) is None
+    for name in rows:
+        was, now = (set(one.upstreams(("p", name))) for one in (before, after))
+        assert was <= now if name in new else was == now
+
+
+# -- any graph ---------------------------------------------------------------------------------------------------------
+
+TABLE = st.sampled_from(["", "t0", "t1", "t2", "t3", "t4"])
+ROWS = st.dictionaries(
+    st.sampled_from("abcdefg"), st.tuples(TABLE, st.lists(TABLE, max_size=3), st.lists(st.sampled_from("abcdefg")))
+)
+
+
+@given(ROWS, st.randoms())
+def test_a_graph_has_no_circle_and_does_not_depend_on_the_order_of_applies(
+    rows: dict[str, tuple[str, list[str], list[str]]], rng: random.Random
+) -> None:
+    jobs = {name: job(*{one for one in written if one < name}) for name, (_, _, written) in rows.items()}
+    resources = {name: JobResources(wrote, tuple(read)) for name, (wrote, read, _) in rows.items()}
+    found = JobGraph({"p": jobs}, {"p": resources})
+    order = rng.sample(list(rows), len(rows))
+    again = JobGraph({"p": {name: jobs[name] for name in order}}, {"p": {name: resources[name] for name in order}})
+    keys: list[JobKey] = [("p", name) for name in rows]
+    assert circle(found.upstreams, keys) is None
+    assert len(in_order(found.upstreams, keys)) == len(keys)
+    assert (found.dropped, found.circles) == (again.dropped, again.circles)
+    for key in keys:
+        assert found.upstreams(key) == again.upstreams(key)
+        assert all(key in found.downstreams(upstream) for upstream in found.upstreams(key))
+    for one in found.circles:
+        assert one.jobs[0] == one.jobs[-1]
+        edges = list(pairwise(one.jobs))
+        assert edges[0] in found.dropped
+        assert edges[0] == max(edge for edge, resource in zip(edges, one.resources, strict=True) if resource)
+
+
+# -- in the table ------------------------------------------------------------------------------------------------------
+
+
+def test_the_table_keeps_resources_with_their_jobs() -> None:
+    driver = Driver().found()
+    table = driver.table
+    rows = {"a": JobResources("t"), "b": JobResources("", ("t",))}
+    assert driver.say(c.ApplyJobs(START_MS, "p", {"a": job(), "b": job()}, rows)).ok
+    assert names(table.graph.upstreams(("p", "b"))) == "a"
+    copy = Table.load([table.dump()])
+    assert (copy.rows.resources, copy.bytes_used) == ({"p": rows}, table.bytes_used)
+    assert driver.say(c.PutJobs(START_MS, "p", {"a": job()})).ok
+    assert names(table.graph.upstreams(("p", "b"))) == ""
+    assert driver.say(c.DeleteJob(START_MS, "p", "n", "b")).ok
+    assert table.rows.resources == {}
+    assert Table.load([table.dump()]).bytes_used == table.bytes_used
+
+
+@pytest.mark.parametrize(("level", "upstreams"), [(levels.TABLE_NAMES - 1, ""), (levels.TABLE_NAMES, "a")])
+def test_the_table_keeps_the_rules_only_if_all_agents_do(level: int, upstreams: str) -> None:
+    driver = Driver(level=level).found()
+    table = driver.table
+    rows = {"a": JobResources("t", (), ("t", "u")), "b": JobResources("", ("v",), (), (TableRead("u"),))}
+    assert driver.say(c.ApplyJobs(START_MS, "p", {"a": job(), "b": job()}, rows)).ok
+    assert table.rows.resources["p"] == (rows if upstreams else {"a": JobResources("t"), "b": JobResources("", ("v",))})
+    table.rows.level = levels.NEWEST
+    copy = Table.load([table.dump()])
+    assert (names(copy.graph.upstreams(("p", "b"))), copy.bytes_used) == (upstreams, table.bytes_used)

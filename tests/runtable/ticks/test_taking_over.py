@@ -1,0 +1,54 @@
+"""Jobs that another scheduler runs, that are taken over, and that go back."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.runtable import commands as c
+from agent.runtable.rows.schedule_rows import OffReason, Schedule, ScheduleTerms, Timetable
+from agent.runtable.ticks.schedule_ticks import mark_ms
+from tests.runtable.builders import HOUR_MS, START_MS
+from tests.runtable.scheduling import Scheduling
+
+
+@pytest.fixture
+def driver() -> Scheduling:
+    return Scheduling().found()
+
+
+def enable(driver: Scheduling) -> None:
+    terms = {"j": ScheduleTerms(Timetable("0 * * * *", catch_up=True))}
+    assert driver.say(c.EnableSchedules(driver.now_ms, "p", terms)).ok
+
+
+def disable(driver: Scheduling, *, external: bool) -> None:
+    assert driver.say(c.DisableSchedules(driver.now_ms, "p", ("j",), "back to Airflow", external=external)).ok
+
+
+def row(driver: Scheduling) -> Schedule:
+    return driver.table.rows.schedules["p/j"]
+
+
+@pytest.mark.parametrize("disabled_before", [False, True])
+def test_a_job_that_goes_back_to_another_scheduler_begins_with_its_next_tick_when_it_returns(
+    driver: Scheduling, *, disabled_before: bool
+) -> None:
+    driver.give(1)
+    if disabled_before:
+        disable(driver, external=False)
+        driver.pass_time(HOUR_MS)
+    disable(driver, external=True)
+    off = row(driver).off
+    assert off is not None
+    assert (off.reason, off.at_ms, off.text) == (OffReason.NOT_TAKEN_OVER, driver.now_ms, "back to Airflow")
+    driver.pass_time(5 * HOUR_MS)
+    enable(driver)
+    assert row(driver).off is None
+    assert row(driver).since_ms == mark_ms(driver.table.rows, "p", "j") == driver.now_ms > START_MS + 5 * HOUR_MS
+
+
+def test_it_stays_with_the_other_scheduler_if_it_is_disabled_here(driver: Scheduling) -> None:
+    disable(driver, external=True)
+    before = row(driver)
+    disable(driver, external=False)
+    assert row(driver) == before

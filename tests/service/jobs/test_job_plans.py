@@ -1,0 +1,104 @@
+"""What an apply would change, found without applying it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.errors import Refusal
+from agent.service import Caller, JobFile
+from agent.service.jobs.job_plans import JobPlan
+from agent.util.timestamps import timestamp
+from tests.api.harness import Prime, in_loop, job_yaml, prime
+
+CALLER = Caller(name="anna")
+DAILY = 'schedule: {start_date: "2024-01-01", interval: "@daily"}\n'
+HOURLY = 'schedule: {start_date: "2024-01-01", interval: "@hourly"}\n'
+
+
+def file(extra: str = "", assets: dict[str, bytes] | None = None, **config: str) -> JobFile:
+    return JobFile("hello/job.yaml", job_yaml(**config) + extra, assets or {})
+
+
+async def apply(agent: Prime, job: JobFile) -> None:
+    await agent.service.catalog.put_jobs("p", "n", [job], CALLER)
+
+
+async def plan(agent: Prime, job: JobFile, **more: Any) -> JobPlan:
+    (found,) = await agent.service.job_plans.plan("p", "n", [job], **more)
+    return found
+
+
+def ticks(found: JobPlan) -> tuple[str | None, ...] | None:
+    """The times of day of the next ticks before and after."""
+    if found.next_ms is None:
+        return None
+    return tuple(None if at_ms is None else timestamp(at_ms)[:10] for at_ms in found.next_ms)
+
+
+@in_loop
+async def test_values_and_texts_that_differ_are_told_by_their_keys(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, file(assets={"q.sql": b"a\nb\n", "logo": b"\xff", "old": b"x"}, A="1", S="one\ntwo"))
+        same = await plan(agent, file(assets={"q.sql": b"a\nb\n", "logo": b"\xff", "old": b"x"}, A="1", S="one\ntwo"))
+        assert (same.effect, same.changes, same.texts, same.next_ms) == ("unchanged", (), {}, None)
+        retry = "behavior: {retry: {count: 2}}\n"
+        found = await plan(agent, file(retry, {"q.sql": b"a\nc\n", "logo": b"\xfe"}, A="2", S="one\n2"))
+        assert found.effect == "changed"
+        assert [key for key, *_values in found.changes if key.startswith("behavior.retry")][:2] == [
+            "behavior.retry",
+            "behavior.retry.count",
+        ]
+        assert ("task.config.A", "1", "2") in found.changes
+        assert found.texts.keys() == {"assets/q.sql", "assets/logo", "assets/old", "task.config.S"}
+        assert {"-b", "+c"} <= set(found.texts["assets/q.sql"].splitlines())
+
+
+@in_loop
+async def test_schedules_that_begin_change_or_end_are_told_with_their_next_ticks(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        assert ticks(await plan(agent, file())) is None
+        before, after = ticks(await plan(agent, file(DAILY))) or ()
+        assert (before, after is not None) == (None, True)
+        assert ticks(await plan(agent, file(DAILY), config={"scheduler": "external"})) == (None, None)
+        catches_up = DAILY + "behavior: {catch_up: true}\n"
+        assert ticks(await plan(agent, file(catches_up))) == (None, "2024-01-02")
+        assert ticks(await plan(agent, file(DAILY + "params: {day: {}}\n"))) == (None, None), "no run can be made"
+        await apply(agent, file(DAILY))
+        assert ticks(await plan(agent, file(DAILY, A="changed"))) is None
+        changed = (await plan(agent, file(HOURLY))).next_ms
+        assert changed is not None
+        assert None not in changed
+        ended = ticks(await plan(agent, file()))
+        assert ended is not None
+        assert (ended[0] is not None, ended[1]) == (True, None)
+        await agent.service.schedules.disable("p", ["hello"], "a reason", CALLER)
+        assert ticks(await plan(agent, file(HOURLY))) == (None, None)
+
+
+@in_loop
+async def test_a_plan_refuses_files_with_errors_and_stores_nothing(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        with pytest.raises(Refusal) as refused:
+            await plan(agent, file("nope: 1\n"))
+        assert (refused.value.code, [problem.key for problem in refused.value.problems]) == ("spec_invalid", ["nope"])
+        assert (await plan(agent, file(assets={"q.sql": b"x"}))).effect == "new"
+        assert not list((tmp_path / "blobs").glob("??/*"))
+        assert not agent.replica.table.rows.projects
+
+
+@in_loop
+async def test_content_that_is_lost_is_brought_back_by_an_apply(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, file(assets={"q.sql": b"x"}))
+        spec = agent.replica.table.rows.jobs["p"]["hello"].spec
+        for path in (tmp_path / "blobs").glob("??/*"):
+            if path.name != spec:
+                path.unlink()
+        found = await plan(agent, file(assets={"q.sql": b"y"}))
+        assert "-(not available)" in found.texts["assets/q.sql"].splitlines()
+        for path in (tmp_path / "blobs").glob("??/*"):
+            path.unlink()
+        assert (await plan(agent, file(assets={"q.sql": b"x"}))).effect == "changed"
