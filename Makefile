@@ -15,9 +15,9 @@ future:  ## the tests, examples and pages with the clock 2, 40 and 800 days ahea
 setup:
 	scripts/setup dev
 style: setup
-	.venv/bin/ruff format --check . && .venv/bin/ruff check .
+	.venv/bin/ruff format --check . && .venv/bin/ruff check . && scripts/prettier --check
 format: setup
-	.venv/bin/ruff format . && .venv/bin/ruff check --fix .
+	.venv/bin/ruff format . && .venv/bin/ruff check --fix . && scripts/prettier --write
 types: setup
 	.venv/bin/mypy
 imports: setup

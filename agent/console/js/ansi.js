@@ -21,7 +21,8 @@ export function pieces(line) {
       else if (code === 22) classes = classes.filter((name) => name !== "a1" && name !== "a2");
       else if (code === 39) classes = classes.filter((name) => !name.startsWith("a3"));
       else if (colour === 1 || colour === 2) classes = [...classes, `a${colour}`];
-      else if (colour >= 31 && colour <= 36) classes = [...classes.filter((name) => !name.startsWith("a3")), `a${colour}`];
+      else if (colour >= 31 && colour <= 36)
+        classes = [...classes.filter((name) => !name.startsWith("a3")), `a${colour}`];
     }
   }
   return found;

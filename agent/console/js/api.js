@@ -20,7 +20,9 @@ export class Problem extends Error {
 }
 /** No agent answers. */
 export class Unreachable extends Error {
-  constructor() { super("no agent of the cluster can be reached"); }
+  constructor() {
+    super("no agent of the cluster can be reached");
+  }
 }
 
 let base = location.origin;
@@ -32,7 +34,9 @@ export const connection = {
   /** @param {string} _address */
   restored: (_address) => {},
   /** Ask the user for a token. @param {Problem} problem @returns {Promise<void>} */
-  wanted: async (problem) => { throw problem; },
+  wanted: async (problem) => {
+    throw problem;
+  },
 };
 let isLost = false;
 
@@ -57,7 +61,13 @@ async function ask(address, path, options, patience = PATIENCE_MS) {
   const end = () => stop.abort();
   outer?.addEventListener("abort", end);
   try {
-    return await fetch(address + path, { ...options, signal: stop.signal, cache: "no-store", credentials: "omit", redirect: "error" });
+    return await fetch(address + path, {
+      ...options,
+      signal: stop.signal,
+      cache: "no-store",
+      credentials: "omit",
+      redirect: "error",
+    });
   } finally {
     clearTimeout(timer);
   }
@@ -92,7 +102,11 @@ function connected() {
 
 /**
  * Send a request. It is repeated on another agent if that is harmless: a read, or one with an Idempotency-Key.
- * @param {string} method @param {string} path @param {unknown} [body] @param {Record<string, string>} [more] @returns {Promise<any>}
+ * @param {string} method
+ * @param {string} path
+ * @param {unknown} [body]
+ * @param {Record<string, string>} [more]
+ * @returns {Promise<any>}
  */
 async function call(method, path, body, more = {}) {
   const repeatable = method === "GET" || "Idempotency-Key" in more;
@@ -100,11 +114,17 @@ async function call(method, path, body, more = {}) {
     let response;
     try {
       const sent = body === undefined ? more : { ...more, "Content-Type": "application/json" };
-      response = await ask(base, path, { method, headers: headers(sent), body: body === undefined ? undefined : stringify(body) }, method === "GET" ? PATIENCE_MS : 30_000);
+      response = await ask(
+        base,
+        path,
+        { method, headers: headers(sent), body: body === undefined ? undefined : stringify(body) },
+        method === "GET" ? PATIENCE_MS : 30_000,
+      );
     } catch {
       const found = await reconnect();
       if (found && repeatable && tries < 3) continue;
-      if (found && !repeatable) throw new Error("The connection was lost before the answer came. Check whether it was done.");
+      if (found && !repeatable)
+        throw new Error("The connection was lost before the answer came. Check whether it was done.");
       throw new Unreachable();
     }
     connected();
@@ -120,7 +140,10 @@ async function call(method, path, body, more = {}) {
     }
   }
 }
-/** Return the caller that the current token belongs to. Raises Problem if it is not accepted. @returns {Promise<Schemas["CallerAnswer"]>} */
+/**
+ * Return the caller that the current token belongs to. Raises Problem if it is not accepted.
+ * @returns {Promise<Schemas["CallerAnswer"]>}
+ */
 export async function identify() {
   const response = await ask(base, "/api/v1/me", { headers: headers({}) });
   if (!response.ok) throw await problemOf(response);
@@ -131,15 +154,23 @@ const problemOf = async (response) => new Problem(response.status, await respons
 
 /** @param {Record<string, unknown>} parameters */
 export function query(parameters) {
-  const given = Object.entries(parameters).filter(([, value]) => value !== null && value !== undefined && value !== "" && value !== false);
+  const given = Object.entries(parameters).filter(
+    ([, value]) => value !== null && value !== undefined && value !== "" && value !== false,
+  );
   return given.length ? `?${new URLSearchParams(given.map(([name, value]) => [name, String(value)]))}` : "";
 }
 /** @param {string} path @param {Record<string, unknown>} [parameters] @returns {Promise<any>} */
 export const get = (path, parameters = {}) => call("GET", `/api/v1${path}${query(parameters)}`);
 /** @param {string} path @param {unknown} [body] @returns {Promise<any>} */
 export const post = (path, body = {}) => call("POST", `/api/v1${path}`, body);
-/** Send a request that can be repeated: it creates something once, or changes nothing. @param {string} path @param {unknown} body @returns {Promise<any>} */
-export const postOnce = (path, body) => call("POST", `/api/v1${path}`, body, { "Idempotency-Key": crypto.randomUUID?.() ?? String(Math.random()).slice(2) });
+/**
+ * Send a request that can be repeated: it creates something once, or changes nothing.
+ * @param {string} path
+ * @param {unknown} body
+ * @returns {Promise<any>}
+ */
+export const postOnce = (path, body) =>
+  call("POST", `/api/v1${path}`, body, { "Idempotency-Key": crypto.randomUUID?.() ?? String(Math.random()).slice(2) });
 /** Return a response as a file. @param {string} path @returns {Promise<Blob>} */
 export async function download(path) {
   const response = await ask(base, `/api/v1${path}`, { headers: headers({ Accept: "text/plain" }) }, 30_000);
@@ -161,9 +192,20 @@ export function follow(path, take, end = () => {}) {
   const run = async () => {
     while (!stop.signal.aborted) {
       try {
-        const response = await ask(base, `/api/v1${path}`, { headers: headers({ Accept: "text/event-stream", ...(last ? { "Last-Event-ID": last } : {}) }), signal: stop.signal }, 20_000);
+        const response = await ask(
+          base,
+          `/api/v1${path}`,
+          {
+            headers: headers({ Accept: "text/event-stream", ...(last ? { "Last-Event-ID": last } : {}) }),
+            signal: stop.signal,
+          },
+          20_000,
+        );
         if (response.status === 204) return end(null);
-        if (response.status === 401) { await connection.wanted(await problemOf(response)); continue; }
+        if (response.status === 401) {
+          await connection.wanted(await problemOf(response));
+          continue;
+        }
         if (!response.ok || !response.body) {
           const problem = await problemOf(response);
           if (response.status < 500 && response.status !== 429) return end(problem);
@@ -202,7 +244,8 @@ async function* eventsOf(body, signal) {
       for (const whole of parts) {
         /** @type {Record<string, string>} */
         const fields = {};
-        for (const line of whole.split("\n")) fields[line.slice(0, line.indexOf(":"))] = line.slice(line.indexOf(":") + 2);
+        for (const line of whole.split("\n"))
+          fields[line.slice(0, line.indexOf(":"))] = line.slice(line.indexOf(":") + 2);
         if (fields.data) yield { name: fields.event, id: fields.id ?? "", data: parse(fields.data) };
       }
     }

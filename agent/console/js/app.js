@@ -1,5 +1,16 @@
 // The console: chooses the screen by the address, keeps it up to date, and draws what all screens share.
-import { Problem, Unreachable, connection, follow, get, hasToken, identify, query as queryOf, setAgents, setToken } from "./api.js";
+import {
+  Problem,
+  Unreachable,
+  connection,
+  follow,
+  get,
+  hasToken,
+  identify,
+  query as queryOf,
+  setAgents,
+  setToken,
+} from "./api.js";
 import { askToken, notice, showKeys } from "./dialogs.js";
 import { at, draw, el } from "./dom.js";
 import { MINUTE, SECOND, ZONE, clock, now, seconds } from "./format.js";
@@ -26,7 +37,13 @@ const SCREENS = [
   [/^\/ui\/replays(?:\/([^/]+))?$/, "/ui/replays", replays],
   [/^\/ui\/cluster$/, "/ui/cluster", cluster],
 ];
-const PAGES = [["/ui/", "Overview"], ["/ui/jobs", "Jobs"], ["/ui/graph", "Graph"], ["/ui/replays", "Replays"], ["/ui/cluster", "Cluster"]];
+const PAGES = [
+  ["/ui/", "Overview"],
+  ["/ui/jobs", "Jobs"],
+  ["/ui/graph", "Graph"],
+  ["/ui/replays", "Replays"],
+  ["/ui/cluster", "Cluster"],
+];
 const KEYS = { o: "/ui/", j: "/ui/jobs", g: "/ui/graph", r: "/ui/replays", c: "/ui/cluster" };
 const PAUSE = 2 * SECOND; // between two reads because of changes
 const STALE = MINUTE; // a screen is read again after this time, whatever happens
@@ -43,7 +60,13 @@ let failure = null;
 async function open(scroll = 0) {
   const mine = (opened += 1);
   const found = SCREENS.find(([pattern]) => pattern.test(location.pathname));
-  const names = (found && location.pathname.match(found[0])?.slice(1).map((name) => name && decodeURIComponent(name))) ?? [];
+  const names =
+    (found &&
+      location.pathname
+        .match(found[0])
+        ?.slice(1)
+        .map((name) => name && decodeURIComponent(name))) ??
+    [];
   const next = found ? found[2](...names) : missing();
   const main = at("main");
   main.setAttribute("aria-busy", "true");
@@ -77,22 +100,44 @@ function drawScreen() {
     draw(at("main"), screen.view());
     screen.drawn?.();
   } else {
-    draw(at("main"), el("div", { class: "sheet" }, el("h1", {}, error instanceof Problem && error.status === 404 ? "Not found" : "Not available"), el("p", { class: "soft" }, error.message), el("p", {}, el("a", { href: "/ui/" }, "Overview"))));
+    draw(
+      at("main"),
+      el(
+        "div",
+        { class: "sheet" },
+        el("h1", {}, error instanceof Problem && error.status === 404 ? "Not found" : "Not available"),
+        el("p", { class: "soft" }, error.message),
+        el("p", {}, el("a", { href: "/ui/" }, "Overview")),
+      ),
+    );
   }
   document.title = `${session.failing ? `(${session.failing}) ` : ""}${screen.title()} – prime`;
 }
 /** @returns {Screen} */
-const missing = () => ({ title: () => "Not found", read: async () => { throw new Problem(404, { detail: "There is no such page." }); }, view: () => [] });
+const missing = () => ({
+  title: () => "Not found",
+  read: async () => {
+    throw new Problem(404, { detail: "There is no such page." });
+  },
+  view: () => [],
+});
 
 let timer = 0;
 let reading = false;
 let again = false; // something has changed while the screen was read
 let lastRead = 0;
 let took = 0;
-/** Read the screen again soon, but spend little of the time with it, however long that takes. @param {number} [pause] */
+/**
+ * Read the screen again soon, but spend little of the time with it, however long that takes.
+ * @param {number} [pause]
+ */
 function refresh(pause = 0) {
   if (reading) again = true;
-  else timer ||= setTimeout(readAgain, Math.max(pause, lastRead + Math.max(PAUSE, Math.min(20 * took, STALE)) - Date.now()));
+  else
+    timer ||= setTimeout(
+      readAgain,
+      Math.max(pause, lastRead + Math.max(PAUSE, Math.min(20 * took, STALE)) - Date.now()),
+    );
 }
 async function readAgain() {
   const one = screen;
@@ -124,8 +169,24 @@ addEventListener("popstate", (event) => open(event.state?.scroll ?? 0));
 history.scrollRestoration = "manual";
 document.addEventListener("click", (event) => {
   const link = /** @type {Element} */ (event.target).closest?.("a[href]");
-  if (!(link instanceof HTMLAnchorElement) || event.defaultPrevented || event.button || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
-  if (link.origin !== location.origin || !link.pathname.startsWith("/ui/") || link.target || link.hasAttribute("download") || link.getAttribute("href")?.startsWith("#")) return;
+  if (
+    !(link instanceof HTMLAnchorElement) ||
+    event.defaultPrevented ||
+    event.button ||
+    event.ctrlKey ||
+    event.metaKey ||
+    event.shiftKey ||
+    event.altKey
+  )
+    return;
+  if (
+    link.origin !== location.origin ||
+    !link.pathname.startsWith("/ui/") ||
+    link.target ||
+    link.hasAttribute("download") ||
+    link.getAttribute("href")?.startsWith("#")
+  )
+    return;
   event.preventDefault();
   session.go(link.pathname + link.search + link.hash);
 });
@@ -157,8 +218,12 @@ setInterval(() => {
 }, 10 * SECOND);
 
 // ---- connection and token ----
-connection.lost = () => notice("connection", `Connection lost at ${seconds(Date.now())}. What you see may be out of date. Connecting …`);
-connection.restored = () => { notice("connection", null); session.refresh(); };
+connection.lost = () =>
+  notice("connection", `Connection lost at ${seconds(Date.now())}. What you see may be out of date. Connecting …`);
+connection.restored = () => {
+  notice("connection", null);
+  session.refresh();
+};
 connection.wanted = (problem) => {
   const had = hasToken();
   setToken(null);
@@ -174,16 +239,58 @@ connection.wanted = (problem) => {
 };
 
 // ---- frame ----
-const SHORT_ZONE = new Intl.DateTimeFormat("en-GB", { timeZoneName: "short" }).formatToParts(Date.now()).find((one) => one.type === "timeZoneName")?.value ?? "";
+const SHORT_ZONE =
+  new Intl.DateTimeFormat("en-GB", { timeZoneName: "short" })
+    .formatToParts(Date.now())
+    .find((one) => one.type === "timeZoneName")?.value ?? "";
 function drawFrame() {
   const scope = queryOf({ project: session.chosen });
-  draw(at("nav"), PAGES.map(([path, word]) => el("a", { href: path + scope, "aria-current": path === page ? "page" : null }, word)));
-  draw(at("scope"), session.projects.length > 1 ? el("select", {
-    "aria-label": "Project", on: { change: (event) => choose(event.target.value) },
-  }, el("option", { value: "", selected: !session.chosen }, "All projects"), session.projects.map((name) => el("option", { value: name, selected: name === session.chosen }, name))) : null);
-  draw(at("foot"), el("span", {}, `Times in ${ZONE}`), session.agent && el("span", {}, `Connected to ${session.agent}`),
-    el("span", {}, `${session.me?.name} (${session.me?.role})`, hasToken() && [" ", el("button", { type: "button", class: "link", on: { click: () => { setToken(null); location.reload(); } } }, "Sign out")]),
-    el("span", { class: "keyed" }, "Press ", el("kbd", {}, "?"), " for shortcuts"));
+  draw(
+    at("nav"),
+    PAGES.map(([path, word]) => el("a", { href: path + scope, "aria-current": path === page ? "page" : null }, word)),
+  );
+  draw(
+    at("scope"),
+    session.projects.length > 1
+      ? el(
+          "select",
+          {
+            "aria-label": "Project",
+            on: { change: (event) => choose(event.target.value) },
+          },
+          el("option", { value: "", selected: !session.chosen }, "All projects"),
+          session.projects.map((name) => el("option", { value: name, selected: name === session.chosen }, name)),
+        )
+      : null,
+  );
+  draw(
+    at("foot"),
+    el("span", {}, `Times in ${ZONE}`),
+    session.agent && el("span", {}, `Connected to ${session.agent}`),
+    el(
+      "span",
+      {},
+      `${session.me?.name} (${session.me?.role})`,
+      hasToken() && [
+        " ",
+        el(
+          "button",
+          {
+            type: "button",
+            class: "link",
+            on: {
+              click: () => {
+                setToken(null);
+                location.reload();
+              },
+            },
+          },
+          "Sign out",
+        ),
+      ],
+    ),
+    el("span", { class: "keyed" }, "Press ", el("kbd", {}, "?"), " for shortcuts"),
+  );
 }
 /** @param {string} project */
 function choose(project) {
@@ -199,10 +306,20 @@ function choose(project) {
 
 let went = 0;
 addEventListener("keydown", (event) => {
-  if (/** @type {Element} */ (event.target).matches?.("input, select, textarea") || event.ctrlKey || event.metaKey || event.altKey || document.querySelector("dialog")) return;
-  if (event.key === "/") { event.preventDefault(); at("find").focus(); }
-  else if (event.key === "?") showKeys();
-  else if (event.timeStamp - went < 1200 && event.key in KEYS) session.go(KEYS[/** @type {keyof typeof KEYS} */ (event.key)] + queryOf({ project: session.chosen }));
+  if (
+    /** @type {Element} */ (event.target).matches?.("input, select, textarea") ||
+    event.ctrlKey ||
+    event.metaKey ||
+    event.altKey ||
+    document.querySelector("dialog")
+  )
+    return;
+  if (event.key === "/") {
+    event.preventDefault();
+    at("find").focus();
+  } else if (event.key === "?") showKeys();
+  else if (event.timeStamp - went < 1200 && event.key in KEYS)
+    session.go(KEYS[/** @type {keyof typeof KEYS} */ (event.key)] + queryOf({ project: session.chosen }));
   else if (event.key === "g") went = event.timeStamp;
 });
 

@@ -10,7 +10,13 @@ import { badge, runPath } from "./states.js";
 /** @typedef {Schemas["AgentView"]} Agent */
 
 /** @type {Record<string, [string, string]>} */
-const STATES = { alive: ["success", "Alive"], draining: ["disabled", "Draining"], silent: ["late", "Silent"], lost: ["failed", "Lost"], unknown: ["late", "Unknown"] };
+const STATES = {
+  alive: ["success", "Alive"],
+  draining: ["disabled", "Draining"],
+  silent: ["late", "Silent"],
+  lost: ["failed", "Lost"],
+  unknown: ["late", "Unknown"],
+};
 
 const FIRST = 15; // changes that are shown at once
 
@@ -25,43 +31,202 @@ export default function cluster() {
   return {
     title: () => "Cluster",
     async read() {
-      [data, events, audit] = await Promise.all([get("/cluster"), get("/events", { limit: 50 }), session.mayManage ? get("/cluster/audit") : null]);
+      [data, events, audit] = await Promise.all([
+        get("/cluster"),
+        get("/events", { limit: 50 }),
+        session.mayManage ? get("/cluster/audit") : null,
+      ]);
       session.agent = data.meta.agent;
     },
     view() {
       const away = data.agents.filter((agent) => agent.state !== "alive" && agent.state !== "draining").length;
       const slots = data.agents.reduce((sum, agent) => sum + agent.slots, 0);
       const taken = data.agents.reduce((sum, agent) => sum + agent.running, 0);
-      return el("div", { class: "sheet airy" },
-        el("section", {}, el("div", { class: "head" }, el("h1", {}, data.leader ? (away ? `${away} of ${count(data.agents.length, "agent")} ${away === 1 ? "is" : "are"} away` : "The cluster is healthy") : "There is no leader"), el("span", { class: "quiet" }, `${data.cluster}, term ${data.term}, ${taken} of ${count(slots, "slot")} in use`)),
-          !data.leader && el("div", { class: "why" }, el("p", {}, "Too few agents can reach each other. Runs that were assigned go on; nothing new starts, and no request is accepted until a majority is back.")),
-          el("div", { class: "scroll" }, el("table", { class: "plain-table" }, el("thead", {}, el("tr", {}, ["State", "Agent", "Role", "Slots", "Entries behind", "Version", "Executors", "Labels", session.mayManage ? "Actions" : null].filter(Boolean).map((title, index) => el("th", { scope: "col", class: index > 3 && index < 8 ? "spare" : null }, title)))), el("tbody", {}, data.agents.map(row))))),
-        data.mirror && el("p", { class: "soft" }, "Database: ", data.mirror.error ? data.mirror.error : data.mirror.behind ? `${count(data.mirror.behind, "run")} behind` : "up to date"),
-        el("section", {}, el("div", { class: "head" }, el("h2", {}, "Undelivered notifications"), events.waiting + events.given_up > 0 && el("span", { class: "quiet" }, `${events.waiting} waiting, ${events.given_up} given up since the cluster was founded`)),
-          el("ul", { class: "list" }, events.events.length ? events.events.map(notification) : el("li", { class: "quiet" }, "None"))),
-        session.mayManage && el("section", {}, el("div", { class: "head" }, el("h2", {}, "Audit log")), changes(audit?.changes.slice(-FIRST) ?? []), (audit?.changes.length ?? 0) > FIRST && el("details", { key: "more" }, el("summary", {}, count((audit?.changes.length ?? 0) - FIRST, "earlier change")), changes(audit?.changes.slice(0, -FIRST) ?? []))));
+      return el(
+        "div",
+        { class: "sheet airy" },
+        el(
+          "section",
+          {},
+          el(
+            "div",
+            { class: "head" },
+            el(
+              "h1",
+              {},
+              data.leader
+                ? away
+                  ? `${away} of ${count(data.agents.length, "agent")} ${away === 1 ? "is" : "are"} away`
+                  : "The cluster is healthy"
+                : "There is no leader",
+            ),
+            el(
+              "span",
+              { class: "quiet" },
+              `${data.cluster}, term ${data.term}, ${taken} of ${count(slots, "slot")} in use`,
+            ),
+          ),
+          !data.leader &&
+            el(
+              "div",
+              { class: "why" },
+              el(
+                "p",
+                {},
+                "Too few agents can reach each other. Runs that were assigned go on; nothing new starts, and no request is accepted until a majority is back.",
+              ),
+            ),
+          el(
+            "div",
+            { class: "scroll" },
+            el(
+              "table",
+              { class: "plain-table" },
+              el(
+                "thead",
+                {},
+                el(
+                  "tr",
+                  {},
+                  [
+                    "State",
+                    "Agent",
+                    "Role",
+                    "Slots",
+                    "Entries behind",
+                    "Version",
+                    "Executors",
+                    "Labels",
+                    session.mayManage ? "Actions" : null,
+                  ]
+                    .filter(Boolean)
+                    .map((title, index) =>
+                      el("th", { scope: "col", class: index > 3 && index < 8 ? "spare" : null }, title),
+                    ),
+                ),
+              ),
+              el("tbody", {}, data.agents.map(row)),
+            ),
+          ),
+        ),
+        data.mirror &&
+          el(
+            "p",
+            { class: "soft" },
+            "Database: ",
+            data.mirror.error
+              ? data.mirror.error
+              : data.mirror.behind
+                ? `${count(data.mirror.behind, "run")} behind`
+                : "up to date",
+          ),
+        el(
+          "section",
+          {},
+          el(
+            "div",
+            { class: "head" },
+            el("h2", {}, "Undelivered notifications"),
+            events.waiting + events.given_up > 0 &&
+              el(
+                "span",
+                { class: "quiet" },
+                `${events.waiting} waiting, ${events.given_up} given up since the cluster was founded`,
+              ),
+          ),
+          el(
+            "ul",
+            { class: "list" },
+            events.events.length ? events.events.map(notification) : el("li", { class: "quiet" }, "None"),
+          ),
+        ),
+        session.mayManage &&
+          el(
+            "section",
+            {},
+            el("div", { class: "head" }, el("h2", {}, "Audit log")),
+            changes(audit?.changes.slice(-FIRST) ?? []),
+            (audit?.changes.length ?? 0) > FIRST &&
+              el(
+                "details",
+                { key: "more" },
+                el("summary", {}, count((audit?.changes.length ?? 0) - FIRST, "earlier change")),
+                changes(audit?.changes.slice(0, -FIRST) ?? []),
+              ),
+          ),
+      );
     },
     concerns: (change) => change.what.includes("agents") || change.what.includes("events"),
   };
 }
 
 /** @param {Schemas["AuditView"][]} entries */
-const changes = (entries) => el("ul", { class: "list times audit" }, entries.length ? [...entries].reverse().map((entry) => el("li", { key: entry.at }, time(entry.at), el("span", {}, entry.what), el("span", { class: "quiet" }, entry.who))) : el("li", { class: "quiet" }, el("span", { class: "wide" }, "No changes yet")));
+const changes = (entries) =>
+  el(
+    "ul",
+    { class: "list times audit" },
+    entries.length
+      ? [...entries]
+          .reverse()
+          .map((entry) =>
+            el(
+              "li",
+              { key: entry.at },
+              time(entry.at),
+              el("span", {}, entry.what),
+              el("span", { class: "quiet" }, entry.who),
+            ),
+          )
+      : el("li", { class: "quiet" }, el("span", { class: "wide" }, "No changes yet")),
+  );
 
 /** @param {Agent} agent */
 function row(agent) {
   const [look, text] = STATES[agent.state] ?? ["none", agent.state];
   const labels = Object.entries(agent.labels).map(([name, value]) => `${name}=${value}`);
-  return el("tr", { key: agent.id }, el("td", {}, badge(look, text)), el("td", {}, el("b", { class: "nowrap" }, agent.id), " ", el("span", { class: "quiet spare" }, agent.http)), el("td", {}, agent.role), el("td", { class: "nowrap" }, `${agent.running} of ${agent.slots}`), el("td", { class: "spare" }, agent.lag ? agent.lag.toLocaleString("en-GB") : "0"), el("td", { class: "spare" }, agent.version), el("td", { class: "spare" }, agent.executors.join(", ") || "none"), el("td", { class: "soft spare" }, labels.join(", ")),
-    session.mayManage && el("td", {}, el("button", { type: "button", disabled: agent.state === "lost", "aria-label": `${agent.state === "draining" ? "Give work again to" : "Drain"} ${agent.id}`, on: { click: () => drain(agent) } }, agent.state === "draining" ? "Undrain" : "Drain")));
+  return el(
+    "tr",
+    { key: agent.id },
+    el("td", {}, badge(look, text)),
+    el("td", {}, el("b", { class: "nowrap" }, agent.id), " ", el("span", { class: "quiet spare" }, agent.http)),
+    el("td", {}, agent.role),
+    el("td", { class: "nowrap" }, `${agent.running} of ${agent.slots}`),
+    el("td", { class: "spare" }, agent.lag ? agent.lag.toLocaleString("en-GB") : "0"),
+    el("td", { class: "spare" }, agent.version),
+    el("td", { class: "spare" }, agent.executors.join(", ") || "none"),
+    el("td", { class: "soft spare" }, labels.join(", ")),
+    session.mayManage &&
+      el(
+        "td",
+        {},
+        el(
+          "button",
+          {
+            type: "button",
+            disabled: agent.state === "lost",
+            "aria-label": `${agent.state === "draining" ? "Give work again to" : "Drain"} ${agent.id}`,
+            on: { click: () => drain(agent) },
+          },
+          agent.state === "draining" ? "Undrain" : "Drain",
+        ),
+      ),
+  );
 }
 /** @param {Agent} agent */
 function drain(agent) {
   const on = agent.state !== "draining";
   ask({
-    title: on ? `Drain ${agent.id}` : `Give work to ${agent.id} again`, word: on ? "Drain" : "Undrain",
-    effect: () => (on ? `It gets no new work. ${agent.running ? `${count(agent.running, "attempt")} on it ${agent.running === 1 ? "continues" : "continue"} to the end.` : "Nothing runs on it."}` : "It gets new work from now on."),
-    act: async () => { await post(`/cluster/agents/${part(agent.id)}/drain`, { on }); session.refresh(); return on ? `Draining ${agent.id}.` : `${agent.id} gets work again.`; },
+    title: on ? `Drain ${agent.id}` : `Give work to ${agent.id} again`,
+    word: on ? "Drain" : "Undrain",
+    effect: () =>
+      on
+        ? `It gets no new work. ${agent.running ? `${count(agent.running, "attempt")} on it ${agent.running === 1 ? "continues" : "continue"} to the end.` : "Nothing runs on it."}`
+        : "It gets new work from now on.",
+    act: async () => {
+      await post(`/cluster/agents/${part(agent.id)}/drain`, { on });
+      session.refresh();
+      return on ? `Draining ${agent.id}.` : `${agent.id} gets work again.`;
+    },
   });
 }
 /** @param {Schemas["EventView"]} event */
@@ -75,6 +240,35 @@ function notification(event) {
       say(/** @type {Error} */ (error).message);
     }
   };
-  return el("li", { key: event.id }, el("span", {}, el("b", {}, event.event.replaceAll("_", " ")), event.run ? [" of ", el("a", { href: event.run.startsWith("r-") ? `/ui/replays/${event.run}` : runPath(event.run) }, event.job)] : ` of ${event.job}`, ` to ${event.endpoint}`, event.error && el("span", { class: "soft" }, `: ${event.error}`)),
-    el("span", { class: "row" }, el("span", { class: "quiet" }, event.state === "given_up" ? "given up" : event.next ? `next try in ${rough(Date.parse(event.next) - now())}` : ""), session.mayAct && el("button", { type: "button", on: { click: retry } }, "Try again")));
+  return el(
+    "li",
+    { key: event.id },
+    el(
+      "span",
+      {},
+      el("b", {}, event.event.replaceAll("_", " ")),
+      event.run
+        ? [
+            " of ",
+            el("a", { href: event.run.startsWith("r-") ? `/ui/replays/${event.run}` : runPath(event.run) }, event.job),
+          ]
+        : ` of ${event.job}`,
+      ` to ${event.endpoint}`,
+      event.error && el("span", { class: "soft" }, `: ${event.error}`),
+    ),
+    el(
+      "span",
+      { class: "row" },
+      el(
+        "span",
+        { class: "quiet" },
+        event.state === "given_up"
+          ? "given up"
+          : event.next
+            ? `next try in ${rough(Date.parse(event.next) - now())}`
+            : "",
+      ),
+      session.mayAct && el("button", { type: "button", on: { click: retry } }, "Try again"),
+    ),
+  );
 }

@@ -9,7 +9,20 @@ const notices = new Map();
 export function notice(name, text) {
   if (text) notices.set(name, text);
   else notices.delete(name);
-  draw(at("notices"), [...notices].map(([key, message]) => el("p", { class: "notice", key }, message, " ", key === "connection" ? null : el("button", { type: "button", class: "link", on: { click: () => notice(key, null) } }, "Close"))));
+  draw(
+    at("notices"),
+    [...notices].map(([key, message]) =>
+      el(
+        "p",
+        { class: "notice", key },
+        message,
+        " ",
+        key === "connection"
+          ? null
+          : el("button", { type: "button", class: "link", on: { click: () => notice(key, null) } }, "Close"),
+      ),
+    ),
+  );
 }
 /** @param {Child} text */
 export const say = (text) => notice("done", text);
@@ -27,8 +40,15 @@ export function ask({ title, word, body, effect, act }) {
   const told = el("div", { class: "effect", "aria-live": "polite" }, "…");
   const failure = el("p", { class: "failure", role: "alert", hidden: true });
   const yes = el("button", { class: "first" }, word);
-  const form = el("form", { method: "dialog" }, el("h2", {}, title), body, told, failure,
-    el("div", { class: "last" }, el("button", { type: "button", on: { click: () => box.close() } }, "Close"), yes));
+  const form = el(
+    "form",
+    { method: "dialog" },
+    el("h2", {}, title),
+    body,
+    told,
+    failure,
+    el("div", { class: "last" }, el("button", { type: "button", on: { click: () => box.close() } }, "Close"), yes),
+  );
   const box = el("dialog", { "aria-label": title }, form);
   let asked = 0;
   const tell = async () => {
@@ -78,10 +98,25 @@ let asking = null;
 export function askToken(why, check) {
   asking ??= new Promise((resolve) => {
     const failure = el("p", { class: "failure", role: "alert", hidden: true });
-    const form = el("form", { method: "dialog" }, el("h2", {}, "Sign in"), el("p", { class: "soft" }, "This cluster needs a token. The console keeps it until you close this tab."),
-      el("label", { class: "field" }, el("span", {}, "Token"), el("input", { name: "token", type: "password", autocomplete: "off", required: true, spellcheck: "false" }), el("small", {}, "An admin creates one with ", el("code", {}, "prime token new"), ".")),
-      failure, el("div", { class: "last" }, el("button", { class: "first" }, "Sign in")));
-    if (why) { failure.textContent = why; failure.hidden = false; }
+    const form = el(
+      "form",
+      { method: "dialog" },
+      el("h2", {}, "Sign in"),
+      el("p", { class: "soft" }, "This cluster needs a token. The console keeps it until you close this tab."),
+      el(
+        "label",
+        { class: "field" },
+        el("span", {}, "Token"),
+        el("input", { name: "token", type: "password", autocomplete: "off", required: true, spellcheck: "false" }),
+        el("small", {}, "An admin creates one with ", el("code", {}, "prime token new"), "."),
+      ),
+      failure,
+      el("div", { class: "last" }, el("button", { class: "first" }, "Sign in")),
+    );
+    if (why) {
+      failure.textContent = why;
+      failure.hidden = false;
+    }
     const box = el("dialog", { "aria-label": "Sign in", class: "signin" }, form);
     box.addEventListener("cancel", (event) => event.preventDefault());
     form.addEventListener("submit", async (event) => {
@@ -102,12 +137,40 @@ export function askToken(why, check) {
   return asking;
 }
 
-const KEYS = [["/", "Search jobs and runs"], ["g o", "Overview"], ["g j", "Jobs"], ["g g", "Graph"], ["g r", "Replays"], ["g c", "Cluster"], ["↑ ↓ ← →", "Move in a grid, timeline or graph"], ["Esc", "Close a dialog or the search"], ["?", "Show this list"]];
+const KEYS = [
+  ["/", "Search jobs and runs"],
+  ["g o", "Overview"],
+  ["g j", "Jobs"],
+  ["g g", "Graph"],
+  ["g r", "Replays"],
+  ["g c", "Cluster"],
+  ["↑ ↓ ← →", "Move in a grid, timeline or graph"],
+  ["Esc", "Close a dialog or the search"],
+  ["?", "Show this list"],
+];
 export function showKeys() {
-  const box = el("dialog", { "aria-labelledby": "keys-title" },
-    el("form", { method: "dialog" }, el("h2", { id: "keys-title" }, "Keyboard shortcuts"),
-      el("dl", { class: "keys" }, KEYS.map(([key, does]) => [el("dt", {}, key.split(" ").map((one) => [el("kbd", {}, one), " "])), el("dd", {}, does)])),
-      el("div", { class: "last" }, el("button", {}, "Close"))));
+  const box = el(
+    "dialog",
+    { "aria-labelledby": "keys-title" },
+    el(
+      "form",
+      { method: "dialog" },
+      el("h2", { id: "keys-title" }, "Keyboard shortcuts"),
+      el(
+        "dl",
+        { class: "keys" },
+        KEYS.map(([key, does]) => [
+          el(
+            "dt",
+            {},
+            key.split(" ").map((one) => [el("kbd", {}, one), " "]),
+          ),
+          el("dd", {}, does),
+        ]),
+      ),
+      el("div", { class: "last" }, el("button", {}, "Close")),
+    ),
+  );
   box.addEventListener("close", () => box.remove());
   document.body.append(box);
   box.showModal();

@@ -63,8 +63,15 @@ function nodesOf(children) {
  * @template {keyof HTMLElementTagNameMap} T @param {T} tag @param {Props | null} [props] @param {...Child} children
  */
 export const el = (tag, props = null, ...children) => made(document.createElement(tag), props, children);
-/** Create an SVG element. @template {keyof SVGElementTagNameMap} T @param {T} tag @param {Props | null} [props] @param {...Child} children */
-export const svg = (tag, props = null, ...children) => made(/** @type {SVGElementTagNameMap[T]} */ (document.createElementNS(SVG, tag)), props, children);
+/**
+ * Create an SVG element.
+ * @template {keyof SVGElementTagNameMap} T
+ * @param {T} tag
+ * @param {Props | null} [props]
+ * @param {...Child} children
+ */
+export const svg = (tag, props = null, ...children) =>
+  made(/** @type {SVGElementTagNameMap[T]} */ (document.createElementNS(SVG, tag)), props, children);
 
 /** Return the element with this id. @param {string} id @returns {any} */
 export const at = (id) => document.getElementById(id);
@@ -96,7 +103,8 @@ function update(parent, wanted) {
   for (const node of [...spare.values()].flat()) parent.removeChild(node);
   let next = parent.firstChild;
   for (const [known, node] of /** @type {[Node | undefined, Node][]} */ (pairs)) {
-    if (known && (known === next || (inUse(known) && follows(known, next)))) next = known.nextSibling; // others move
+    if (known && (known === next || (inUse(known) && follows(known, next))))
+      next = known.nextSibling; // others move
     else parent.insertBefore(known ?? node, next);
     if (independent.has(node)) continue;
     if (known) adopt(known, node);
@@ -139,7 +147,8 @@ function adopt(known, wanted) {
     return;
   }
   adoptInput(known, wanted);
-  for (const { name, value } of wanted.attributes) if (known.getAttribute(name) !== value) known.setAttribute(name, value);
+  for (const { name, value } of wanted.attributes)
+    if (known.getAttribute(name) !== value) known.setAttribute(name, value);
   for (const { name } of [...known.attributes]) {
     if (!wanted.hasAttribute(name) && !KEPT.has(name)) known.removeAttribute(name);
   }

@@ -55,7 +55,8 @@ export function span(length) {
   if (whole < 60) return `${whole} s`;
   if (whole < 600) return `${Math.floor(whole / 60)} min ${String(whole % 60).padStart(2, "0")} s`;
   if (whole < 3600) return `${Math.round(whole / 60)} min`;
-  if (whole < 86400) return `${Math.floor(whole / 3600)} h ${String(Math.floor((whole % 3600) / 60)).padStart(2, "0")} min`;
+  if (whole < 86400)
+    return `${Math.floor(whole / 3600)} h ${String(Math.floor((whole % 3600) / 60)).padStart(2, "0")} min`;
   const days = Math.round(whole / 86400);
   return days === 1 ? "1 day" : `${days} days`;
 }
@@ -81,14 +82,24 @@ export function exact(moment, zone = ZONE) {
     .join("\n");
 }
 
-/** A time with its exact value on hover. @param {number | string} moment @param {string} [text] @param {string | null} [zone] */
+/**
+ * A time with its exact value on hover.
+ * @param {number | string} moment
+ * @param {string} [text]
+ * @param {string | null} [zone]
+ */
 export function time(moment, text, zone) {
   const value = typeof moment === "string" ? Date.parse(moment) : moment;
-  return el("time", { datetime: new Date(value).toISOString(), "data-hint": exact(value, zone ?? ZONE) }, text ?? when(value));
+  return el(
+    "time",
+    { datetime: new Date(value).toISOString(), "data-hint": exact(value, zone ?? ZONE) },
+    text ?? when(value),
+  );
 }
 
 /** "1 job", "3 jobs". @param {number} count @param {string} word @param {string} [several] */
-export const count = (count, word, several = `${word}s`) => `${count.toLocaleString("en-GB")} ${count === 1 ? word : several}`;
+export const count = (count, word, several = `${word}s`) =>
+  `${count.toLocaleString("en-GB")} ${count === 1 ? word : several}`;
 /** "a, b and c", or "a, b and 7 more". @param {string[]} names @param {number} [most] */
 export function listed(names, most = Infinity) {
   const all = names.length > most ? [...names.slice(0, most), count(names.length - most, "more", "more")] : names;

@@ -7,7 +7,10 @@ import { parameters, remember, session } from "./session.js";
 import { WORDS, badge, icon, jobPath, looks, runPath, word } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
-/** @typedef {{id: string, lane: string, name: string, job: string, project: string, state: string, run: string | null, kind: string, applied: boolean}} Item */
+/**
+ * @typedef {{id: string, lane: string, name: string, job: string, project: string, state: string, run: string | null,
+ * kind: string, applied: boolean}} Item
+ */
 
 const LARGE = 150; // with more jobs the graph begins with the namespaces
 const LETTERS = 22;
@@ -32,7 +35,10 @@ export default function graph() {
   function reach(id, way, found = new Set()) {
     for (const edge of edges) {
       const [from, to] = way === "up" ? [edge.job, edge.on] : [edge.on, edge.job];
-      if (from === id && !found.has(to)) { found.add(to); reach(to, way, found); }
+      if (from === id && !found.has(to)) {
+        found.add(to);
+        reach(to, way, found);
+      }
     }
     return found;
   }
@@ -58,7 +64,8 @@ export default function graph() {
   /** @param {string | null} id */
   const pick = (id) => {
     const item = id ? items.get(id) : null;
-    if (item && item.project !== project) return session.go(`/ui/graph?project=${part(item.project)}&job=${part(item.job)}`);
+    if (item && item.project !== project)
+      return session.go(`/ui/graph?project=${part(item.project)}&job=${part(item.job)}`);
     unknown = "";
     change({ job: item?.job ?? null, only: item ? parameters().get("only") : null });
   };
@@ -66,8 +73,8 @@ export default function graph() {
   function find(text) {
     if (!text) return pick(null);
     const jobs = [...items.values()].filter((one) => one.project === project);
-    const item = items.get(`${project}/${text}`)
-      ?? jobs.find(({ job }) => job.toLowerCase().includes(text.toLowerCase()));
+    const item =
+      items.get(`${project}/${text}`) ?? jobs.find(({ job }) => job.toLowerCase().includes(text.toLowerCase()));
     if (item) return pick(item.id);
     unknown = text;
     session.redraw();
@@ -86,7 +93,10 @@ export default function graph() {
     const x = (spot) => PAD + spot.column * STEP;
     const lanes = plan.lanes.map((lane) => {
       const [top, bottom] = /** @type {[number, number]} */ (plan.heights.get(lane));
-      return [svg("rect", { class: "lane", x: 4, y: top - 2, width: width - 8, height: bottom - top, rx: 6 }), svg("text", { x: PAD, y: top + 17 }, lane)];
+      return [
+        svg("rect", { class: "lane", x: 4, y: top - 2, width: width - 8, height: bottom - top, rx: 6 }),
+        svg("text", { x: PAD, y: top + 17 }, lane),
+      ];
     });
     const lines = plan.paths.map((path) => {
       const [start, ...rest] = path.whole;
@@ -97,26 +107,66 @@ export default function graph() {
         const bend = Math.max(20, (to[0] - from[0]) / 2);
         line += `C${from[0] + bend} ${from[1]} ${to[0] - bend} ${to[1]} ${to[0]} ${to[1]}`;
         from = to;
-        if (!spot.item) { line += `H${x(spot) + WIDE}`; from = [x(spot) + WIDE, to[1]]; }
+        if (!spot.item) {
+          line += `H${x(spot) + WIDE}`;
+          from = [x(spot) + WIDE, to[1]];
+        }
       }
       const lit = near && !only ? (near.has(path.on) && near.has(path.job) ? " lit" : " dim") : "";
-      return [svg("path", { class: `edge${path.inferred ? " read" : ""}${lit}`, d: line }), svg("path", { class: `arrow${lit}`, d: `M${from[0] + 6} ${from[1]}l-7 -3.5v7z` })];
+      return [
+        svg("path", { class: `edge${path.inferred ? " read" : ""}${lit}`, d: line }),
+        svg("path", { class: `arrow${lit}`, d: `M${from[0] + 6} ${from[1]}l-7 -3.5v7z` }),
+      ];
     });
     const nodes = shown.map((item) => {
       const spot = /** @type {import("./layout.js").Spot} */ (plan.spots.get(item.id));
       const label = item.name.length > LETTERS ? `${item.name.slice(0, LETTERS - 1)}…` : item.name;
       const told = item.applied ? word(item.state) : "Not applied";
-      return svg("g", { key: item.id, class: `node is-${looks(item.state)}${near && !only && !near.has(item.id) ? " dim" : ""}`, transform: `translate(${x(spot)} ${spot.y})`, role: "button", "data-id": item.id, "aria-current": item === job ? "true" : null, "aria-label": `${item.name}: ${told}`, "data-hint": `${item.job}\n${told}` },
-        svg("rect", { class: "box", x: 0.5, y: 0.5, width: WIDE - 1, height: TALL - 1, rx: 5 }), icon(item.state || "none", { x: 7, y: 7, width: 14, height: 14 }), svg("text", { x: 28, y: 18.5 }, label));
+      return svg(
+        "g",
+        {
+          key: item.id,
+          class: `node is-${looks(item.state)}${near && !only && !near.has(item.id) ? " dim" : ""}`,
+          transform: `translate(${x(spot)} ${spot.y})`,
+          role: "button",
+          "data-id": item.id,
+          "aria-current": item === job ? "true" : null,
+          "aria-label": `${item.name}: ${told}`,
+          "data-hint": `${item.job}\n${told}`,
+        },
+        svg("rect", { class: "box", x: 0.5, y: 0.5, width: WIDE - 1, height: TALL - 1, rx: 5 }),
+        icon(item.state || "none", { x: 7, y: 7, width: 14, height: 14 }),
+        svg("text", { x: 28, y: 18.5 }, label),
+      );
     });
-    draw(stage, svg("svg", { viewBox: `0 0 ${width} ${plan.height}`, role: "group", "aria-label": "Dependency graph. The arrow keys follow dependencies." }, lanes, lines, nodes));
+    draw(
+      stage,
+      svg(
+        "svg",
+        {
+          viewBox: `0 0 ${width} ${plan.height}`,
+          role: "group",
+          "aria-label": "Dependency graph. The arrow keys follow dependencies.",
+        },
+        lanes,
+        lines,
+        nodes,
+      ),
+    );
     if (fresh || !zoom) fit();
     else size(zoom);
     roving(stage, ".node", (from, way, all) => {
       const id = /** @type {any} */ (from).dataset.id;
       const here = /** @type {import("./layout.js").Spot} */ (plan.spots.get(id));
-      const column = [...plan.spots.values()].filter((spot) => spot.column === here.column).sort((one, other) => one.y - other.y);
-      const to = way === "left" ? here.from[0] : way === "right" ? here.to[0] : column[column.indexOf(here) + (way === "up" ? -1 : 1)];
+      const column = [...plan.spots.values()]
+        .filter((spot) => spot.column === here.column)
+        .sort((one, other) => one.y - other.y);
+      const to =
+        way === "left"
+          ? here.from[0]
+          : way === "right"
+            ? here.to[0]
+            : column[column.indexOf(here) + (way === "up" ? -1 : 1)];
       let next = to;
       while (next && !next.item) next = way === "left" ? next.from[0] : next.to[0];
       return all.find((one) => /** @type {any} */ (one).dataset.id === next?.item?.id);
@@ -135,20 +185,26 @@ export default function graph() {
     const [, , width, height] = (stage.firstElementChild?.getAttribute("viewBox") ?? "0 0 1 1").split(" ").map(Number);
     size(Math.min(1.2, Math.max(0.85, Math.min(stage.clientWidth / width, (innerHeight - 204) / height))));
   }
-  stage.addEventListener("click", (event) => { const node = /** @type {any} */ (event.target).closest(".node"); if (node) pick(node.dataset.id); });
+  stage.addEventListener("click", (event) => {
+    const node = /** @type {any} */ (event.target).closest(".node");
+    if (node) pick(node.dataset.id);
+  });
   stage.addEventListener("keydown", (event) => {
     const node = /** @type {any} */ (event.target).closest(".node");
     if (!node || (event.key !== "Enter" && event.key !== " ")) return;
     event.preventDefault();
     pick(node.dataset.id);
   });
-  const watcher = new ResizeObserver(() => { if (!drawn) drawStage(); });
+  const watcher = new ResizeObserver(() => {
+    if (!drawn) drawStage();
+  });
   watcher.observe(stage);
 
   return {
     title: () => "Graph",
     async read() {
-      if (!session.projects.length) { // the first one may have been applied since the page was opened
+      if (!session.projects.length) {
+        // the first one may have been applied since the page was opened
         session.projects = (await get("/projects")).projects.map((/** @type {any} */ one) => one.name);
       }
       project = session.chosen || parameters().get("project") || session.projects[0] || "";
@@ -159,28 +215,121 @@ export default function graph() {
       items = new Map(found.nodes.map((/** @type {Schemas["NodeView"]} */ node) => [node.id, itemOf(node, project)]));
     },
     view() {
-      if (!items.size) return el("div", { class: "sheet" }, el("h1", {}, "Graph"), el("p", { class: "soft" }, "There are no jobs yet."));
+      if (!items.size)
+        return el(
+          "div",
+          { class: "sheet" },
+          el("h1", {}, "Graph"),
+          el("p", { class: "soft" }, "There are no jobs yet."),
+        );
       const { job, only, shown } = selection();
       const given = parameters();
       const lanes = [...new Set([...items.values()].map((item) => item.lane))].sort();
       const lane = given.get("namespace");
       const overview = items.size > LARGE && lanes.length > 1 && !job && !lane;
       /** @param {string | null} dash */
-      const mark = (dash) => svg("svg", { viewBox: "0 0 28 12", class: "long", "aria-hidden": "true" }, svg("path", { d: "M0 6.5H28", class: "base", "stroke-dasharray": dash }));
-      return el("div", { class: "sheet" },
-        el("div", { class: "head" }, el("h1", {}, "Graph"), el("span", { class: "quiet", role: "status" }, `${only ? `${job?.job} and ${count(shown.length - 1, "related job")}` : count(shown.length, "job")}${lane && !job ? ` of ${lane}` : ""} in project ${project}${truncated ? ", the first 5,000" : ""}`)),
-        el("form", { class: "filters", "aria-label": "Graph", on: { submit: (event) => event.preventDefault() } },
-          el("input", { type: "search", list: "names", value: job?.job ?? "", "aria-label": "Job", placeholder: "Find a job", autocomplete: "off", spellcheck: "false", on: { change: (event) => find(event.target.value.trim()) } }),
+      const mark = (dash) =>
+        svg(
+          "svg",
+          { viewBox: "0 0 28 12", class: "long", "aria-hidden": "true" },
+          svg("path", { d: "M0 6.5H28", class: "base", "stroke-dasharray": dash }),
+        );
+      return el(
+        "div",
+        { class: "sheet" },
+        el(
+          "div",
+          { class: "head" },
+          el("h1", {}, "Graph"),
+          el(
+            "span",
+            { class: "quiet", role: "status" },
+            `${only ? `${job?.job} and ${count(shown.length - 1, "related job")}` : count(shown.length, "job")}${lane && !job ? ` of ${lane}` : ""} in project ${project}${truncated ? ", the first 5,000" : ""}`,
+          ),
+        ),
+        el(
+          "form",
+          { class: "filters", "aria-label": "Graph", on: { submit: (event) => event.preventDefault() } },
+          el("input", {
+            type: "search",
+            list: "names",
+            value: job?.job ?? "",
+            "aria-label": "Job",
+            placeholder: "Find a job",
+            autocomplete: "off",
+            spellcheck: "false",
+            on: { change: (event) => find(event.target.value.trim()) },
+          }),
           unknown && el("span", { class: "quiet", role: "status" }, `No job of this graph matches “${unknown}”.`),
-          el("datalist", { id: "names" }, [...items.values()].filter((item) => item.project === project && item.kind === "job").map((item) => el("option", { value: item.job }))),
-          lanes.length > 1 && !job && el("select", { "aria-label": "Namespace", on: { change: (event) => change({ namespace: event.target.value }) } }, el("option", { value: "" }, "All namespaces"), lanes.map((name) => el("option", { value: name, selected: name === lane }, name))),
-          el("select", { "aria-label": "Time of the states", on: { change: (event) => { remember({ at: event.target.value }); session.refresh(); } } }, moments(given.get("at")).map(([value, text]) => el("option", { value, selected: value === (given.get("at") ?? "") }, text))),
-          !overview && [el("div", { class: "row", role: "group", "aria-label": "Size" }, el("button", { type: "button", "aria-label": "Smaller", on: { click: () => size(zoom / 1.2) } }, "−"), el("button", { type: "button", on: { click: fit } }, "Fit"), el("button", { type: "button", "aria-label": "Larger", on: { click: () => size(zoom * 1.2) } }, "+")),
-            el("div", { class: "legend" }, el("span", {}, mark(null), "declared"), el("span", {}, mark("4 3"), "inferred"))]),
-        overview ? namespaces([...items.values()], edges, lanes, (name) => change({ namespace: name }))
-          : el("div", { class: `split${job ? "" : " whole"}` }, stage, side(job, [...items.values()], edges, { up: job ? reach(job.id, "up").size : 0, down: job ? reach(job.id, "down").size : 0 }, pick, () => change({ only: only ? null : "1" }), only, items.size > LARGE || isSmall())));
+          el(
+            "datalist",
+            { id: "names" },
+            [...items.values()]
+              .filter((item) => item.project === project && item.kind === "job")
+              .map((item) => el("option", { value: item.job })),
+          ),
+          lanes.length > 1 &&
+            !job &&
+            el(
+              "select",
+              { "aria-label": "Namespace", on: { change: (event) => change({ namespace: event.target.value }) } },
+              el("option", { value: "" }, "All namespaces"),
+              lanes.map((name) => el("option", { value: name, selected: name === lane }, name)),
+            ),
+          el(
+            "select",
+            {
+              "aria-label": "Time of the states",
+              on: {
+                change: (event) => {
+                  remember({ at: event.target.value });
+                  session.refresh();
+                },
+              },
+            },
+            moments(given.get("at")).map(([value, text]) =>
+              el("option", { value, selected: value === (given.get("at") ?? "") }, text),
+            ),
+          ),
+          !overview && [
+            el(
+              "div",
+              { class: "row", role: "group", "aria-label": "Size" },
+              el("button", { type: "button", "aria-label": "Smaller", on: { click: () => size(zoom / 1.2) } }, "−"),
+              el("button", { type: "button", on: { click: fit } }, "Fit"),
+              el("button", { type: "button", "aria-label": "Larger", on: { click: () => size(zoom * 1.2) } }, "+"),
+            ),
+            el(
+              "div",
+              { class: "legend" },
+              el("span", {}, mark(null), "declared"),
+              el("span", {}, mark("4 3"), "inferred"),
+            ),
+          ],
+        ),
+        overview
+          ? namespaces([...items.values()], edges, lanes, (name) => change({ namespace: name }))
+          : el(
+              "div",
+              { class: `split${job ? "" : " whole"}` },
+              stage,
+              side(
+                job,
+                [...items.values()],
+                edges,
+                { up: job ? reach(job.id, "up").size : 0, down: job ? reach(job.id, "down").size : 0 },
+                pick,
+                () => change({ only: only ? null : "1" }),
+                only,
+                items.size > LARGE || isSmall(),
+              ),
+            ),
+      );
     },
-    drawn() { if (stage.isConnected) drawStage(); else drawn = ""; },
+    drawn() {
+      if (stage.isConnected) drawStage();
+      else drawn = "";
+    },
     close: () => watcher.disconnect(),
   };
 }
@@ -192,20 +341,46 @@ function itemOf(node, project) {
   const name = rest.join("/");
   const lane = node.namespace || name.split(".")[0];
   return {
-    id: node.id, kind: node.kind, applied: node.applied, project: owner, job: name, state: node.state || "none", run: node.run ?? null,
+    id: node.id,
+    kind: node.kind,
+    applied: node.applied,
+    project: owner,
+    job: name,
+    state: node.state || "none",
+    run: node.run ?? null,
     lane: owner === project ? lane : `${owner}: ${lane}`,
-    name: node.kind !== "job" ? node.id.split(" of ")[0] : name.startsWith(`${lane}.`) ? name.slice(lane.length + 1) : name,
+    name:
+      node.kind !== "job" ? node.id.split(" of ")[0] : name.startsWith(`${lane}.`) ? name.slice(lane.length + 1) : name,
   };
 }
 /** @param {string | null} given @returns {[string, string][]} */
 function moments(given) {
-  const mornings = [0, 1, 2, 3].map((back) => { const morning = new Date(now() - back * DAY); morning.setHours(7, 0, 0, 0); return morning; }).filter((morning) => morning.getTime() < now());
+  const mornings = [0, 1, 2, 3]
+    .map((back) => {
+      const morning = new Date(now() - back * DAY);
+      morning.setHours(7, 0, 0, 0);
+      return morning;
+    })
+    .filter((morning) => morning.getTime() < now());
   /** @type {[string, string][]} */
-  const found = [["", "State now"], ...mornings.map((morning) => /** @type {[string, string]} */ ([morning.toISOString(), `State at ${when(morning.getTime())}`]))];
-  return given && !found.some(([value]) => value === given) ? [...found, [given, `State at ${when(Date.parse(given))}`]] : found;
+  const found = [
+    ["", "State now"],
+    ...mornings.map(
+      (morning) => /** @type {[string, string]} */ ([morning.toISOString(), `State at ${when(morning.getTime())}`]),
+    ),
+  ];
+  return given && !found.some(([value]) => value === given)
+    ? [...found, [given, `State at ${when(Date.parse(given))}`]]
+    : found;
 }
 
-/** A large project begins with its namespaces. @param {Item[]} items @param {Schemas["EdgeView"][]} edges @param {string[]} lanes @param {(lane: string) => void} open */
+/**
+ * A large project begins with its namespaces.
+ * @param {Item[]} items
+ * @param {Schemas["EdgeView"][]} edges
+ * @param {string[]} lanes
+ * @param {(lane: string) => void} open
+ */
 function namespaces(items, edges, lanes, open) {
   const laneOf = new Map(items.map((item) => [item.id, item.lane]));
   /** @type {Map<string, Set<string>>} */
@@ -214,27 +389,138 @@ function namespaces(items, edges, lanes, open) {
     const [to, from] = [laneOf.get(edge.job), laneOf.get(edge.on)];
     if (to && from && to !== from) reads.get(to)?.add(from);
   }
-  return el("table", { class: "plain-table" }, el("thead", {}, el("tr", {}, ["Namespace", "Jobs", "States", "Depends on"].map((title) => el("th", { scope: "col" }, title)))),
-    el("tbody", {}, lanes.map((lane) => {
-      const own = items.filter((item) => item.lane === lane);
-      const states = Object.keys(WORDS).map((state) => /** @type {[string, number]} */ ([state, own.filter((item) => item.state === state).length])).filter(([, number]) => number);
-      return el("tr", { key: lane }, el("td", {}, el("button", { type: "button", class: "link", on: { click: () => open(lane) } }, el("b", {}, lane))), el("td", {}, own.length.toLocaleString("en-GB")), el("td", {}, el("span", { class: "row" }, states.map(([state, number]) => badge(state, `${number.toLocaleString("en-GB")} ${word(state).toLowerCase()}`)))), el("td", { class: "soft" }, [...(reads.get(lane) ?? [])].sort().join(", ")));
-    })));
+  return el(
+    "table",
+    { class: "plain-table" },
+    el(
+      "thead",
+      {},
+      el(
+        "tr",
+        {},
+        ["Namespace", "Jobs", "States", "Depends on"].map((title) => el("th", { scope: "col" }, title)),
+      ),
+    ),
+    el(
+      "tbody",
+      {},
+      lanes.map((lane) => {
+        const own = items.filter((item) => item.lane === lane);
+        const states = Object.keys(WORDS)
+          .map((state) => /** @type {[string, number]} */ ([state, own.filter((item) => item.state === state).length]))
+          .filter(([, number]) => number);
+        return el(
+          "tr",
+          { key: lane },
+          el(
+            "td",
+            {},
+            el("button", { type: "button", class: "link", on: { click: () => open(lane) } }, el("b", {}, lane)),
+          ),
+          el("td", {}, own.length.toLocaleString("en-GB")),
+          el(
+            "td",
+            {},
+            el(
+              "span",
+              { class: "row" },
+              states.map(([state, number]) =>
+                badge(state, `${number.toLocaleString("en-GB")} ${word(state).toLowerCase()}`),
+              ),
+            ),
+          ),
+          el("td", { class: "soft" }, [...(reads.get(lane) ?? [])].sort().join(", ")),
+        );
+      }),
+    ),
+  );
 }
 
-/** The selected job and its neighbours as text. @param {Item | null} job @param {Item[]} items @param {Schemas["EdgeView"][]} edges @param {{up: number, down: number}} reached @param {(id: string | null) => void} pick @param {() => void} toggle @param {boolean} only @param {boolean} always */
+/**
+ * The selected job and its neighbours as text.
+ * @param {Item | null} job
+ * @param {Item[]} items
+ * @param {Schemas["EdgeView"][]} edges
+ * @param {{up: number, down: number}} reached
+ * @param {(id: string | null) => void} pick
+ * @param {() => void} toggle
+ * @param {boolean} only
+ * @param {boolean} always
+ */
 function side(job, items, edges, reached, pick, toggle, only, always) {
   const known = new Map(items.map((item) => [item.id, item]));
   /** @param {string} title @param {{id: string, note: string}[]} list */
-  const section = (title, list) => el("section", {}, el("h3", {}, title), el("ul", { class: "list" }, list.length ? list.slice(0, 100).map(({ id, note }) => {
-    const item = /** @type {Item} */ (known.get(id));
-    return el("li", { key: id }, el("span", { class: "row clip" }, icon(item.state), el("button", { type: "button", class: "link", on: { click: () => pick(id) } }, item.name)), note && el("span", { class: "quiet small nowrap" }, note));
-  }) : el("li", { class: "quiet" }, "None")));
-  if (!job) return el("aside", { class: "side" }, section("Needs attention", items.filter((item) => PROBLEMS.includes(item.state)).map((item) => ({ id: item.id, note: "" }))));
+  const section = (title, list) =>
+    el(
+      "section",
+      {},
+      el("h3", {}, title),
+      el(
+        "ul",
+        { class: "list" },
+        list.length
+          ? list.slice(0, 100).map(({ id, note }) => {
+              const item = /** @type {Item} */ (known.get(id));
+              return el(
+                "li",
+                { key: id },
+                el(
+                  "span",
+                  { class: "row clip" },
+                  icon(item.state),
+                  el("button", { type: "button", class: "link", on: { click: () => pick(id) } }, item.name),
+                ),
+                note && el("span", { class: "quiet small nowrap" }, note),
+              );
+            })
+          : el("li", { class: "quiet" }, "None"),
+      ),
+    );
+  if (!job)
+    return el(
+      "aside",
+      { class: "side" },
+      section(
+        "Needs attention",
+        items.filter((item) => PROBLEMS.includes(item.state)).map((item) => ({ id: item.id, note: "" })),
+      ),
+    );
   const near = edges.filter((edge) => known.has(edge.on) && known.has(edge.job));
-  return el("aside", { class: "side" },
-    el("div", {}, el("h2", {}, job.kind === "job" && job.applied ? el("a", { class: "name", href: jobPath({ project: job.project, name: job.job }) }, job.job) : job.name), badge(job.state), el("p", { class: "quiet small" }, `${count(reached.up, "job")} upstream, ${reached.down} downstream in all`)),
-    el("div", { class: "row" }, job.run && el("a", { class: "button", href: runPath(job.run) }, "Open run"), !always && el("button", { type: "button", "aria-pressed": String(only), on: { click: toggle } }, "Related jobs only"), el("button", { type: "button", on: { click: () => pick(null) } }, "Clear selection")),
-    section("Upstream", near.filter((edge) => edge.job === job.id).map((edge) => ({ id: edge.on, note: edge.inferred ? "inferred" : "" }))),
-    section("Downstream", near.filter((edge) => edge.on === job.id).map((edge) => ({ id: edge.job, note: edge.inferred ? "inferred" : "" }))));
+  return el(
+    "aside",
+    { class: "side" },
+    el(
+      "div",
+      {},
+      el(
+        "h2",
+        {},
+        job.kind === "job" && job.applied
+          ? el("a", { class: "name", href: jobPath({ project: job.project, name: job.job }) }, job.job)
+          : job.name,
+      ),
+      badge(job.state),
+      el("p", { class: "quiet small" }, `${count(reached.up, "job")} upstream, ${reached.down} downstream in all`),
+    ),
+    el(
+      "div",
+      { class: "row" },
+      job.run && el("a", { class: "button", href: runPath(job.run) }, "Open run"),
+      !always &&
+        el("button", { type: "button", "aria-pressed": String(only), on: { click: toggle } }, "Related jobs only"),
+      el("button", { type: "button", on: { click: () => pick(null) } }, "Clear selection"),
+    ),
+    section(
+      "Upstream",
+      near
+        .filter((edge) => edge.job === job.id)
+        .map((edge) => ({ id: edge.on, note: edge.inferred ? "inferred" : "" })),
+    ),
+    section(
+      "Downstream",
+      near
+        .filter((edge) => edge.on === job.id)
+        .map((edge) => ({ id: edge.job, note: edge.inferred ? "inferred" : "" })),
+    ),
+  );
 }

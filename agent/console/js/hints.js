@@ -16,7 +16,9 @@ export function showHint(element) {
   const above = box.top - size.height - 6;
   hint.style.transform = `translate(${Math.round(left)}px, ${Math.round(above > 4 ? above : box.bottom + 6)}px)`;
 }
-export const hideHint = () => { hint.hidden = true; };
+export const hideHint = () => {
+  hint.hidden = true;
+};
 
 addEventListener("pointerover", (event) => showHint(event.target));
 addEventListener("focusin", (event) => {
@@ -24,4 +26,6 @@ addEventListener("focusin", (event) => {
   if (target.matches?.(":focus-visible")) showHint(target);
 });
 addEventListener("scroll", hideHint, true);
-addEventListener("keydown", (event) => { if (event.key === "Escape") hideHint(); });
+addEventListener("keydown", (event) => {
+  if (event.key === "Escape") hideHint();
+});

@@ -26,8 +26,8 @@ export function urgentItems(instances) {
 }
 
 /** Return the instances with each item after its task. @param {Instance[]} instances @param {Instance[]} items */
-export const withItems = (instances, items) => instances.filter((one) => !one.item_of)
-  .flatMap((one) => [one, ...items.filter((item) => item.item_of === one.name)]);
+export const withItems = (instances, items) =>
+  instances.filter((one) => !one.item_of).flatMap((one) => [one, ...items.filter((item) => item.item_of === one.name)]);
 
 /** Whether the name or the value of an item has a text. @param {Instance} item @param {string} wanted */
 export const has = (item, wanted) => `${item.name} ${asText(item.item)}`.toLowerCase().includes(wanted.toLowerCase());

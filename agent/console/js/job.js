@@ -2,7 +2,23 @@
 import { Problem, get, part, post, postOnce } from "./api.js";
 import { ask } from "./dialogs.js";
 import { draw, el, own, roving, svg } from "./dom.js";
-import { DAY, HOUR, MINUTE, ZONE, clock, clockIn, count, date, day, listed, now, rough, span, time, when } from "./format.js";
+import {
+  DAY,
+  HOUR,
+  MINUTE,
+  ZONE,
+  clock,
+  clockIn,
+  count,
+  date,
+  day,
+  listed,
+  now,
+  rough,
+  span,
+  time,
+  when,
+} from "./format.js";
 import { describeSchedule } from "./schedule.js";
 import { parameters, session } from "./session.js";
 import { badge, hintOf, icon, jobName, jobPath, looks, named, runPath, word } from "./states.js";
@@ -36,64 +52,187 @@ export default function job(project, name) {
     title: () => name,
     async read() {
       const around = parameters().get("around");
-      const limit = Math.min(48, Math.max(12, Math.floor((Math.min(innerWidth, 1840) - (innerWidth > 1100 ? 520 : 160)) / COLUMN)));
-      const [found, ...rest] = await Promise.all([get("/jobs", { project, job: name, limit: 1 }), get(path), get(`${path}/grid`, { limit, around, items: "false" }), get(`${path}/ticks`, { next: 6, limit: 20 }), get(`/projects/${part(project)}/graph`, { job: name })]);
+      const limit = Math.min(
+        48,
+        Math.max(12, Math.floor((Math.min(innerWidth, 1840) - (innerWidth > 1100 ? 520 : 160)) / COLUMN)),
+      );
+      const [found, ...rest] = await Promise.all([
+        get("/jobs", { project, job: name, limit: 1 }),
+        get(path),
+        get(`${path}/grid`, { limit, around, items: "false" }),
+        get(`${path}/ticks`, { next: 6, limit: 20 }),
+        get(`/projects/${part(project)}/graph`, { job: name }),
+      ]);
       [detail, grid, ticks, graph] = rest;
       row = found.jobs[0];
       session.agent = found.meta.agent;
       if (!row) throw new Problem(404, { detail: `There is no job ${name} in the project ${project}.` });
     },
     view() {
-      const edges = { up: graph.edges.filter((edge) => edge.job === `${project}/${name}`), down: graph.edges.filter((edge) => edge.on === `${project}/${name}`) };
-      return el("div", { class: "sheet" },
-        el("div", { class: "crown" },
-          el("div", {}, el("ol", { class: "crumbs", "aria-label": "Breadcrumb" }, el("li", {}, el("a", { href: "/ui/jobs" }, "Jobs")), el("li", {}, el("a", { href: `/ui/jobs?namespace=${part(row.namespace)}` }, row.namespace))),
-            el("div", { class: "title" }, el("h1", {}, jobName(row)), badge(row.state)), row.description && el("p", { class: "soft" }, row.description), facts(row)),
-          session.mayAct && el("div", { class: "row" }, el("button", { class: "first", type: "button", on: { click: () => runNow(detail, row) } }, "Run now"),
-            row.schedule && el("button", { type: "button", on: { click: () => replay(row) } }, "Replay a range"),
-            row.schedule && el("button", { type: "button", on: { click: () => toggle(row, edges.down.length) } }, row.schedule.state === "disabled" ? "Enable" : "Disable"))),
+      const edges = {
+        up: graph.edges.filter((edge) => edge.job === `${project}/${name}`),
+        down: graph.edges.filter((edge) => edge.on === `${project}/${name}`),
+      };
+      return el(
+        "div",
+        { class: "sheet" },
+        el(
+          "div",
+          { class: "crown" },
+          el(
+            "div",
+            {},
+            el(
+              "ol",
+              { class: "crumbs", "aria-label": "Breadcrumb" },
+              el("li", {}, el("a", { href: "/ui/jobs" }, "Jobs")),
+              el("li", {}, el("a", { href: `/ui/jobs?namespace=${part(row.namespace)}` }, row.namespace)),
+            ),
+            el("div", { class: "title" }, el("h1", {}, jobName(row)), badge(row.state)),
+            row.description && el("p", { class: "soft" }, row.description),
+            facts(row),
+          ),
+          session.mayAct &&
+            el(
+              "div",
+              { class: "row" },
+              el("button", { class: "first", type: "button", on: { click: () => runNow(detail, row) } }, "Run now"),
+              row.schedule && el("button", { type: "button", on: { click: () => replay(row) } }, "Replay a range"),
+              row.schedule &&
+                el(
+                  "button",
+                  { type: "button", on: { click: () => toggle(row, edges.down.length) } },
+                  row.schedule.state === "disabled" ? "Enable" : "Disable",
+                ),
+            ),
+        ),
         trouble(row, grid),
-        el("div", { class: "split" },
-          el("div", { class: "stack" },
-            el("section", { "aria-labelledby": "runs-title" }, el("div", { class: "head" }, el("h2", { id: "runs-title" }, "Runs"), el("span", { class: "quiet" }, grid.runs.length ? "Duration of each run and state of its instances" : ""), parameters().has("around") && el("a", { class: "small", href: jobPath(row) }, "Show the newest")), grid.runs.length ? place : el("p", { class: "quiet" }, "No runs yet")),
+        el(
+          "div",
+          { class: "split" },
+          el(
+            "div",
+            { class: "stack" },
+            el(
+              "section",
+              { "aria-labelledby": "runs-title" },
+              el(
+                "div",
+                { class: "head" },
+                el("h2", { id: "runs-title" }, "Runs"),
+                el(
+                  "span",
+                  { class: "quiet" },
+                  grid.runs.length ? "Duration of each run and state of its instances" : "",
+                ),
+                parameters().has("around") && el("a", { class: "small", href: jobPath(row) }, "Show the newest"),
+              ),
+              grid.runs.length ? place : el("p", { class: "quiet" }, "No runs yet"),
+            ),
             failures(grid),
-            el("details", { key: "spec" }, el("summary", {}, "Spec ", el("span", { class: "quiet" }, "applied ", time(detail.job.updated_at))), el("pre", { tabindex: 0 }, detail.yaml))),
-          el("div", { class: "stack" }, upcoming(row, ticks), around(graph, edges, project, name))));
+            el(
+              "details",
+              { key: "spec" },
+              el("summary", {}, "Spec ", el("span", { class: "quiet" }, "applied ", time(detail.job.updated_at))),
+              el("pre", { tabindex: 0 }, detail.yaml),
+            ),
+          ),
+          el("div", { class: "stack" }, upcoming(row, ticks), around(graph, edges, project, name)),
+        ),
+      );
     },
     drawn() {
       drawGrid(place, grid);
       if (!started) place.scrollLeft = 1e6;
       started = true;
-      if (location.hash === "#run" && session.mayAct) { history.replaceState(history.state, "", location.pathname + location.search); runNow(detail, row); }
+      if (location.hash === "#run" && session.mayAct) {
+        history.replaceState(history.state, "", location.pathname + location.search);
+        runNow(detail, row);
+      }
     },
-    concerns: (change) => !change.all_runs || change.what.includes("jobs") || change.runs.some((one) => one.job === name),
+    concerns: (change) =>
+      !change.all_runs || change.what.includes("jobs") || change.runs.some((one) => one.job === name),
   };
 }
 
 /** @param {Job} row */
 function facts(row) {
   const { schedule } = row;
-  return el("div", { class: "facts" },
-    el("span", { "data-hint": schedule ? `${schedule.interval}\n${schedule.location ?? "UTC"}` : null }, schedule ? describeSchedule(schedule) : "No schedule", schedule?.location && schedule.location !== ZONE ? `, ${schedule.location.replaceAll("_", " ")}` : ""),
-    schedule?.next_tick && el("span", {}, "Next ", el("b", {}, time(schedule.next_tick, undefined, schedule.location)), `, in ${rough(Date.parse(schedule.next_tick) - now())}`),
+  return el(
+    "div",
+    { class: "facts" },
+    el(
+      "span",
+      { "data-hint": schedule ? `${schedule.interval}\n${schedule.location ?? "UTC"}` : null },
+      schedule ? describeSchedule(schedule) : "No schedule",
+      schedule?.location && schedule.location !== ZONE ? `, ${schedule.location.replaceAll("_", " ")}` : "",
+    ),
+    schedule?.next_tick &&
+      el(
+        "span",
+        {},
+        "Next ",
+        el("b", {}, time(schedule.next_tick, undefined, schedule.location)),
+        `, in ${rough(Date.parse(schedule.next_tick) - now())}`,
+      ),
     row.median_seconds !== null && el("span", {}, "Usual duration ", el("b", {}, span(row.median_seconds))),
     row.owner && el("span", {}, row.owner),
-    Object.entries(row.labels).map(([name, value]) => el("a", { class: "label", href: `/ui/jobs?label=${part(`${name}=${value}`)}` }, `${name}=${value}`)));
+    Object.entries(row.labels).map(([name, value]) =>
+      el("a", { class: "label", href: `/ui/jobs?label=${part(`${name}=${value}`)}` }, `${name}=${value}`),
+    ),
+  );
 }
 
 /** What is wrong now, and what can be done about it. @param {Job} row @param {Schemas["GridAnswer"]} grid */
 function trouble(row, grid) {
   const failed = row.runs.filter((run) => FAILED.has(run.state)).slice(-row.failures);
   const latest = failed.at(-1);
-  const off = row.schedule?.state === "disabled" && el("p", { class: latest && row.failures ? "soft" : null }, el("b", {}, "The schedule is disabled"), row.schedule.disabled_by && ` by ${row.schedule.disabled_by}`, row.schedule.disabled_at && [" since ", time(row.schedule.disabled_at)], row.schedule.message && `: ${row.schedule.message}`, ". Manual runs and replays still work.");
+  const off =
+    row.schedule?.state === "disabled" &&
+    el(
+      "p",
+      { class: latest && row.failures ? "soft" : null },
+      el("b", {}, "The schedule is disabled"),
+      row.schedule.disabled_by && ` by ${row.schedule.disabled_by}`,
+      row.schedule.disabled_at && [" since ", time(row.schedule.disabled_at)],
+      row.schedule.message && `: ${row.schedule.message}`,
+      ". Manual runs and replays still work.",
+    );
   if (row.failures && latest) {
     const why = grid.runs.find((run) => run.id === latest.id)?.why;
     const several = failed.length > 1;
-    return el("div", { class: "why" }, el("p", {}, el("b", {}, several ? `${row.failures} failures in a row since ` : "Failed ", time(failed[0].scheduled_at))), why && el("p", { class: "soft reason" }, why), off,
-      el("div", { class: "row" }, el("a", { class: "button", href: runPath(latest.id) }, several ? "Open latest run" : "Open run"), session.mayAct && el("button", { type: "button", on: { click: () => retry(row, failed) } }, several ? `Retry all ${failed.length}` : "Retry")));
+    return el(
+      "div",
+      { class: "why" },
+      el(
+        "p",
+        {},
+        el("b", {}, several ? `${row.failures} failures in a row since ` : "Failed ", time(failed[0].scheduled_at)),
+      ),
+      why && el("p", { class: "soft reason" }, why),
+      off,
+      el(
+        "div",
+        { class: "row" },
+        el("a", { class: "button", href: runPath(latest.id) }, several ? "Open latest run" : "Open run"),
+        session.mayAct &&
+          el(
+            "button",
+            { type: "button", on: { click: () => retry(row, failed) } },
+            several ? `Retry all ${failed.length}` : "Retry",
+          ),
+      ),
+    );
   }
   const open = row.runs.findLast((run) => run.state === "late" || run.state === "waiting");
-  if (open) return el("div", { class: "why" }, el("p", {}, el("b", {}, `The run of ${when(Date.parse(open.scheduled_at))} has not started`)), off, el("div", { class: "row" }, el("a", { class: "button", href: runPath(open.id) }, "Show why")));
+  if (open)
+    return el(
+      "div",
+      { class: "why" },
+      el("p", {}, el("b", {}, `The run of ${when(Date.parse(open.scheduled_at))} has not started`)),
+      off,
+      el("div", { class: "row" }, el("a", { class: "button", href: runPath(open.id) }, "Show why")),
+    );
   return off ? el("div", { class: "why" }, off) : null;
 }
 
@@ -102,25 +241,115 @@ function trouble(row, grid) {
 function drawGrid(place, { runs, instances }) {
   if (!runs.length) return;
   const longest = Math.max(...runs.map((run) => run.seconds ?? 0), 0.5);
-  const step = [0.2, 0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1200, 1800, 3600].find((one) => longest / one <= 2.4) ?? 7200 * Math.ceil(longest / 14400);
+  const step =
+    [0.2, 0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1200, 1800, 3600].find((one) => longest / one <= 2.4) ??
+    7200 * Math.ceil(longest / 14400);
   /** @param {number} length */
   const heightOf = (length) => (length / longest) * 58;
   const marks = Array.from({ length: Math.floor(longest / step) }, (_, index) => (index + 1) * step);
-  const head = el("tr", {}, el("td", { class: "axis" }, svg("svg", { viewBox: "0 0 116 72", "aria-hidden": "true" }, marks.map((mark) => [svg("path", { class: "rule", d: `M64 ${65.5 - heightOf(mark)}H116` }), svg("text", { x: 56, y: 69.5 - heightOf(mark), "text-anchor": "end" }, span(mark).replace(" min 00 s", " min").replace(".0 s", " s"))]), svg("path", { class: "base", d: "M64 65.5H116" }))),
-    runs.map((run) => el("th", { scope: "col", key: run.id }, el("a", { href: runPath(run.id), "data-cell": true, "data-hint": hintOf(run), "aria-label": `Run of ${when(Date.parse(run.scheduled_at))}: ${word(run.state)}` }, svg("svg", { viewBox: "0 0 24 72", "aria-hidden": "true" }, marks.map((mark) => svg("path", { class: "rule", d: `M0 ${65.5 - heightOf(mark)}H24` })), svg("path", { class: "base", d: "M0 65.5H24" }), bar(run, heightOf(run.seconds ?? 0)))))));
-  const body = instances.map((one, line) => el("tr", { key: one.name }, el("th", { scope: "row", title: one.name.length > 16 ? one.name : null }, el("span", { class: "clip" }, one.name), " ", el("span", { class: "quiet" }, one.hook_type ? KINDS[one.hook_type] ?? one.hook_type : "task")),
-    runs.map((run) => {
-      const state = run.cells[line];
-      if (!state) return el("td", { key: run.id }, el("a", { href: runPath(run.id), "data-cell": true, "aria-label": `${one.name}, ${when(Date.parse(run.scheduled_at))}: not part of this run` }));
-      const tries = run.attempts[line] > 1 ? `, ${run.attempts[line]} attempts` : "";
-      const told = one.hook_type === "fail" && state === "skipped" ? "none" : state;
-      return el("td", { key: run.id }, el("a", { href: `${runPath(run.id)}?instance=${part(one.name)}`, "data-cell": true, "data-hint": `${one.name}, ${when(Date.parse(run.scheduled_at))}\n${told === "none" ? "Not triggered" : word(state)}${tries}`, "aria-label": `${one.name}, ${when(Date.parse(run.scheduled_at))}: ${word(state)}${tries}` }, icon(told)));
-    })));
+  const head = el(
+    "tr",
+    {},
+    el(
+      "td",
+      { class: "axis" },
+      svg(
+        "svg",
+        { viewBox: "0 0 116 72", "aria-hidden": "true" },
+        marks.map((mark) => [
+          svg("path", { class: "rule", d: `M64 ${65.5 - heightOf(mark)}H116` }),
+          svg(
+            "text",
+            { x: 56, y: 69.5 - heightOf(mark), "text-anchor": "end" },
+            span(mark).replace(" min 00 s", " min").replace(".0 s", " s"),
+          ),
+        ]),
+        svg("path", { class: "base", d: "M64 65.5H116" }),
+      ),
+    ),
+    runs.map((run) =>
+      el(
+        "th",
+        { scope: "col", key: run.id },
+        el(
+          "a",
+          {
+            href: runPath(run.id),
+            "data-cell": true,
+            "data-hint": hintOf(run),
+            "aria-label": `Run of ${when(Date.parse(run.scheduled_at))}: ${word(run.state)}`,
+          },
+          svg(
+            "svg",
+            { viewBox: "0 0 24 72", "aria-hidden": "true" },
+            marks.map((mark) => svg("path", { class: "rule", d: `M0 ${65.5 - heightOf(mark)}H24` })),
+            svg("path", { class: "base", d: "M0 65.5H24" }),
+            bar(run, heightOf(run.seconds ?? 0)),
+          ),
+        ),
+      ),
+    ),
+  );
+  const body = instances.map((one, line) =>
+    el(
+      "tr",
+      { key: one.name },
+      el(
+        "th",
+        { scope: "row", title: one.name.length > 16 ? one.name : null },
+        el("span", { class: "clip" }, one.name),
+        " ",
+        el("span", { class: "quiet" }, one.hook_type ? (KINDS[one.hook_type] ?? one.hook_type) : "task"),
+      ),
+      runs.map((run) => {
+        const state = run.cells[line];
+        if (!state)
+          return el(
+            "td",
+            { key: run.id },
+            el("a", {
+              href: runPath(run.id),
+              "data-cell": true,
+              "aria-label": `${one.name}, ${when(Date.parse(run.scheduled_at))}: not part of this run`,
+            }),
+          );
+        const tries = run.attempts[line] > 1 ? `, ${run.attempts[line]} attempts` : "";
+        const told = one.hook_type === "fail" && state === "skipped" ? "none" : state;
+        return el(
+          "td",
+          { key: run.id },
+          el(
+            "a",
+            {
+              href: `${runPath(run.id)}?instance=${part(one.name)}`,
+              "data-cell": true,
+              "data-hint": `${one.name}, ${when(Date.parse(run.scheduled_at))}\n${told === "none" ? "Not triggered" : word(state)}${tries}`,
+              "aria-label": `${one.name}, ${when(Date.parse(run.scheduled_at))}: ${word(state)}${tries}`,
+            },
+            icon(told),
+          ),
+        );
+      }),
+    ),
+  );
   const spare = runs.length % 6;
-  const near = runs.length > 1 && Date.parse(runs[runs.length - 1].scheduled_at) - Date.parse(runs[0].scheduled_at) < runs.length * 12 * HOUR;
+  const near =
+    runs.length > 1 &&
+    Date.parse(runs[runs.length - 1].scheduled_at) - Date.parse(runs[0].scheduled_at) < runs.length * 12 * HOUR;
   /** @param {string} tick */
-  const brief = (tick) => { const at = Date.parse(tick); return near ? `${day(at) === "Today" ? "" : `${day(at).slice(0, 3)} `}${clock(at)}` : date(at); };
-  const foot = el("tr", { "aria-hidden": "true" }, el("td", {}), spare > 0 && el("td", { colspan: spare }), runs.filter((_, column) => column >= spare && (column - spare) % 6 === 5).map((run) => el("td", { colspan: 6 }, brief(run.scheduled_at))));
+  const brief = (tick) => {
+    const at = Date.parse(tick);
+    return near ? `${day(at) === "Today" ? "" : `${day(at).slice(0, 3)} `}${clock(at)}` : date(at);
+  };
+  const foot = el(
+    "tr",
+    { "aria-hidden": "true" },
+    el("td", {}),
+    spare > 0 && el("td", { colspan: spare }),
+    runs
+      .filter((_, column) => column >= spare && (column - spare) % 6 === 5)
+      .map((run) => el("td", { colspan: 6 }, brief(run.scheduled_at))),
+  );
   const table = el("table", {}, el("thead", {}, head), el("tbody", {}, body), el("tfoot", {}, foot));
   draw(place, table);
   roving(place, "[data-cell]", (from, way, cells) => {
@@ -136,45 +365,201 @@ function bar(run, tall) {
   const open = ["late", "waiting", "queued"].includes(run.state);
   const height = open ? 36 : Math.max(2, tall);
   const inset = open ? 0.75 : 0;
-  return [svg("rect", { class: `fill-${looks(run.state)}`, x: 5 + inset, y: 65 - height, width: 14 - 2 * inset, height: height - inset, rx: 1 }), FAILED.has(run.state) && svg("rect", { class: `fill-${run.state}`, x: 5, y: 66, width: 14, height: 5 })];
+  return [
+    svg("rect", {
+      class: `fill-${looks(run.state)}`,
+      x: 5 + inset,
+      y: 65 - height,
+      width: 14 - 2 * inset,
+      height: height - inset,
+      rx: 1,
+    }),
+    FAILED.has(run.state) && svg("rect", { class: `fill-${run.state}`, x: 5, y: 66, width: 14, height: 5 }),
+  ];
 }
 
 /** @param {Schemas["GridAnswer"]} grid */
 function failures(grid) {
-  const failed = grid.runs.filter((run) => FAILED.has(run.state)).slice(-5).reverse();
-  return el("section", {}, el("div", { class: "head" }, el("h2", {}, "Recent failures")), el("ul", { class: "list reasons" }, failed.length
-    ? failed.map((run) => el("li", { key: run.id }, el("a", { href: runPath(run.id) }, time(run.scheduled_at)), el("span", { class: "soft reason" }, run.why || word(run.state)), el("span", { class: "quiet nowrap" }, Math.max(...run.attempts) > 1 ? `${Math.max(...run.attempts)} attempts` : "")))
-    : el("li", { class: "quiet" }, el("span", { class: "wide" }, grid.runs.length ? `None in the last ${grid.runs.length === 1 ? "run" : `${grid.runs.length} runs`}` : "None"))));
+  const failed = grid.runs
+    .filter((run) => FAILED.has(run.state))
+    .slice(-5)
+    .reverse();
+  return el(
+    "section",
+    {},
+    el("div", { class: "head" }, el("h2", {}, "Recent failures")),
+    el(
+      "ul",
+      { class: "list reasons" },
+      failed.length
+        ? failed.map((run) =>
+            el(
+              "li",
+              { key: run.id },
+              el("a", { href: runPath(run.id) }, time(run.scheduled_at)),
+              el("span", { class: "soft reason" }, run.why || word(run.state)),
+              el(
+                "span",
+                { class: "quiet nowrap" },
+                Math.max(...run.attempts) > 1 ? `${Math.max(...run.attempts)} attempts` : "",
+              ),
+            ),
+          )
+        : el(
+            "li",
+            { class: "quiet" },
+            el(
+              "span",
+              { class: "wide" },
+              grid.runs.length
+                ? `None in the last ${grid.runs.length === 1 ? "run" : `${grid.runs.length} runs`}`
+                : "None",
+            ),
+          ),
+    ),
+  );
 }
 /** @param {Job} row @param {Schemas["TicksAnswer"]} ticks */
 function upcoming(row, ticks) {
   const zone = row.schedule?.location ?? ZONE;
   const missed = ticks.past.filter((tick) => tick.state === "missed").slice(0, 3);
-  return [el("section", {}, el("div", { class: "head" }, el("h2", {}, "Upcoming ticks")), el("ol", { class: "list" }, ticks.next.length
-    ? ticks.next.map((tick) => el("li", { key: tick }, el("span", {}, time(tick, undefined, zone), zone !== ZONE && el("span", { class: "quiet" }, ` (${clockIn(Date.parse(tick), zone)} ${zone.split("/").at(-1)?.replaceAll("_", " ")})`)), el("span", { class: "quiet" }, `in ${rough(Date.parse(tick) - now())}`)))
-    : el("li", { class: "quiet" }, row.schedule ? (row.schedule.state === "disabled" ? "None, the schedule is disabled" : "None") : "None, the job has no schedule"))),
-  missed.length > 0 && el("section", {}, el("div", { class: "head" }, el("h2", {}, "Missed ticks")), el("ul", { class: "list" }, missed.map((tick) => el("li", {}, el("span", {}, time(tick.first), tick.count > 1 && ` and ${tick.count - 1} more`), el("span", { class: "quiet", "data-hint": tick.message || null }, tick.reason)))))];
+  return [
+    el(
+      "section",
+      {},
+      el("div", { class: "head" }, el("h2", {}, "Upcoming ticks")),
+      el(
+        "ol",
+        { class: "list" },
+        ticks.next.length
+          ? ticks.next.map((tick) =>
+              el(
+                "li",
+                { key: tick },
+                el(
+                  "span",
+                  {},
+                  time(tick, undefined, zone),
+                  zone !== ZONE &&
+                    el(
+                      "span",
+                      { class: "quiet" },
+                      ` (${clockIn(Date.parse(tick), zone)} ${zone.split("/").at(-1)?.replaceAll("_", " ")})`,
+                    ),
+                ),
+                el("span", { class: "quiet" }, `in ${rough(Date.parse(tick) - now())}`),
+              ),
+            )
+          : el(
+              "li",
+              { class: "quiet" },
+              row.schedule
+                ? row.schedule.state === "disabled"
+                  ? "None, the schedule is disabled"
+                  : "None"
+                : "None, the job has no schedule",
+            ),
+      ),
+    ),
+    missed.length > 0 &&
+      el(
+        "section",
+        {},
+        el("div", { class: "head" }, el("h2", {}, "Missed ticks")),
+        el(
+          "ul",
+          { class: "list" },
+          missed.map((tick) =>
+            el(
+              "li",
+              {},
+              el("span", {}, time(tick.first), tick.count > 1 && ` and ${tick.count - 1} more`),
+              el("span", { class: "quiet", "data-hint": tick.message || null }, tick.reason),
+            ),
+          ),
+        ),
+      ),
+  ];
 }
-/** @param {Schemas["GraphAnswer"]} graph @param {{up: Schemas["EdgeView"][], down: Schemas["EdgeView"][]}} edges @param {string} project @param {string} name */
+/**
+ * @param {Schemas["GraphAnswer"]} graph
+ * @param {{up: Schemas["EdgeView"][], down: Schemas["EdgeView"][]}} edges
+ * @param {string} project
+ * @param {string} name
+ */
 function around(graph, edges, project, name) {
   const nodes = new Map(graph.nodes.map((node) => [node.id, node]));
   /** @param {string} title @param {[string, Schemas["EdgeView"]][]} list */
-  const section = (title, list) => el("div", {}, el("h3", { class: "soft small" }, title), el("ul", { class: "list" }, list.length ? list.slice(0, 50).map(([id, edge]) => {
-    const node = nodes.get(id);
-    const [owner, ...rest] = id.split("/");
-    const told = { project: owner, namespace: node?.namespace || "", name: rest.join("/") };
-    return el("li", { key: id }, el("span", { class: "clip row" }, icon(node?.state || "none"), node?.kind === "job" && node.applied ? named(told) : el("span", {}, node?.kind === "job" ? told.name : id.split(" of ")[0])), el("span", { class: "quiet small", "data-hint": edge.resource || null }, node && !node.applied ? "not applied" : edge.inferred ? "inferred" : ""));
-  }) : el("li", { class: "quiet" }, "None")));
-  return el("section", {}, el("div", { class: "head" }, el("h2", {}, "Dependencies"), el("a", { class: "small quiet", href: `/ui/graph?project=${part(project)}&job=${part(name)}` }, "Show in the graph")),
-    el("div", { class: "stack tight" }, section("Upstream", edges.up.map((edge) => [edge.on, edge])), section("Downstream", edges.down.map((edge) => [edge.job, edge]))));
+  const section = (title, list) =>
+    el(
+      "div",
+      {},
+      el("h3", { class: "soft small" }, title),
+      el(
+        "ul",
+        { class: "list" },
+        list.length
+          ? list.slice(0, 50).map(([id, edge]) => {
+              const node = nodes.get(id);
+              const [owner, ...rest] = id.split("/");
+              const told = { project: owner, namespace: node?.namespace || "", name: rest.join("/") };
+              return el(
+                "li",
+                { key: id },
+                el(
+                  "span",
+                  { class: "clip row" },
+                  icon(node?.state || "none"),
+                  node?.kind === "job" && node.applied
+                    ? named(told)
+                    : el("span", {}, node?.kind === "job" ? told.name : id.split(" of ")[0]),
+                ),
+                el(
+                  "span",
+                  { class: "quiet small", "data-hint": edge.resource || null },
+                  node && !node.applied ? "not applied" : edge.inferred ? "inferred" : "",
+                ),
+              );
+            })
+          : el("li", { class: "quiet" }, "None"),
+      ),
+    );
+  return el(
+    "section",
+    {},
+    el(
+      "div",
+      { class: "head" },
+      el("h2", {}, "Dependencies"),
+      el(
+        "a",
+        { class: "small quiet", href: `/ui/graph?project=${part(project)}&job=${part(name)}` },
+        "Show in the graph",
+      ),
+    ),
+    el(
+      "div",
+      { class: "stack tight" },
+      section(
+        "Upstream",
+        edges.up.map((edge) => [edge.on, edge]),
+      ),
+      section(
+        "Downstream",
+        edges.down.map((edge) => [edge.job, edge]),
+      ),
+    ),
+  );
 }
 
 // ---- actions ----
 /** @param {Job} row @param {Schemas["RecentRunView"][]} failed */
 function retry(row, failed) {
   ask({
-    title: failed.length > 1 ? `Retry ${failed.length} failed runs` : `Retry ${row.name}`, word: "Retry",
-    effect: () => `Runs what did not succeed again, for ${listed(failed.map((run) => when(Date.parse(run.scheduled_at))))}. What has succeeded stays.`,
+    title: failed.length > 1 ? `Retry ${failed.length} failed runs` : `Retry ${row.name}`,
+    word: "Retry",
+    effect: () =>
+      `Runs what did not succeed again, for ${listed(failed.map((run) => when(Date.parse(run.scheduled_at))))}. What has succeeded stays.`,
     act: async () => {
       await post(`/projects/${part(row.project)}/jobs/${part(row.name)}/retry`, { runs: failed.map((run) => run.id) });
       session.refresh();
@@ -220,22 +605,57 @@ function runNow(detail, row) {
     return found;
   };
   ask({
-    title: `Run ${row.name} now`, word: "Run now",
+    title: `Run ${row.name} now`,
+    word: "Run now",
     body: [
-      el("label", { class: "field" }, el("span", {}, "Scheduled time"), el("input", { type: "datetime-local", name: "at", value: local(Math.floor(now() / MINUTE) * MINUTE), required: true }), el("small", {}, `${ZONE}. Sets the data window of the run.`)),
-      params.map(([name, param]) => (param.type === "boolean"
-        ? el("label", { class: "tick" }, el("input", { type: "checkbox", name: `param ${name}`, checked: param.default === "true" }), el("span", {}, name), param.description && el("small", {}, param.description))
-        : el("label", { class: "field" }, el("span", {}, name), paramField(name, param),
-          param.description && el("small", {}, param.description)))),
+      el(
+        "label",
+        { class: "field" },
+        el("span", {}, "Scheduled time"),
+        el("input", {
+          type: "datetime-local",
+          name: "at",
+          value: local(Math.floor(now() / MINUTE) * MINUTE),
+          required: true,
+        }),
+        el("small", {}, `${ZONE}. Sets the data window of the run.`),
+      ),
+      params.map(([name, param]) =>
+        param.type === "boolean"
+          ? el(
+              "label",
+              { class: "tick" },
+              el("input", { type: "checkbox", name: `param ${name}`, checked: param.default === "true" }),
+              el("span", {}, name),
+              param.description && el("small", {}, param.description),
+            )
+          : el(
+              "label",
+              { class: "field" },
+              el("span", {}, name),
+              paramField(name, param),
+              param.description && el("small", {}, param.description),
+            ),
+      ),
       !params.length && el("p", { class: "quiet" }, "This job has no parameters."),
-      el("label", { class: "tick" }, el("input", { type: "checkbox", name: "wait" }), el("span", {}, "Wait for dependencies"), el("small", {}, "If not set, the run starts immediately")),
+      el(
+        "label",
+        { class: "tick" },
+        el("input", { type: "checkbox", name: "wait" }),
+        el("span", {}, "Wait for dependencies"),
+        el("small", {}, "If not set, the run starts immediately"),
+      ),
     ],
     effect: (form) => {
       const changed = Object.entries(values(form)).filter(([name, value]) => String(value) !== (given.get(name) ?? ""));
       return `Starts a run of ${row.name}${changed.length ? ` with ${listed(changed.map(([name, value]) => `${name} = ${value}`))}` : ""}. Does not affect the schedule.`;
     },
     act: async (form) => {
-      const answer = await postOnce(`/projects/${part(row.project)}/jobs/${part(row.name)}/runs`, { scheduled_at: new Date(form.at.value).toISOString(), params: values(form), check_dependencies: form.wait.checked });
+      const answer = await postOnce(`/projects/${part(row.project)}/jobs/${part(row.name)}/runs`, {
+        scheduled_at: new Date(form.at.value).toISOString(),
+        params: values(form),
+        check_dependencies: form.wait.checked,
+      });
       session.go(runPath(answer.run.id));
       return answer.notes.join(" ") || null;
     },
@@ -246,20 +666,74 @@ function replay(row) {
   /** @param {number} back */
   const days = (back) => local(now() - back * DAY).slice(0, 10);
   /** @param {HTMLFormElement} form */
-  const sent = (form) => ({ project: row.project, job: row.name, start: form.from.value, end: form.to.value, parallel: Number(form.parallel.value) || 1, reprocess: form.which.value, downstream: form.down.checked });
+  const sent = (form) => ({
+    project: row.project,
+    job: row.name,
+    start: form.from.value,
+    end: form.to.value,
+    parallel: Number(form.parallel.value) || 1,
+    reprocess: form.which.value,
+    downstream: form.down.checked,
+  });
   ask({
-    title: `Replay ${row.name}`, word: "Replay",
-    body: [el("div", { class: "row" }, el("label", { class: "field" }, el("span", {}, "From"), el("input", { type: "date", name: "from", value: days(3), required: true })), el("label", { class: "field" }, el("span", {}, "To (inclusive)"), el("input", { type: "date", name: "to", value: days(1), required: true })), el("label", { class: "field" }, el("span", {}, "Parallel runs"), el("input", { type: "number", name: "parallel", min: 1, max: 100, value: 2, required: true }))),
-      el("label", { class: "field" }, el("span", {}, "Ticks that had a run"), el("select", { name: "which" }, el("option", { value: "completed" }, "Run all of them again"), el("option", { value: "failed" }, "Run those again that did not succeed"), el("option", { value: "none" }, "Skip them"))),
-      el("label", { class: "tick" }, el("input", { type: "checkbox", name: "down" }), el("span", {}, "Also all jobs that depend on it"))],
+    title: `Replay ${row.name}`,
+    word: "Replay",
+    body: [
+      el(
+        "div",
+        { class: "row" },
+        el(
+          "label",
+          { class: "field" },
+          el("span", {}, "From"),
+          el("input", { type: "date", name: "from", value: days(3), required: true }),
+        ),
+        el(
+          "label",
+          { class: "field" },
+          el("span", {}, "To (inclusive)"),
+          el("input", { type: "date", name: "to", value: days(1), required: true }),
+        ),
+        el(
+          "label",
+          { class: "field" },
+          el("span", {}, "Parallel runs"),
+          el("input", { type: "number", name: "parallel", min: 1, max: 100, value: 2, required: true }),
+        ),
+      ),
+      el(
+        "label",
+        { class: "field" },
+        el("span", {}, "Ticks that had a run"),
+        el(
+          "select",
+          { name: "which" },
+          el("option", { value: "completed" }, "Run all of them again"),
+          el("option", { value: "failed" }, "Run those again that did not succeed"),
+          el("option", { value: "none" }, "Skip them"),
+        ),
+      ),
+      el(
+        "label",
+        { class: "tick" },
+        el("input", { type: "checkbox", name: "down" }),
+        el("span", {}, "Also all jobs that depend on it"),
+      ),
+    ],
     effect: async (form) => {
       const plan = await postOnce("/replay-plans", sent(form));
       if (plan.refused) throw new Error(plan.refused);
       const runs = plan.ticks.filter((/** @type {any} */ tick) => tick.run);
       const jobs = new Set(runs.map((/** @type {any} */ tick) => `${tick.project}/${tick.job}`));
       if (!runs.length) throw new Error("There is nothing to run in this range.");
-      const length = row.median_seconds && !form.down.checked ? ` Takes about ${span((runs.length * row.median_seconds) / Math.max(1, Number(form.parallel.value)))}.` : "";
-      return [`Runs ${count(runs.length, "tick")}${jobs.size > 1 ? ` of ${jobs.size} jobs` : ""}, from ${when(Date.parse(runs[0].scheduled_at))} to ${when(Math.max(...runs.map((/** @type {any} */ tick) => Date.parse(tick.scheduled_at))))}${plan.total > runs.length ? `, and skips ${plan.total - runs.length}` : ""}.${length}`, plan.notes.map((/** @type {string} */ note) => el("p", { class: "small" }, note))];
+      const length =
+        row.median_seconds && !form.down.checked
+          ? ` Takes about ${span((runs.length * row.median_seconds) / Math.max(1, Number(form.parallel.value)))}.`
+          : "";
+      return [
+        `Runs ${count(runs.length, "tick")}${jobs.size > 1 ? ` of ${jobs.size} jobs` : ""}, from ${when(Date.parse(runs[0].scheduled_at))} to ${when(Math.max(...runs.map((/** @type {any} */ tick) => Date.parse(tick.scheduled_at))))}${plan.total > runs.length ? `, and skips ${plan.total - runs.length}` : ""}.${length}`,
+        plan.notes.map((/** @type {string} */ note) => el("p", { class: "small" }, note)),
+      ];
     },
     act: async (form) => {
       const answer = await postOnce("/replays", sent(form));
@@ -272,11 +746,31 @@ function replay(row) {
 function toggle(row, waiting) {
   const off = row.schedule?.state === "disabled";
   ask({
-    title: `${off ? "Enable" : "Disable"} the schedule of ${row.name}`, word: off ? "Enable" : "Disable",
-    body: off ? null : el("label", { class: "field" }, el("span", {}, "Reason"), el("input", { name: "reason", placeholder: "Visible to all users", required: true, maxlength: 500, autocomplete: "off" })),
-    effect: () => (off ? "The schedule continues with its next tick. A replay runs the ticks of the time between." : `No new runs by the schedule. Active runs continue, and manual runs still work.${waiting ? ` ${count(waiting, "job")} ${waiting === 1 ? "depends" : "depend"} on it.` : ""}`),
+    title: `${off ? "Enable" : "Disable"} the schedule of ${row.name}`,
+    word: off ? "Enable" : "Disable",
+    body: off
+      ? null
+      : el(
+          "label",
+          { class: "field" },
+          el("span", {}, "Reason"),
+          el("input", {
+            name: "reason",
+            placeholder: "Visible to all users",
+            required: true,
+            maxlength: 500,
+            autocomplete: "off",
+          }),
+        ),
+    effect: () =>
+      off
+        ? "The schedule continues with its next tick. A replay runs the ticks of the time between."
+        : `No new runs by the schedule. Active runs continue, and manual runs still work.${waiting ? ` ${count(waiting, "job")} ${waiting === 1 ? "depends" : "depend"} on it.` : ""}`,
     act: async (form) => {
-      const answer = await post(`/projects/${part(row.project)}/schedules/${off ? "enable" : "disable"}`, { jobs: [row.name], ...(off ? {} : { reason: form.reason.value }) });
+      const answer = await post(`/projects/${part(row.project)}/schedules/${off ? "enable" : "disable"}`, {
+        jobs: [row.name],
+        ...(off ? {} : { reason: form.reason.value }),
+      });
       session.refresh();
       return [`${off ? "Enabled" : "Disabled"} ${row.name}.`, answer.notes.length ? ` ${answer.notes.join(" ")}` : ""];
     },

@@ -12,7 +12,16 @@ import { badge, bars, named } from "./states.js";
 
 const PAGE = 50; // more than a window shows; the rest follows while the user scrolls
 /** @type {[string, string, string[]][]} */
-const CHOICES = [["", "All", []], ["failed", "Failed", ["failed"]], ["upstream_failed", "Upstream failed", ["upstream_failed"]], ["late", "Late", ["late"]], ["waiting", "Waiting", ["waiting"]], ["running", "Running", ["running"]], ["disabled", "Disabled", ["disabled"]], ["recent", "Recent failures", []]];
+const CHOICES = [
+  ["", "All", []],
+  ["failed", "Failed", ["failed"]],
+  ["upstream_failed", "Upstream failed", ["upstream_failed"]],
+  ["late", "Late", ["late"]],
+  ["waiting", "Waiting", ["waiting"]],
+  ["running", "Running", ["running"]],
+  ["disabled", "Disabled", ["disabled"]],
+  ["recent", "Recent failures", []],
+];
 
 /** @returns {import("./session.js").Screen} */
 export default function jobs() {
@@ -26,15 +35,25 @@ export default function jobs() {
   /** The selected jobs, by project and name. @type {Map<string, Job>} */
   const selected = new Map();
   const end = own(el("div", { class: "end", "aria-hidden": "true" }));
-  const watcher = new IntersectionObserver(([seen]) => { if (seen.isIntersecting) more(); }, { rootMargin: "800px" });
+  const watcher = new IntersectionObserver(
+    ([seen]) => {
+      if (seen.isIntersecting) more();
+    },
+    { rootMargin: "800px" },
+  );
   watcher.observe(end);
 
   const wanted = () => {
     const given = parameters();
     const state = given.get("state") ?? "";
     return {
-      project: session.project, namespace: given.get("namespace"), label: given.get("label"), q: given.get("q"), sort: given.get("sort"),
-      state: state === "recent" ? null : state, recently_failed: state === "recent",
+      project: session.project,
+      namespace: given.get("namespace"),
+      label: given.get("label"),
+      q: given.get("q"),
+      sort: given.get("sort"),
+      state: state === "recent" ? null : state,
+      recently_failed: state === "recent",
     };
   };
   async function read() {
@@ -82,23 +101,136 @@ export default function jobs() {
       const all = Object.values(answer.counts).reduce((sum, one) => sum + one, 0);
       const label = given.get("label");
       /** @param {string} key @param {string[]} states */
-      const number = (key, states) => (key === "recent" ? answer.recently_failed : key ? states.reduce((sum, one) => sum + (answer.counts[one] ?? 0), 0) : all);
+      const number = (key, states) =>
+        key === "recent"
+          ? answer.recently_failed
+          : key
+            ? states.reduce((sum, one) => sum + (answer.counts[one] ?? 0), 0)
+            : all;
       const sort = given.get("sort") ?? "state";
       /** @param {string} key @param {string} word @param {string} kind */
-      const head = (key, word, kind) => el("th", { scope: "col", class: kind, "aria-sort": key === sort ? (key === "duration" ? "descending" : "ascending") : null }, el("button", { type: "button", on: { click: () => change({ sort: key === "state" ? null : key }) } }, word));
-      return el("div", { class: "sheet" },
-        el("div", { class: "head" }, el("h1", {}, "Jobs"), el("span", { class: "quiet", role: "status" }, count(all, "job"), session.chosen && ` in project ${session.chosen}`)),
-        el("form", { class: "filters", role: "search", "aria-label": "Jobs", on: { submit: (event) => event.preventDefault() } },
-          el("input", { type: "search", name: "q", value: given.get("q"), "aria-label": "Name, description or owner", placeholder: "Name, description or owner", autocomplete: "off", spellcheck: "false", on: { input: (event) => change({ q: event.target.value }) } }),
-          namespaces.length > 1 && el("select", { "aria-label": "Namespace", on: { change: (event) => change({ namespace: event.target.value }) } }, el("option", { value: "" }, "All namespaces"), namespaces.map((name) => el("option", { value: name, selected: name === given.get("namespace") }, name))),
-          label && el("button", { type: "button", class: "chip", "aria-pressed": "true", "aria-label": `Remove the filter ${label}`, on: { click: () => change({ label: null }) } }, `${label} ×`),
-          el("div", { class: "chips", role: "group", "aria-label": "State" }, CHOICES.filter(([key, , states]) => key !== "upstream_failed" || number(key, states) || state === key).map(([key, word, states]) => el("button", { key, type: "button", class: "chip", "aria-pressed": String(key === state), disabled: !number(key, states) && key !== state, on: { click: () => change({ state: key }) } }, word, el("span", { class: "count" }, number(key, states).toLocaleString("en-GB")))))),
+      const head = (key, word, kind) =>
+        el(
+          "th",
+          {
+            scope: "col",
+            class: kind,
+            "aria-sort": key === sort ? (key === "duration" ? "descending" : "ascending") : null,
+          },
+          el("button", { type: "button", on: { click: () => change({ sort: key === "state" ? null : key }) } }, word),
+        );
+      return el(
+        "div",
+        { class: "sheet" },
+        el(
+          "div",
+          { class: "head" },
+          el("h1", {}, "Jobs"),
+          el(
+            "span",
+            { class: "quiet", role: "status" },
+            count(all, "job"),
+            session.chosen && ` in project ${session.chosen}`,
+          ),
+        ),
+        el(
+          "form",
+          { class: "filters", role: "search", "aria-label": "Jobs", on: { submit: (event) => event.preventDefault() } },
+          el("input", {
+            type: "search",
+            name: "q",
+            value: given.get("q"),
+            "aria-label": "Name, description or owner",
+            placeholder: "Name, description or owner",
+            autocomplete: "off",
+            spellcheck: "false",
+            on: { input: (event) => change({ q: event.target.value }) },
+          }),
+          namespaces.length > 1 &&
+            el(
+              "select",
+              { "aria-label": "Namespace", on: { change: (event) => change({ namespace: event.target.value }) } },
+              el("option", { value: "" }, "All namespaces"),
+              namespaces.map((name) => el("option", { value: name, selected: name === given.get("namespace") }, name)),
+            ),
+          label &&
+            el(
+              "button",
+              {
+                type: "button",
+                class: "chip",
+                "aria-pressed": "true",
+                "aria-label": `Remove the filter ${label}`,
+                on: { click: () => change({ label: null }) },
+              },
+              `${label} ×`,
+            ),
+          el(
+            "div",
+            { class: "chips", role: "group", "aria-label": "State" },
+            CHOICES.filter(([key, , states]) => key !== "upstream_failed" || number(key, states) || state === key).map(
+              ([key, word, states]) =>
+                el(
+                  "button",
+                  {
+                    key,
+                    type: "button",
+                    class: "chip",
+                    "aria-pressed": String(key === state),
+                    disabled: !number(key, states) && key !== state,
+                    on: { click: () => change({ state: key }) },
+                  },
+                  word,
+                  el("span", { class: "count" }, number(key, states).toLocaleString("en-GB")),
+                ),
+            ),
+          ),
+        ),
         selected.size > 0 && selection(selected),
-        rows.length ? el("table", { class: "jobs" },
-          el("thead", {}, el("tr", {}, session.mayAct && el("th", { class: "pick" }, el("span", { class: "sr" }, "Selected")), head("state", "State", "status"), head("name", "Job", "what"), el("th", { scope: "col", class: "plan" }, "Schedule"), head("next", "Next run", "next"), el("th", { scope: "col", class: "recent" }, "Last 20 runs"), head("duration", "Duration", "took right"))),
-          el("tbody", { id: "rows" }, rows.map((job) => row(job, selected))))
-          : el("div", { class: "empty" }, all || [...given.keys()].length ? [el("p", {}, "No jobs match these filters."), el("button", { type: "button", on: { click: () => change({ q: null, namespace: null, state: null, label: null }) } }, "Clear filters")] : [el("p", {}, "No jobs yet. ", el("code", {}, "prime job apply"), " applies those of a folder.")]),
-        end);
+        rows.length
+          ? el(
+              "table",
+              { class: "jobs" },
+              el(
+                "thead",
+                {},
+                el(
+                  "tr",
+                  {},
+                  session.mayAct && el("th", { class: "pick" }, el("span", { class: "sr" }, "Selected")),
+                  head("state", "State", "status"),
+                  head("name", "Job", "what"),
+                  el("th", { scope: "col", class: "plan" }, "Schedule"),
+                  head("next", "Next run", "next"),
+                  el("th", { scope: "col", class: "recent" }, "Last 20 runs"),
+                  head("duration", "Duration", "took right"),
+                ),
+              ),
+              el(
+                "tbody",
+                { id: "rows" },
+                rows.map((job) => row(job, selected)),
+              ),
+            )
+          : el(
+              "div",
+              { class: "empty" },
+              all || [...given.keys()].length
+                ? [
+                    el("p", {}, "No jobs match these filters."),
+                    el(
+                      "button",
+                      {
+                        type: "button",
+                        on: { click: () => change({ q: null, namespace: null, state: null, label: null }) },
+                      },
+                      "Clear filters",
+                    ),
+                  ]
+                : [el("p", {}, "No jobs yet. ", el("code", {}, "prime job apply"), " applies those of a folder.")],
+            ),
+        end,
+      );
     },
     close: () => watcher.disconnect(),
   };
@@ -110,16 +242,34 @@ function selection(selected) {
   const change = (on) => {
     const jobs = [...selected.values()].filter((job) => job.schedule && (job.schedule.state === "disabled") === on);
     ask({
-      title: `${on ? "Enable" : "Disable"} ${count(jobs.length, "schedule")}`, word: on ? "Enable" : "Disable",
-      body: on ? null : el("label", { class: "field" }, el("span", {}, "Reason"), el("input", { name: "reason", placeholder: "Visible to all users", required: true, maxlength: 500, autocomplete: "off" })),
+      title: `${on ? "Enable" : "Disable"} ${count(jobs.length, "schedule")}`,
+      word: on ? "Enable" : "Disable",
+      body: on
+        ? null
+        : el(
+            "label",
+            { class: "field" },
+            el("span", {}, "Reason"),
+            el("input", {
+              name: "reason",
+              placeholder: "Visible to all users",
+              required: true,
+              maxlength: 500,
+              autocomplete: "off",
+            }),
+          ),
       effect: () => {
-        if (!jobs.length) throw new Error(`None of the selected jobs has ${on ? "a disabled" : "an enabled"} schedule.`);
+        if (!jobs.length)
+          throw new Error(`None of the selected jobs has ${on ? "a disabled" : "an enabled"} schedule.`);
         return `${on ? "Runs go on with the next ticks" : "No new runs by their schedules. Active runs continue"}: ${listed(jobs.slice(0, 10).map((job) => job.name))}${jobs.length > 10 ? ` and ${jobs.length - 10} more` : ""}.`;
       },
       act: async (form) => {
         for (const project of new Set(jobs.map((job) => job.project))) {
           const names = jobs.filter((job) => job.project === project).map((job) => job.name);
-          await post(`/projects/${part(project)}/schedules/${on ? "enable" : "disable"}`, { jobs: names, ...(on ? {} : { reason: form.reason.value }) });
+          await post(`/projects/${part(project)}/schedules/${on ? "enable" : "disable"}`, {
+            jobs: names,
+            ...(on ? {} : { reason: form.reason.value }),
+          });
         }
         selected.clear();
         session.refresh();
@@ -127,8 +277,27 @@ function selection(selected) {
       },
     });
   };
-  return el("div", { class: "row", role: "group", "aria-label": "Selected jobs" }, el("span", { class: "soft" }, `${selected.size} selected`), el("button", { type: "button", on: { click: () => change(false) } }, "Disable"), el("button", { type: "button", on: { click: () => change(true) } }, "Enable"),
-    el("button", { type: "button", class: "link", on: { click: () => { selected.clear(); session.redraw(); } } }, "Clear selection"));
+  return el(
+    "div",
+    { class: "row", role: "group", "aria-label": "Selected jobs" },
+    el("span", { class: "soft" }, `${selected.size} selected`),
+    el("button", { type: "button", on: { click: () => change(false) } }, "Disable"),
+    el("button", { type: "button", on: { click: () => change(true) } }, "Enable"),
+    el(
+      "button",
+      {
+        type: "button",
+        class: "link",
+        on: {
+          click: () => {
+            selected.clear();
+            session.redraw();
+          },
+        },
+      },
+      "Clear selection",
+    ),
+  );
 }
 
 /** @param {Job} job @param {Map<string, Job>} selected */
@@ -136,21 +305,64 @@ function row(job, selected) {
   const key = `${job.project}/${job.name}`;
   const several = job.failures > 1 && job.state === "failed";
   /** @param {{target: HTMLInputElement}} event */
-  const pick = ({ target }) => { if (target.checked) selected.set(key, job); else selected.delete(key); session.redraw(); };
+  const pick = ({ target }) => {
+    if (target.checked) selected.set(key, job);
+    else selected.delete(key);
+    session.redraw();
+  };
   const box = el("input", { type: "checkbox", "aria-label": `Select ${job.name}`, on: { change: pick } });
   box.checked = selected.has(key);
-  return el("tr", { key },
+  return el(
+    "tr",
+    { key },
     session.mayAct && el("td", { class: "pick" }, box),
     el("td", { class: "status" }, badge(job.state, several ? `Failed ×${job.failures}` : undefined)),
-    el("td", { class: "what" }, el("div", {}, named(job), " ", el("span", { class: "quiet", title: job.description }, job.description))),
-    el("td", { class: "plan soft nowrap" }, job.schedule && el("span", { "data-hint": `${job.schedule.interval}\n${job.schedule.location ?? "UTC"}` }, describeSchedule(job.schedule), job.schedule.location && job.schedule.location !== ZONE && el("span", { class: "quiet" }, ` ${job.schedule.location.split("/").at(-1)?.replaceAll("_", " ")}`))),
+    el(
+      "td",
+      { class: "what" },
+      el("div", {}, named(job), " ", el("span", { class: "quiet", title: job.description }, job.description)),
+    ),
+    el(
+      "td",
+      { class: "plan soft nowrap" },
+      job.schedule &&
+        el(
+          "span",
+          { "data-hint": `${job.schedule.interval}\n${job.schedule.location ?? "UTC"}` },
+          describeSchedule(job.schedule),
+          job.schedule.location &&
+            job.schedule.location !== ZONE &&
+            el("span", { class: "quiet" }, ` ${job.schedule.location.split("/").at(-1)?.replaceAll("_", " ")}`),
+        ),
+    ),
     next(job.schedule),
     el("td", { class: "recent" }, bars(job.runs)),
-    el("td", { class: "took right nowrap soft" }, job.median_seconds === null ? "" : span(job.median_seconds)));
+    el("td", { class: "took right nowrap soft" }, job.median_seconds === null ? "" : span(job.median_seconds)),
+  );
 }
 /** @param {Schemas["ScheduleView"] | null} schedule */
 function next(schedule) {
-  if (schedule?.state === "disabled") return el("td", { class: "next quiet" }, el("span", { "data-hint": [schedule.disabled_by && `Disabled by ${schedule.disabled_by}`, schedule.message].filter(Boolean).join("\n") || "Another scheduler runs this job" }, "Disabled"));
+  if (schedule?.state === "disabled")
+    return el(
+      "td",
+      { class: "next quiet" },
+      el(
+        "span",
+        {
+          "data-hint":
+            [schedule.disabled_by && `Disabled by ${schedule.disabled_by}`, schedule.message]
+              .filter(Boolean)
+              .join("\n") || "Another scheduler runs this job",
+        },
+        "Disabled",
+      ),
+    );
   if (!schedule?.next_tick) return el("td", { class: "next quiet" }, "–");
-  return el("td", { class: "next" }, time(schedule.next_tick, undefined, schedule.location), " ", el("span", { class: "quiet" }, `in ${rough(Date.parse(schedule.next_tick) - now())}`));
+  return el(
+    "td",
+    { class: "next" },
+    time(schedule.next_tick, undefined, schedule.location),
+    " ",
+    el("span", { class: "quiet" }, `in ${rough(Date.parse(schedule.next_tick) - now())}`),
+  );
 }

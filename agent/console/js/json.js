@@ -12,8 +12,9 @@ const marked = (token) => (/^-?\d+$/.test(token) && !Number.isSafeInteger(Number
 /** Return the value of a JSON text. @param {string} text @returns {any} */
 export function parse(text) {
   if (!LONG.test(text)) return JSON.parse(text);
-  return JSON.parse(text.replace(TOKENS, marked), (_key, value) => (
-    typeof value === "string" && value.startsWith(MARK) ? BigInt(value.slice(MARK.length)) : value));
+  return JSON.parse(text.replace(TOKENS, marked), (_key, value) =>
+    typeof value === "string" && value.startsWith(MARK) ? BigInt(value.slice(MARK.length)) : value,
+  );
 }
 
 /** Return a value as JSON. @param {unknown} value @param {number} [indent] */

@@ -9,7 +9,10 @@ const LANE_HEAD = 28;
 
 /** @typedef {{id: string, lane: string}} Item */
 /** @typedef {{job: string, on: string, inferred: boolean}} Edge */
-/** @typedef {{item: Item | null, lane: string, column: number, tall: number, y: number, wish: number, from: Spot[], to: Spot[]}} Spot */
+/**
+ * @typedef {{item: Item | null, lane: string, column: number, tall: number, y: number, wish: number, from: Spot[], to:
+ * Spot[]}} Spot
+ */
 /** @typedef {Edge & {whole: Spot[]}} Path */
 
 /**
@@ -41,7 +44,11 @@ export function place(items, edges) {
   };
   /** @type {Map<string, Spot>} */
   const spots = new Map();
-  for (const item of items) spots.set(item.id, put({ item, lane: item.lane, column: depth.get(item.id) ?? 0, tall: TALL, y: 0, wish: 0, from: [], to: [] }));
+  for (const item of items)
+    spots.set(
+      item.id,
+      put({ item, lane: item.lane, column: depth.get(item.id) ?? 0, tall: TALL, y: 0, wish: 0, from: [], to: [] }),
+    );
   /** @type {Path[]} */
   const paths = [];
   for (const edge of inside) {
@@ -50,10 +57,24 @@ export function place(items, edges) {
     if (end.column <= start.column) continue; // part of a circle
     const via = [];
     for (let column = start.column + 1; column < end.column; column += 1) {
-      via.push(put({ item: null, lane: column - start.column < (end.column - start.column) / 2 ? start.lane : end.lane, column, tall: 4, y: 0, wish: 0, from: [], to: [] }));
+      via.push(
+        put({
+          item: null,
+          lane: column - start.column < (end.column - start.column) / 2 ? start.lane : end.lane,
+          column,
+          tall: 4,
+          y: 0,
+          wish: 0,
+          from: [],
+          to: [],
+        }),
+      );
     }
     const whole = [start, ...via, end];
-    whole.slice(1).forEach((spot, index) => { spot.from.push(whole[index]); whole[index].to.push(spot); });
+    whole.slice(1).forEach((spot, index) => {
+      spot.from.push(whole[index]);
+      whole[index].to.push(spot);
+    });
     paths.push({ ...edge, whole });
   }
   const columns = Math.max(0, ...depth.values()) + 1;
@@ -67,7 +88,10 @@ export function place(items, edges) {
       let bottom = top + LANE_HEAD + TALL;
       for (let column = 0; column < columns; column += 1) {
         let next = top + LANE_HEAD;
-        for (const spot of slots.get(`${lane}/${column}`) ?? []) { spot.y = next; next += spot.tall + GAP; }
+        for (const spot of slots.get(`${lane}/${column}`) ?? []) {
+          spot.y = next;
+          next += spot.tall + GAP;
+        }
         bottom = Math.max(bottom, next);
       }
       heights.set(lane, [top, bottom + 4]);
@@ -92,7 +116,13 @@ export function place(items, edges) {
   return { spots, paths, lanes, heights, columns, height: settle() };
 }
 
-/** Set the column of a job: behind all that it depends on. @param {string} id @param {Map<string, string[]>} above @param {Map<string, number>} depth @returns {number} */
+/**
+ * Set the column of a job: behind all that it depends on.
+ * @param {string} id
+ * @param {Map<string, string[]>} above
+ * @param {Map<string, number>} depth
+ * @returns {number}
+ */
 function deepen(id, above, depth) {
   const known = depth.get(id);
   if (known !== undefined) return known;

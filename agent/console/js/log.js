@@ -42,21 +42,86 @@ export function logView(choose) {
   let before = 0;
   let touched = -Infinity; // when the reader last moved the text
 
-  const text = el("div", { class: "lines", tabindex: 0, role: "log", "aria-live": "off", "aria-label": "Output", on: { scroll: scrolled } });
-  const newer = el("button", { type: "button", class: "newer first", hidden: true, on: { click: () => setFollowing(true) } });
-  const earlier = el("button", { type: "button", class: "link earlier", hidden: true, on: { click: () => loadEarlier() } }, "Show earlier lines");
+  const text = el("div", {
+    class: "lines",
+    tabindex: 0,
+    role: "log",
+    "aria-live": "off",
+    "aria-label": "Output",
+    on: { scroll: scrolled },
+  });
+  const newer = el("button", {
+    type: "button",
+    class: "newer first",
+    hidden: true,
+    on: { click: () => setFollowing(true) },
+  });
+  const earlier = el(
+    "button",
+    { type: "button", class: "link earlier", hidden: true, on: { click: () => loadEarlier() } },
+    "Show earlier lines",
+  );
   const excerpt = el("figure", { class: "excerpt", hidden: true }); // the lines around an older match
   const hits = el("span", { class: "small quiet", role: "status" });
-  const attempts = el("select", { "aria-label": "Instance and attempt", on: { change: () => { const [name, number] = attempts.value.split("/"); choose(name, Number(number)); } } });
-  const search = el("input", { type: "search", "aria-label": "Search in the log", placeholder: "Search in the log", maxlength: 500, autocomplete: "off", spellcheck: "false", on: { input: () => look(), keydown: (event) => { if (event.key === "Enter") point(hit + (event.shiftKey ? -1 : 1)); } } });
-  const stream = el("select", { "aria-label": "Stream", on: { change: look } }, el("option", { value: "" }, "All output"), el("option", { value: "stdout" }, "stdout"), el("option", { value: "stderr" }, "stderr"));
-  const times = el("button", { type: "button", "aria-pressed": "true", on: { click: () => times.setAttribute("aria-pressed", String(!text.classList.toggle("bare"))) } }, "Timestamps");
-  const followed = el("button", { type: "button", "aria-pressed": "true", on: { click: () => setFollowing(!following) } }, "Follow");
+  const attempts = el("select", {
+    "aria-label": "Instance and attempt",
+    on: {
+      change: () => {
+        const [name, number] = attempts.value.split("/");
+        choose(name, Number(number));
+      },
+    },
+  });
+  const search = el("input", {
+    type: "search",
+    "aria-label": "Search in the log",
+    placeholder: "Search in the log",
+    maxlength: 500,
+    autocomplete: "off",
+    spellcheck: "false",
+    on: {
+      input: () => look(),
+      keydown: (event) => {
+        if (event.key === "Enter") point(hit + (event.shiftKey ? -1 : 1));
+      },
+    },
+  });
+  const stream = el(
+    "select",
+    { "aria-label": "Stream", on: { change: look } },
+    el("option", { value: "" }, "All output"),
+    el("option", { value: "stdout" }, "stdout"),
+    el("option", { value: "stderr" }, "stderr"),
+  );
+  const times = el(
+    "button",
+    {
+      type: "button",
+      "aria-pressed": "true",
+      on: { click: () => times.setAttribute("aria-pressed", String(!text.classList.toggle("bare"))) },
+    },
+    "Timestamps",
+  );
+  const followed = el(
+    "button",
+    { type: "button", "aria-pressed": "true", on: { click: () => setFollowing(!following) } },
+    "Follow",
+  );
   const where = el("span", { class: "quiet" });
   const save = el("button", { type: "button", class: "link", on: { click: saveAll } }, "Download");
-  const node = own(el("section", { "aria-labelledby": "log-title", id: "log" },
-    el("div", { class: "head" }, el("h2", { id: "log-title" }, "Log"), where, save),
-    el("div", { class: "log" }, el("div", { class: "bar" }, attempts, search, hits, el("span", { class: "grow" }), stream, times, followed), el("div", { class: "under" }, text, newer))));
+  const node = own(
+    el(
+      "section",
+      { "aria-labelledby": "log-title", id: "log" },
+      el("div", { class: "head" }, el("h2", { id: "log-title" }, "Log"), where, save),
+      el(
+        "div",
+        { class: "log" },
+        el("div", { class: "bar" }, attempts, search, hits, el("span", { class: "grow" }), stream, times, followed),
+        el("div", { class: "under" }, text, newer),
+      ),
+    ),
+  );
 
   /** @param {Line} line */
   const passes = (line) => !stream.value || line.stream === stream.value;
@@ -78,7 +143,11 @@ export function logView(choose) {
     const parts = visible.map((piece) => {
       const found = [];
       let place = 0;
-      for (const { index, 0: { length } } of places) { // a match can have several colours
+      for (const {
+        index,
+        0: { length },
+      } of places) {
+        // a match can have several colours
         const [from, to] = [Math.max(0, index - start), Math.min(piece.text.length, index + length - start)];
         if (from >= to) continue;
         found.push(piece.text.slice(place, from), el("mark", {}, piece.text.slice(from, to)));
@@ -88,7 +157,13 @@ export function logView(choose) {
       return el("span", { class: piece.classes || null }, found, piece.text.slice(place));
     });
     const error = line.stream === "stderr";
-    return el("div", { class: error ? "err" : line.stream === "" ? "gap" : null, "data-match": match }, el("time", { datetime: line.time || null }, line.time && seconds(Date.parse(line.time))), el("i", {}, error ? "err" : ""), el("span", {}, parts));
+    return el(
+      "div",
+      { class: error ? "err" : line.stream === "" ? "gap" : null, "data-match": match },
+      el("time", { datetime: line.time || null }, line.time && seconds(Date.parse(line.time))),
+      el("i", {}, error ? "err" : ""),
+      el("span", {}, parts),
+    );
   }
   function render() {
     excerpt.hidden = true;
@@ -141,24 +216,45 @@ export function logView(choose) {
   function setFollowing(on) {
     following = on;
     followed.setAttribute("aria-pressed", String(on));
-    if (on) { unseen = 0; newer.hidden = true; text.scrollTop = text.scrollHeight; }
+    if (on) {
+      unseen = 0;
+      newer.hidden = true;
+      text.scrollTop = text.scrollHeight;
+    }
   }
   // Only the reader stops following, by scrolling up. At the end it goes on. A change of the size does neither.
   function scrolled() {
     const end = text.scrollHeight - text.scrollTop - text.clientHeight < 4;
     const byReader = performance.now() - touched < SECOND;
-    if (complete) following &&= end; // whatever has moved it, such as the browser's own search
+    if (complete)
+      following &&= end; // whatever has moved it, such as the browser's own search
     else if (following && !end && !byReader) text.scrollTop = text.scrollHeight;
     else if (following && text.scrollTop < before - 2 && !end) setFollowing(false);
     else if (!following && end && live && byReader) setFollowing(true);
     before = text.scrollTop;
   }
-  for (const type of ["wheel", "touchmove", "keydown"]) text.addEventListener(type, () => { touched = performance.now(); }, { passive: true });
-  text.addEventListener("pointerdown", () => { // may hold the scroll bar
+  for (const type of ["wheel", "touchmove", "keydown"])
+    text.addEventListener(
+      type,
+      () => {
+        touched = performance.now();
+      },
+      { passive: true },
+    );
+  text.addEventListener("pointerdown", () => {
+    // may hold the scroll bar
     touched = Infinity;
-    addEventListener("pointerup", () => { touched = performance.now(); }, { once: true });
+    addEventListener(
+      "pointerup",
+      () => {
+        touched = performance.now();
+      },
+      { once: true },
+    );
   });
-  const size = new ResizeObserver(() => { if (following) text.scrollTop = text.scrollHeight; });
+  const size = new ResizeObserver(() => {
+    if (following) text.scrollTop = text.scrollHeight;
+  });
   size.observe(text);
 
   /** Where the loaded lines begin. A time alone does not say it, as many lines can share one. @param {Line[]} some */
@@ -233,7 +329,8 @@ export function logView(choose) {
   const loadedMatches = () => text.querySelectorAll(":scope > [data-match]");
   function tally() {
     const found = wanted ? older + loadedMatches().length : 0;
-    let told = found ? [Math.max(0, hit) + 1, found].map((one) => one.toLocaleString("en-GB")).join(" of ")
+    let told = found
+      ? [Math.max(0, hit) + 1, found].map((one) => one.toLocaleString("en-GB")).join(" of ")
       : "No matches";
     if (failure) told = `The search failed: ${failure}`;
     else if (waiting || !(live || complete)) told = "Searching …";
@@ -281,18 +378,37 @@ export function logView(choose) {
     },
     /** List the attempts. @param {Schemas["RunView"]} run */
     list(run) {
-      const all = run.instances.filter(hasLog).flatMap((instance) => instance.attempts.map((attempt) => el("option", { key: `${instance.name}/${attempt.number}`, value: `${instance.name}/${attempt.number}` }, `${label(instance)}${instance.attempts.length > 1 ? `, attempt ${attempt.number}` : ""} (${word(attempt.state).toLowerCase()})`)));
+      const all = run.instances
+        .filter(hasLog)
+        .flatMap((instance) =>
+          instance.attempts.map((attempt) =>
+            el(
+              "option",
+              { key: `${instance.name}/${attempt.number}`, value: `${instance.name}/${attempt.number}` },
+              `${label(instance)}${instance.attempts.length > 1 ? `, attempt ${attempt.number}` : ""} (${word(attempt.state).toLowerCase()})`,
+            ),
+          ),
+        );
       draw(attempts, all);
       const value = shown.split("/").slice(1).join("/");
       if (attempts.value !== value) attempts.value = value;
     },
-    /** Show the output of an attempt. @param {string} run @param {string} instance @param {Schemas["AttemptView"]} attempt */
+    /**
+     * Show the output of an attempt.
+     * @param {string} run
+     * @param {string} instance
+     * @param {Schemas["AttemptView"]} attempt
+     */
     show(run, instance, attempt) {
       const open = attempt.state === "running" || attempt.state === "assigned";
       draw(where, `on ${attempt.agent}`);
       const next = `${run}/${instance}/${attempt.number}`;
       if (next === shown) {
-        if (live && !open) { live = false; followed.hidden = true; newer.hidden = true; }
+        if (live && !open) {
+          live = false;
+          followed.hidden = true;
+          newer.hidden = true;
+        }
         return;
       }
       source?.close();
@@ -306,23 +422,30 @@ export function logView(choose) {
       setFollowing(!wanted);
       render();
       let first = 0;
-      source = follow(`${path}&tail=${PAGE}&follow=${open}`, (event, data) => {
-        if (event === "line") {
-          first += 1;
-          add(data);
-          if (first !== PAGE) return;
-          [hasEarlier, earlier.hidden] = [true, false];
+      source = follow(
+        `${path}&tail=${PAGE}&follow=${open}`,
+        (event, data) => {
+          if (event === "line") {
+            first += 1;
+            add(data);
+            if (first !== PAGE) return;
+            [hasEarlier, earlier.hidden] = [true, false];
+            flush();
+            if (wanted) countOlder();
+          } else if (event === "gap") add({ time: "", stream: "", text: "Output is missing here" });
+        },
+        (problem) => {
+          [complete, unavailable] = [true, problem !== null];
+          if (problem) add({ time: "", stream: "", text: problem.message });
           flush();
-          if (wanted) countOlder();
-        } else if (event === "gap") add({ time: "", stream: "", text: "Output is missing here" });
-      }, (problem) => {
-        [complete, unavailable] = [true, problem !== null];
-        if (problem) add({ time: "", stream: "", text: problem.message });
-        flush();
-        tellEmpty();
-      });
+          tellEmpty();
+        },
+      );
     },
-    close() { source?.close(); size.disconnect(); },
+    close() {
+      source?.close();
+      size.disconnect();
+    },
   };
 }
 
@@ -331,6 +454,12 @@ function collect(path) {
   return new Promise((resolve) => {
     /** @type {Line[]} */
     const found = [];
-    follow(path, (event, data) => { if (event === "line") found.push(data); }, (problem) => resolve(problem ?? found));
+    follow(
+      path,
+      (event, data) => {
+        if (event === "line") found.push(data);
+      },
+      (problem) => resolve(problem ?? found),
+    );
   });
 }

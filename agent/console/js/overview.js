@@ -10,7 +10,14 @@ import { badge, icon, jobName, jobPath, named, runPath } from "./states.js";
 
 const STEP = 30 * MINUTE;
 const SHOWN = 8; // jobs that need attention; the list of jobs begins with all of them
-const LABELS = { success: "succeeded", failed: "failed", running: "running", late: "late", waiting: "waiting", disabled: "disabled" };
+const LABELS = {
+  success: "succeeded",
+  failed: "failed",
+  running: "running",
+  late: "late",
+  waiting: "waiting",
+  disabled: "disabled",
+};
 
 /** @returns {import("./session.js").Screen} */
 export default function overview() {
@@ -31,7 +38,10 @@ export default function overview() {
     async read() {
       const project = session.project;
       [data, cluster, replays, events] = await Promise.all([
-        get("/overview", { project }), get("/cluster"), get("/replays", { project, state: "running", limit: 5 }).then((found) => found.replays), get("/events", { limit: 1 }),
+        get("/overview", { project }),
+        get("/cluster"),
+        get("/replays", { project, state: "running", limit: 5 }).then((found) => found.replays),
+        get("/events", { limit: 1 }),
       ]);
       session.failing = (data.counts.failed ?? 0) + (data.counts.upstream_failed ?? 0);
       session.agent = data.meta.agent;
@@ -39,8 +49,14 @@ export default function overview() {
     view() {
       const all = Object.values(data.counts).reduce((sum, one) => sum + one, 0);
       if (!all) return welcome(cluster);
-      return el("div", { class: "sheet airy" }, verdict(data, all), activity(data, ruler),
-        el("div", { class: "thirds" }, active(data, replays), next(data), failures(data)), agents(cluster, events));
+      return el(
+        "div",
+        { class: "sheet airy" },
+        verdict(data, all),
+        activity(data, ruler),
+        el("div", { class: "thirds" }, active(data, replays), next(data), failures(data)),
+        agents(cluster, events),
+      );
     },
     drawn: () => drawRuler(ruler, data.activity),
     close: () => size.disconnect(),
@@ -49,22 +65,52 @@ export default function overview() {
 
 /** @param {Schemas["ClusterAnswer"]} cluster */
 function welcome(cluster) {
-  return el("div", { class: "sheet airy" },
-    el("section", { class: "welcome" }, el("h1", {}, "No jobs yet"), el("p", { class: "soft" }, "This cluster is ready for its first job. In the folder of a project, type:"),
-      el("pre", {}, "prime job apply"), el("p", { class: "soft" }, "The job appears here as soon as it is applied.")),
-    agents(cluster, null));
+  return el(
+    "div",
+    { class: "sheet airy" },
+    el(
+      "section",
+      { class: "welcome" },
+      el("h1", {}, "No jobs yet"),
+      el("p", { class: "soft" }, "This cluster is ready for its first job. In the folder of a project, type:"),
+      el("pre", {}, "prime job apply"),
+      el("p", { class: "soft" }, "The job appears here as soon as it is applied."),
+    ),
+    agents(cluster, null),
+  );
 }
 
 /** @param {Schemas["OverviewAnswer"]} data @param {number} all */
 function verdict(data, all) {
   const troubled = data.attention_count;
-  const rest = Object.entries(LABELS).filter(([state]) => data.counts[state] && !(troubled && state === "failed")).map(([state, word]) => `${data.counts[state].toLocaleString("en-GB")} ${word}`);
+  const rest = Object.entries(LABELS)
+    .filter(([state]) => data.counts[state] && !(troubled && state === "failed"))
+    .map(([state, word]) => `${data.counts[state].toLocaleString("en-GB")} ${word}`);
   const shown = troubled > SHOWN + 2 ? data.attention.slice(0, SHOWN) : data.attention;
   const hidden = troubled - shown.length;
-  return el("section", { "aria-labelledby": "verdict" },
-    el("div", { class: "head" }, el("h1", { id: "verdict" }, troubled ? `${troubled.toLocaleString("en-GB")} of ${count(all, "job")} ${troubled === 1 ? "needs" : "need"} attention` : "All jobs are healthy"), el("span", { class: "quiet" }, rest.join(", "))),
+  return el(
+    "section",
+    { "aria-labelledby": "verdict" },
+    el(
+      "div",
+      { class: "head" },
+      el(
+        "h1",
+        { id: "verdict" },
+        troubled
+          ? `${troubled.toLocaleString("en-GB")} of ${count(all, "job")} ${troubled === 1 ? "needs" : "need"} attention`
+          : "All jobs are healthy",
+      ),
+      el("span", { class: "quiet" }, rest.join(", ")),
+    ),
     troubled > 0 && el("ul", { class: "attention" }, shown.map(trouble)),
-    hidden > 0 && el("p", { class: "more" }, el("a", { href: "/ui/jobs" }, `Show all, the other ${hidden.toLocaleString("en-GB")} too`)));
+    hidden > 0 &&
+      el(
+        "p",
+        { class: "more" },
+        el("a", { href: "/ui/jobs" }, `Show all, the other ${hidden.toLocaleString("en-GB")} too`),
+      ),
+  );
 }
 /** Why something failed, with the last line that it wrote. @param {{why: string, output: string}} one */
 const withOutput = ({ why, output }) => (output && !why.includes(output) ? `${why}: ${output}` : why);
@@ -73,13 +119,37 @@ function trouble(one) {
   const job = { project: one.project, namespace: one.namespace, name: one.job };
   const since = one.since ? Date.parse(one.since) : now();
   const until = one.until && Date.parse(one.until) > now() ? one.until : null;
-  const length = { late: `${rough(now() - since)} late`, waiting: `for ${rough(now() - since)}` }[/** @type {string} */ (one.kind)] ?? (one.failures > 1 ? `${one.failures}${one.failures === 20 ? " or more" : ""} failures in a row` : "Failed once");
-  return el("li", { key: `${one.project}/${one.job}` }, badge(one.kind),
-    el("div", { class: "what" }, el("p", {}, named(job)), el("p", { class: "soft reason" }, one.instance && `${one.instance}: `, withOutput(one)),
+  const length =
+    { late: `${rough(now() - since)} late`, waiting: `for ${rough(now() - since)}` }[
+      /** @type {string} */ (one.kind)
+    ] ??
+    (one.failures > 1 ? `${one.failures}${one.failures === 20 ? " or more" : ""} failures in a row` : "Failed once");
+  return el(
+    "li",
+    { key: `${one.project}/${one.job}` },
+    badge(one.kind),
+    el(
+      "div",
+      { class: "what" },
+      el("p", {}, named(job)),
+      el("p", { class: "soft reason" }, one.instance && `${one.instance}: `, withOutput(one)),
       one.blocks.length > 0 && el("p", { class: "quiet small" }, `Blocks ${one.blocks.join(", ")}`),
-      until && el("p", { class: "quiet small" }, "Gives up ", time(until))),
-    el("div", { class: "since" }, el("p", {}, length), one.since && el("p", { class: "quiet small" }, one.kind === "late" ? "due " : "since ", time(one.since))),
-    el("div", { class: "act" }, one.run ? el("a", { class: "button", href: runPath(one.run), "aria-label": `Open run of ${one.job}` }, "Open run") : el("a", { class: "button", href: jobPath(job), "aria-label": `Open ${one.job}` }, "Open job")));
+      until && el("p", { class: "quiet small" }, "Gives up ", time(until)),
+    ),
+    el(
+      "div",
+      { class: "since" },
+      el("p", {}, length),
+      one.since && el("p", { class: "quiet small" }, one.kind === "late" ? "due " : "since ", time(one.since)),
+    ),
+    el(
+      "div",
+      { class: "act" },
+      one.run
+        ? el("a", { class: "button", href: runPath(one.run), "aria-label": `Open run of ${one.job}` }, "Open run")
+        : el("a", { class: "button", href: jobPath(job), "aria-label": `Open ${one.job}` }, "Open job"),
+    ),
+  );
 }
 
 // ---- runs per half hour: succeeded above the baseline, failed below ----
@@ -89,13 +159,46 @@ const failedIn = (step) => (step.ended.failed ?? 0) + (step.ended.upstream_faile
 const otherIn = (step) => (step.ended.skipped ?? 0) + (step.ended.cancelled ?? 0);
 /** @param {Schemas["OverviewAnswer"]} data @param {Element} ruler */
 function activity(data, ruler) {
-  const ended = data.activity.reduce((sum, step) => sum + Object.values(step.ended).reduce((one, other) => one + other, 0), 0);
+  const ended = data.activity.reduce(
+    (sum, step) => sum + Object.values(step.ended).reduce((one, other) => one + other, 0),
+    0,
+  );
   const failed = data.activity.reduce((sum, step) => sum + failedIn(step), 0);
   /** @param {string} name @param {string} text @param {number} y */
-  const key = (name, text, y) => el("span", {}, svg("svg", { viewBox: "0 0 10 12", "aria-hidden": "true" }, svg("rect", { class: `fill-${name}`, x: 1.5, y, width: 7, height: 6 }), svg("path", { class: "base", d: "M0 6.5H10" })), text);
-  return el("section", { class: "ruler", "aria-labelledby": "ruler-title" },
-    el("div", { class: "head" }, el("h2", { id: "ruler-title" }, "Runs per half hour"), el("span", { class: "quiet" }, `${ended.toLocaleString("en-GB")} in the last 24 hours, ${failed.toLocaleString("en-GB")} failed`),
-      el("span", { class: "legend" }, key("success", "succeeded", 0), key("failed", "failed", 7), key("planned", "scheduled", 0.5))), ruler);
+  const key = (name, text, y) =>
+    el(
+      "span",
+      {},
+      svg(
+        "svg",
+        { viewBox: "0 0 10 12", "aria-hidden": "true" },
+        svg("rect", { class: `fill-${name}`, x: 1.5, y, width: 7, height: 6 }),
+        svg("path", { class: "base", d: "M0 6.5H10" }),
+      ),
+      text,
+    );
+  return el(
+    "section",
+    { class: "ruler", "aria-labelledby": "ruler-title" },
+    el(
+      "div",
+      { class: "head" },
+      el("h2", { id: "ruler-title" }, "Runs per half hour"),
+      el(
+        "span",
+        { class: "quiet" },
+        `${ended.toLocaleString("en-GB")} in the last 24 hours, ${failed.toLocaleString("en-GB")} failed`,
+      ),
+      el(
+        "span",
+        { class: "legend" },
+        key("success", "succeeded", 0),
+        key("failed", "failed", 7),
+        key("planned", "scheduled", 0.5),
+      ),
+    ),
+    ruler,
+  );
 }
 /** @param {Element} place @param {Schemas["StepView"][]} steps */
 function drawRuler(place, steps) {
@@ -107,7 +210,10 @@ function drawRuler(place, steps) {
   const to = from + steps.length * STEP;
   const wide = width / steps.length;
   const gap = wide > 9 ? Math.round(wide * 0.36) : 1;
-  const most = Math.max(1, ...steps.map((step) => (step.ended.success ?? 0) + otherIn(step) + step.unfinished + step.scheduled));
+  const most = Math.max(
+    1,
+    ...steps.map((step) => (step.ended.success ?? 0) + otherIn(step) + step.unfinished + step.scheduled),
+  );
   const worst = Math.max(1, ...steps.map(failedIn));
   const unit = Math.min(60 / most, 20);
   /** @param {number} moment */
@@ -115,67 +221,230 @@ function drawRuler(place, steps) {
   const parts = [];
   for (let moment = Math.ceil(from / HOUR) * HOUR; moment <= to; moment += HOUR) {
     const date = new Date(moment);
-    if (date.getHours() % (width < 700 ? 6 : 3) || Math.abs(x(moment) - x(now())) < 34 || x(moment) < 20 || x(moment) > width - 20) continue;
-    const label = date.getHours() ? clock(moment) : new Intl.DateTimeFormat("en-GB", { weekday: "short", day: "numeric" }).format(moment);
-    parts.push(svg("path", { class: "rule", d: `M${Math.round(x(moment))} 4V${line + 22}` }), svg("text", { x: x(moment), y: height - 4, "text-anchor": "middle" }, label));
+    if (
+      date.getHours() % (width < 700 ? 6 : 3) ||
+      Math.abs(x(moment) - x(now())) < 34 ||
+      x(moment) < 20 ||
+      x(moment) > width - 20
+    )
+      continue;
+    const label = date.getHours()
+      ? clock(moment)
+      : new Intl.DateTimeFormat("en-GB", { weekday: "short", day: "numeric" }).format(moment);
+    parts.push(
+      svg("path", { class: "rule", d: `M${Math.round(x(moment))} 4V${line + 22}` }),
+      svg("text", { x: x(moment), y: height - 4, "text-anchor": "middle" }, label),
+    );
   }
   steps.forEach((step, index) => {
     const left = index * wide + gap / 2;
     let top = line;
-    for (const [state, number] of /** @type {[string, number][]} */ ([["success", step.ended.success ?? 0], ["skipped", otherIn(step)], ["running", step.unfinished], ["planned", step.scheduled]])) {
+    for (const [state, number] of /** @type {[string, number][]} */ ([
+      ["success", step.ended.success ?? 0],
+      ["skipped", otherIn(step)],
+      ["running", step.unfinished],
+      ["planned", step.scheduled],
+    ])) {
       if (!number) continue;
       const tall = Math.max(2, number * unit);
       const hollow = state === "planned" ? 0.5 : 0;
-      parts.push(svg("rect", { class: `fill-${state}`, x: left + hollow, y: top - tall + hollow, width: wide - gap - 2 * hollow, height: Math.max(1, tall - 1) - hollow }));
+      parts.push(
+        svg("rect", {
+          class: `fill-${state}`,
+          x: left + hollow,
+          y: top - tall + hollow,
+          width: wide - gap - 2 * hollow,
+          height: Math.max(1, tall - 1) - hollow,
+        }),
+      );
       top -= tall;
     }
     const failed = failedIn(step);
-    if (failed) parts.push(svg("rect", { class: "fill-failed", x: left, y: line + 1, width: wide - gap, height: 6 + 12 * (failed / worst) }));
+    if (failed)
+      parts.push(
+        svg("rect", {
+          class: "fill-failed",
+          x: left,
+          y: line + 1,
+          width: wide - gap,
+          height: 6 + 12 * (failed / worst),
+        }),
+      );
     const start = Date.parse(step.start);
-    const said = [[step.ended.success, "succeeded"], [failed, "failed"], [otherIn(step), "skipped or cancelled"], [step.unfinished, "unfinished"], [step.scheduled, "scheduled"]].filter(([number]) => number).map(([number, word]) => `${number} ${word}`);
-    parts.push(svg("rect", { class: "hit", x: index * wide, y: 8, width: wide, height: line + 14, "data-hint": `${when(start)} to ${clock(start + STEP)}\n${said.join(", ") || "no runs"}` }));
+    const said = [
+      [step.ended.success, "succeeded"],
+      [failed, "failed"],
+      [otherIn(step), "skipped or cancelled"],
+      [step.unfinished, "unfinished"],
+      [step.scheduled, "scheduled"],
+    ]
+      .filter(([number]) => number)
+      .map(([number, word]) => `${number} ${word}`);
+    parts.push(
+      svg("rect", {
+        class: "hit",
+        x: index * wide,
+        y: 8,
+        width: wide,
+        height: line + 14,
+        "data-hint": `${when(start)} to ${clock(start + STEP)}\n${said.join(", ") || "no runs"}`,
+      }),
+    );
   });
-  draw(place, svg("svg", { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": "Runs per half hour" }, parts,
-    svg("path", { class: "base", d: `M0 ${line + 0.5}H${width}` }), svg("path", { class: "now", d: `M${x(now())} 0V${line + 22}` }), svg("text", { class: "strong", x: x(now()), y: height - 4, "text-anchor": "middle" }, "now")));
+  draw(
+    place,
+    svg(
+      "svg",
+      { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": "Runs per half hour" },
+      parts,
+      svg("path", { class: "base", d: `M0 ${line + 0.5}H${width}` }),
+      svg("path", { class: "now", d: `M${x(now())} 0V${line + 22}` }),
+      svg("text", { class: "strong", x: x(now()), y: height - 4, "text-anchor": "middle" }, "now"),
+    ),
+  );
 }
 
 // ---- lists ----
 /** How far something is, as a bar. @param {number} done @param {number} most @param {string} [state] */
 export function progress(done, most, state = "running") {
-  return svg("svg", { class: "track", viewBox: "0 0 100 6", preserveAspectRatio: "none", "aria-hidden": "true" }, svg("rect", { class: "rest", width: 100, height: 6 }), svg("rect", { class: `fill-${state}`, width: Math.min(100, (done / Math.max(most, 0.001)) * 100), height: 6 }));
+  return svg(
+    "svg",
+    { class: "track", viewBox: "0 0 100 6", preserveAspectRatio: "none", "aria-hidden": "true" },
+    svg("rect", { class: "rest", width: 100, height: 6 }),
+    svg("rect", { class: `fill-${state}`, width: Math.min(100, (done / Math.max(most, 0.001)) * 100), height: 6 }),
+  );
 }
 /** @param {string} title @param {import("./dom.js").Child} lines @param {string} kind @param {string} empty */
-const section = (title, lines, kind, empty) => el("section", {}, el("div", { class: "head" }, el("h2", {}, title)), el("ul", { class: kind }, /** @type {any[]} */ (lines).flat().length ? lines : el("li", { class: "quiet" }, el("span", { class: "wide" }, empty))));
+const section = (title, lines, kind, empty) =>
+  el(
+    "section",
+    {},
+    el("div", { class: "head" }, el("h2", {}, title)),
+    el(
+      "ul",
+      { class: kind },
+      /** @type {any[]} */ (lines).flat().length
+        ? lines
+        : el("li", { class: "quiet" }, el("span", { class: "wide" }, empty)),
+    ),
+  );
 
 /** @param {Schemas["OverviewAnswer"]} data @param {Schemas["ReplayView"][]} replays */
 function active(data, replays) {
-  const runs = data.running.filter((run) => !replays.some((replay) => replay.runs.includes(run.id))).map((run) => {
-    const length = run.started_at ? (now() - Date.parse(run.started_at)) / SECOND : 0;
-    const usual = run.median_seconds;
-    return el("li", { key: run.id }, el("span", { class: "clip" }, named({ ...run, name: run.job }, runPath(run.id))), el("span", { class: "soft nowrap" }, usual ? `${span(length)} of about ${span(usual)}` : span(length)),
-      el("div", { class: "wide" }, usual ? progress(length, usual) : null, el("p", { class: "quiet small" }, run.instance ? `${run.instance}${(run.attempt ?? 1) > 1 ? `, attempt ${run.attempt}` : ""}, on ${run.agent}` : "between two attempts")));
-  });
+  const runs = data.running
+    .filter((run) => !replays.some((replay) => replay.runs.includes(run.id)))
+    .map((run) => {
+      const length = run.started_at ? (now() - Date.parse(run.started_at)) / SECOND : 0;
+      const usual = run.median_seconds;
+      return el(
+        "li",
+        { key: run.id },
+        el("span", { class: "clip" }, named({ ...run, name: run.job }, runPath(run.id))),
+        el("span", { class: "soft nowrap" }, usual ? `${span(length)} of about ${span(usual)}` : span(length)),
+        el(
+          "div",
+          { class: "wide" },
+          usual ? progress(length, usual) : null,
+          el(
+            "p",
+            { class: "quiet small" },
+            run.instance
+              ? `${run.instance}${(run.attempt ?? 1) > 1 ? `, attempt ${run.attempt}` : ""}, on ${run.agent}`
+              : "between two attempts",
+          ),
+        ),
+      );
+    });
   const repeated = replays.map((replay) => {
     const done = Object.values(replay.counts).reduce((sum, one) => sum + one, 0) + replay.passed;
-    return el("li", { key: replay.id }, el("span", { class: "clip" }, el("a", { class: "name", href: `/ui/replays/${replay.id}` }, jobName({ namespace: replay.job.split(".")[0], name: replay.job })), el("span", { class: "quiet" }, " replay")), el("span", { class: "soft nowrap" }, `${done} of ${count(replay.ticks, "tick")}`),
-      el("div", { class: "wide" }, progress(done, replay.ticks), el("p", { class: "quiet small" }, `${replay.parallel} in parallel, started by ${replay.requested_by}`)));
+    return el(
+      "li",
+      { key: replay.id },
+      el(
+        "span",
+        { class: "clip" },
+        el(
+          "a",
+          { class: "name", href: `/ui/replays/${replay.id}` },
+          jobName({ namespace: replay.job.split(".")[0], name: replay.job }),
+        ),
+        el("span", { class: "quiet" }, " replay"),
+      ),
+      el("span", { class: "soft nowrap" }, `${done} of ${count(replay.ticks, "tick")}`),
+      el(
+        "div",
+        { class: "wide" },
+        progress(done, replay.ticks),
+        el("p", { class: "quiet small" }, `${replay.parallel} in parallel, started by ${replay.requested_by}`),
+      ),
+    );
   });
   return section("Active", [runs, repeated], "list", "Nothing runs");
 }
 /** @param {Schemas["OverviewAnswer"]} data */
-const next = (data) => section("Next", data.next.map((one) => el("li", { key: `${one.project}/${one.job}` }, time(one.at, Date.parse(one.at) - now() < DAY ? clock(Date.parse(one.at)) : undefined), el("span", { class: "clip" }, named({ ...one, name: one.job })), el("span", { class: "quiet nowrap" }, `in ${rough(Date.parse(one.at) - now())}`))), "list times", "No schedules");
+const next = (data) =>
+  section(
+    "Next",
+    data.next.map((one) =>
+      el(
+        "li",
+        { key: `${one.project}/${one.job}` },
+        time(one.at, Date.parse(one.at) - now() < DAY ? clock(Date.parse(one.at)) : undefined),
+        el("span", { class: "clip" }, named({ ...one, name: one.job })),
+        el("span", { class: "quiet nowrap" }, `in ${rough(Date.parse(one.at) - now())}`),
+      ),
+    ),
+    "list times",
+    "No schedules",
+  );
 /** @param {Schemas["OverviewAnswer"]} data */
-const failures = (data) => section("Failures in the last 24 hours", data.failures.map((one) => el("li", { key: one.run }, time(one.scheduled_at, clock(Date.parse(one.scheduled_at))), el("span", { class: "clip" }, named({ ...one, name: one.job }, runPath(one.run))),
-  one.recovered ? badge("success", "Recovered") : badge("failed", `×${one.count}`), el("p", { class: "quiet small wide indent reason" }, withOutput(one)))), "list times", "None");
+const failures = (data) =>
+  section(
+    "Failures in the last 24 hours",
+    data.failures.map((one) =>
+      el(
+        "li",
+        { key: one.run },
+        time(one.scheduled_at, clock(Date.parse(one.scheduled_at))),
+        el("span", { class: "clip" }, named({ ...one, name: one.job }, runPath(one.run))),
+        one.recovered ? badge("success", "Recovered") : badge("failed", `×${one.count}`),
+        el("p", { class: "quiet small wide indent reason" }, withOutput(one)),
+      ),
+    ),
+    "list times",
+    "None",
+  );
 
 /** @param {Schemas["ClusterAnswer"]} cluster @param {Schemas["EventsAnswer"] | null} events */
 function agents(cluster, events) {
   const slots = cluster.agents.reduce((sum, agent) => sum + agent.slots, 0);
   const taken = cluster.agents.reduce((sum, agent) => sum + agent.running, 0);
   const looks = { alive: "success", draining: "disabled", silent: "late", lost: "failed", unknown: "late" };
-  return el("section", { class: "cluster", "aria-labelledby": "cluster-title" }, el("h2", { id: "cluster-title" }, el("a", { class: "name", href: "/ui/cluster" }, "Cluster")), el("ul", {},
-    cluster.agents.map((agent) => el("li", { "data-hint": `${agent.running} of ${agent.slots} slots in use\nversion ${agent.version}` }, icon(looks[/** @type {keyof typeof looks} */ (agent.state)] ?? "late", { "aria-hidden": null, role: "img", "aria-label": agent.state }), el("b", {}, agent.id), el("span", { class: "quiet" }, agent.state === "alive" ? agent.role : `${agent.role}, ${agent.state}`))),
-    !cluster.leader && el("li", {}, icon("failed"), el("b", {}, "No leader")),
-    el("li", {}, `${taken} of ${count(slots, "slot")} in use`),
-    events && events.waiting > 0 && el("li", {}, icon("late"), el("a", { href: "/ui/cluster" }, count(events.waiting, "undelivered notification")))));
+  return el(
+    "section",
+    { class: "cluster", "aria-labelledby": "cluster-title" },
+    el("h2", { id: "cluster-title" }, el("a", { class: "name", href: "/ui/cluster" }, "Cluster")),
+    el(
+      "ul",
+      {},
+      cluster.agents.map((agent) =>
+        el(
+          "li",
+          { "data-hint": `${agent.running} of ${agent.slots} slots in use\nversion ${agent.version}` },
+          icon(looks[/** @type {keyof typeof looks} */ (agent.state)] ?? "late", {
+            "aria-hidden": null,
+            role: "img",
+            "aria-label": agent.state,
+          }),
+          el("b", {}, agent.id),
+          el("span", { class: "quiet" }, agent.state === "alive" ? agent.role : `${agent.role}, ${agent.state}`),
+        ),
+      ),
+      !cluster.leader && el("li", {}, icon("failed"), el("b", {}, "No leader")),
+      el("li", {}, `${taken} of ${count(slots, "slot")} in use`),
+      events &&
+        events.waiting > 0 &&
+        el("li", {}, icon("late"), el("a", { href: "/ui/cluster" }, count(events.waiting, "undelivered notification"))),
+    ),
+  );
 }

@@ -15,7 +15,10 @@ const done = (one) => Object.values(one.counts).reduce((sum, number) => sum + nu
 /** @param {Replay} replay */
 const ended = (replay) => replay.finished_at !== null;
 /** @param {Replay} replay */
-const range = (replay) => { const [from, to] = [date(Date.parse(replay.start)), date(Date.parse(replay.end))]; return from === to ? from : `${from} to ${to}`; };
+const range = (replay) => {
+  const [from, to] = [date(Date.parse(replay.start)), date(Date.parse(replay.end))];
+  return from === to ? from : `${from} to ${to}`;
+};
 
 /** @param {string} [id] @returns {import("./session.js").Screen} */
 export default function replays(id) {
@@ -29,7 +32,10 @@ export default function replays(id) {
     title: () => (one ? `Replay of ${one.replay.job}` : "Replays"),
     async read() {
       if (id) {
-        [one, runs] = await Promise.all([get(`/replays/${part(id)}`), get("/runs", { replay: id, limit: 60 }).then((found) => found.runs)]);
+        [one, runs] = await Promise.all([
+          get(`/replays/${part(id)}`),
+          get("/runs", { replay: id, limit: 60 }).then((found) => found.runs),
+        ]);
         return;
       }
       const found = await get("/replays", { project: session.project, limit: 200 });
@@ -43,11 +49,76 @@ export default function replays(id) {
 
 /** @param {Replay[]} all */
 function list(all) {
-  return el("div", { class: "sheet" }, el("div", { class: "head" }, el("h1", {}, "Replays"), el("span", { class: "quiet" }, all.length ? `${all.filter((one) => !ended(one)).length} unfinished` : "")),
-    all.length ? el("div", { class: "scroll" }, el("table", { class: "plain-table" }, el("thead", {}, el("tr", {}, ["State", "Job", "Ticks", "Progress", "Started", "By"].map((title, index) => el("th", { scope: "col", class: index > 3 ? "spare" : null }, title)))),
-      el("tbody", {}, all.map((replay) => el("tr", { key: replay.id }, el("td", {}, badge(replay.state)), el("td", {}, el("a", { class: "name", href: `/ui/replays/${replay.id}` }, replay.job), replay.jobs.length > 1 && el("span", { class: "quiet" }, ` and ${count(replay.jobs.length - 1, "more job")}`)), el("td", { class: "nowrap" }, range(replay)),
-        el("td", { class: "meter" }, progress(done(replay), replay.ticks, replay.counts.failed ? "failed" : ended(replay) ? "success" : "running"), el("span", { class: "quiet small" }, `${done(replay)} of ${replay.ticks}${replay.counts.failed ? `, ${replay.counts.failed} failed` : ""}`)), el("td", { class: "nowrap spare" }, time(replay.created_at)), el("td", { class: "soft spare" }, replay.requested_by))))))
-      : el("div", { class: "empty" }, el("p", {}, "No replays. The page of a job starts one: ", el("b", {}, "Replay a range"), ".")));
+  return el(
+    "div",
+    { class: "sheet" },
+    el(
+      "div",
+      { class: "head" },
+      el("h1", {}, "Replays"),
+      el("span", { class: "quiet" }, all.length ? `${all.filter((one) => !ended(one)).length} unfinished` : ""),
+    ),
+    all.length
+      ? el(
+          "div",
+          { class: "scroll" },
+          el(
+            "table",
+            { class: "plain-table" },
+            el(
+              "thead",
+              {},
+              el(
+                "tr",
+                {},
+                ["State", "Job", "Ticks", "Progress", "Started", "By"].map((title, index) =>
+                  el("th", { scope: "col", class: index > 3 ? "spare" : null }, title),
+                ),
+              ),
+            ),
+            el(
+              "tbody",
+              {},
+              all.map((replay) =>
+                el(
+                  "tr",
+                  { key: replay.id },
+                  el("td", {}, badge(replay.state)),
+                  el(
+                    "td",
+                    {},
+                    el("a", { class: "name", href: `/ui/replays/${replay.id}` }, replay.job),
+                    replay.jobs.length > 1 &&
+                      el("span", { class: "quiet" }, ` and ${count(replay.jobs.length - 1, "more job")}`),
+                  ),
+                  el("td", { class: "nowrap" }, range(replay)),
+                  el(
+                    "td",
+                    { class: "meter" },
+                    progress(
+                      done(replay),
+                      replay.ticks,
+                      replay.counts.failed ? "failed" : ended(replay) ? "success" : "running",
+                    ),
+                    el(
+                      "span",
+                      { class: "quiet small" },
+                      `${done(replay)} of ${replay.ticks}${replay.counts.failed ? `, ${replay.counts.failed} failed` : ""}`,
+                    ),
+                  ),
+                  el("td", { class: "nowrap spare" }, time(replay.created_at)),
+                  el("td", { class: "soft spare" }, replay.requested_by),
+                ),
+              ),
+            ),
+          ),
+        )
+      : el(
+          "div",
+          { class: "empty" },
+          el("p", {}, "No replays. The page of a job starts one: ", el("b", {}, "Replay a range"), "."),
+        ),
+  );
 }
 
 /** @param {Replay} replay @param {Schemas["RunView"][]} runs */
@@ -56,32 +127,162 @@ function detail(replay, runs) {
   const spent = now() - Date.parse(replay.created_at);
   const left = !ended(replay) && finished && replay.round === 1 ? (spent / finished) * (replay.ticks - finished) : null;
   const failed = replay.counts.failed ?? 0;
-  return el("div", { class: "sheet" },
-    el("div", { class: "crown" }, el("div", {}, el("ol", { class: "crumbs", "aria-label": "Breadcrumb" }, el("li", {}, el("a", { href: "/ui/replays" }, "Replays")), el("li", {}, el("code", { "data-hint": replay.id }, replay.id.slice(0, 10)))),
-      el("div", { class: "title" }, el("h1", {}, `${replay.job}, ${range(replay)}`), badge(replay.state)),
-      el("div", { class: "facts" }, el("span", {}, el("b", {}, `${finished} of ${count(replay.ticks, "tick")}`), failed ? `, ${failed} failed` : "", replay.passed ? `, ${replay.passed} skipped` : ""), el("span", {}, `${replay.parallel} in parallel${replay.reverse ? ", newest first" : ""}`), el("span", {}, `Started by ${replay.requested_by} `, time(replay.created_at)), ended(replay) ? el("span", {}, "Ended ", time(/** @type {string} */ (replay.finished_at))) : left !== null && el("span", {}, `About ${rough(left)} left, until ${clock(now() + left)}`))),
-    session.mayAct && el("div", { class: "row" }, ended(replay) ? el("button", { type: "button", disabled: finished === replay.ticks && !failed && !replay.counts.cancelled, on: { click: () => resume(replay) } }, "Resume") : el("button", { type: "button", on: { click: () => cancel(replay) } }, "Cancel"))),
-    replay.why && el("div", { class: "why" }, el("p", { class: "reason" }, `${replay.why.charAt(0).toUpperCase()}${replay.why.slice(1)}.`), replay.until && el("p", { class: "soft" }, "Until ", time(replay.until), " at the latest")),
-    el("section", {}, el("div", { class: "head" }, el("h2", {}, "Jobs")), el("ul", { class: "list" }, replay.jobs.map((job) => el("li", { key: `${job.project}/${job.job}` }, el("span", { class: "clip" }, el("a", { class: "name", href: jobPath({ project: job.project, name: job.job }) }, job.job)), el("span", { class: "soft nowrap" }, `${done(job)} of ${count(job.ticks, "tick")}`),
-      el("div", { class: "wide" }, progress(done(job), job.ticks, job.counts.failed ? "failed" : done(job) === job.ticks ? "success" : "running"), el("p", { class: "quiet small" }, Object.entries(job.counts).map(([state, number]) => `${number} ${word(state).toLowerCase()}`).join(", ") || "Not begun", job.cursor && !ended(replay) ? [", at ", time(job.cursor)] : "")))))),
-    el("section", {}, el("div", { class: "head" }, el("h2", {}, "Newest runs")), runs.length ? el("ul", { class: "ticks" }, runs.map((run) => el("li", { key: run.id }, el("a", { href: runPath(run.id), "data-hint": `${run.job}, ${when(Date.parse(run.scheduled_at))}\n${word(run.state)}` }, icon(run.state), ` ${date(Date.parse(run.scheduled_at))} ${clock(Date.parse(run.scheduled_at))}`)))) : el("p", { class: "quiet" }, "None yet")));
+  return el(
+    "div",
+    { class: "sheet" },
+    el(
+      "div",
+      { class: "crown" },
+      el(
+        "div",
+        {},
+        el(
+          "ol",
+          { class: "crumbs", "aria-label": "Breadcrumb" },
+          el("li", {}, el("a", { href: "/ui/replays" }, "Replays")),
+          el("li", {}, el("code", { "data-hint": replay.id }, replay.id.slice(0, 10))),
+        ),
+        el("div", { class: "title" }, el("h1", {}, `${replay.job}, ${range(replay)}`), badge(replay.state)),
+        el(
+          "div",
+          { class: "facts" },
+          el(
+            "span",
+            {},
+            el("b", {}, `${finished} of ${count(replay.ticks, "tick")}`),
+            failed ? `, ${failed} failed` : "",
+            replay.passed ? `, ${replay.passed} skipped` : "",
+          ),
+          el("span", {}, `${replay.parallel} in parallel${replay.reverse ? ", newest first" : ""}`),
+          el("span", {}, `Started by ${replay.requested_by} `, time(replay.created_at)),
+          ended(replay)
+            ? el("span", {}, "Ended ", time(/** @type {string} */ (replay.finished_at)))
+            : left !== null && el("span", {}, `About ${rough(left)} left, until ${clock(now() + left)}`),
+        ),
+      ),
+      session.mayAct &&
+        el(
+          "div",
+          { class: "row" },
+          ended(replay)
+            ? el(
+                "button",
+                {
+                  type: "button",
+                  disabled: finished === replay.ticks && !failed && !replay.counts.cancelled,
+                  on: { click: () => resume(replay) },
+                },
+                "Resume",
+              )
+            : el("button", { type: "button", on: { click: () => cancel(replay) } }, "Cancel"),
+        ),
+    ),
+    replay.why &&
+      el(
+        "div",
+        { class: "why" },
+        el("p", { class: "reason" }, `${replay.why.charAt(0).toUpperCase()}${replay.why.slice(1)}.`),
+        replay.until && el("p", { class: "soft" }, "Until ", time(replay.until), " at the latest"),
+      ),
+    el(
+      "section",
+      {},
+      el("div", { class: "head" }, el("h2", {}, "Jobs")),
+      el(
+        "ul",
+        { class: "list" },
+        replay.jobs.map((job) =>
+          el(
+            "li",
+            { key: `${job.project}/${job.job}` },
+            el(
+              "span",
+              { class: "clip" },
+              el("a", { class: "name", href: jobPath({ project: job.project, name: job.job }) }, job.job),
+            ),
+            el("span", { class: "soft nowrap" }, `${done(job)} of ${count(job.ticks, "tick")}`),
+            el(
+              "div",
+              { class: "wide" },
+              progress(
+                done(job),
+                job.ticks,
+                job.counts.failed ? "failed" : done(job) === job.ticks ? "success" : "running",
+              ),
+              el(
+                "p",
+                { class: "quiet small" },
+                Object.entries(job.counts)
+                  .map(([state, number]) => `${number} ${word(state).toLowerCase()}`)
+                  .join(", ") || "Not begun",
+                job.cursor && !ended(replay) ? [", at ", time(job.cursor)] : "",
+              ),
+            ),
+          ),
+        ),
+      ),
+    ),
+    el(
+      "section",
+      {},
+      el("div", { class: "head" }, el("h2", {}, "Newest runs")),
+      runs.length
+        ? el(
+            "ul",
+            { class: "ticks" },
+            runs.map((run) =>
+              el(
+                "li",
+                { key: run.id },
+                el(
+                  "a",
+                  {
+                    href: runPath(run.id),
+                    "data-hint": `${run.job}, ${when(Date.parse(run.scheduled_at))}\n${word(run.state)}`,
+                  },
+                  icon(run.state),
+                  ` ${date(Date.parse(run.scheduled_at))} ${clock(Date.parse(run.scheduled_at))}`,
+                ),
+              ),
+            ),
+          )
+        : el("p", { class: "quiet" }, "None yet"),
+    ),
+  );
 }
 
 /** @param {Replay} replay */
 function cancel(replay) {
   ask({
-    title: `Cancel the replay of ${replay.job}`, word: "Cancel the replay",
-    effect: () => `Cancels ${count(replay.runs.length, "unfinished run")} and creates no more. ${count(replay.ticks - done(replay), "tick")} ${replay.ticks - done(replay) === 1 ? "stays" : "stay"} as before. It can be resumed.`,
-    act: async () => { await post(`/replays/${replay.id}/cancel`); session.refresh(); return `Cancelling the replay of ${replay.job}.`; },
+    title: `Cancel the replay of ${replay.job}`,
+    word: "Cancel the replay",
+    effect: () =>
+      `Cancels ${count(replay.runs.length, "unfinished run")} and creates no more. ${count(replay.ticks - done(replay), "tick")} ${replay.ticks - done(replay) === 1 ? "stays" : "stay"} as before. It can be resumed.`,
+    act: async () => {
+      await post(`/replays/${replay.id}/cancel`);
+      session.refresh();
+      return `Cancelling the replay of ${replay.job}.`;
+    },
   });
 }
 /** @param {Replay} replay */
 function resume(replay) {
   const rest = replay.ticks - replay.made - replay.passed;
   ask({
-    title: `Resume the replay of ${replay.job}`, word: "Resume",
-    body: el("label", { class: "tick" }, el("input", { type: "checkbox", name: "failed", checked: rest <= 0 }), el("span", {}, "Also ticks whose run has failed")),
-    effect: (form) => `Continues with ${count(Math.max(0, rest), "tick")} that had no run${form.failed.checked ? `, and runs ${count(replay.counts.failed ?? 0, "failed one")} again` : ""}.`,
-    act: async (form) => { await post(`/replays/${replay.id}/resume`, { failed: form.failed.checked }); session.refresh(); return `Resumed the replay of ${replay.job}.`; },
+    title: `Resume the replay of ${replay.job}`,
+    word: "Resume",
+    body: el(
+      "label",
+      { class: "tick" },
+      el("input", { type: "checkbox", name: "failed", checked: rest <= 0 }),
+      el("span", {}, "Also ticks whose run has failed"),
+    ),
+    effect: (form) =>
+      `Continues with ${count(Math.max(0, rest), "tick")} that had no run${form.failed.checked ? `, and runs ${count(replay.counts.failed ?? 0, "failed one")} again` : ""}.`,
+    act: async (form) => {
+      await post(`/replays/${replay.id}/resume`, { failed: form.failed.checked });
+      session.refresh();
+      return `Resumed the replay of ${replay.job}.`;
+    },
   });
 }

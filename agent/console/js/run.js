@@ -15,7 +15,14 @@ import { drawTimeline } from "./timeline.js";
 /** @typedef {import("./dom.js").Child} Child */
 
 /** @type {Record<string, string>} */
-const ORIGINS = { schedule: "Scheduled", manual: "Manual", pipeline: "Part of a pipeline", replay: "Part of a replay", test: "Test", external: "Imported" };
+const ORIGINS = {
+  schedule: "Scheduled",
+  manual: "Manual",
+  pipeline: "Part of a pipeline",
+  replay: "Part of a replay",
+  test: "Test",
+  external: "Imported",
+};
 const UNFINISHED = new Set(["pending", "scheduled", "running", "up_for_retry", "unknown"]);
 const ACTIONS = /** @type {const} */ (["retry", "clear", "cancel", "mark"]);
 const NAMED = 5; // items in a sentence, and failed ones with their reasons
@@ -43,7 +50,9 @@ export default function run(id) {
   const log = logView(pick);
   const size = new ResizeObserver(() => explained && redrawTimeline());
   size.observe(timeline);
-  const ticking = setInterval(() => { if (explained && !explained.run.finished_at && !document.hidden) session.redraw(); }, SECOND);
+  const ticking = setInterval(() => {
+    if (explained && !explained.run.finished_at && !document.hidden) session.redraw();
+  }, SECOND);
 
   /**
    * The attempt whose log is shown: the one that was picked or is being read, else what runs, what failed, or the task.
@@ -57,9 +66,14 @@ export default function run(id) {
     const named = tried.find((one) => one.name === name);
     const running = tried.filter((one) => one.state === "running");
     const failed = tried.find((one) => one.state === "failed" && !one.dropped);
-    const instance = named ?? (failed?.item_of ? failed : null)
-      ?? running.find((one) => one.item_of && followed.startsWith(`${one.name}/`)) ?? running.at(-1)
-      ?? failed ?? tried.find((one) => one.type === "task") ?? tried[0];
+    const instance =
+      named ??
+      (failed?.item_of ? failed : null) ??
+      running.find((one) => one.item_of && followed.startsWith(`${one.name}/`)) ??
+      running.at(-1) ??
+      failed ??
+      tried.find((one) => one.type === "task") ??
+      tried[0];
     const attempt = named?.attempts.find((one) => one.number === Number(number)) ?? instance?.attempts.at(-1);
     return instance && attempt ? { instance, attempt } : null;
   }
@@ -80,17 +94,29 @@ export default function run(id) {
   function visible() {
     if (!hasMany()) return explained.run.instances;
     const shown = wanted ? null : current()?.instance;
-    return withItems(explained.run.instances, matching().filter((one, place) => place < most || one === shown));
+    return withItems(
+      explained.run.instances,
+      matching().filter((one, place) => place < most || one === shown),
+    );
   }
   function itemFilter() {
     if (!hasMany()) return null;
     const [found, shown] = [matching().length, visible().filter((one) => one.item_of).length];
-    const input = (/** @type {any} */ event) => { wanted = event.target.value.trim(); session.redraw(); };
+    const input = (/** @type {any} */ event) => {
+      wanted = event.target.value.trim();
+      session.redraw();
+    };
     const told = shown < found ? `${shown} of ${count(found, "item")}, failed and running first` : count(found, "item");
-    return el("div", { class: "filters items" },
+    return el(
+      "div",
+      { class: "filters items" },
       el("input", { type: "search", "aria-label": "Find an item", placeholder: "Find an item", on: { input } }),
       el("span", { class: "quiet", role: "status" }, found ? told : "No items match"),
-      shown < found && showMore(() => { most += PAGE; }));
+      shown < found &&
+        showMore(() => {
+          most += PAGE;
+        }),
+    );
   }
   function showLog() {
     const chosen = current();
@@ -102,22 +128,39 @@ export default function run(id) {
   }
   function expected() {
     const start = explained.run.started_at;
-    return !explained.run.finished_at && start && job?.median_seconds ? Date.parse(start) + job.median_seconds * SECOND : null;
+    return !explained.run.finished_at && start && job?.median_seconds
+      ? Date.parse(start) + job.median_seconds * SECOND
+      : null;
   }
   function redrawTimeline() {
     const chosen = current();
     drawTimeline(timeline, {
-      run: explained.run, instances: visible(), gates: explained.gates, expected: expected(),
+      run: explained.run,
+      instances: visible(),
+      gates: explained.gates,
+      expected: expected(),
       reasons: Object.fromEntries(explained.explanations.map((one) => [one.instance, one.why])),
       chosen: chosen ? `${chosen.instance.name}/${chosen.attempt.number}` : "",
       choose: reveal,
     });
   }
   async function readPlans() {
-    const signature = JSON.stringify([explained.run.state, explained.run.instances.map((one) => [one.state, one.attempts.length])]);
+    const signature = JSON.stringify([
+      explained.run.state,
+      explained.run.instances.map((one) => [one.state, one.attempts.length]),
+    ]);
     if (!session.mayAct || signature === planned) return;
-    const ended = explained.run.instances.filter((one) => one.attempts.length && !UNFINISHED.has(one.state)).map((one) => one.name);
-    const found = await Promise.all(ACTIONS.map((action) => postOnce(`/runs/${id}/plans`, { action, ...(action === "clear" && !explained.run.finished_at && ended.length ? { instances: ended } : {}) })));
+    const ended = explained.run.instances
+      .filter((one) => one.attempts.length && !UNFINISHED.has(one.state))
+      .map((one) => one.name);
+    const found = await Promise.all(
+      ACTIONS.map((action) =>
+        postOnce(`/runs/${id}/plans`, {
+          action,
+          ...(action === "clear" && !explained.run.finished_at && ended.length ? { instances: ended } : {}),
+        }),
+      ),
+    );
     plans = Object.fromEntries(ACTIONS.map((action, index) => [action, found[index]]));
     planned = signature;
   }
@@ -130,32 +173,85 @@ export default function run(id) {
       id = explained.run.id;
       if (ended && ended !== explained.run.finished_at) followed = ""; // it was run again: show the new attempt
       session.agent = detail.meta.agent;
-      const [found] = await Promise.all([get("/jobs", { project: explained.run.project, job: explained.run.job, limit: 1 }).catch(() => null), readPlans()]);
+      const [found] = await Promise.all([
+        get("/jobs", { project: explained.run.project, job: explained.run.job, limit: 1 }).catch(() => null),
+        readPlans(),
+      ]);
       job = found?.jobs[0] ?? null;
     },
     view() {
       const { run } = explained;
       const name = { project: run.project, namespace: run.namespace, name: run.job };
       const tick = Date.parse(run.scheduled_at);
-      return el("div", { class: "sheet" },
-        el("div", {},
-          el("ol", { class: "crumbs", "aria-label": "Breadcrumb" }, el("li", {}, el("a", { href: "/ui/jobs" }, "Jobs")), el("li", {}, el("a", { href: jobPath(name) }, run.job)), el("li", {}, el("code", { "data-hint": run.id }, run.id.slice(0, 8)))),
-          el("div", { class: "title" }, el("h1", {}, jobName(name).at(-1), ", ", time(tick, undefined, job?.schedule?.location)), badge(stateOf(run))),
-          facts(run, detail, job)),
+      return el(
+        "div",
+        { class: "sheet" },
+        el(
+          "div",
+          {},
+          el(
+            "ol",
+            { class: "crumbs", "aria-label": "Breadcrumb" },
+            el("li", {}, el("a", { href: "/ui/jobs" }, "Jobs")),
+            el("li", {}, el("a", { href: jobPath(name) }, run.job)),
+            el("li", {}, el("code", { "data-hint": run.id }, run.id.slice(0, 8))),
+          ),
+          el(
+            "div",
+            { class: "title" },
+            el("h1", {}, jobName(name).at(-1), ", ", time(tick, undefined, job?.schedule?.location)),
+            badge(stateOf(run)),
+          ),
+          facts(run, detail, job),
+        ),
         trouble(explained, plans, job, reveal),
-        el("div", { class: "split" },
-          el("div", { class: "stack" },
-            run.instances.length > 0 && el("section", { "aria-labelledby": "timeline-title" }, el("div", { class: "head" }, el("h2", { id: "timeline-title" }, "Timeline"), el("span", { class: "quiet" }, estimate(expected()))), itemFilter(), timeline),
-            log.node),
-          el("section", { "aria-labelledby": "actions-title" }, session.mayAct && [el("div", { class: "head" }, el("h2", { id: "actions-title" }, "Actions")), actions(explained.run, plans)], more(explained, sections, visible()))));
+        el(
+          "div",
+          { class: "split" },
+          el(
+            "div",
+            { class: "stack" },
+            run.instances.length > 0 &&
+              el(
+                "section",
+                { "aria-labelledby": "timeline-title" },
+                el(
+                  "div",
+                  { class: "head" },
+                  el("h2", { id: "timeline-title" }, "Timeline"),
+                  el("span", { class: "quiet" }, estimate(expected())),
+                ),
+                itemFilter(),
+                timeline,
+              ),
+            log.node,
+          ),
+          el(
+            "section",
+            { "aria-labelledby": "actions-title" },
+            session.mayAct && [
+              el("div", { class: "head" }, el("h2", { id: "actions-title" }, "Actions")),
+              actions(explained.run, plans),
+            ],
+            more(explained, sections, visible()),
+          ),
+        ),
+      );
     },
     drawn() {
       showLog();
       redrawTimeline();
       for (const section of Object.values(sections)) if (section.open) readSection(section, explained.run);
     },
-    concerns: (change) => !change.all_runs || change.runs.some((one) => one.id === id) || (explained?.run.finished_at === null && change.what.some((what) => what !== "jobs")),
-    close() { log.close(); size.disconnect(); clearInterval(ticking); },
+    concerns: (change) =>
+      !change.all_runs ||
+      change.runs.some((one) => one.id === id) ||
+      (explained?.run.finished_at === null && change.what.some((what) => what !== "jobs")),
+    close() {
+      log.close();
+      size.disconnect();
+      clearInterval(ticking);
+    },
   };
 }
 
@@ -164,18 +260,50 @@ function stateOf(run) {
   return run.state === "queued" && run.gates?.some((gate) => gate.state === "waiting") ? "waiting" : run.state;
 }
 
-/** @param {Schemas["RunView"]} run @param {Schemas["RunDetailAnswer"]} detail @param {Schemas["JobStateView"] | null} job */
+/**
+ * @param {Schemas["RunView"]} run
+ * @param {Schemas["RunDetailAnswer"]} detail
+ * @param {Schemas["JobStateView"] | null} job
+ */
 function facts(run, detail, job) {
   const start = run.started_at && Date.parse(run.started_at);
   const end = run.finished_at && Date.parse(run.finished_at);
   const params = Object.entries(detail.params ?? {});
-  return el("div", { class: "facts" },
-    start ? el("span", {}, "Started ", el("b", {}, time(start, seconds(start)))) : el("span", {}, run.finished_at ? "Never started" : "Not started"),
-    start && el("span", {}, end ? "Duration " : "Running for ", el("b", {}, span(((end || now()) - start) / SECOND)), job?.median_seconds ? `, usually ${span(job.median_seconds)}` : ""),
+  return el(
+    "div",
+    { class: "facts" },
+    start
+      ? el("span", {}, "Started ", el("b", {}, time(start, seconds(start))))
+      : el("span", {}, run.finished_at ? "Never started" : "Not started"),
+    start &&
+      el(
+        "span",
+        {},
+        end ? "Duration " : "Running for ",
+        el("b", {}, span(((end || now()) - start) / SECOND)),
+        job?.median_seconds ? `, usually ${span(job.median_seconds)}` : "",
+      ),
     end && el("span", {}, "Ended ", time(end, seconds(end))),
-    el("span", {}, run.replay ? el("a", { href: `/ui/replays/${run.replay}` }, "Part of a replay") : ORIGINS[run.origin] ?? run.origin, run.origin !== "schedule" && ` by ${run.requested_by}`),
-    detail.window && detail.window.start !== detail.window.end && el("span", { "data-hint": `${when(Date.parse(detail.window.start))}\nto ${when(Date.parse(detail.window.end))}` }, "Data of ", when(Date.parse(detail.window.start)), " to ", when(Date.parse(detail.window.end))),
-    params.length > 0 && el("span", {}, params.map(([name, value]) => `${name} = ${asText(value)}`).join(", ")));
+    el(
+      "span",
+      {},
+      run.replay
+        ? el("a", { href: `/ui/replays/${run.replay}` }, "Part of a replay")
+        : (ORIGINS[run.origin] ?? run.origin),
+      run.origin !== "schedule" && ` by ${run.requested_by}`,
+    ),
+    detail.window &&
+      detail.window.start !== detail.window.end &&
+      el(
+        "span",
+        { "data-hint": `${when(Date.parse(detail.window.start))}\nto ${when(Date.parse(detail.window.end))}` },
+        "Data of ",
+        when(Date.parse(detail.window.start)),
+        " to ",
+        when(Date.parse(detail.window.end)),
+      ),
+    params.length > 0 && el("span", {}, params.map(([name, value]) => `${name} = ${asText(value)}`).join(", ")),
+  );
 }
 
 /**
@@ -187,38 +315,101 @@ function trouble({ run, explanations, gates }, plans, job, reveal) {
   const named = labels(run.instances);
   const closed = gates.filter((gate) => gate.state === "waiting");
   if (closed.length) {
-    return el("div", { class: "why" }, closed.slice(0, 5).map((gate) => [
-      el("p", {}, el("b", {}, `Waiting for ${gate.what}`), " since ", time(gate.since), gate.until && [". Gives up ", time(gate.until)], "."), el("p", { class: "soft reason" }, sentence(gate.why)),
-      gate.awaited.filter((one) => one.run && one.state !== "success").length > 0 && el("ul", {}, gate.awaited.filter((one) => one.run && one.state !== "success").slice(0, 8).map((one) => el("li", { class: "row" }, badge(one.state), el("a", { href: runPath(/** @type {string} */ (one.run)) }, `${one.job.split("/").at(-1)}${one.scheduled_at ? `, ${when(Date.parse(one.scheduled_at))}` : ""}`)))),
-    ]));
+    return el(
+      "div",
+      { class: "why" },
+      closed.slice(0, 5).map((gate) => [
+        el(
+          "p",
+          {},
+          el("b", {}, `Waiting for ${gate.what}`),
+          " since ",
+          time(gate.since),
+          gate.until && [". Gives up ", time(gate.until)],
+          ".",
+        ),
+        el("p", { class: "soft reason" }, sentence(gate.why)),
+        gate.awaited.filter((one) => one.run && one.state !== "success").length > 0 &&
+          el(
+            "ul",
+            {},
+            gate.awaited
+              .filter((one) => one.run && one.state !== "success")
+              .slice(0, 8)
+              .map((one) =>
+                el(
+                  "li",
+                  { class: "row" },
+                  badge(one.state),
+                  el(
+                    "a",
+                    { href: runPath(/** @type {string} */ (one.run)) },
+                    `${one.job.split("/").at(-1)}${one.scheduled_at ? `, ${when(Date.parse(one.scheduled_at))}` : ""}`,
+                  ),
+                ),
+              ),
+          ),
+      ]),
+    );
   }
   const dropped = new Set(run.instances.filter((one) => one.dropped).map((one) => one.name));
   const failed = explanations.filter((one) => one.state === "failed" && !dropped.has(one.instance));
-  const retry = plans.retry && !plans.retry.refused && el("button", { class: "first", type: "button", on: { click: () => open("retry", run) } }, "Retry");
+  const retry =
+    plans.retry &&
+    !plans.retry.refused &&
+    el("button", { class: "first", type: "button", on: { click: () => open("retry", run) } }, "Retry");
   const isRecent = job?.runs.some((one) => one.id === run.id);
-  const all = job && el("a", { class: "button", href: `${jobPath(job)}${isRecent ? "" : `?around=${run.id}`}` }, "All runs of this job");
+  const all =
+    job &&
+    el("a", { class: "button", href: `${jobPath(job)}${isRecent ? "" : `?around=${run.id}`}` }, "All runs of this job");
   if (failed.length) {
     const stopped = explanations.filter((one) => one.state === "upstream_failed").map((one) => named(one.instance));
     const items = new Set(run.instances.filter((one) => one.item_of && one.state === "failed").map((one) => one.name));
     const others = new Set([...items].slice(NAMED));
-    const link = (/** @type {string} */ name) => (
-      el("button", { type: "button", class: "link", on: { click: () => reveal(name) } }, el("b", {}, named(name))));
-    return el("div", { class: "why" },
-      failed.filter((one) => !others.has(one.instance)).map(({ instance, why }) => (
-        el("p", { class: "reason", key: instance },
-          items.has(instance) ? link(instance) : el("b", {}, instance), ` ${why}`))),
+    const link = (/** @type {string} */ name) =>
+      el("button", { type: "button", class: "link", on: { click: () => reveal(name) } }, el("b", {}, named(name)));
+    return el(
+      "div",
+      { class: "why" },
+      failed
+        .filter((one) => !others.has(one.instance))
+        .map(({ instance, why }) =>
+          el(
+            "p",
+            { class: "reason", key: instance },
+            items.has(instance) ? link(instance) : el("b", {}, instance),
+            ` ${why}`,
+          ),
+        ),
       others.size > 0 && el("p", { class: "soft" }, `${count(others.size, "more item")} failed.`),
       stopped.length > 0 && el("p", { class: "soft" }, `Did not run: ${listed(stopped, 2 * NAMED)}.`),
-      el("div", { class: "row" }, retry, all));
+      el("div", { class: "row" }, retry, all),
+    );
   }
-  if (run.state === "upstream_failed" || run.state === "cancelled") return el("div", { class: "why" }, el("p", { class: "reason" }, sentence(explanations[0]?.why ?? word(run.state))), el("div", { class: "row" }, retry, all));
-  const held = explanations.find((one) => ["scheduled", "up_for_retry", "unknown"].includes(one.state)) ?? (run.state === "queued" ? explanations[0] : null);
-  return held ? el("div", { class: "why" }, el("p", { class: "reason" }, el("b", {}, `${named(held.instance)} `), held.why), held.until && el("p", { class: "soft" }, "Until ", time(held.until), " at the latest")) : null;
+  if (run.state === "upstream_failed" || run.state === "cancelled")
+    return el(
+      "div",
+      { class: "why" },
+      el("p", { class: "reason" }, sentence(explanations[0]?.why ?? word(run.state))),
+      el("div", { class: "row" }, retry, all),
+    );
+  const held =
+    explanations.find((one) => ["scheduled", "up_for_retry", "unknown"].includes(one.state)) ??
+    (run.state === "queued" ? explanations[0] : null);
+  return held
+    ? el(
+        "div",
+        { class: "why" },
+        el("p", { class: "reason" }, el("b", {}, `${named(held.instance)} `), held.why),
+        held.until && el("p", { class: "soft" }, "Until ", time(held.until), " at the latest"),
+      )
+    : null;
 }
 /** @param {string} text */
 const sentence = (text) => `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
 /** @param {number | null} end */
-const estimate = (end) => (end && end > now() ? `Estimated end ${end - now() < MINUTE ? seconds(end) : clock(end)}` : "");
+const estimate = (end) =>
+  end && end > now() ? `Estimated end ${end - now() < MINUTE ? seconds(end) : clock(end)}` : "";
 
 // ---- actions: the agent says what each would do ----
 const WORDS = { retry: "Retry", clear: "Clear", cancel: "Cancel", mark: "Mark" };
@@ -239,22 +430,53 @@ function effectOf(plan, run) {
   const agents = new Map(plan.stops.map((one) => [one.instance, one.agent]));
   if (plan.refused) return sentence(plan.refused);
   const ends = Object.entries(plan.ends);
-  return [
-    plan.stops.length && `Stops ${some([...agents.keys()], (name) => `${named(name)} on ${agents.get(name)}`)}.`,
-    plan.runs.length && `Runs ${some(plan.runs)} again.`,
-    ends.length && `Sets ${listed([...new Set(ends.map(([, state]) => state))].map((state) => `${some(ends.filter((one) => one[1] === state).map(([name]) => name))} to ${word(state).toLowerCase()}`))}.`,
-    plan.keeps.length && (plan.runs.length || plan.stops.length) && `Keeps the result of ${some(plan.keeps)}.`,
-    plan.later_runs.length && `${count(plan.later_runs.length, "later run")} that waited for it ${plan.later_runs.length === 1 ? "runs" : "run"} again too.`,
-    plan.dependents.length && `${listed(plan.dependents)} ${plan.dependents.length === 1 ? "waits" : "wait"} for this run.`,
-  ].filter(Boolean).join(" ") || "Changes nothing.";
+  return (
+    [
+      plan.stops.length && `Stops ${some([...agents.keys()], (name) => `${named(name)} on ${agents.get(name)}`)}.`,
+      plan.runs.length && `Runs ${some(plan.runs)} again.`,
+      ends.length &&
+        `Sets ${listed([...new Set(ends.map(([, state]) => state))].map((state) => `${some(ends.filter((one) => one[1] === state).map(([name]) => name))} to ${word(state).toLowerCase()}`))}.`,
+      plan.keeps.length && (plan.runs.length || plan.stops.length) && `Keeps the result of ${some(plan.keeps)}.`,
+      plan.later_runs.length &&
+        `${count(plan.later_runs.length, "later run")} that waited for it ${plan.later_runs.length === 1 ? "runs" : "run"} again too.`,
+      plan.dependents.length &&
+        `${listed(plan.dependents)} ${plan.dependents.length === 1 ? "waits" : "wait"} for this run.`,
+    ]
+      .filter(Boolean)
+      .join(" ") || "Changes nothing."
+  );
 }
 /** @param {Schemas["RunView"]} run @param {Record<string, Plan>} plans */
 function actions(run, plans) {
-  return el("ul", { class: "deeds" }, ACTIONS.filter((action) => plans[action]).map((action) => {
-    const plan = plans[action];
-    return el("li", { key: action }, el("button", { type: "button", disabled: Boolean(plan.refused), on: { click: () => open(action, run) } }, WORDS[action]),
-      el("p", {}, plan.refused ? (action === "clear" && !run.finished_at ? "No instance has ended yet." : sentence(plan.refused)) : action === "clear" ? "Runs selected instances again, even if they succeeded." : action === "mark" ? "Sets the result by hand. Jobs that wait for this run use it." : effectOf(plan, run)));
-  }));
+  return el(
+    "ul",
+    { class: "deeds" },
+    ACTIONS.filter((action) => plans[action]).map((action) => {
+      const plan = plans[action];
+      return el(
+        "li",
+        { key: action },
+        el(
+          "button",
+          { type: "button", disabled: Boolean(plan.refused), on: { click: () => open(action, run) } },
+          WORDS[action],
+        ),
+        el(
+          "p",
+          {},
+          plan.refused
+            ? action === "clear" && !run.finished_at
+              ? "No instance has ended yet."
+              : sentence(plan.refused)
+            : action === "clear"
+              ? "Runs selected instances again, even if they succeeded."
+              : action === "mark"
+                ? "Sets the result by hand. Jobs that wait for this run use it."
+                : effectOf(plan, run),
+        ),
+      );
+    }),
+  );
 }
 /** @param {Action} action @param {Schemas["RunView"]} run */
 function open(action, run) {
@@ -269,21 +491,65 @@ function open(action, run) {
   ask({
     title,
     word: action === "cancel" ? "Cancel the run" : WORDS[action],
-    body: action === "clear" ? [instanceChoice(run),
-      el("label", { class: "tick" }, el("input", { type: "checkbox", name: "downstream" }), el("span", {}, "Also the instances after them"))]
-      : action === "mark" ? [!run.finished_at && el("fieldset", { class: "row" }, el("legend", { class: "sr" }, "Result"), ["success", "failed"].map((state) => el("label", { class: "tick" }, el("input", { type: "radio", name: "state", value: state, checked: state === "success" }), el("span", {}, word(state))))),
-        el("label", { class: "field" }, el("span", {}, "Reason"), el("input", { name: "reason", required: run.finished_at !== null, maxlength: 400, autocomplete: "off" }), el("small", {}, "Kept in the audit log"))] : null,
+    body:
+      action === "clear"
+        ? [
+            instanceChoice(run),
+            el(
+              "label",
+              { class: "tick" },
+              el("input", { type: "checkbox", name: "downstream" }),
+              el("span", {}, "Also the instances after them"),
+            ),
+          ]
+        : action === "mark"
+          ? [
+              !run.finished_at &&
+                el(
+                  "fieldset",
+                  { class: "row" },
+                  el("legend", { class: "sr" }, "Result"),
+                  ["success", "failed"].map((state) =>
+                    el(
+                      "label",
+                      { class: "tick" },
+                      el("input", { type: "radio", name: "state", value: state, checked: state === "success" }),
+                      el("span", {}, word(state)),
+                    ),
+                  ),
+                ),
+              el(
+                "label",
+                { class: "field" },
+                el("span", {}, "Reason"),
+                el("input", {
+                  name: "reason",
+                  required: run.finished_at !== null,
+                  maxlength: 400,
+                  autocomplete: "off",
+                }),
+                el("small", {}, "Kept in the audit log"),
+              ),
+            ]
+          : null,
     effect: async (form) => {
-      if (action === "clear" && !new FormData(form).has("instance")) throw new Problem(422, { detail: "Select at least one instance." });
+      if (action === "clear" && !new FormData(form).has("instance"))
+        throw new Problem(422, { detail: "Select at least one instance." });
       const now = await postOnce(`/runs/${run.id}/plans`, { action, ...sent(form) });
       if (now.refused) throw new Problem(409, { detail: effectOf(now, run) });
       return effectOf(now, run);
     },
     act: async (form) => {
       const reason = new FormData(form).get("reason");
-      await post(`/runs/${run.id}/${action}`, { ...sent(form), ...(action === "mark" ? { reason: reason ?? "" } : {}) });
+      await post(`/runs/${run.id}/${action}`, {
+        ...sent(form),
+        ...(action === "mark" ? { reason: reason ?? "" } : {}),
+      });
       session.refresh();
-      return { retry: "Retrying", clear: "Running again:", cancel: "Cancelling", mark: "Marked" }[action] + ` ${run.job} of ${when(Date.parse(run.scheduled_at))}.`;
+      return (
+        { retry: "Retrying", clear: "Running again:", cancel: "Cancelling", mark: "Marked" }[action] +
+        ` ${run.job} of ${when(Date.parse(run.scheduled_at))}.`
+      );
     },
   });
 }
@@ -292,7 +558,10 @@ function open(action, run) {
  * @param {Schemas["RunView"]} run
  */
 function instanceChoice({ instances }) {
-  const boxes = [...instances.filter((one) => !one.item_of), ...urgentItems(instances).filter((one) => !one.dropped)].map((one) => {
+  const boxes = [
+    ...instances.filter((one) => !one.item_of),
+    ...urgentItems(instances).filter((one) => !one.dropped),
+  ].map((one) => {
     const disabled = UNFINISHED.has(one.state);
     const checked = one.type === "task" && !one.item_of && !disabled;
     const input = () => {
@@ -303,10 +572,24 @@ function instanceChoice({ instances }) {
     const props = { type: "checkbox", name: "instance", value: one.name, disabled, checked, on: { input } };
     return { one, box: el("input", props) };
   });
-  return el("fieldset", { class: "field" }, el("legend", {}, "Instances"), el("div", { class: "field choices" },
-    boxes.map(({ one, box }) => el("label", { class: "tick" }, box,
-      el("span", {}, label(one), one.items ? `, with ${count(one.items, "item")}` : ""),
-      el("small", {}, word(one.state))))));
+  return el(
+    "fieldset",
+    { class: "field" },
+    el("legend", {}, "Instances"),
+    el(
+      "div",
+      { class: "field choices" },
+      boxes.map(({ one, box }) =>
+        el(
+          "label",
+          { class: "tick" },
+          box,
+          el("span", {}, label(one), one.items ? `, with ${count(one.items, "item")}` : ""),
+          el("small", {}, word(one.state)),
+        ),
+      ),
+    ),
+  );
 }
 
 // ---- details, read when they are opened ----
@@ -321,8 +604,21 @@ function instanceChoice({ instances }) {
 /** @typedef {<T>(all: T[], name: (one: T) => string, show: (one: T) => Child) => Child} Pager */
 
 /** @param {() => void} extend */
-const showMore = (extend) => (
-  el("button", { type: "button", class: "link", on: { click: () => { extend(); session.redraw(); } } }, "Show more"));
+const showMore = (extend) =>
+  el(
+    "button",
+    {
+      type: "button",
+      class: "link",
+      on: {
+        click: () => {
+          extend();
+          session.redraw();
+        },
+      },
+    },
+    "Show more",
+  );
 
 /**
  * Read a section if the run has moved on. Many items change too often to count.
@@ -352,30 +648,89 @@ function more({ run, events }, sections, visible) {
     /** @type {Pager} */
     const paged = (all, name, draw) => {
       const sorted = [0, 1, 2].flatMap((place) => all.filter((one) => rank(itemIn(name(one))) === place));
-      return [sorted.slice(0, state.most).map(draw), all.length > state.most && el("p", { class: "quiet small" },
-        `${state.most} of ${count(all.length, "entry", "entries")}. `, showMore(() => { state.most += PAGE; }))];
+      return [
+        sorted.slice(0, state.most).map(draw),
+        all.length > state.most &&
+          el(
+            "p",
+            { class: "quiet small" },
+            `${state.most} of ${count(all.length, "entry", "entries")}. `,
+            showMore(() => {
+              state.most += PAGE;
+            }),
+          ),
+      ];
     };
     const toggle = (/** @type {any} */ event) => {
       [state.open, state.asked] = [event.currentTarget.open, ""];
       session.redraw();
     };
-    return el("details", { key: path, on: { toggle } }, el("summary", {}, title),
-      !state.data ? el("p", { class: "quiet" }, "Reading …")
-        : state.data instanceof Error ? el("p", { class: "soft" }, state.data.message) : show(state.data, paged));
+    return el(
+      "details",
+      { key: path, on: { toggle } },
+      el("summary", {}, title),
+      !state.data
+        ? el("p", { class: "quiet" }, "Reading …")
+        : state.data instanceof Error
+          ? el("p", { class: "soft" }, state.data.message)
+          : show(state.data, paged),
+    );
   };
-  return el("div", { class: "more" },
+  return el(
+    "div",
+    { class: "more" },
     section("diff", "Changes since the previous run", (data, paged) => differences(data, paged, named)),
-    section("assets", "What was rendered", (/** @type {Schemas["AssetsAnswer"]} */ { assets }, paged) => (assets.length
-      ? paged(assets, (one) => one.instance, (one) => rendered(one, named))
-      : el("p", { class: "quiet" }, "Nothing yet"))),
+    section("assets", "What was rendered", (/** @type {Schemas["AssetsAnswer"]} */ { assets }, paged) =>
+      assets.length
+        ? paged(
+            assets,
+            (one) => one.instance,
+            (one) => rendered(one, named),
+          )
+        : el("p", { class: "quiet" }, "Nothing yet"),
+    ),
     section("outputs", "Outputs", (/** @type {Schemas["OutputsAnswer"]} */ data, paged) => {
       const some = data.outputs.filter((one) => Object.keys(one.outputs).length);
       if (!some.length) return el("p", { class: "quiet" }, "None");
-      return paged(some, (one) => one.instance, ({ instance, outputs }) => el("div", { key: instance },
-        el("h3", {}, named(instance)), el("pre", { tabindex: 0 }, stringify(outputs, 2))));
+      return paged(
+        some,
+        (one) => one.instance,
+        ({ instance, outputs }) =>
+          el(
+            "div",
+            { key: instance },
+            el("h3", {}, named(instance)),
+            el("pre", { tabindex: 0 }, stringify(outputs, 2)),
+          ),
+      );
     }),
-    (run.audit.length > 0 || events.length > 0) && el("details", { key: "audit" }, el("summary", {}, "Audit and notifications"), el("ul", { class: "list" }, run.audit.map((entry) => el("li", {}, el("span", {}, `${entry.who}: ${entry.what}`), el("span", { class: "quiet" }, time(entry.at)))),
-      events.map((event) => el("li", {}, el("span", {}, `${event.event.replaceAll("_", " ")} to ${event.endpoint}`, event.error && el("span", { class: "quiet" }, ` ${event.error}`)), el("span", { class: "quiet" }, event.state.replaceAll("_", " ")))))));
+    (run.audit.length > 0 || events.length > 0) &&
+      el(
+        "details",
+        { key: "audit" },
+        el("summary", {}, "Audit and notifications"),
+        el(
+          "ul",
+          { class: "list" },
+          run.audit.map((entry) =>
+            el("li", {}, el("span", {}, `${entry.who}: ${entry.what}`), el("span", { class: "quiet" }, time(entry.at))),
+          ),
+          events.map((event) =>
+            el(
+              "li",
+              {},
+              el(
+                "span",
+                {},
+                `${event.event.replaceAll("_", " ")} to ${event.endpoint}`,
+                event.error && el("span", { class: "quiet" }, ` ${event.error}`),
+              ),
+              el("span", { class: "quiet" }, event.state.replaceAll("_", " ")),
+            ),
+          ),
+        ),
+      ),
+  );
 }
 /** "shell.7.state" → "shell.7"; "" if the name is not that of an item or of its parts. @param {string} name */
 const itemIn = (name) => name.match(/^[^/]+?\.\d+(?=$|[./])/)?.[0] ?? "";
@@ -383,22 +738,66 @@ const itemIn = (name) => name.match(/^[^/]+?\.\d+(?=$|[./])/)?.[0] ?? "";
 function differences(data, paged, named) {
   const texts = Object.entries(data.texts);
   const titled = (/** @type {string} */ name) => named(itemIn(name)) + name.slice(itemIn(name).length);
-  const line = (/** @type {string} */ text) => (
-    el("span", { class: text.startsWith("+") ? "plus" : text.startsWith("-") ? "minus" : null }, `${text}\n`));
+  const line = (/** @type {string} */ text) =>
+    el("span", { class: text.startsWith("+") ? "plus" : text.startsWith("-") ? "minus" : null }, `${text}\n`);
   return [
-    paged(data.changes, (one) => one.what, (one) => el("div", { class: "change", key: one.what },
-      el("p", {}, titled(one.what)), el("p", { class: "quiet" }, short(one.before), " → ", short(one.after)))),
-    paged(texts, ([name]) => name, ([name, text]) => el("div", { key: name },
-      el("h3", {}, titled(name)), el("pre", { tabindex: 0, class: "diff" }, text.split("\n").map(line)))),
+    paged(
+      data.changes,
+      (one) => one.what,
+      (one) =>
+        el(
+          "div",
+          { class: "change", key: one.what },
+          el("p", {}, titled(one.what)),
+          el("p", { class: "quiet" }, short(one.before), " → ", short(one.after)),
+        ),
+    ),
+    paged(
+      texts,
+      ([name]) => name,
+      ([name, text]) =>
+        el(
+          "div",
+          { key: name },
+          el("h3", {}, titled(name)),
+          el("pre", { tabindex: 0, class: "diff" }, text.split("\n").map(line)),
+        ),
+    ),
     !data.changes.length && !texts.length && el("p", { class: "quiet" }, "No differences"),
-    paged(Object.entries(data.untold), ([name]) => name, ([name, why]) => (
-      el("p", { class: "quiet small" }, `${titled(name)}: ${why}`))),
-    el("p", { class: "small" }, el("a", { href: runPath(data.against) }, "Open the previous run"))];
+    paged(
+      Object.entries(data.untold),
+      ([name]) => name,
+      ([name, why]) => el("p", { class: "quiet small" }, `${titled(name)}: ${why}`),
+    ),
+    el("p", { class: "small" }, el("a", { href: runPath(data.against) }, "Open the previous run")),
+  ];
 }
 /** @param {any} value */
 const short = (value) => el("span", {}, clipped(asText(value), 300));
 /** @param {any} one @param {(name: string) => string} named */
-const rendered = (one, named) => el("div", { key: one.instance },
-  el("h3", {}, `${named(one.instance)}, attempt ${one.attempt}`),
-  Object.entries(one.assets).map(([path, text]) => el("details", { key: path }, el("summary", {}, path), el("pre", { tabindex: 0 }, text ?? "This file is not text."))),
-  el("details", {}, el("summary", {}, "Environment"), el("pre", { tabindex: 0 }, Object.entries({ ...one.envs, ...one.secrets }).map(([name, value]) => `${name}=${value}`).join("\n") || "None")));
+const rendered = (one, named) =>
+  el(
+    "div",
+    { key: one.instance },
+    el("h3", {}, `${named(one.instance)}, attempt ${one.attempt}`),
+    Object.entries(one.assets).map(([path, text]) =>
+      el(
+        "details",
+        { key: path },
+        el("summary", {}, path),
+        el("pre", { tabindex: 0 }, text ?? "This file is not text."),
+      ),
+    ),
+    el(
+      "details",
+      {},
+      el("summary", {}, "Environment"),
+      el(
+        "pre",
+        { tabindex: 0 },
+        Object.entries({ ...one.envs, ...one.secrets })
+          .map(([name, value]) => `${name}=${value}`)
+          .join("\n") || "None",
+      ),
+    ),
+  );

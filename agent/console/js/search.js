@@ -26,7 +26,10 @@ async function look() {
   if (mine !== asked) return;
   if (jobs.status === "rejected") return show([], `The search failed: ${jobs.reason.message}`);
   const found = jobs.value.jobs.map((/** @type {any} */ job) => ({
-    state: job.state, name: job.name, kind: session.projects.length > 1 ? job.project : "job", href: jobPath(job),
+    state: job.state,
+    name: job.name,
+    kind: session.projects.length > 1 ? job.project : "job",
+    href: jobPath(job),
   }));
   if (runs.status === "rejected") return show(found, `The search for runs failed: ${runs.reason.message}`);
   for (const run of runs.value?.runs ?? []) {
@@ -42,9 +45,20 @@ async function look() {
 function show(found, otherwise) {
   results.hidden = !otherwise;
   field.setAttribute("aria-expanded", String(Boolean(otherwise)));
-  draw(results, found.length
-    ? found.map((one, index) => el("li", { role: "option", id: `found-${index}`, "data-href": one.href }, icon(one.state), el("span", {}, one.name), el("span", { class: "quiet small" }, one.kind)))
-    : el("li", { class: "none" }, otherwise));
+  draw(
+    results,
+    found.length
+      ? found.map((one, index) =>
+          el(
+            "li",
+            { role: "option", id: `found-${index}`, "data-href": one.href },
+            icon(one.state),
+            el("span", {}, one.name),
+            el("span", { class: "quiet small" }, one.kind),
+          ),
+        )
+      : el("li", { class: "none" }, otherwise),
+  );
   point(0);
 }
 /** @param {number} index */
@@ -63,15 +77,27 @@ function open(line) {
   field.blur();
   session.go(href);
 }
-for (const type of ["input", "focus"]) field.addEventListener(type, () => { looking = look(); });
-field.addEventListener("blur", () => { asked += 1; show([], ""); });
+for (const type of ["input", "focus"])
+  field.addEventListener(type, () => {
+    looking = look();
+  });
+field.addEventListener("blur", () => {
+  asked += 1;
+  show([], "");
+});
 results.addEventListener("mousedown", (/** @type {Event} */ event) => event.preventDefault()); // keeps the focus
 results.addEventListener("click", (/** @type {any} */ event) => open(event.target.closest("li")));
 field.addEventListener("keydown", (/** @type {KeyboardEvent} */ event) => {
-  if (event.key === "ArrowDown" || event.key === "ArrowUp") { event.preventDefault(); point(chosen + (event.key === "ArrowDown" ? 1 : -1)); }
+  if (event.key === "ArrowDown" || event.key === "ArrowUp") {
+    event.preventDefault();
+    point(chosen + (event.key === "ArrowDown" ? 1 : -1));
+  }
   if (event.key === "Enter") {
     const mine = asked; // the hits that are shown may be those of an earlier text
     looking.then(() => mine === asked && open(results.querySelectorAll("[role=option]")[chosen]));
   }
-  if (event.key === "Escape") { field.value = ""; field.blur(); }
+  if (event.key === "Escape") {
+    field.value = "";
+    field.blur();
+  }
 });

@@ -23,10 +23,16 @@ export const session = {
   index: 0,
   /** How many jobs fail, for the title. */
   failing: 0,
-  get project() { return this.chosen || null; },
+  get project() {
+    return this.chosen || null;
+  },
   /** Whether the user may run and change jobs. */
-  get mayAct() { return this.me?.role === "user" || this.me?.role === "admin"; },
-  get mayManage() { return this.me?.role === "admin"; },
+  get mayAct() {
+    return this.me?.role === "user" || this.me?.role === "admin";
+  },
+  get mayManage() {
+    return this.me?.role === "admin";
+  },
   /** Read the screen again, after an action. */
   refresh: () => {},
   redraw: () => {},

@@ -7,23 +7,54 @@ import { showHint } from "./hints.js";
 
 /** @type {Record<string, string>} */
 export const WORDS = {
-  success: "Succeeded", failed: "Failed", running: "Running", late: "Late", waiting: "Waiting", queued: "Queued", skipped: "Skipped",
-  cancelled: "Cancelled", upstream_failed: "Upstream failed", disabled: "Disabled", none: "No runs",
-  pending: "Pending", scheduled: "Queued", up_for_retry: "Retrying", unknown: "Agent lost", assigned: "Starting",
+  success: "Succeeded",
+  failed: "Failed",
+  running: "Running",
+  late: "Late",
+  waiting: "Waiting",
+  queued: "Queued",
+  skipped: "Skipped",
+  cancelled: "Cancelled",
+  upstream_failed: "Upstream failed",
+  disabled: "Disabled",
+  none: "No runs",
+  pending: "Pending",
+  scheduled: "Queued",
+  up_for_retry: "Retrying",
+  unknown: "Agent lost",
+  assigned: "Starting",
 };
 /** States that look like another one. @type {Record<string, string>} */
 const LOOKS = { pending: "queued", scheduled: "queued", assigned: "running", up_for_retry: "waiting", unknown: "late" };
 /** @type {Record<string, [keyof SVGElementTagNameMap, Record<string, any>][]>} */
 const SHAPES = {
-  success: [["circle", { cx: 8, cy: 8, r: 7 }], ["path", { d: "M4.8 8.3 7.1 10.6 11.3 5.9", class: "cut" }]],
-  failed: [["rect", { x: 1.5, y: 1.5, width: 13, height: 13, rx: 2 }], ["path", { d: "M5.2 5.2l5.6 5.6M10.8 5.2l-5.6 5.6", class: "cut" }]],
-  running: [["circle", { cx: 8, cy: 8, r: 6.6, class: "rim turns", "stroke-dasharray": "29 12.4" }], ["path", { d: "M6.3 4.9v6.2L11.3 8z" }]],
-  late: [["path", { d: "M8 1.2 15.4 14.4H.6z", "stroke-linejoin": "round" }], ["path", { d: "M8 6v3.6M8 12v.1", class: "cut" }]],
+  success: [
+    ["circle", { cx: 8, cy: 8, r: 7 }],
+    ["path", { d: "M4.8 8.3 7.1 10.6 11.3 5.9", class: "cut" }],
+  ],
+  failed: [
+    ["rect", { x: 1.5, y: 1.5, width: 13, height: 13, rx: 2 }],
+    ["path", { d: "M5.2 5.2l5.6 5.6M10.8 5.2l-5.6 5.6", class: "cut" }],
+  ],
+  running: [
+    ["circle", { cx: 8, cy: 8, r: 6.6, class: "rim turns", "stroke-dasharray": "29 12.4" }],
+    ["path", { d: "M6.3 4.9v6.2L11.3 8z" }],
+  ],
+  late: [
+    ["path", { d: "M8 1.2 15.4 14.4H.6z", "stroke-linejoin": "round" }],
+    ["path", { d: "M8 6v3.6M8 12v.1", class: "cut" }],
+  ],
   waiting: [["path", { d: "M3.2 1.5h9.6v2.2L9.2 8l3.6 4.3v2.2H3.2v-2.2L6.8 8 3.2 3.7z" }]],
   queued: [["circle", { cx: 8, cy: 8, r: 6.2, class: "rim", "stroke-dasharray": "2.4 2.47" }]],
   skipped: [["path", { d: "M2.5 4 6.5 8l-4 4M8 4l4 4-4 4", class: "rim" }]],
-  cancelled: [["circle", { cx: 8, cy: 8, r: 6.2, class: "rim" }], ["path", { d: "M3.8 12.2l8.4-8.4", class: "rim" }]],
-  upstream_failed: [["rect", { x: 2, y: 2, width: 12, height: 12, rx: 2, class: "rim" }], ["path", { d: "M8 11V5.4M5.4 7.6 8 5l2.6 2.6", class: "rim" }]],
+  cancelled: [
+    ["circle", { cx: 8, cy: 8, r: 6.2, class: "rim" }],
+    ["path", { d: "M3.8 12.2l8.4-8.4", class: "rim" }],
+  ],
+  upstream_failed: [
+    ["rect", { x: 2, y: 2, width: 12, height: 12, rx: 2, class: "rim" }],
+    ["path", { d: "M8 11V5.4M5.4 7.6 8 5l2.6 2.6", class: "rim" }],
+  ],
   disabled: [["path", { d: "M4 2.5h2.8v11H4zM9.2 2.5H12v11H9.2z" }]],
   none: [["circle", { cx: 8, cy: 8, r: 1.8 }]],
 };
@@ -33,9 +64,15 @@ export const looks = (state) => LOOKS[state] ?? (state in SHAPES ? state : "none
 export const word = (state) => WORDS[state] ?? state;
 
 /** @param {string} state @param {Record<string, any>} [props] */
-export const icon = (state, props = {}) => svg("svg", { viewBox: "0 0 16 16", class: `icon is-${looks(state)}`, "aria-hidden": "true", ...props }, SHAPES[looks(state)].map(([tag, shape]) => svg(tag, shape)));
+export const icon = (state, props = {}) =>
+  svg(
+    "svg",
+    { viewBox: "0 0 16 16", class: `icon is-${looks(state)}`, "aria-hidden": "true", ...props },
+    SHAPES[looks(state)].map(([tag, shape]) => svg(tag, shape)),
+  );
 /** An icon with its word. @param {string} state @param {string} [text] */
-export const badge = (state, text = word(state)) => el("span", { class: `state is-${looks(state)}` }, icon(state), text);
+export const badge = (state, text = word(state)) =>
+  el("span", { class: `state is-${looks(state)}` }, icon(state), text);
 
 /** @param {{project: string, name: string}} job */
 export const jobPath = (job) => `/ui/jobs/${encodeURIComponent(job.project)}/${encodeURIComponent(job.name)}`;
@@ -48,13 +85,15 @@ export function jobName({ namespace, name }) {
   return name.startsWith(prefix) ? [el("span", { class: "prefix" }, prefix), name.slice(prefix.length)] : [name];
 }
 /** The name as a link. @param {{project: string, namespace: string, name: string}} job @param {string} [href] */
-export const named = (job, href = jobPath(job)) => el("a", { class: "name", href, title: job.name.length > 40 ? job.name : null }, jobName(job));
+export const named = (job, href = jobPath(job)) =>
+  el("a", { class: "name", href, title: job.name.length > 40 ? job.name : null }, jobName(job));
 
 const OPEN = new Set(["late", "waiting", "queued"]);
 export const COUNT = 20;
 
 /**
- * The newest runs as bars: height is the duration, colour the state. Failures extend below the baseline. One link serves
+ * The newest runs as bars: height is the duration, colour the state. Failures extend below the baseline. One link
+ * serves
  * all bars and leads to the run under the pointer, so that a list of many jobs stays small.
  * @param {RecentRun[]} runs
  */
@@ -69,11 +108,17 @@ export function bars(runs) {
     const inset = open ? 0.75 : 0;
     const below = run.state === "failed" || run.state === "upstream_failed";
     const state = looks(run.state);
-    shapes[state] = `${shapes[state] ?? ""}M${x + inset} ${23 - inset}v${(inset * 2 - tall).toFixed(1)}h${5 - 2 * inset}V${23 - inset}z${below ? `M${x} 24h5v5h-5z` : ""}`;
+    shapes[state] =
+      `${shapes[state] ?? ""}M${x + inset} ${23 - inset}v${(inset * 2 - tall).toFixed(1)}h${5 - 2 * inset}V${23 - inset}z${below ? `M${x} 24h5v5h-5z` : ""}`;
   });
   const under = svg("rect", { class: "under", x: -9, width: 7, height: 30 });
-  const drawn = svg("svg", { class: "bars", viewBox: `0 0 ${COUNT * 7 - 2} 30`, role: "img", "aria-label": described(runs) },
-    svg("path", { d: `M0 23.5H${COUNT * 7 - 2}`, class: "base" }), Object.entries(shapes).map(([state, d]) => svg("path", { class: `fill-${state}`, d })), under);
+  const drawn = svg(
+    "svg",
+    { class: "bars", viewBox: `0 0 ${COUNT * 7 - 2} 30`, role: "img", "aria-label": described(runs) },
+    svg("path", { d: `M0 23.5H${COUNT * 7 - 2}`, class: "base" }),
+    Object.entries(shapes).map(([state, d]) => svg("path", { class: `fill-${state}`, d })),
+    under,
+  );
   if (!runs.length) return drawn;
   /** Lead to the run under the pointer. Drawing the list again resets the link. @param {any} event */
   const aim = (event) => {
@@ -87,13 +132,22 @@ export function bars(runs) {
     link.firstChild.lastChild.setAttribute("x", String((COUNT - runs.length + index) * 7 - 1));
     showHint(link);
   };
-  return el("a", {
-    class: "strip", tabindex: -1, href: runPath(runs[runs.length - 1].id), "aria-label": described(runs),
-    on: {
-      pointermove: aim, pointerdown: aim, click: aim,
-      pointerleave: (event) => event.currentTarget.firstChild.lastChild.setAttribute("x", "-9"),
+  return el(
+    "a",
+    {
+      class: "strip",
+      tabindex: -1,
+      href: runPath(runs[runs.length - 1].id),
+      "aria-label": described(runs),
+      on: {
+        pointermove: aim,
+        pointerdown: aim,
+        click: aim,
+        pointerleave: (event) => event.currentTarget.firstChild.lastChild.setAttribute("x", "-9"),
+      },
     },
-  }, drawn);
+    drawn,
+  );
 }
 
 /** @param {RecentRun[]} runs */
@@ -102,7 +156,9 @@ function described(runs) {
   /** @type {Record<string, number>} */
   const counts = {};
   for (const run of runs) counts[run.state] = (counts[run.state] ?? 0) + 1;
-  return `Last ${runs.length} runs: ${Object.entries(counts).map(([state, count]) => `${count} ${word(state).toLowerCase()}`).join(", ")}`;
+  return `Last ${runs.length} runs: ${Object.entries(counts)
+    .map(([state, count]) => `${count} ${word(state).toLowerCase()}`)
+    .join(", ")}`;
 }
 /** @param {{scheduled_at: string, state: string, seconds: number | null, why?: string}} run */
 export function hintOf(run) {

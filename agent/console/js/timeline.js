@@ -7,7 +7,9 @@ import { icon, looks, word } from "./states.js";
 /** @typedef {import("./session.js").Schemas} Schemas */
 
 const LINE = 28;
-const STEPS = [0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 14400, 43200, 86400].map((one) => one * SECOND);
+const STEPS = [0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 14400, 43200, 86400].map(
+  (one) => one * SECOND,
+);
 
 /**
  * @param {Element} place
@@ -24,7 +26,12 @@ export function drawTimeline(place, { run, instances, gates, reasons, expected, 
   const width = place.clientWidth;
   if (!width) return;
   const ended = run.finished_at !== null;
-  const moments = run.instances.flatMap((one) => one.attempts.flatMap((attempt) => [attempt.started_at, attempt.finished_at]).filter((moment) => moment !== null).map((moment) => Date.parse(/** @type {string} */ (moment))));
+  const moments = run.instances.flatMap((one) =>
+    one.attempts
+      .flatMap((attempt) => [attempt.started_at, attempt.finished_at])
+      .filter((moment) => moment !== null)
+      .map((moment) => Date.parse(/** @type {string} */ (moment))),
+  );
   const waits = !moments.length || (!ended && gates.some((gate) => gate.state === "waiting"));
   const from = waits ? Date.parse(run.created_at) : Math.min(...moments);
   const until = Math.max(...moments, ended ? 0 : now(), ended ? 0 : (expected ?? 0), from + SECOND / 2);
@@ -32,57 +39,145 @@ export function drawTimeline(place, { run, instances, gates, reasons, expected, 
   const left = small ? 110 : 190;
   const right = small ? 6 : 84;
   /** @param {number} moment */
-  const x = (moment) => left + ((Math.min(until, Math.max(from, moment)) - from) / (until - from)) * (width - left - right);
-  const rows = [...(waits ? gates.map((gate) => ({ gate, one: null })) : []), ...instances.map((one) => ({ gate: null, one }))];
+  const x = (moment) =>
+    left + ((Math.min(until, Math.max(from, moment)) - from) / (until - from)) * (width - left - right);
+  const rows = [
+    ...(waits ? gates.map((gate) => ({ gate, one: null })) : []),
+    ...instances.map((one) => ({ gate: null, one })),
+  ];
   const height = rows.length * LINE + 28;
   const parts = [];
 
   const step = STEPS.find((one) => (until - from) / one <= (small ? 3 : 6)) ?? 24 * HOUR;
   for (let moment = step < SECOND ? from : Math.ceil(from / step) * step; moment <= until; moment += step) {
     if (x(moment) > width - right - 8 && !small) continue;
-    const text = step < SECOND ? `${((moment - from) / SECOND).toFixed(1)} s` : step < MINUTE ? seconds(moment) : clock(moment);
-    parts.push(svg("path", { class: "rule", d: `M${Math.round(x(moment))} 0V${height - 22}` }), svg("text", { x: x(moment), y: height - 6, "text-anchor": "middle" }, text));
+    const text =
+      step < SECOND ? `${((moment - from) / SECOND).toFixed(1)} s` : step < MINUTE ? seconds(moment) : clock(moment);
+    parts.push(
+      svg("path", { class: "rule", d: `M${Math.round(x(moment))} 0V${height - 22}` }),
+      svg("text", { x: x(moment), y: height - 6, "text-anchor": "middle" }, text),
+    );
   }
   if (!ended) parts.push(svg("path", { class: "now", d: `M${x(now())} 0V${height - 22}` }));
   rows.forEach(({ gate, one }, index) => {
-    const name = gate ? gateName(gate.what) : one?.item_of ? valueOf(one) : one?.name ?? "";
+    const name = gate ? gateName(gate.what) : one?.item_of ? valueOf(one) : (one?.name ?? "");
     const indent = one?.item_of ? 12 : 0;
-    const state = gate ? { open: "success", failed: "failed", skipped: "skipped" }[gate.state] ?? "waiting" : one?.state ?? "";
+    const state = gate
+      ? ({ open: "success", failed: "failed", skipped: "skipped" }[gate.state] ?? "waiting")
+      : (one?.state ?? "");
     const latest = one?.attempts.at(-1);
     const current = one !== null && chosen.startsWith(`${one.name}/`);
     const most = small ? 10 - indent / 12 : 20;
     const kept = one?.item_of ? Math.floor(most / 2) : 0; // values often differ only at their end
     const brief = name.length > most ? `${name.slice(0, most - 1 - kept)}…${name.slice(name.length - kept)}` : name;
-    const marks = gate ? gateMark(gate, x) : one?.attempts.length ? attemptMarks(one, x, current ? chosen : "", choose) : [];
-    const open = () => { if (one && latest) choose(one.name, latest.number); };
+    const marks = gate
+      ? gateMark(gate, x)
+      : one?.attempts.length
+        ? attemptMarks(one, x, current ? chosen : "", choose)
+        : [];
+    const open = () => {
+      if (one && latest) choose(one.name, latest.number);
+    };
     let beside = "";
     if (!small && one?.items) beside = count(one.items, "item");
-    else if (!small && one?.attempts.length) beside = span(one.attempts.reduce((sum, attempt) => sum + (attempt.started_at ? (attempt.finished_at ? Date.parse(attempt.finished_at) : now()) - Date.parse(attempt.started_at) : 0), 0) / SECOND);
-    const why = one && !one.attempts.length ? reasons[one.name] ?? word(one.state).toLowerCase() : "";
-    parts.push(svg("g", { key: one ? one.name : `gate ${name}`, class: "line", role: latest ? "button" : "group", "aria-current": current ? "true" : null, "data-hint": one?.item_of ? label(one) : name.length > most ? name : null, transform: `translate(0 ${index * LINE})`, on: { click: open, keydown: (event) => { if (event.key === "Enter" || event.key === " ") { event.preventDefault(); open(); } } } },
-      svg("rect", { class: "band", x: 0.5, y: 1, width: width - 1, height: LINE - 2, rx: 4 }),
-      icon(state, { x: 6 + indent, y: 6, width: 16, height: 16,
-        "aria-hidden": null, role: "img", "aria-label": word(state) }),
-      svg("text", { class: current ? "strong" : "on", x: 30 + indent, y: 18.5 }, brief),
-      marks,
-      beside && svg("text", { class: "on", x: width - 6, y: 18.5, "text-anchor": "end" }, beside),
-      why && !small && svg("text", { class: "beside", x: width - 6, y: 18.5, "text-anchor": "end", "data-hint": why.length > 60 ? why : null }, why.length > 60 ? `${why.slice(0, 59)}…` : why)));
+    else if (!small && one?.attempts.length)
+      beside = span(
+        one.attempts.reduce(
+          (sum, attempt) =>
+            sum +
+            (attempt.started_at
+              ? (attempt.finished_at ? Date.parse(attempt.finished_at) : now()) - Date.parse(attempt.started_at)
+              : 0),
+          0,
+        ) / SECOND,
+      );
+    const why = one && !one.attempts.length ? (reasons[one.name] ?? word(one.state).toLowerCase()) : "";
+    parts.push(
+      svg(
+        "g",
+        {
+          key: one ? one.name : `gate ${name}`,
+          class: "line",
+          role: latest ? "button" : "group",
+          "aria-current": current ? "true" : null,
+          "data-hint": one?.item_of ? label(one) : name.length > most ? name : null,
+          transform: `translate(0 ${index * LINE})`,
+          on: {
+            click: open,
+            keydown: (event) => {
+              if (event.key === "Enter" || event.key === " ") {
+                event.preventDefault();
+                open();
+              }
+            },
+          },
+        },
+        svg("rect", { class: "band", x: 0.5, y: 1, width: width - 1, height: LINE - 2, rx: 4 }),
+        icon(state, {
+          x: 6 + indent,
+          y: 6,
+          width: 16,
+          height: 16,
+          "aria-hidden": null,
+          role: "img",
+          "aria-label": word(state),
+        }),
+        svg("text", { class: current ? "strong" : "on", x: 30 + indent, y: 18.5 }, brief),
+        marks,
+        beside && svg("text", { class: "on", x: width - 6, y: 18.5, "text-anchor": "end" }, beside),
+        why &&
+          !small &&
+          svg(
+            "text",
+            { class: "beside", x: width - 6, y: 18.5, "text-anchor": "end", "data-hint": why.length > 60 ? why : null },
+            why.length > 60 ? `${why.slice(0, 59)}…` : why,
+          ),
+      ),
+    );
   });
-  draw(place, svg("svg", { viewBox: `0 0 ${width} ${height}`, height, role: "group", "aria-label": "Instances and their attempts" }, parts));
-  roving(place, ".line", (here, way, all) => ({ up: all[all.indexOf(here) - 1], down: all[all.indexOf(here) + 1] })[way]);
+  draw(
+    place,
+    svg(
+      "svg",
+      { viewBox: `0 0 ${width} ${height}`, height, role: "group", "aria-label": "Instances and their attempts" },
+      parts,
+    ),
+  );
+  roving(
+    place,
+    ".line",
+    (here, way, all) => ({ up: all[all.indexOf(here) - 1], down: all[all.indexOf(here) + 1] })[way],
+  );
 }
 
 /** "shop/sales.orders: 24 ticks" → "sales.orders". @param {string} what */
-const gateName = (what) => what.replace(/^run \S+ of /, "").replace(/: .*$/, "").replace(/^[^/]+\//, "");
+const gateName = (what) =>
+  what
+    .replace(/^run \S+ of /, "")
+    .replace(/: .*$/, "")
+    .replace(/^[^/]+\//, "");
 
 /** @param {Schemas["GateExplanationView"]} gate @param {(moment: number) => number} x */
 function gateMark(gate, x) {
   const open = gate.state !== "waiting";
   const start = x(Date.parse(gate.since));
-  return svg("rect", { class: open ? "fill-success" : "fill-waiting", x: start + 0.5, y: 9.5, width: open ? 3 : Math.max(3, x(now()) - start - 1), height: 9, rx: 2, "data-hint": gate.why });
+  return svg("rect", {
+    class: open ? "fill-success" : "fill-waiting",
+    x: start + 0.5,
+    y: 9.5,
+    width: open ? 3 : Math.max(3, x(now()) - start - 1),
+    height: 9,
+    rx: 2,
+    "data-hint": gate.why,
+  });
 }
 
-/** @param {Schemas["InstanceView"]} one @param {(moment: number) => number} x @param {string} chosen @param {(instance: string, attempt: number) => void} choose */
+/**
+ * @param {Schemas["InstanceView"]} one
+ * @param {(moment: number) => number} x
+ * @param {string} chosen
+ * @param {(instance: string, attempt: number) => void} choose
+ */
 function attemptMarks(one, x, chosen, choose) {
   return one.attempts.map((attempt, place) => {
     if (!attempt.started_at) return null;
@@ -94,10 +189,38 @@ function attemptMarks(one, x, chosen, choose) {
     const failed = attempt.state === "failed";
     return [
       before && svg("path", { class: "thread", d: `M${x(Date.parse(before))} 14H${x(start)}` }),
-      svg("g", { "data-hint": `${label(one)}, attempt ${attempt.number} on ${attempt.agent}\n${word(attempt.state)} · ${span((end - start) / SECOND)}${attempt.message ? `\n${attempt.message}` : ""}`, on: { click: (event) => { event.stopPropagation(); choose(one.name, attempt.number); } } },
+      svg(
+        "g",
+        {
+          "data-hint": `${label(one)}, attempt ${attempt.number} on ${attempt.agent}\n${word(attempt.state)} · ${span((end - start) / SECOND)}${attempt.message ? `\n${attempt.message}` : ""}`,
+          on: {
+            click: (event) => {
+              event.stopPropagation();
+              choose(one.name, attempt.number);
+            },
+          },
+        },
         svg("rect", { class: `fill-${state}`, x: x(start), y: 7, width: wide, height: 14, rx: 2 }),
-        failed && svg("rect", { class: "fill-failed", x: x(start) + wide - Math.min(3, wide), y: 4, width: Math.min(3, wide), height: 20 }),
-        one.attempts.length > 1 && wide > 76 && svg("text", { class: `in on-${state}${chosen === `${one.name}/${attempt.number}` ? " strong" : ""}`, x: x(start) + 6, y: 18 }, `attempt ${attempt.number}`)),
+        failed &&
+          svg("rect", {
+            class: "fill-failed",
+            x: x(start) + wide - Math.min(3, wide),
+            y: 4,
+            width: Math.min(3, wide),
+            height: 20,
+          }),
+        one.attempts.length > 1 &&
+          wide > 76 &&
+          svg(
+            "text",
+            {
+              class: `in on-${state}${chosen === `${one.name}/${attempt.number}` ? " strong" : ""}`,
+              x: x(start) + 6,
+              y: 18,
+            },
+            `attempt ${attempt.number}`,
+          ),
+      ),
     ];
   });
 }
