@@ -73,7 +73,8 @@ export default function cluster() {
               el(
                 "p",
                 {},
-                "Too few agents can reach each other. Runs that were assigned go on; nothing new starts, and no request is accepted until a majority is back.",
+                "Too few agents can reach each other. Runs that were assigned go on; " +
+                  "nothing new starts, and no request is accepted until a majority is back.",
               ),
             ),
           el(
@@ -220,7 +221,10 @@ function drain(agent) {
     word: on ? "Drain" : "Undrain",
     effect: () =>
       on
-        ? `It gets no new work. ${agent.running ? `${count(agent.running, "attempt")} on it ${agent.running === 1 ? "continues" : "continue"} to the end.` : "Nothing runs on it."}`
+        ? "It gets no new work. " +
+          (agent.running
+            ? `${count(agent.running, "attempt")} on it ${agent.running === 1 ? "continues" : "continue"} to the end.`
+            : "Nothing runs on it.")
         : "It gets new work from now on.",
     act: async () => {
       await post(`/cluster/agents/${part(agent.id)}/drain`, { on });

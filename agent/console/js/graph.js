@@ -244,7 +244,8 @@ export default function graph() {
           el(
             "span",
             { class: "quiet", role: "status" },
-            `${only ? `${job?.job} and ${count(shown.length - 1, "related job")}` : count(shown.length, "job")}${lane && !job ? ` of ${lane}` : ""} in project ${project}${truncated ? ", the first 5,000" : ""}`,
+            `${only ? `${job?.job} and ${count(shown.length - 1, "related job")}` : count(shown.length, "job")}` +
+              `${lane && !job ? ` of ${lane}` : ""} in project ${project}${truncated ? ", the first 5,000" : ""}`,
           ),
         ),
         el(

@@ -323,7 +323,9 @@ function drawGrid(place, { runs, instances }) {
             {
               href: `${runPath(run.id)}?instance=${part(one.name)}`,
               "data-cell": true,
-              "data-hint": `${one.name}, ${when(Date.parse(run.scheduled_at))}\n${told === "none" ? "Not triggered" : word(state)}${tries}`,
+              "data-hint":
+                `${one.name}, ${when(Date.parse(run.scheduled_at))}\n` +
+                `${told === "none" ? "Not triggered" : word(state)}${tries}`,
               "aria-label": `${one.name}, ${when(Date.parse(run.scheduled_at))}: ${word(state)}${tries}`,
             },
             icon(told),
@@ -559,7 +561,8 @@ function retry(row, failed) {
     title: failed.length > 1 ? `Retry ${failed.length} failed runs` : `Retry ${row.name}`,
     word: "Retry",
     effect: () =>
-      `Runs what did not succeed again, for ${listed(failed.map((run) => when(Date.parse(run.scheduled_at))))}. What has succeeded stays.`,
+      `Runs what did not succeed again, for ` +
+      `${listed(failed.map((run) => when(Date.parse(run.scheduled_at))))}. What has succeeded stays.`,
     act: async () => {
       await post(`/projects/${part(row.project)}/jobs/${part(row.name)}/retry`, { runs: failed.map((run) => run.id) });
       session.refresh();
@@ -648,7 +651,11 @@ function runNow(detail, row) {
     ],
     effect: (form) => {
       const changed = Object.entries(values(form)).filter(([name, value]) => String(value) !== (given.get(name) ?? ""));
-      return `Starts a run of ${row.name}${changed.length ? ` with ${listed(changed.map(([name, value]) => `${name} = ${value}`))}` : ""}. Does not affect the schedule.`;
+      return (
+        `Starts a run of ${row.name}` +
+        (changed.length ? ` with ${listed(changed.map(([name, value]) => `${name} = ${value}`))}` : "") +
+        ". Does not affect the schedule."
+      );
     },
     act: async (form) => {
       const answer = await postOnce(`/projects/${part(row.project)}/jobs/${part(row.name)}/runs`, {
@@ -731,7 +738,10 @@ function replay(row) {
           ? ` Takes about ${span((runs.length * row.median_seconds) / Math.max(1, Number(form.parallel.value)))}.`
           : "";
       return [
-        `Runs ${count(runs.length, "tick")}${jobs.size > 1 ? ` of ${jobs.size} jobs` : ""}, from ${when(Date.parse(runs[0].scheduled_at))} to ${when(Math.max(...runs.map((/** @type {any} */ tick) => Date.parse(tick.scheduled_at))))}${plan.total > runs.length ? `, and skips ${plan.total - runs.length}` : ""}.${length}`,
+        `Runs ${count(runs.length, "tick")}${jobs.size > 1 ? ` of ${jobs.size} jobs` : ""}, from ` +
+          `${when(Date.parse(runs[0].scheduled_at))} to ` +
+          when(Math.max(...runs.map((/** @type {any} */ tick) => Date.parse(tick.scheduled_at)))) +
+          `${plan.total > runs.length ? `, and skips ${plan.total - runs.length}` : ""}.${length}`,
         plan.notes.map((/** @type {string} */ note) => el("p", { class: "small" }, note)),
       ];
     },
@@ -765,7 +775,8 @@ function toggle(row, waiting) {
     effect: () =>
       off
         ? "The schedule continues with its next tick. A replay runs the ticks of the time between."
-        : `No new runs by the schedule. Active runs continue, and manual runs still work.${waiting ? ` ${count(waiting, "job")} ${waiting === 1 ? "depends" : "depend"} on it.` : ""}`,
+        : `No new runs by the schedule. Active runs continue, and manual runs still work.` +
+          `${waiting ? ` ${count(waiting, "job")} ${waiting === 1 ? "depends" : "depend"} on it.` : ""}`,
     act: async (form) => {
       const answer = await post(`/projects/${part(row.project)}/schedules/${off ? "enable" : "disable"}`, {
         jobs: [row.name],

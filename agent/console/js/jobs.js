@@ -261,7 +261,11 @@ function selection(selected) {
       effect: () => {
         if (!jobs.length)
           throw new Error(`None of the selected jobs has ${on ? "a disabled" : "an enabled"} schedule.`);
-        return `${on ? "Runs go on with the next ticks" : "No new runs by their schedules. Active runs continue"}: ${listed(jobs.slice(0, 10).map((job) => job.name))}${jobs.length > 10 ? ` and ${jobs.length - 10} more` : ""}.`;
+        return (
+          `${on ? "Runs go on with the next ticks" : "No new runs by their schedules. Active runs continue"}: ` +
+          `${listed(jobs.slice(0, 10).map((job) => job.name))}` +
+          `${jobs.length > 10 ? ` and ${jobs.length - 10} more` : ""}.`
+        );
       },
       act: async (form) => {
         for (const project of new Set(jobs.map((job) => job.project))) {

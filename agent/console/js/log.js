@@ -385,7 +385,8 @@ export function logView(choose) {
             el(
               "option",
               { key: `${instance.name}/${attempt.number}`, value: `${instance.name}/${attempt.number}` },
-              `${label(instance)}${instance.attempts.length > 1 ? `, attempt ${attempt.number}` : ""} (${word(attempt.state).toLowerCase()})`,
+              `${label(instance)}${instance.attempts.length > 1 ? `, attempt ${attempt.number}` : ""} (` +
+                `${word(attempt.state).toLowerCase()})`,
             ),
           ),
         );

@@ -103,7 +103,8 @@ function list(all) {
                     el(
                       "span",
                       { class: "quiet small" },
-                      `${done(replay)} of ${replay.ticks}${replay.counts.failed ? `, ${replay.counts.failed} failed` : ""}`,
+                      `${done(replay)} of ${replay.ticks}` +
+                        `${replay.counts.failed ? `, ${replay.counts.failed} failed` : ""}`,
                     ),
                   ),
                   el("td", { class: "nowrap spare" }, time(replay.created_at)),
@@ -257,7 +258,9 @@ function cancel(replay) {
     title: `Cancel the replay of ${replay.job}`,
     word: "Cancel the replay",
     effect: () =>
-      `Cancels ${count(replay.runs.length, "unfinished run")} and creates no more. ${count(replay.ticks - done(replay), "tick")} ${replay.ticks - done(replay) === 1 ? "stays" : "stay"} as before. It can be resumed.`,
+      `Cancels ${count(replay.runs.length, "unfinished run")} and creates no more. ` +
+      `${count(replay.ticks - done(replay), "tick")} ` +
+      `${replay.ticks - done(replay) === 1 ? "stays" : "stay"} as before. It can be resumed.`,
     act: async () => {
       await post(`/replays/${replay.id}/cancel`);
       session.refresh();
@@ -278,7 +281,8 @@ function resume(replay) {
       el("span", {}, "Also ticks whose run has failed"),
     ),
     effect: (form) =>
-      `Continues with ${count(Math.max(0, rest), "tick")} that had no run${form.failed.checked ? `, and runs ${count(replay.counts.failed ?? 0, "failed one")} again` : ""}.`,
+      `Continues with ${count(Math.max(0, rest), "tick")} that had no run` +
+      `${form.failed.checked ? `, and runs ${count(replay.counts.failed ?? 0, "failed one")} again` : ""}.`,
     act: async (form) => {
       await post(`/replays/${replay.id}/resume`, { failed: form.failed.checked });
       session.refresh();

@@ -435,10 +435,18 @@ function effectOf(plan, run) {
       plan.stops.length && `Stops ${some([...agents.keys()], (name) => `${named(name)} on ${agents.get(name)}`)}.`,
       plan.runs.length && `Runs ${some(plan.runs)} again.`,
       ends.length &&
-        `Sets ${listed([...new Set(ends.map(([, state]) => state))].map((state) => `${some(ends.filter((one) => one[1] === state).map(([name]) => name))} to ${word(state).toLowerCase()}`))}.`,
+        "Sets " +
+          listed(
+            [...new Set(ends.map(([, state]) => state))].map(
+              (state) =>
+                some(ends.filter((one) => one[1] === state).map(([name]) => name)) + ` to ${word(state).toLowerCase()}`,
+            ),
+          ) +
+          ".",
       plan.keeps.length && (plan.runs.length || plan.stops.length) && `Keeps the result of ${some(plan.keeps)}.`,
       plan.later_runs.length &&
-        `${count(plan.later_runs.length, "later run")} that waited for it ${plan.later_runs.length === 1 ? "runs" : "run"} again too.`,
+        `${count(plan.later_runs.length, "later run")} that waited for it ` +
+          `${plan.later_runs.length === 1 ? "runs" : "run"} again too.`,
       plan.dependents.length &&
         `${listed(plan.dependents)} ${plan.dependents.length === 1 ? "waits" : "wait"} for this run.`,
     ]

@@ -109,7 +109,8 @@ export function bars(runs) {
     const below = run.state === "failed" || run.state === "upstream_failed";
     const state = looks(run.state);
     shapes[state] =
-      `${shapes[state] ?? ""}M${x + inset} ${23 - inset}v${(inset * 2 - tall).toFixed(1)}h${5 - 2 * inset}V${23 - inset}z${below ? `M${x} 24h5v5h-5z` : ""}`;
+      `${shapes[state] ?? ""}M${x + inset} ${23 - inset}v${(inset * 2 - tall).toFixed(1)}h${5 - 2 * inset}V` +
+      `${23 - inset}z${below ? `M${x} 24h5v5h-5z` : ""}`;
   });
   const under = svg("rect", { class: "under", x: -9, width: 7, height: 30 });
   const drawn = svg(

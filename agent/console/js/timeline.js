@@ -192,7 +192,9 @@ function attemptMarks(one, x, chosen, choose) {
       svg(
         "g",
         {
-          "data-hint": `${label(one)}, attempt ${attempt.number} on ${attempt.agent}\n${word(attempt.state)} · ${span((end - start) / SECOND)}${attempt.message ? `\n${attempt.message}` : ""}`,
+          "data-hint":
+            `${label(one)}, attempt ${attempt.number} on ${attempt.agent}\n${word(attempt.state)} · ` +
+            `${span((end - start) / SECOND)}${attempt.message ? `\n${attempt.message}` : ""}`,
           on: {
             click: (event) => {
               event.stopPropagation();
