@@ -408,9 +408,8 @@ def _after_period(response: dict[str, Any], form: str) -> None:
     ]
     formatting.table(["RUN", "TICK", "STATE", "RUNS AGAIN", "LEFT BECAUSE"], rows)
     again = sum(bool(row["instances"]) for row in response["runs"])
-    formatting.note(
-        f"{count(again, 'run')} {'would be' if response['index'] is None else 'are'} cleared, {len(rows) - again} left"
-    )
+    verb = "would be" if response["index"] is None else "is" if again == 1 else "are"
+    formatting.note(f"{count(again, 'run')} {verb} cleared, {len(rows) - again} left")
 
 
 @run.command(epilog=IDS)

@@ -12,7 +12,7 @@ from agent.jobspec.yaml_document import shorten
 
 _SEPARATOR: Final = re.compile(r"[,\n]")
 _MEANT_AS_JSON: Final = re.compile(r"""\[\s*["'{]|\[[^\]]*\Z|\{[^}]*\Z""")
-"""The first value of a text that is a broken list or a map. Names such as `[dbo].[orders]` do not match."""
+"""A value of a text that is a broken list or a map. Names such as `[dbo].[orders]` do not match."""
 
 
 def listed(text: str) -> list[object]:
@@ -30,7 +30,7 @@ def listed(text: str) -> list[object]:
                 raise ValueError(f"the list {problem}")
             return without_null(decoded)
     values = [value for part in _SEPARATOR.split(text) if (value := part.strip())]
-    if values and _MEANT_AS_JSON.match(values[0]):
+    if any(map(_MEANT_AS_JSON.match, values)):
         raise ValueError(
             f"{shorten(text.strip())} cannot be read as a JSON list ({reason}); "
             'write a list such as ["a", "b"], or only the values, such as a, b'

@@ -25,8 +25,8 @@ def of_failure(instance: Instance) -> dict[str, str | int]:
 
 
 def of_success(run: Run) -> dict[str, str | int]:
-    """Return the exit code of the task of a successful run. A task with items has none."""
-    tasks = (i for i in run.instances if i.plan.kind is InstanceKind.TASK and i.items is None and not i.plan.item_of)
+    """Return the exit code of the task of a successful run. That of a task with items is its first item's."""
+    tasks = (i for i in run.instances if i.plan.kind is InstanceKind.TASK and i.items is None and not i.dropped)
     return _exit_code(next((task.last for task in tasks), None))
 
 

@@ -83,7 +83,7 @@ def compare(before: Side, after: Side) -> Comparison:
         {
             name: unified(texts.get(name, ""), texts_after.get(name, ""), before.run.id, after.run.id)
             for name in sorted({*texts, *texts_after})
-            if texts.get(name) != texts_after.get(name)
+            if texts.get(name, "") != texts_after.get(name, "")
         },
         unavailable,
     )

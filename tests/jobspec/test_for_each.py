@@ -85,6 +85,7 @@ def test_a_list_of_an_earlier_instance_is_taken_as_it_is() -> None:
         "['a', 'b']",
         "['a']",
         "[a, b]",
+        'x, ["a", "b"]',
         '["a", "b"',
         '{"a": 1, "b": 2}',
         pytest.param("[" * 40 + "]" * 40, id="deep"),
@@ -97,6 +98,12 @@ def test_a_text_that_is_no_usable_list_is_refused_where_it_is_written_and_where_
     with pytest.raises(SpecError) as error:
         found("{values: '{{ .tasks.shell.outputs.text }}'}", {"text": text})
     assert [problem.key for problem in error.value.problems] == ["task.for_each.values"]
+
+
+def test_a_list_that_a_branch_prints_is_that_list() -> None:
+    for_each = "{values: '{{ with .tasks.shell.outputs.ids }}{{ . }}{{ else }}all{{ end }}'}"
+    assert found(for_each, {"ids": ["DE", "New York", 2**64 + 1]}) == ["DE", "New York", 2**64 + 1]
+    assert found(for_each, {"ids": []}) == ["all"]
 
 
 def test_a_null_in_a_list_is_refused() -> None:

@@ -74,6 +74,12 @@ def test_work_that_never_ran_has_no_exit_code(driver: Driver) -> None:
     assert causes(driver) == [("failure", "bq2bq", None, "")]
 
 
+def test_a_success_of_items_has_an_exit_code_too(driver: Driver) -> None:
+    with_items(driver, RetryPolicy())
+    end_items(driver, 0, 0, 0)
+    assert causes(driver) == [("success", "", 0, "")]
+
+
 @pytest.mark.parametrize(("code", "cause"), [(3, ("bq2bq", 3, "")), (75, ("", None, ""))])
 def test_a_late_run_names_the_failure_that_delays_it_and_waiting_is_none(
     driver: Driver, code: int, cause: tuple[object, ...]

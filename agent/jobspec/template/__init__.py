@@ -112,14 +112,14 @@ def render(
 def evaluate(source: str, context: Mapping[str, object], *, name: str = "main", budget: Budget | None = None) -> object:
     """Return the value of a text that has one action and nothing else, such as a list. Otherwise render the text.
 
-    Raises TemplateError.
+    In that text, lists and maps are JSON. Raises TemplateError.
     """
     budget = budget or Budget()
     template = parse(source, name, budget)
     found = [node for node in template.trees[name].nodes if not _is_space(node)]
     if len(found) == 1 and isinstance(found[0], nodes.Action) and not found[0].pipeline.declares:
         return evaluate_action(template.trees, name, found[0], context, budget)
-    return template.render(context, budget=budget)
+    return execute(template.trees, name, context, budget, as_json=True).strip(WHITE_SPACE)
 
 
 def _is_space(node: nodes.Node) -> bool:

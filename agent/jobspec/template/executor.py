@@ -17,6 +17,7 @@ from agent.jobspec.template.gofmt import TEXT_MAX, sprint, too_long
 from agent.jobspec.template.gotime import GoTime
 from agent.jobspec.template.literals import go_quote, printable
 from agent.jobspec.template.methods import METHODS
+from agent.jobspec.template.quoting import to_json
 from agent.jobspec.template.values import StringList, Value, from_context, sorted_keys, truth, type_name
 
 DEPTH_MAX = 1_000
@@ -43,9 +44,14 @@ class _ContinueLoop(Exception):
     pass
 
 
-def execute(trees: nodes.Trees, name: str, context: Mapping[str, object], budget: Budget) -> str:
-    """Return the text of the template `name`, not trimmed. Raises TemplateError if it cannot be rendered."""
-    run = _Run(trees, budget)
+def execute(
+    trees: nodes.Trees, name: str, context: Mapping[str, object], budget: Budget, *, as_json: bool = False
+) -> str:
+    """Return the text of the template `name`, not trimmed. Raises TemplateError if it cannot be rendered.
+
+    as_json: print lists and maps as JSON, which can be read again, and not as Go does.
+    """
+    run = _Run(trees, budget, as_json=as_json)
     _drive(_Frame(run, trees[name], context, depth=0).whole(context))
     return printable("".join(run.output))
 
@@ -83,8 +89,8 @@ def _size(text: str) -> int:
 class _Run:
     """One rendering: its templates, its output and its budget."""
 
-    def __init__(self, trees: nodes.Trees, budget: Budget) -> None:
-        self.trees = trees
+    def __init__(self, trees: nodes.Trees, budget: Budget, *, as_json: bool = False) -> None:
+        self.trees, self.as_json = trees, as_json
         self.spend = budget.spend
         self.output: list[str] = []
         self._written = 0
@@ -165,6 +171,8 @@ class _Frame:
         value = self._pipeline(node.pipeline, dot)
         if not node.pipeline.declares:
             self._node = node
+            if self._run.as_json and isinstance(value, list | tuple | Mapping):
+                value = to_json(self._run.spend, value)
             text = (
                 "<no value>" if value is None else value if isinstance(value, str) else sprint([value], self._run.spend)
             )
