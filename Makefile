@@ -41,15 +41,15 @@ kill: setup ## SIGKILL agents at random moments, many times: KILLS=100
 	KILLS=$${KILLS:-100} .venv/bin/pytest -q tests/e2e/test_kill.py
 soak: setup ## 200 schedules on three agents whose leader is killed every 40 s: SOAK=1800 seconds
 	SOAK=$${SOAK:-1800} .venv/bin/pytest -q -s tests/e2e/test_schedules.py
-chaos: setup ## real agents under load and real faults, then the whole history is checked: SECONDS=3600 SEED=n AGENTS=3|5 (docs/chaos.md)
+chaos: setup ## real agents under load and real faults, then the whole history is checked: SECONDS=3600 SEED=n AGENTS=3|5 (docs/design/verification.md)
 	.venv/bin/python -m tests.e2e.chaos --seconds $(or $(SECONDS),120) --agents $(or $(AGENTS),3) $(if $(SEED),--seed $(SEED)) $(ARGS)
 simulate: setup ## a whole cluster from each seed: SEEDS=5000 JOBS=2
 	.venv/bin/python -m tests.simulator --seeds $${SEEDS:-5000} --jobs $${JOBS:-2}
 chaos-sim: setup ## whole agents from each seed, for a time: BUDGET=60m JOBS=2 FIRST=0 LENGTH=600
 	.venv/bin/python -m tests.chaos --budget $${BUDGET:-60m} --jobs $${JOBS:-2} --first-seed $${FIRST:-0} --length $${LENGTH:-600}
-mutants: setup ## bugs on purpose, each of which something must notice: JOBS=2 SEEDS=200 SAMPLE=60, or ALL=1
+mutants: setup ## bugs on purpose, each of which something must notice: JOBS=2 SEEDS=200 SAMPLE=60, or ALL=1; with REPORT=1 it writes build/mutants.md
 	scripts/mutants
-gossip: setup ## the tables of docs/gossip.md: ARGS="--sizes 3 30"
+gossip: setup ## measure gossip on a simulated network (docs/design/gossip.md): ARGS="--sizes 3 30"
 	.venv/bin/python -m tests.gossip $(ARGS)
 scenarios: setup ## write the transcripts of tests/consensus again, after a change that is meant
 	.venv/bin/python -m tests.consensus.transcripts tests/consensus/scenarios/*.txt

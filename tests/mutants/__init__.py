@@ -6,5 +6,5 @@ tests of `tests/consensus` must detect it, or else the simulator. `equivalent` l
 original, with the reason.
 
 `make mutants` tries the listed bugs and a sample of the others; `scripts/mutants --help` shows the options.
-`docs/mutants.md` has the results of the last full run.
+`make mutants ALL=1 REPORT=1` writes the results to `build/mutants.md`.
 """

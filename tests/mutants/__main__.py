@@ -16,7 +16,7 @@ from tests.mutants.equivalent import EQUIVALENT
 from tests.mutants.mutant import ROOT, Mutant
 from tests.mutants.runner import MODULES, Field, field, sample
 
-REPORT: Final = ROOT / "docs" / "mutants.md"
+REPORT: Final = ROOT / "build" / "mutants.md"
 SAMPLE: Final = 60
 SEEDS: Final = 200
 
@@ -43,6 +43,7 @@ def main() -> int:
         alone = benches.judge(core, seeds, tested=False)
     listed_verdicts, generated_verdicts = verdicts[: len(listed)], verdicts[len(listed) :]
     if args.report:
+        REPORT.parent.mkdir(exist_ok=True)
         REPORT.write_text(report.document(listed_verdicts, alone, generated_verdicts, len(seeds)))
     return _end(listed_verdicts, generated_verdicts)
 
@@ -69,7 +70,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--names", type=Path, help="file with the names of mutants to try, one per line")
     parser.add_argument("--equivalent", action="store_true", help="try only the mutants listed as equivalent")
     parser.add_argument(
-        "--report", action="store_true", default=bool(get("REPORT")), help="write docs/mutants.md (REPORT=1)"
+        "--report", action="store_true", default=bool(get("REPORT")), help="write build/mutants.md (REPORT=1)"
     )
     args = parser.parse_args()
     if args.report and (args.only or args.names or args.equivalent or args.simulator or not args.all):

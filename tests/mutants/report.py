@@ -1,4 +1,4 @@
-"""The report of a run: a table for the terminal, and `docs/mutants.md`."""
+"""The report of a run: a table for the terminal, and `build/mutants.md`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.mutants.operators import OPERATORS
 INTRODUCTION: Final = """\
 # Mutants
 
-Written by `make mutants ALL=1 REPORT=1`; do not edit.
+Written by `make mutants ALL=1 REPORT=1`. docs/design/verification.md describes the method.
 
 A mutant is the consensus core with one deliberate bug. The tests of `tests/consensus` must detect it, or else the
 simulator. `tests/mutants` has the list of bugs, and the program that tries them.
@@ -39,7 +39,7 @@ def score(verdicts: Iterable[Verdict]) -> str:
 
 
 def document(listed: Sequence[Verdict], alone: Sequence[Verdict], mechanical: Sequence[Verdict], seeds: int) -> str:
-    """Return the text of `docs/mutants.md`.
+    """Return the text of `build/mutants.md`.
 
     alone: the results of the simulator without the tests, for listed bugs of the core. seeds: how many it ran for each.
     """
