@@ -161,7 +161,7 @@ class DivergenceMonitor:
         names = sorted(row.id for row in self._replica.table.rows.agents.values() if row.node in differ)
         return (
             f"the tables of {', '.join(names)} differ from the leader's, and no majority agrees on one: "
-            "no command is accepted until more agents can be compared; see docs/operations.md"
+            "no command is accepted until more agents can be compared; see docs/troubleshooting.md"
         )
 
     async def _request_stop(self, node: int, request: Differs) -> None:

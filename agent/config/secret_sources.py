@@ -1,6 +1,6 @@
 """The file that the setting `secret-sources` names: where the values of secrets come from.
 
-docs/security.md has its format. Only an operator can write it, so a job can read the files and run the commands that
+docs/secrets.md has its format. Only an operator can write it, so a job can read the files and run the commands that
 stand there, and no others.
 """
 

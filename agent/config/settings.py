@@ -195,7 +195,7 @@ class AgentConfig:
     kubernetes_pod_template: str = _setting(
         "",
         kinds.FILE,
-        "Pod manifest (YAML) with settings for all pods, such as a securityContext: docs/executors.md.",
+        "Pod manifest (YAML) with settings for all pods, such as a securityContext: docs/kubernetes.md.",
         example="/etc/prime/pod.yaml",
     )
     database: str = _setting(
@@ -213,7 +213,7 @@ class AgentConfig:
     secret_sources: str = _setting(
         "",
         kinds.FILE,
-        "File (TOML) with files, variables and commands that secrets come from, on all agents: docs/security.md.",
+        "File (TOML) with files, variables and commands that secrets come from, on all agents: docs/secrets.md.",
         example="/etc/prime/secrets.toml",
     )
     bootstrap_token: str = _setting(

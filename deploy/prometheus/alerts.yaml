@@ -21,7 +21,7 @@ groups:
           summary: "The agents' run tables differ, so the cluster accepts nothing"
           description: >-
             Start the agents that are down. Once a majority has the same table, the leader continues automatically.
-            Otherwise see "When tables differ" in operations.md.
+            Otherwise see "When tables differ" in troubleshooting.md.
           runbook: docs/monitoring.md#primetablesdiffer
       - alert: PrimeAgentDown
         expr: up{job="prime"} == 0

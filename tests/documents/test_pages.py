@@ -98,7 +98,8 @@ def test_every_code_of_a_refusal_is_told_of() -> None:
 
 
 def test_every_metric_that_is_told_of_is_one() -> None:
-    texts = [(ROOT / "docs" / f"{name}.md").read_text() for name in ("operations", "security", "notifications")]
+    pages = ("operations", "troubleshooting", "security", "secrets", "notifications")
+    texts = [(ROOT / "docs" / f"{name}.md").read_text() for name in pages]
     assert {name for text in texts for name in _METRIC.findall(text)} <= MEASURES.keys()
 
 

@@ -1,4 +1,4 @@
-"""Prints the tables of docs/gossip.md: `make gossip`, or `python -m tests.gossip --help`."""
+"""Prints the measurements of gossip: `make gossip`, or `python -m tests.gossip --help`."""
 
 from __future__ import annotations
 

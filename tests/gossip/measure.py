@@ -1,4 +1,4 @@
-"""What docs/gossip.md shows: each figure a function of size, profile and seed."""
+"""What `make gossip` prints: each figure a function of size, profile and seed."""
 
 from __future__ import annotations
 

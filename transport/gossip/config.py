@@ -81,4 +81,4 @@ LAN: Final = Config()
 """memberlist's values for a local network."""
 
 FAST: Final = replace(LAN, probe_ms=200, probe_timeout_ms=100, gossip_ms=100, sync_ms=5_000)
-"""For clusters of up to some hundred agents: five times as fast. docs/gossip.md has the cost."""
+"""For clusters of up to some hundred agents: five times as fast. docs/design/gossip.md has the cost."""

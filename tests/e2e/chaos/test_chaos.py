@@ -1,4 +1,4 @@
-"""Faults of every kind on a cluster under load: what was promised is kept (P1-P6, P9). docs/chaos.md says how."""
+"""Faults of every kind on a cluster under load: what was promised is kept (P1-P6, P9; docs/design/verification.md)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.chaos import lan
-from tests.e2e.documents.reader import Shell, document, follow
+from tests.e2e.documents.reader import Shell, document, follow, section
 
 ROOT = Path(__file__).parent.parent.parent.parent
 
@@ -24,6 +24,6 @@ def test_what_was_promised_is_kept_whatever_is_killed_cut_off_filled_or_put_off(
         pytest.skip(why)
     shell = Shell(ROOT, os.environ)
     try:
-        follow(document("docs/chaos.md"), shell)
+        follow(section(document("docs/design/verification.md"), "Chaos tests"), shell)
     finally:
         shell.close()

@@ -46,6 +46,6 @@ def test_agents_on_kubernetes_run_tasks_as_pods(
             assert beside.stdout is not None
             assert b"Forwarding" in beside.stdout.readline()
             follow(after, terminal)
-            follow(document("docs/executors.md"), terminal)
+            follow(document("docs/kubernetes.md"), terminal)
         finally:
             beside.terminate()

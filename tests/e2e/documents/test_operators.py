@@ -16,6 +16,7 @@ from tests.e2e.documents.reader import Shell, document, follow, section
 pytestmark = [pytest.mark.timeout(1200)]
 
 TARGETS: Final = "localhost:9090/api/v1/targets"
+KEYS: Final = "## The cluster's key"  # of docs/secrets.md; the part before it is typed with tokens
 Start = Callable[[], Machine]
 Open = Callable[..., Shell]
 
@@ -39,7 +40,9 @@ def test_a_cluster_is_founded_changed_and_looked_after(start_machine: Start, ope
     follow(founding, *three)
     follow(text.replace(founding, ""), *three, fourth)
 
-    text = document("docs/operations.md")
+    follow(document("docs/operations.md"), *three)
+    follow(document("docs/troubleshooting.md"), *three)
+    text = document("docs/secrets.md").partition(KEYS)[2]
     step = section(text, "Changing the key")
     follow(text.replace(step, ""), *three)
     for number in (1, 2, 3):
@@ -88,9 +91,10 @@ def test_users_are_known_by_tokens_prometheus_too_and_agents_by_certificates(
     first, *others = hosts(3, start_machine)
     shells = [open_terminal(one) for one in (first, *others)]
     follow(section(document("docs/cluster.md"), "Three agents"), *shells)
-    tokens, heading, rest = document("docs/security.md").partition("## Secrets in outputs")
+    tokens, heading, rest = document("docs/security.md").partition("## TLS")
     assert heading
     follow(tokens, *shells)
+    follow(document("docs/secrets.md").partition(KEYS)[0], *shells)
 
     first.add("prometheus")
     first.run("sh", "-c", "id prometheus || useradd --system prometheus")  # the machine may have the package itself

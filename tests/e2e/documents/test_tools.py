@@ -1,4 +1,4 @@
-"""What pages tell of the project's own tools is so. docs/chaos.md is followed in tests/e2e/chaos."""
+"""What pages tell of the project's own tools is so. The chaos tests' command is typed in tests/e2e/chaos."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from tests.e2e.documents.reader import Shell, document, follow
 pytestmark = pytest.mark.timeout(300)
 
 
-@pytest.mark.parametrize("page", ["docs/gossip.md", "docs/performance.md", "docs/simulation.md"])
+@pytest.mark.parametrize("page", ["docs/design/gossip.md", "docs/performance.md", "docs/design/verification.md"])
 def test_a_tool_does_what_its_page_shows(page: str) -> None:
     shell = Shell(ROOT, os.environ)
     try:
-        follow(document(page), shell)
+        follow(document(page).partition("## Chaos tests")[0], shell)
     finally:
         shell.close()
