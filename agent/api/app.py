@@ -32,11 +32,22 @@ from agent.api.routes import (
 )
 from agent.api.routes.last_lines import LAST_LINES, LastLines
 from agent.api.row_watchers import ROW_WATCHERS, RowWatchers
-from agent.api.schemas.schema import NoQuery
 from agent.api.server import agent_origins, auth, console, problems, sse
 from agent.api.server.openapi import document
-from agent.api.server.routing import BODY_BYTES_MAX, CONTEXT, LATE_BODY, READS, Route, catch_up, context_of, query
+from agent.api.server.routing import (
+    BODY_BYTES_MAX,
+    CONTEXT,
+    LATE_BODY,
+    READS,
+    ROLES,
+    Route,
+    catch_up,
+    context_of,
+    read_query,
+    role_of,
+)
 from agent.errors import Refusal
+from agent.runtable.rows.catalog_rows import Role
 from agent.util.shares import Shares
 
 log = logging.getLogger(__name__)
@@ -46,6 +57,7 @@ LARGE_WAIT_S: Final = 60.0
 LARGE: Final = web.AppKey("large", Shares)
 LOOKED_UP: Final = frozenset({"unknown_run", "unknown_pipeline"})  # errors that already follow a linearizable read
 SUBMIT: Final = "submit"  # prefix of the names of routes that create runs; a run records its requester itself
+METRICS: Final = "/metrics"
 CLUSTER: Final = "Prime-Cluster"  # header: the id of the cluster
 AGENTS: Final = "Prime-Agents"  # header: HTTP addresses of other agents
 STALE: Final = "Prime-Stale"  # header of a response without contact to a leader: its maximum age in milliseconds
@@ -71,10 +83,13 @@ def build_app(context: ApiContext) -> web.Application:
     app[runs.LISTS] = Shares(runs.LISTS_MAX)
     app[LATE_BODY] = _check_again
     app[LARGE] = Shares(LARGE_BODIES_MAX)
+    app[ROLES] = {}
     for route in ROUTES:
-        app.router.add_route(route.method, route.path, _handler(route))
+        handler = _handler(route)
+        app[ROLES][handler] = None if route.path == METRICS and context.access.metrics_open else route.role
+        app.router.add_route(route.method, route.path, handler)
         if route.method == "GET":
-            app.router.add_route("HEAD", route.path, _handler(route))
+            app.router.add_route("HEAD", route.path, handler)
     console.add_to(app)
     return app
 
@@ -83,14 +98,13 @@ def _handler(route: Route) -> problems.Handler:
     """Return the route's handler, extended by what all routes have in common."""
 
     async def handle(request: web.Request) -> web.StreamResponse:
-        if route.query is NoQuery:
-            query(request, NoQuery)
+        parameters = await read_query(request, route.query)
         if route.body_bytes_max <= BODY_BYTES_MAX or _is_small(request):
-            response = await route.handler(request)
+            response = await route.respond(request, parameters)
         else:
             async with _room(request):
-                response = await route.handler(request)
-        if route.method not in READS and route.path not in auth.PLANS and not route.name.startswith(SUBMIT):
+                response = await route.respond(request, parameters)
+        if route.method not in READS and route.role is not Role.VIEWER and not route.name.startswith(SUBMIT):
             client = {"who": auth.caller(request).name, "address": request.remote}
             log.info("changed", extra={"operation": route.name, "path": request.path, **client})
         return response
@@ -124,9 +138,8 @@ def _openapi(version: str) -> bytes:
     return msgspec.json.encode(document(ROUTES, version))
 
 
-async def _serve_openapi(request: web.Request) -> web.Response:
-    body = await asyncio.to_thread(_openapi, context_of(request).version)
-    return web.Response(body=body, content_type="application/json")
+async def _serve_openapi(request: web.Request) -> msgspec.Raw:
+    return msgspec.Raw(await asyncio.to_thread(_openapi, context_of(request).version))
 
 
 ROUTES: Final[tuple[Route, ...]] = (
@@ -149,8 +162,8 @@ ROUTES: Final[tuple[Route, ...]] = (
         path="/openapi.json",
         name="openapi",
         summary="The OpenAPI document",
+        role=None,
         handler=_serve_openapi,
-        response=dict,
     ),
 )
 
@@ -163,7 +176,7 @@ async def _guard(request: web.Request, handler: problems.Handler) -> web.StreamR
     await auth.admit(request)
     auth.enforce_rate_limit(request)
     replica = request.app[CONTEXT].service.context.replica
-    if replica.leads or auth.needed(request) is None:
+    if replica.leads or role_of(request) is None:
         return await handler(request)
     if request.method not in READS:
         await catch_up(replica)  # a write is checked against the current run table, not an old one (P6)
@@ -189,7 +202,7 @@ async def _check_again(request: web.Request) -> None:
 async def _add_staleness(request: web.Request, response: web.StreamResponse) -> None:
     """Add the header `Prime-Stale` to responses to reads if this agent has no contact to a leader (P6)."""
     context = request.app[CONTEXT]
-    if request.method in {"GET", "HEAD"} and response.status < 400 and auth.needed(request) is not None:
+    if request.method in {"GET", "HEAD"} and response.status < 400 and role_of(request) is not None:
         meta = views.meta(context)
         if meta.leader is None:
             response.headers[STALE] = NEVER if meta.age_ms is None else str(meta.age_ms)
@@ -198,7 +211,7 @@ async def _add_staleness(request: web.Request, response: web.StreamResponse) -> 
 async def _add_agents(request: web.Request, response: web.StreamResponse) -> None:
     """Name the cluster and some other agents of it, so that a client can go on with them (P6)."""
     context = request.app[CONTEXT]
-    if response.status < 400 and auth.needed(request) is not None and (others := agent_origins.others_of(context)):
+    if response.status < 400 and role_of(request) is not None and (others := agent_origins.others_of(context)):
         response.headers[CLUSTER] = context.service.context.replica.table.rows.cluster
         response.headers[AGENTS] = ", ".join(others)
 
@@ -219,5 +232,5 @@ async def _observe(request: web.Request, handler: problems.Handler) -> web.Strea
         fields = {"method": request.method, "route": route, "status": status, "ms": round(took_s * 1000)}
         fields |= {"principal": known.name if known is not None else None, "address": request.remote}
         fields |= {"path": request.path[:PATH_MAX]} if route != problems.NO_ROUTE else {}
-        often = route in auth.OPEN or (route == auth.METRICS and status == 200)
+        often = status == 200 if route == METRICS else role_of(request) is None
         log.log(logging.DEBUG if often else logging.INFO, "answered", extra=fields)

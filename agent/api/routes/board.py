@@ -10,7 +10,8 @@ from aiohttp import web
 from agent.api import views
 from agent.api.routes.last_lines import LAST_LINES
 from agent.api.schemas import board_schema as b
-from agent.api.server.routing import Route, context_of, json_response, read
+from agent.api.server.routing import Route, context_of
+from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import Run
 from agent.service.board.job_board import JobRow, JobState, RecentRun
 from agent.service.board.job_search import JobFilter
@@ -18,21 +19,18 @@ from agent.service.board.overview import FailedJob, Step, Trouble
 from agent.util.timestamps import moment
 
 
-async def _list(request: web.Request) -> web.Response:
-    sent = await read(request, b.JobStatesQuery)
+async def _list(request: web.Request, sent: b.JobStatesQuery) -> b.JobStatesAnswer:
     context = context_of(request)
     wanted = JobFilter(sent.project, sent.namespace, sent.job, sent.q, sent.label, sent.state, sent.recently_failed)
     page = await context.service.job_search.find(wanted, sent.sort, sent.limit, sent.cursor)
     now_ms = context.service.context.now_ms()
-    return json_response(
-        b.JobStatesAnswer(
-            jobs=[_job(row, dict(page.labels[row.project, row.name]), now_ms) for row in page.rows],
-            counts={state.value: count for state, count in page.counts.items()},
-            recently_failed=page.recently_failed,
-            namespaces=page.namespaces,
-            next_cursor=page.next_cursor,
-            meta=views.meta(context),
-        )
+    return b.JobStatesAnswer(
+        jobs=[_job(row, dict(page.labels[row.project, row.name]), now_ms) for row in page.rows],
+        counts={state.value: count for state, count in page.counts.items()},
+        recently_failed=page.recently_failed,
+        namespaces=page.namespaces,
+        next_cursor=page.next_cursor,
+        meta=views.meta(context),
     )
 
 
@@ -68,8 +66,8 @@ def _duration(run: RecentRun | Run, now_ms: int) -> float | None:
     return max(0, (run.finished_at_ms or now_ms) - run.started_at_ms) / 1000
 
 
-async def _overview(request: web.Request) -> web.Response:
-    sent, context = await read(request, b.OverviewQuery), context_of(request)
+async def _overview(request: web.Request, sent: b.OverviewQuery) -> b.OverviewAnswer:
+    context = context_of(request)
     project = sent.project
     if project is not None:
         context.service.catalog.project(project)
@@ -77,18 +75,16 @@ async def _overview(request: web.Request) -> web.Response:
     found = await context.service.overviews.of(project, newest)
     failed = [trouble.run for trouble in found.troubles if trouble.kind is JobState.FAILED and trouble.run is not None]
     outputs = await request.app[LAST_LINES].of([*failed, *(failure.run for failure in found.failures)])
-    return json_response(
-        b.OverviewAnswer(
-            counts={state.value: count for state, count in found.counts.items()},
-            recently_failed=found.recently_failed,
-            attention=[_trouble(trouble, outputs) for trouble in found.troubles],
-            attention_count=found.trouble_count,
-            activity=list(map(_step, found.steps)),
-            running=[_active(run, median_ms) for run, median_ms in found.running],
-            next=list(map(_next, found.next)),
-            failures=[_failed(failure, outputs) for failure in found.failures],
-            meta=views.meta(context),
-        )
+    return b.OverviewAnswer(
+        counts={state.value: count for state, count in found.counts.items()},
+        recently_failed=found.recently_failed,
+        attention=[_trouble(trouble, outputs) for trouble in found.troubles],
+        attention_count=found.trouble_count,
+        activity=list(map(_step, found.steps)),
+        running=[_active(run, median_ms) for run, median_ms in found.running],
+        next=list(map(_next, found.next)),
+        failures=[_failed(failure, outputs) for failure in found.failures],
+        meta=views.meta(context),
     )
 
 
@@ -155,32 +151,29 @@ def _failed(failed: FailedJob, outputs: Mapping[str, str]) -> b.FailedJobView:
     )
 
 
-async def _grid(request: web.Request) -> web.Response:
-    sent = await read(request, b.GridQuery)
+async def _grid(request: web.Request, sent: b.GridQuery) -> b.GridAnswer:
     info, context = request.match_info, context_of(request)
     grid = await context.service.job_grids.of(
         info["project"], info["job"], sent.limit, sent.around, replays=sent.replays, items=sent.items
     )
     now_ms = context.service.context.now_ms()
-    return json_response(
-        b.GridAnswer(
-            instances=[b.GridRowView(name=name, hook_type=hook_type) for name, hook_type in grid.instances.items()],
-            runs=[
-                b.GridRunView(
-                    id=column.run.id,
-                    scheduled_at=moment(column.run.scheduled_at_ms),
-                    origin=column.run.origin,
-                    state=column.state,
-                    seconds=_duration(column.run, now_ms),
-                    why=column.why,
-                    cells=[column.cells.get(name) for name in grid.instances],
-                    attempts=[column.attempts.get(name, 0) for name in grid.instances],
-                )
-                for column in grid.columns
-            ],
-            more=grid.more,
-            meta=views.meta(context),
-        )
+    return b.GridAnswer(
+        instances=[b.GridRowView(name=name, hook_type=hook_type) for name, hook_type in grid.instances.items()],
+        runs=[
+            b.GridRunView(
+                id=column.run.id,
+                scheduled_at=moment(column.run.scheduled_at_ms),
+                origin=column.run.origin,
+                state=column.state,
+                seconds=_duration(column.run, now_ms),
+                why=column.why,
+                cells=[column.cells.get(name) for name in grid.instances],
+                attempts=[column.attempts.get(name, 0) for name in grid.instances],
+            )
+            for column in grid.columns
+        ],
+        more=grid.more,
+        meta=views.meta(context),
     )
 
 
@@ -190,9 +183,8 @@ ROUTES: Final = (
         path="/api/v1/overview",
         name="overview",
         summary="What needs attention and why, the activity of the day, and what comes next",
+        role=Role.VIEWER,
         handler=_overview,
-        query=b.OverviewQuery,
-        response=b.OverviewAnswer,
         refusals=(404,),
     ),
     Route(
@@ -200,9 +192,8 @@ ROUTES: Final = (
         path="/api/v1/jobs",
         name="listJobStates",
         summary="Jobs with their state, schedule and newest runs",
+        role=Role.VIEWER,
         handler=_list,
-        query=b.JobStatesQuery,
-        response=b.JobStatesAnswer,
         refusals=(404, 422),
     ),
     Route(
@@ -210,9 +201,8 @@ ROUTES: Final = (
         path="/api/v1/projects/{project}/jobs/{job}/grid",
         name="jobGrid",
         summary="Runs of a job with the states of their instances",
+        role=Role.VIEWER,
         handler=_grid,
-        query=b.GridQuery,
-        response=b.GridAnswer,
         refusals=(404, 409),
     ),
 )

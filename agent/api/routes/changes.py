@@ -11,7 +11,8 @@ from aiohttp import web
 
 from agent.api.schemas import board_schema as b
 from agent.api.server import sse
-from agent.api.server.routing import Route, context_of, read
+from agent.api.server.routing import Route, context_of
+from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.table import Table
 from agent.util.ids import REPLAY
 
@@ -65,8 +66,7 @@ def _difference(old: _Mark, new: _Mark, project: str | None) -> b.ChangeEvent | 
     )
 
 
-async def _follow(request: web.Request) -> web.StreamResponse:
-    project = (await read(request, b.ChangesQuery)).project
+async def _follow(request: web.Request, parameters: b.ChangesQuery) -> web.StreamResponse:
     replica = context_of(request).service.context.replica
     last_id = request.headers.get("Last-Event-ID", "")
 
@@ -79,7 +79,7 @@ async def _follow(request: web.Request) -> web.StreamResponse:
         while True:
             changed = asyncio.ensure_future(_either(replica.changed(), replica.leader_changed()))  # before the look
             now = _Mark.of(replica.table, replica.leader)
-            event = _difference(known, now, project)
+            event = _difference(known, now, parameters.project)
             known = now
             try:
                 if event is None:
@@ -103,8 +103,8 @@ ROUTES: Final = (
         path="/api/v1/changes",
         name="followChanges",
         summary="Follow what changes, as server-sent events, at most one a second",
+        role=Role.VIEWER,
         handler=_follow,
-        query=b.ChangesQuery,
         media="",
         events=(("change", b.ChangeEvent),),
     ),

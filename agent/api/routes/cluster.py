@@ -15,21 +15,21 @@ from agent.api.schemas import cluster_schema as c
 from agent.api.schemas import schema as s
 from agent.api.server import sse
 from agent.api.server.auth import caller
-from agent.api.server.routing import Route, body, catch_up, context_of, json_response, query, read
+from agent.api.server.routing import Route, catch_up, context_of, json_response
 from agent.backup import snapshot
 from agent.cluster.membership import Contact
 from agent.errors import Refusal
 from agent.replication.replica import Replica
 from agent.runtable.handlers.catalog import LIMITS
 from agent.runtable.rows.agent_rows import Agent, LeaseTerms
+from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.views import statistics
 
 SILENT_MS: Final = 2_000
 SNAPSHOT_TYPE: Final = "application/octet-stream"
 
 
-async def _cluster(request: web.Request) -> web.Response:
-    await read(request, s.ReadQuery)
+async def _cluster(request: web.Request, _parameters: s.ReadQuery) -> c.ClusterAnswer:
     context = context_of(request)
     replica = context.service.context.replica
     rows = replica.table.rows
@@ -61,18 +61,16 @@ async def _cluster(request: web.Request) -> web.Response:
                 labels=agent.labels,
             )
         )
-    return json_response(
-        c.ClusterAnswer(
-            cluster=rows.cluster,
-            generation=rows.generation,
-            leader=views.leader(context),
-            term=replica.term,
-            level=rows.level,
-            agents=agents,
-            leases=_lease_terms(rows.leases.terms),
-            mirror=None if mirror is None else c.MirrorView(behind=mirror.behind, error=mirror.last_error),
-            meta=views.meta(context),
-        )
+    return c.ClusterAnswer(
+        cluster=rows.cluster,
+        generation=rows.generation,
+        leader=views.leader(context),
+        term=replica.term,
+        level=rows.level,
+        agents=agents,
+        leases=_lease_terms(rows.leases.terms),
+        mirror=None if mirror is None else c.MirrorView(behind=mirror.behind, error=mirror.last_error),
+        meta=views.meta(context),
     )
 
 
@@ -109,51 +107,42 @@ def _state(agent: Agent, contact: Contact | None, *, known: bool) -> str:
     return "draining" if agent.draining else "alive"
 
 
-async def _archived(request: web.Request) -> web.Response:
+async def _archived(request: web.Request) -> c.ArchivedView:
     """Ask an agent how far it has archived its output."""
     context, name = context_of(request), request.match_info["agent"]
     row = context.service.agents.agent(name)
     if row.lost or name in await silent_ms(context):
         raise Refusal("agent_away", f"agent {name} does not respond, so the state of its archive is unknown", 409)
     state = await (context.archiver.state() if name == context.agent_id else context.archiver.ask(row.node))
-    return json_response(
-        c.ArchivedView(
-            agent=name,
-            configured=state.configured,
-            outputs=state.outputs,
-            backlog=state.backlog,
-            error=state.error or None,
-        )
+    return c.ArchivedView(
+        agent=name,
+        configured=state.configured,
+        outputs=state.outputs,
+        backlog=state.backlog,
+        error=state.error or None,
     )
 
 
-async def _drain(request: web.Request) -> web.Response:
-    sent = await body(request, c.DrainBody, optional=True)
+async def _drain(request: web.Request, sent: c.DrainBody) -> s.AppliedView:
     agents, name = context_of(request).service.agents, request.match_info["agent"]
-    return json_response(views.applied(await agents.drain(name, caller(request), on=sent.on)))
+    return views.applied(await agents.drain(name, caller(request), on=sent.on))
 
 
-async def _remove(request: web.Request) -> web.Response:
+async def _remove(request: web.Request) -> s.AppliedView:
     agents, name = context_of(request).service.agents, request.match_info["agent"]
-    return json_response(views.applied(await agents.remove(name, caller(request))))
+    return views.applied(await agents.remove(name, caller(request)))
 
 
-async def _transfer(request: web.Request) -> web.Response:
-    sent = await body(request, c.TransferBody)
+async def _transfer(request: web.Request, sent: c.TransferBody) -> s.AppliedView:
     agent = await context_of(request).service.agents.transfer(sent.to)
-    return json_response(
-        s.AppliedView(index=context_of(request).service.context.replica.applied_index, names=[agent.id])
-    )
+    return s.AppliedView(index=context_of(request).service.context.replica.applied_index, names=[agent.id])
 
 
-async def _set_leases(request: web.Request) -> web.Response:
-    sent = await body(request, c.LeasesBody)
+async def _set_leases(request: web.Request, sent: c.LeasesBody) -> s.AppliedView:
     now = _lease_terms(context_of(request).service.context.replica.table.rows.leases.terms)
     seconds = [getattr(now if getattr(sent, name) is None else sent, name) for name in ("ttl", "stop", "kill", "rho")]
     terms = LeaseTerms(*(round(1000 * value) for value in seconds))
-    return json_response(
-        views.applied(await context_of(request).service.agents.set_lease_terms(terms, caller(request)))
-    )
+    return views.applied(await context_of(request).service.agents.set_lease_terms(terms, caller(request)))
 
 
 def _lease_terms(terms: LeaseTerms) -> c.LeaseTermsView:
@@ -162,34 +151,28 @@ def _lease_terms(terms: LeaseTerms) -> c.LeaseTermsView:
     )
 
 
-async def _limits(request: web.Request) -> web.Response:
-    await read(request, s.ReadQuery)
+async def _limits(request: web.Request, _parameters: s.ReadQuery) -> c.LimitsAnswer:
     table = context_of(request).service.context.replica.table
     values = msgspec.structs.asdict(table.rows.limits)
     limits = {name.removesuffix("_ms"): n // 1000 if name.endswith("_ms") else n for name, n in values.items()}
-    return json_response(
-        c.LimitsAnswer(
-            limits=c.LimitsView(**limits),
-            used=statistics.used(table),
-            audit=[views.audit(change) for change in table.rows.changes if change.what.startswith(LIMITS)],
-            meta=views.meta(context_of(request)),
-        )
+    return c.LimitsAnswer(
+        limits=c.LimitsView(**limits),
+        used=statistics.used(table),
+        audit=[views.audit(change) for change in table.rows.changes if change.what.startswith(LIMITS)],
+        meta=views.meta(context_of(request)),
     )
 
 
-async def _set_limits(request: web.Request) -> web.Response:
-    sent = msgspec.structs.asdict(await body(request, c.LimitsBody))
+async def _set_limits(request: web.Request, sent: c.LimitsBody) -> s.AppliedView:
+    given = msgspec.structs.asdict(sent)
     times = {name: f"{name}_ms" for name in ("finished_keep", "request_keep")}
-    changes = {times.get(name, name): n * 1000 if name in times else n for name, n in sent.items() if n is not None}
-    return json_response(views.applied(await context_of(request).service.agents.set_limits(changes, caller(request))))
+    changes = {times.get(name, name): n * 1000 if name in times else n for name, n in given.items() if n is not None}
+    return views.applied(await context_of(request).service.agents.set_limits(changes, caller(request)))
 
 
-async def _audit(request: web.Request) -> web.Response:
-    await read(request, s.ReadQuery)
+async def _audit(request: web.Request, _parameters: s.ReadQuery) -> c.ChangesAnswer:
     changes = context_of(request).service.context.replica.table.rows.changes
-    return json_response(
-        c.ChangesAnswer(changes=[views.audit(change) for change in changes], meta=views.meta(context_of(request)))
-    )
+    return c.ChangesAnswer(changes=[views.audit(change) for change in changes], meta=views.meta(context_of(request)))
 
 
 class SnapshotQuery(s.Request, frozen=True):
@@ -198,9 +181,8 @@ class SnapshotQuery(s.Request, frozen=True):
     history: bool = False
 
 
-async def _snapshot(request: web.Request) -> web.StreamResponse:
+async def _snapshot(request: web.Request, parameters: SnapshotQuery) -> web.StreamResponse:
     """Send a snapshot of the cluster. Its secrets are encrypted, and it requires the role admin (P8)."""
-    parameters = query(request, SnapshotQuery)
     context = context_of(request).service.context
     await catch_up(context.replica)
 
@@ -214,16 +196,16 @@ async def _snapshot(request: web.Request) -> web.StreamResponse:
     return await sse.lasting(request, {"Content-Type": SNAPSHOT_TYPE, "Cache-Control": "no-store"}, send)
 
 
-async def _health(request: web.Request) -> web.Response:
+async def _health(request: web.Request) -> c.StatusAnswer:
     del request
-    return json_response(c.StatusAnswer(status="alive"))
+    return c.StatusAnswer(status="alive")
 
 
-async def _ready(request: web.Request) -> web.Response:
+async def _ready(request: web.Request) -> c.StatusAnswer | web.Response:
     reason = context_of(request).not_ready()
     if reason is not None:
         return json_response(c.StatusAnswer(status="not ready", reason=reason), 503, {"Retry-After": "1"})
-    return json_response(c.StatusAnswer(status="ready"))
+    return c.StatusAnswer(status="ready")
 
 
 async def _metrics(request: web.Request) -> web.Response:
@@ -237,19 +219,17 @@ ROUTES = (
         path="/api/v1/cluster",
         name="cluster",
         summary="The cluster as this agent sees it",
+        role=Role.VIEWER,
         handler=_cluster,
-        query=s.ReadQuery,
-        response=c.ClusterAnswer,
     ),
     Route(
         method="POST",
         path="/api/v1/cluster/agents/{agent}/drain",
         name="drainAgent",
         summary="Drain an agent, or give it work again",
+        role=Role.ADMIN,
         handler=_drain,
-        body=c.DrainBody,
         body_optional=True,
-        response=s.AppliedView,
         refusals=(404,),
     ),
     Route(
@@ -257,8 +237,8 @@ ROUTES = (
         path="/api/v1/cluster/agents/{agent}/archive",
         name="agentArchive",
         summary="How far an agent has archived its output",
+        role=Role.VIEWER,
         handler=_archived,
-        response=c.ArchivedView,
         refusals=(404, 409),
     ),
     Route(
@@ -266,8 +246,8 @@ ROUTES = (
         path="/api/v1/cluster/agents/{agent}",
         name="removeAgent",
         summary="Remove an agent from the cluster permanently",
+        role=Role.ADMIN,
         handler=_remove,
-        response=s.AppliedView,
         refusals=(404, 409),
     ),
     Route(
@@ -275,9 +255,8 @@ ROUTES = (
         path="/api/v1/cluster/transfer",
         name="transfer",
         summary="Make another agent the leader",
+        role=Role.ADMIN,
         handler=_transfer,
-        body=c.TransferBody,
-        response=s.AppliedView,
         refusals=(404, 409),
     ),
     Route(
@@ -285,44 +264,40 @@ ROUTES = (
         path="/api/v1/cluster/leases",
         name="setLeases",
         summary="Change the terms of leases: how long agents may run work without contact to a leader",
+        role=Role.ADMIN,
         handler=_set_leases,
-        body=c.LeasesBody,
-        response=s.AppliedView,
     ),
     Route(
         method="GET",
         path="/api/v1/cluster/limits",
         name="limits",
         summary="The limits of the run table and their usage",
+        role=Role.VIEWER,
         handler=_limits,
-        query=s.ReadQuery,
-        response=c.LimitsAnswer,
     ),
     Route(
         method="PUT",
         path="/api/v1/cluster/limits",
         name="setLimits",
         summary="Change limits of the run table",
+        role=Role.ADMIN,
         handler=_set_limits,
-        body=c.LimitsBody,
-        response=s.AppliedView,
     ),
     Route(
         method="GET",
         path="/api/v1/cluster/audit",
         name="audit",
         summary="The audit log of the cluster, oldest entry first",
+        role=Role.ADMIN,
         handler=_audit,
-        query=s.ReadQuery,
-        response=c.ChangesAnswer,
     ),
     Route(
         method="GET",
         path="/api/v1/cluster/snapshot",
         name="clusterSnapshot",
         summary="A snapshot of the cluster, for `prime cluster snapshot restore`",
+        role=Role.ADMIN,
         handler=_snapshot,
-        query=SnapshotQuery,
         media=SNAPSHOT_TYPE,
     ),
     Route(
@@ -330,22 +305,23 @@ ROUTES = (
         path="/healthz",
         name="health",
         summary="Whether the agent is alive",
+        role=None,
         handler=_health,
-        response=c.StatusAnswer,
     ),
     Route(
         method="GET",
         path="/readyz",
         name="ready",
         summary="Whether the agent accepts work; 503 with the reason if not",
+        role=None,
         handler=_ready,
-        response=c.StatusAnswer,
     ),
     Route(
         method="GET",
         path="/metrics",
         name="metrics",
         summary="Prometheus metrics",
+        role=Role.VIEWER,
         handler=_metrics,
         media="text/plain",
     ),

@@ -34,9 +34,10 @@ from agent.api.schemas.log_schema import (
     LogsQuery,
 )
 from agent.api.server import sse
-from agent.api.server.routing import Route, context_of, json_response, read
+from agent.api.server.routing import Route, context_of
 from agent.errors import Refusal
 from agent.replication.replica import Replica
+from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import Instance, Run
 from agent.worker.worker import Worker
 from executors.base import LogLine, Stream
@@ -87,8 +88,7 @@ class _Output:
         return 0 if self.query.since is None else _nanoseconds(self.query.since)
 
 
-async def _logs(request: web.Request) -> web.StreamResponse:
-    parameters = await read(request, LogsQuery)
+async def _logs(request: web.Request, parameters: LogsQuery) -> web.StreamResponse:
     if parameters.before is not None:
         _time_ns(parameters.before)  # refuses what is no time, before the response begins
     context = context_of(request)
@@ -327,14 +327,13 @@ def _line(record: LogLine) -> LogLineEvent:
     )
 
 
-async def _search(request: web.Request) -> web.Response:
+async def _search(request: web.Request, sent: LogSearchQuery) -> LogSearchAnswer:
     """Search the whole output of an attempt, wherever it is."""
-    sent = await read(request, LogSearchQuery)
     context, name = context_of(request), request.match_info["instance"]
     run = await context.service.queries.run(request.match_info["run"])
     _instance, attempt = context.service.queries.find_attempt(run, name, sent.attempt)
     if attempt is None:
-        return json_response(LogSearchAnswer(total=0, matches=[]))
+        return LogSearchAnswer(total=0, matches=[])
     selection = LogsQuery(stream=sent.stream, before=sent.before, skip=sent.skip)
     output = _Output(context, run, name, attempt.number, selection, None)
     search = LogSearch(sent.q, sent.limit, sent.around)
@@ -348,7 +347,7 @@ async def _search(request: web.Request) -> web.Response:
     around = None
     if search.after:
         around = LogContextView(lines=[*map(_line, (*search.before, *search.after))], match=len(search.before))
-    return json_response(LogSearchAnswer(total=search.total, matches=[*map(_line, search.matches)], context=around))
+    return LogSearchAnswer(total=search.total, matches=[*map(_line, search.matches)], context=around)
 
 
 def _decoded(data: bytes) -> tuple[str, bool]:
@@ -393,8 +392,8 @@ ROUTES = (
         path="/api/v1/runs/{run}/instances/{instance}/logs",
         name="instanceLogs",
         summary="The output of an attempt, as text or as server-sent events",
+        role=Role.VIEWER,
         handler=_logs,
-        query=LogsQuery,
         media="text/plain",
         events=(("line", LogLineEvent), ("gap", LogGapEvent), ("end", LogEndEvent)),
         refusals=(404, 409, 410, 503),
@@ -404,9 +403,8 @@ ROUTES = (
         path="/api/v1/runs/{run}/instances/{instance}/logs/search",
         name="searchLogs",
         summary="Search the whole output of an attempt",
+        role=Role.VIEWER,
         handler=_search,
-        query=LogSearchQuery,
-        response=LogSearchAnswer,
         refusals=(404, 409, 410, 503),
     ),
 )

@@ -10,7 +10,8 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller
-from agent.api.server.routing import Route, context_of, json_response, read
+from agent.api.server.routing import Route, context_of
+from agent.runtable.rows.catalog_rows import Role
 from agent.util import ids
 
 
@@ -34,8 +35,7 @@ class EventsAnswer(s.View, frozen=True):
     meta: s.MetaView
 
 
-async def _list(request: web.Request) -> web.Response:
-    parameters = await read(request, EventsQuery)
+async def _list(request: web.Request, parameters: EventsQuery) -> EventsAnswer:
     service = context_of(request).service
     run_id = parameters.run
     if run_id is not None:
@@ -43,14 +43,12 @@ async def _list(request: web.Request) -> web.Response:
         run_id = service.replays.find(run_id).id if is_replay else await service.queries.resolve(run_id)
     events = [views.event(event) for event in service.notifications.undelivered(parameters.limit, run_id)]
     waiting, given_up = service.notifications.waiting, service.notifications.given_up
-    return json_response(
-        EventsAnswer(events=events, waiting=waiting, given_up=given_up, meta=views.meta(context_of(request)))
-    )
+    return EventsAnswer(events=events, waiting=waiting, given_up=given_up, meta=views.meta(context_of(request)))
 
 
-async def _retry(request: web.Request) -> web.Response:
+async def _retry(request: web.Request) -> s.AppliedView:
     events = context_of(request).service.notifications
-    return json_response(views.applied(await events.retry(request.match_info["event"], caller(request))))
+    return views.applied(await events.retry(request.match_info["event"], caller(request)))
 
 
 ROUTES: Final = (
@@ -59,9 +57,8 @@ ROUTES: Final = (
         path="/api/v1/events",
         name="listEvents",
         summary="Undelivered notifications with their errors",
+        role=Role.VIEWER,
         handler=_list,
-        query=EventsQuery,
-        response=EventsAnswer,
         refusals=(404, 409),
     ),
     Route(
@@ -69,8 +66,8 @@ ROUTES: Final = (
         path="/api/v1/events/{event}/retry",
         name="retryEvent",
         summary="Try again now to deliver a notification that waits or was given up",
+        role=Role.USER,
         handler=_retry,
-        response=s.AppliedView,
         refusals=(404, 409),
     ),
 )

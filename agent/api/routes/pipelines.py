@@ -14,7 +14,8 @@ from agent.api.schemas import schema as s
 from agent.api.schemas.run_schema import RetryBody
 from agent.api.server import sse
 from agent.api.server.auth import caller
-from agent.api.server.routing import Route, body, context_of, json_response, read
+from agent.api.server.routing import Route, context_of
+from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import RUN_FINAL
 from agent.service.board.job_board import JobState
 from agent.service.jobs.graph import Graph
@@ -28,36 +29,32 @@ def _view(pipeline: Pipeline, request: web.Request) -> p.PipelineView:
     return p.PipelineView(id=pipeline.id, state=pipeline.state, runs=runs, forgotten=list(pipeline.forgotten))
 
 
-def _accepted(done: AcceptedPipeline, request: web.Request, status: int = 200) -> web.Response:
+def _accepted(done: AcceptedPipeline, request: web.Request) -> p.AcceptedPipelineAnswer:
     view = _view(done.pipeline, request)
     notes = list(done.notes)
-    return json_response(
-        p.AcceptedPipelineAnswer(pipeline=view, index=done.index, duplicate=done.duplicate, notes=notes), status
-    )
+    return p.AcceptedPipelineAnswer(pipeline=view, index=done.index, duplicate=done.duplicate, notes=notes)
 
 
-def _answer(pipeline: Pipeline, request: web.Request) -> web.Response:
-    return json_response(p.PipelineAnswer(pipeline=_view(pipeline, request), meta=views.meta(context_of(request))))
+def _answer(pipeline: Pipeline, request: web.Request) -> p.PipelineAnswer:
+    return p.PipelineAnswer(pipeline=_view(pipeline, request), meta=views.meta(context_of(request)))
 
 
-async def _submit(request: web.Request) -> web.Response:
-    sent = await body(request, p.PipelineBody, optional=True)
+async def _submit(request: web.Request, sent: p.PipelineBody) -> p.AcceptedPipelineAnswer:
     info = request.match_info
     submission = run_request(request, sent)
     done = await context_of(request).service.pipelines.submit(
         info["project"], info["job"], Scope(sent.scope), submission, caller(request), sent.depth
     )
-    return _accepted(done, request, 202)
+    return _accepted(done, request)
 
 
-async def _show(request: web.Request) -> web.Response:
-    await read(request, s.ReadQuery)
+async def _show(request: web.Request, _parameters: s.ReadQuery) -> p.PipelineAnswer:
     return _answer(await context_of(request).service.pipelines.show(request.match_info["pipeline"]), request)
 
 
-async def _wait(request: web.Request) -> web.Response:
+async def _wait(request: web.Request, parameters: p.PipelineWaitQuery) -> p.PipelineAnswer:
     """Long poll: respond when all runs have ended or the timeout has passed."""
-    until_s = time.monotonic() + (await read(request, p.PipelineWaitQuery)).timeout
+    until_s = time.monotonic() + parameters.timeout
     service = context_of(request).service
     async with request.app[sse.WAITING].place(request):
         while True:
@@ -69,8 +66,7 @@ async def _wait(request: web.Request) -> web.Response:
             await asyncio.wait([service.context.replica.ended(going)], timeout=min(left_s, sse.HEARTBEAT_S))
 
 
-async def _cancel(request: web.Request) -> web.Response:
-    sent = await body(request, p.PipelineCancelBody, optional=True)
+async def _cancel(request: web.Request, sent: p.PipelineCancelBody) -> p.AcceptedPipelineAnswer:
     done = await context_of(request).service.pipelines.cancel(
         request.match_info["pipeline"],
         caller(request),
@@ -81,8 +77,7 @@ async def _cancel(request: web.Request) -> web.Response:
     return _accepted(done, request)
 
 
-async def _retry(request: web.Request) -> web.Response:
-    sent = await body(request, RetryBody, optional=True)
+async def _retry(request: web.Request, sent: RetryBody) -> p.AcceptedPipelineAnswer:
     done = await context_of(request).service.pipelines.retry(
         request.match_info["pipeline"],
         caller(request),
@@ -98,8 +93,7 @@ def _job_key(node: str) -> tuple[str, str]:
     return project, name
 
 
-async def _graph(request: web.Request) -> web.Response:
-    parameters = await read(request, p.GraphQuery)
+async def _graph(request: web.Request, parameters: p.GraphQuery) -> p.GraphAnswer:
     service = context_of(request).service
     graph: Graph = service.graph.of(
         request.match_info["project"], parameters.job, upstream=parameters.upstream, downstream=parameters.downstream
@@ -112,27 +106,23 @@ async def _graph(request: web.Request) -> web.Response:
         found = await service.board.at([_job_key(name) for name in states], milliseconds(parameters.at))
         newest = {"/".join(key): run for key, run in found.items()}
         states = {name: newest[name].state if name in newest else JobState.NONE.value for name in states}
-    return json_response(
-        p.GraphAnswer(
-            nodes=[
-                p.NodeView(
-                    id=node.id,
-                    kind=node.kind,
-                    applied=node.applied,
-                    namespace=row.job.namespace if (row := jobs[node.id]) is not None else "",
-                    state=states.get(node.id, ""),
-                    run=newest[node.id].id if node.id in newest else None,
-                )
-                for node in graph.nodes
-            ],
-            edges=[
-                p.EdgeView(
-                    job=edge.job, on=edge.on, inferred=edge.inferred, resource=edge.resource, awaited=edge.awaited
-                )
-                for edge in graph.edges
-            ],
-            truncated=graph.truncated,
-        )
+    return p.GraphAnswer(
+        nodes=[
+            p.NodeView(
+                id=node.id,
+                kind=node.kind,
+                applied=node.applied,
+                namespace=row.job.namespace if (row := jobs[node.id]) is not None else "",
+                state=states.get(node.id, ""),
+                run=newest[node.id].id if node.id in newest else None,
+            )
+            for node in graph.nodes
+        ],
+        edges=[
+            p.EdgeView(job=edge.job, on=edge.on, inferred=edge.inferred, resource=edge.resource, awaited=edge.awaited)
+            for edge in graph.edges
+        ],
+        truncated=graph.truncated,
     )
 
 
@@ -143,11 +133,10 @@ ROUTES = (
         path="/api/v1/projects/{project}/jobs/{job}/pipelines",
         name="submitPipeline",
         summary="Run a job together with its upstream or downstream jobs; supports Idempotency-Key",
+        role=Role.USER,
         idempotency_key=True,
         handler=_submit,
-        body=p.PipelineBody,
         body_optional=True,
-        response=p.AcceptedPipelineAnswer,
         status=202,
         refusals=(404, 409, 413, 422),
     ),
@@ -156,9 +145,8 @@ ROUTES = (
         path=_P,
         name="showPipeline",
         summary="A pipeline, by its id or the beginning of the id",
+        role=Role.VIEWER,
         handler=_show,
-        query=s.ReadQuery,
-        response=p.PipelineAnswer,
         refusals=(404, 409, 504),
     ),
     Route(
@@ -166,9 +154,8 @@ ROUTES = (
         path=f"{_P}/wait",
         name="waitForPipeline",
         summary="Wait until all runs of a pipeline have ended, or until the timeout",
+        role=Role.VIEWER,
         handler=_wait,
-        query=p.PipelineWaitQuery,
-        response=p.PipelineAnswer,
         refusals=(404, 409),
     ),
     Route(
@@ -176,10 +163,9 @@ ROUTES = (
         path=f"{_P}/cancel",
         name="cancelPipeline",
         summary="Cancel all runs of a pipeline",
+        role=Role.USER,
         handler=_cancel,
-        body=p.PipelineCancelBody,
         body_optional=True,
-        response=p.AcceptedPipelineAnswer,
         refusals=(404, 409),
     ),
     Route(
@@ -187,10 +173,9 @@ ROUTES = (
         path=f"{_P}/retry",
         name="retryPipeline",
         summary="Run the failed runs of a pipeline again, and those downstream of them that did not succeed",
+        role=Role.USER,
         handler=_retry,
-        body=RetryBody,
         body_optional=True,
-        response=p.AcceptedPipelineAnswer,
         refusals=(404, 409, 410, 413, 422),
     ),
     Route(
@@ -198,9 +183,8 @@ ROUTES = (
         path="/api/v1/projects/{project}/graph",
         name="jobGraph",
         summary="The dependencies between jobs, across projects",
+        role=Role.VIEWER,
         handler=_graph,
-        query=p.GraphQuery,
-        response=p.GraphAnswer,
         refusals=(404,),
     ),
 )

@@ -11,7 +11,8 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller
-from agent.api.server.routing import Route, body, context_of, json_response, read
+from agent.api.server.routing import Route, context_of
+from agent.runtable.rows.catalog_rows import Role
 from agent.service.pools import PoolStatus
 from agent.util.timestamps import moment
 
@@ -68,26 +69,21 @@ def _view(pool: PoolStatus) -> PoolView:
     )
 
 
-async def _list(request: web.Request) -> web.Response:
-    await read(request, s.ReadQuery)
+async def _list(request: web.Request, _parameters: s.ReadQuery) -> PoolsAnswer:
     context = context_of(request)
     pools = context.service.pools.list(request.match_info["project"])
-    return json_response(PoolsAnswer(pools=[_view(pool) for pool in pools], meta=views.meta(context)))
+    return PoolsAnswer(pools=[_view(pool) for pool in pools], meta=views.meta(context))
 
 
-async def _set(request: web.Request) -> web.Response:
-    sent, info = await body(request, PoolBody), request.match_info
-    pools = context_of(request).service.pools
-    return json_response(
-        views.applied(await pools.set(info["project"], info["pool"], sent.slots, caller(request), sent.reason))
-    )
-
-
-async def _reset(request: web.Request) -> web.Response:
+async def _set(request: web.Request, sent: PoolBody) -> s.AppliedView:
     info = request.match_info
-    return json_response(
-        views.applied(await context_of(request).service.pools.reset(info["project"], info["pool"], caller(request)))
-    )
+    pools = context_of(request).service.pools
+    return views.applied(await pools.set(info["project"], info["pool"], sent.slots, caller(request), sent.reason))
+
+
+async def _reset(request: web.Request) -> s.AppliedView:
+    info = request.match_info
+    return views.applied(await context_of(request).service.pools.reset(info["project"], info["pool"], caller(request)))
 
 
 _POOLS: Final = "/api/v1/projects/{project}/pools"
@@ -97,9 +93,8 @@ ROUTES: Final = (
         path=_POOLS,
         name="listPools",
         summary="The pools of a project, with their use",
+        role=Role.VIEWER,
         handler=_list,
-        query=s.ReadQuery,
-        response=PoolsAnswer,
         refusals=(404,),
     ),
     Route(
@@ -107,9 +102,8 @@ ROUTES: Final = (
         path=f"{_POOLS}/{{pool}}",
         name="setPool",
         summary="Set the slots of a pool, in place of those in the project's config",
+        role=Role.USER,
         handler=_set,
-        body=PoolBody,
-        response=s.AppliedView,
         refusals=(404, 409, 422),
     ),
     Route(
@@ -117,8 +111,8 @@ ROUTES: Final = (
         path=f"{_POOLS}/{{pool}}",
         name="resetPool",
         summary="Let the slots in the project's config apply again",
+        role=Role.USER,
         handler=_reset,
-        response=s.AppliedView,
         refusals=(404, 409),
     ),
 )

@@ -15,8 +15,9 @@ from agent.api.schemas import replay_schema as r
 from agent.api.schemas import schema as s
 from agent.api.server import sse
 from agent.api.server.auth import caller
-from agent.api.server.routing import Route, body, context_of, json_response, read
+from agent.api.server.routing import Route, context_of
 from agent.runtable.notify.notifications import is_forgotten
+from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.replay_rows import Progress, Replay, ReplayJob
 from agent.service import ReplayRequest
 from agent.service.submit.replays import AcceptedReplay, Replays
@@ -76,12 +77,9 @@ def _job(job: ReplayJob, progress: Progress) -> r.ReplayedJobView:
     )
 
 
-def _accepted(request: web.Request, done: AcceptedReplay, status: int = 200) -> web.Response:
+def _accepted(request: web.Request, done: AcceptedReplay) -> r.AcceptedReplayAnswer:
     replay = view(_replays(request), done.replay)
-    return json_response(
-        r.AcceptedReplayAnswer(replay=replay, index=done.index, duplicate=done.duplicate, notes=list(done.notes)),
-        status,
-    )
+    return r.AcceptedReplayAnswer(replay=replay, index=done.index, duplicate=done.duplicate, notes=list(done.notes))
 
 
 def _replay_request(request: web.Request, sent: r.ReplayBody) -> ReplayRequest:
@@ -104,13 +102,11 @@ def _replay_request(request: web.Request, sent: r.ReplayBody) -> ReplayRequest:
     )
 
 
-async def _create(request: web.Request) -> web.Response:
-    sent = await body(request, r.ReplayBody)
-    return _accepted(request, await _replays(request).create(_replay_request(request, sent), caller(request)), 202)
+async def _create(request: web.Request, sent: r.ReplayBody) -> r.AcceptedReplayAnswer:
+    return _accepted(request, await _replays(request).create(_replay_request(request, sent), caller(request)))
 
 
-async def _plan(request: web.Request) -> web.Response:
-    sent = await body(request, r.ReplayBody)
+async def _plan(request: web.Request, sent: r.ReplayBody) -> r.PlanAnswer:
     dry_run, refusal = await _replays(request).plan(_replay_request(request, sent))
     ticks = [
         r.PlannedTickView(
@@ -123,44 +119,38 @@ async def _plan(request: web.Request) -> web.Response:
         )
         for tick in dry_run.ticks
     ]
-    return json_response(r.PlanAnswer(total=dry_run.total, ticks=ticks, refused=refusal, notes=list(dry_run.notes)))
+    return r.PlanAnswer(total=dry_run.total, ticks=ticks, refused=refusal, notes=list(dry_run.notes))
 
 
-async def _list(request: web.Request) -> web.Response:
-    parameters = await read(request, r.ReplaysQuery)
+async def _list(request: web.Request, parameters: r.ReplaysQuery) -> r.ReplaysAnswer:
     replays = _replays(request)
     rows = replays.list(parameters.project, parameters.job, parameters.state, parameters.limit)
-    return json_response(
-        r.ReplaysAnswer(replays=[view(replays, row) for row in rows], meta=views.meta(context_of(request)))
-    )
+    return r.ReplaysAnswer(replays=[view(replays, row) for row in rows], meta=views.meta(context_of(request)))
 
 
 def _find(request: web.Request) -> Replay:
     return _replays(request).find(request.match_info["replay"])
 
 
-async def _detail(request: web.Request, row: Replay) -> web.Response:
+async def _detail(request: web.Request, row: Replay) -> r.ReplayAnswer:
     replays, events = _replays(request), context_of(request).service.notifications.of(row.id)
     replay = view(replays, row)
     reason = await replays.obstacle(row) or replay.why
-    return json_response(
-        r.ReplayAnswer(
-            replay=msgspec.structs.replace(replay, why=reason),
-            meta=views.meta(context_of(request)),
-            events=[views.event(event) for event in events],
-            events_forgotten=is_forgotten(row, events),
-        )
+    return r.ReplayAnswer(
+        replay=msgspec.structs.replace(replay, why=reason),
+        meta=views.meta(context_of(request)),
+        events=[views.event(event) for event in events],
+        events_forgotten=is_forgotten(row, events),
     )
 
 
-async def _show(request: web.Request) -> web.Response:
-    await read(request, s.ReadQuery)
+async def _show(request: web.Request, _parameters: s.ReadQuery) -> r.ReplayAnswer:
     return await _detail(request, _find(request))
 
 
-async def _wait(request: web.Request) -> web.Response:
+async def _wait(request: web.Request, parameters: s.WaitQuery) -> r.ReplayAnswer:
     """Long poll: respond when the replay has ended or the timeout has passed."""
-    until_s = time.monotonic() + (await read(request, s.WaitQuery)).timeout
+    until_s = time.monotonic() + parameters.timeout
     async with request.app[sse.WAITING].place(request):
         while True:
             row = _find(request)
@@ -170,8 +160,7 @@ async def _wait(request: web.Request) -> web.Response:
             await asyncio.wait([request.app[ROW_WATCHERS].next(row.id)], timeout=min(left_s, sse.HEARTBEAT_S))
 
 
-async def _cancel(request: web.Request) -> web.Response:
-    sent = await body(request, r.CancelReplayBody, optional=True)
+async def _cancel(request: web.Request, sent: r.CancelReplayBody) -> r.AcceptedReplayAnswer:
     return _accepted(
         request,
         await _replays(request).cancel(
@@ -180,8 +169,7 @@ async def _cancel(request: web.Request) -> web.Response:
     )
 
 
-async def _resume(request: web.Request) -> web.Response:
-    sent = await body(request, r.ResumeReplayBody, optional=True)
+async def _resume(request: web.Request, sent: r.ResumeReplayBody) -> r.AcceptedReplayAnswer:
     done = await _replays(request).resume(
         request.match_info["replay"], caller(request), failed=sent.failed, why=sent.reason
     )
@@ -196,10 +184,9 @@ ROUTES = (
         path=_R,
         name="createReplay",
         summary="Run an applied job again for past ticks; supports Idempotency-Key",
+        role=Role.USER,
         idempotency_key=True,
         handler=_create,
-        body=r.ReplayBody,
-        response=r.AcceptedReplayAnswer,
         status=202,
         refusals=(404, 409, 422),
     ),
@@ -208,9 +195,8 @@ ROUTES = (
         path="/api/v1/replay-plans",
         name="planReplay",
         summary="Show what a replay would do, without changing anything",
+        role=Role.VIEWER,
         handler=_plan,
-        body=r.ReplayBody,
-        response=r.PlanAnswer,
         refusals=(404, 409, 422),
     ),
     Route(
@@ -218,18 +204,16 @@ ROUTES = (
         path=_R,
         name="listReplays",
         summary="Replays, newest first",
+        role=Role.VIEWER,
         handler=_list,
-        query=r.ReplaysQuery,
-        response=r.ReplaysAnswer,
     ),
     Route(
         method="GET",
         path=_REPLAY,
         name="showReplay",
         summary="A replay and what it waits for, by its id or the beginning of the id",
+        role=Role.VIEWER,
         handler=_show,
-        query=s.ReadQuery,
-        response=r.ReplayAnswer,
         refusals=(404, 409, 504),
     ),
     Route(
@@ -237,9 +221,8 @@ ROUTES = (
         path=f"{_REPLAY}/wait",
         name="waitForReplay",
         summary="Wait until a replay has ended, or until the timeout",
+        role=Role.VIEWER,
         handler=_wait,
-        query=s.WaitQuery,
-        response=r.ReplayAnswer,
         refusals=(404, 409),
     ),
     Route(
@@ -247,10 +230,9 @@ ROUTES = (
         path=f"{_REPLAY}/cancel",
         name="cancelReplay",
         summary="Cancel a replay and its unfinished runs",
+        role=Role.USER,
         handler=_cancel,
-        body=r.CancelReplayBody,
         body_optional=True,
-        response=r.AcceptedReplayAnswer,
         refusals=(404, 409),
     ),
     Route(
@@ -258,10 +240,9 @@ ROUTES = (
         path=f"{_REPLAY}/resume",
         name="resumeReplay",
         summary="Continue a replay that has ended",
+        role=Role.USER,
         handler=_resume,
-        body=r.ResumeReplayBody,
         body_optional=True,
-        response=r.AcceptedReplayAnswer,
         refusals=(404, 409),
     ),
 )

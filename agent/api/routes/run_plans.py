@@ -9,7 +9,8 @@ from aiohttp import web
 
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller
-from agent.api.server.routing import Route, body, context_of, json_response
+from agent.api.server.routing import Route, context_of
+from agent.runtable.rows.catalog_rows import Role
 from agent.service.actions.run_actions import RunActions
 from agent.service.context import Accepted
 
@@ -60,8 +61,8 @@ class RunPlanAnswer(s.View, frozen=True):
     dependents: list[str]
 
 
-async def _plan(request: web.Request) -> web.Response:
-    sent, run_id, who = await body(request, RunPlanBody), request.match_info["run"], caller(request)
+async def _plan(request: web.Request, sent: RunPlanBody) -> RunPlanAnswer:
+    run_id, who = request.match_info["run"], caller(request)
 
     async def act(actions: RunActions) -> Accepted:
         if sent.action == "retry":
@@ -73,16 +74,14 @@ async def _plan(request: web.Request) -> web.Response:
         return await actions.mark(run_id, sent.instance, sent.state, who, why="a plan")
 
     plan = await context_of(request).service.run_plans.plan(run_id, act)
-    return json_response(
-        RunPlanAnswer(
-            refused=plan.refused or None,
-            runs=list(plan.runs),
-            keeps=list(plan.keeps),
-            stops=[StoppedView(instance=name, agent=agent) for name, agent in plan.stops],
-            ends=dict(plan.ends),
-            later_runs=list(plan.later),
-            dependents=list(plan.dependents),
-        )
+    return RunPlanAnswer(
+        refused=plan.refused or None,
+        runs=list(plan.runs),
+        keeps=list(plan.keeps),
+        stops=[StoppedView(instance=name, agent=agent) for name, agent in plan.stops],
+        ends=dict(plan.ends),
+        later_runs=list(plan.later),
+        dependents=list(plan.dependents),
     )
 
 
@@ -92,9 +91,8 @@ ROUTES: Final = (
         path="/api/v1/runs/{run}/plans",
         name="planRunAction",
         summary="What a retry, clear, cancel or mark of a run would do; changes nothing",
+        role=Role.VIEWER,
         handler=_plan,
-        body=RunPlanBody,
-        response=RunPlanAnswer,
         refusals=(404, 409),
     ),
 )

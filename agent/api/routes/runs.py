@@ -23,12 +23,13 @@ from agent.api.schemas import schema as s
 from agent.api.schemas.replay_schema import ReplayBody
 from agent.api.server import sse
 from agent.api.server.auth import caller
-from agent.api.server.routing import JOBS_BODY_BYTES_MAX, Route, body, context_of, json_response, read
+from agent.api.server.routing import JOBS_BODY_BYTES_MAX, Route, context_of
 from agent.api.wait_reasons import with_wait
 from agent.errors import Refusal
 from agent.jobspec.given import GivenResult
 from agent.jobspec.timing.window import Interval
 from agent.runtable.notify.notifications import is_forgotten
+from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import InstanceKind, Run
 from agent.service import RunRequest
 from agent.service.actions.period_clears import PeriodClear
@@ -87,54 +88,47 @@ def idempotency_key(request: web.Request) -> str:
     return key
 
 
-async def _submit(request: web.Request) -> web.Response:
-    sent = await body(request, r.JobRunBody, JOBS_BODY_BYTES_MAX, optional=True)
+async def _submit(request: web.Request, sent: r.JobRunBody) -> r.AcceptedAnswer:
     info = request.match_info
     submission = run_request(request, sent)
     done = await context_of(request).service.runs.submit(info["project"], info["job"], submission, caller(request))
-    return json_response(views.accepted(done), 202)
+    return views.accepted(done)
 
 
-async def _show_by_key(request: web.Request) -> web.Response:
-    await read(request, s.ReadQuery)
+async def _show_by_key(request: web.Request, _parameters: s.ReadQuery) -> r.RunAnswer:
     info, context = request.match_info, context_of(request)
     run = await context.service.runs.of_request(info["project"], info["key"], caller(request))
-    return json_response(r.RunAnswer(run=views.run(run, context.gossip.provisional(run.id)), meta=views.meta(context)))
+    return r.RunAnswer(run=views.run(run, context.gossip.provisional(run.id)), meta=views.meta(context))
 
 
-async def _submit_file(request: web.Request) -> web.Response:
-    sent = await body(request, r.FileRunBody, JOBS_BODY_BYTES_MAX)
+async def _submit_file(request: web.Request, sent: r.FileRunBody) -> r.AcceptedAnswer:
     info = request.match_info
     submission = run_request(request, sent)
     file = job_file(sent.spec)
     service = context_of(request).service
     done = await service.runs.submit_file(info["project"], info["namespace"], file, submission, caller(request))
-    return json_response(views.accepted(done), 202)
+    return views.accepted(done)
 
 
 async def _find(request: web.Request) -> Run:
     return await context_of(request).service.queries.run(request.match_info["run"])
 
 
-async def _show(request: web.Request) -> web.Response:
-    await read(request, s.ReadQuery)
+async def _show(request: web.Request, _parameters: s.ReadQuery) -> r.RunDetailAnswer:
     run, context = await _find(request), context_of(request)
     params, interval = await context.service.queries.inputs(run)
     view, events = views.run(run, context.gossip.provisional(run.id)), context.service.notifications.of(run.id)
-    return json_response(
-        r.RunDetailAnswer(
-            run=view,
-            meta=views.meta(context),
-            params=params,
-            events=[views.event(event) for event in events],
-            events_forgotten=is_forgotten(run, events),
-            window=r.RunWindowView(start=interval.start, end=interval.end) if interval is not None else None,
-        )
+    return r.RunDetailAnswer(
+        run=view,
+        meta=views.meta(context),
+        params=params,
+        events=[views.event(event) for event in events],
+        events_forgotten=is_forgotten(run, events),
+        window=r.RunWindowView(start=interval.start, end=interval.end) if interval is not None else None,
     )
 
 
-async def _list(request: web.Request) -> web.Response:
-    parameters = await read(request, r.RunsQuery)
+async def _list(request: web.Request, parameters: r.RunsQuery) -> r.RunsAnswer:
     if parameters.cursor is not None:
         _check_cursor(parameters.cursor)
     queries = context_of(request).service.queries
@@ -156,12 +150,10 @@ async def _list(request: web.Request) -> web.Response:
     runs = [views.run(run, context_of(request).gossip.provisional(run.id)) for run in page.runs]
     meta, gaps = views.meta(context_of(request)), context_of(request).service.context.replica.history.gaps
     notes = [hint] if hint else []
-    return json_response(
-        r.RunsAnswer(runs=runs, next_cursor=page.next_cursor, meta=meta, incomplete=bool(gaps), notes=notes)
-    )
+    return r.RunsAnswer(runs=runs, next_cursor=page.next_cursor, meta=meta, incomplete=bool(gaps), notes=notes)
 
 
-async def _list_one(request: web.Request, begin: str) -> web.Response:
+async def _list_one(request: web.Request, begin: str) -> r.RunsAnswer:
     """Return the run whose id begins so, or none, because the id may be incomplete."""
     context = context_of(request)
     try:
@@ -170,7 +162,7 @@ async def _list_one(request: web.Request, begin: str) -> web.Response:
         if refusal.code not in {"unknown_run", "ambiguous_run"}:
             raise
         runs = []
-    return json_response(r.RunsAnswer(runs=runs, next_cursor=None, meta=views.meta(context)))
+    return r.RunsAnswer(runs=runs, next_cursor=None, meta=views.meta(context))
 
 
 def _check_cursor(cursor: str) -> None:
@@ -184,25 +176,24 @@ def _ms(at: datetime | None) -> int | None:
     return None if at is None else milliseconds(at)
 
 
-async def _wait(request: web.Request) -> web.Response:
+async def _wait(request: web.Request, parameters: s.WaitQuery) -> r.RunAnswer:
     """Long poll: respond when the run has ended or the timeout has passed."""
-    until_s = time.monotonic() + (await read(request, s.WaitQuery)).timeout
+    until_s = time.monotonic() + parameters.timeout
     replica = context_of(request).service.context.replica
     async with request.app[sse.WAITING].place(request):
         while True:
             run = await _find(request)
             left_s = until_s - time.monotonic()
             if run.final or left_s <= 0 or sse.has_left(request):
-                return json_response(r.RunAnswer(run=views.run(run), meta=views.meta(context_of(request))))
+                return r.RunAnswer(run=views.run(run), meta=views.meta(context_of(request)))
             await asyncio.wait([replica.ended(run.id)], timeout=min(left_s, sse.HEARTBEAT_S))
 
 
-async def _events(request: web.Request) -> web.StreamResponse:
+async def _events(request: web.Request, _parameters: s.ReadQuery) -> web.StreamResponse:
     """Send the run after each change until it has ended.
 
     An EventSource reconnects after each stream until it gets 204.
     """
-    await read(request, s.ReadQuery)
     current = await _find(request)
     if current.final and request.headers.get("Last-Event-ID") == _end_id(current):
         return web.Response(status=204)
@@ -231,17 +222,15 @@ def _end_id(run: Run) -> str:
     return f"end.{run.finished_at_ms}"
 
 
-async def _cancel(request: web.Request) -> web.Response:
-    sent = await body(request, r.CancelBody, optional=True)
+async def _cancel(request: web.Request, sent: r.CancelBody) -> r.AcceptedAnswer:
     run = await _find(request)
     done = await context_of(request).service.run_actions.cancel(
         run.id, caller(request), assume_stopped=sent.assume_stopped, teardown=sent.teardown, why=sent.reason
     )
-    return json_response(views.accepted(done))
+    return views.accepted(done)
 
 
-async def _retry(request: web.Request) -> web.Response:
-    sent = await body(request, r.RetryBody, optional=True)
+async def _retry(request: web.Request, sent: r.RetryBody) -> r.AcceptedAnswer:
     run = await _find(request)
     if sent.latest:
         return await _repeat(request, sent, run)
@@ -253,14 +242,14 @@ async def _retry(request: web.Request) -> web.Response:
         retried = await context_of(request).service.pipelines.retry_downstream(
             run.id, caller(request), only_failed=sent.only_failed, assume_stopped=sent.assume_stopped, why=sent.reason
         )
-        return json_response(r.AcceptedAnswer(run=views.run(await _find(request)), index=retried.index))
+        return r.AcceptedAnswer(run=views.run(await _find(request)), index=retried.index)
     done = await context_of(request).service.run_actions.retry(
         run.id, caller(request), only_failed=sent.only_failed, assume_stopped=sent.assume_stopped, why=sent.reason
     )
-    return json_response(views.accepted(done))
+    return views.accepted(done)
 
 
-async def _repeat(request: web.Request, sent: r.RetryBody, run: Run) -> web.Response:
+async def _repeat(request: web.Request, sent: r.RetryBody, run: Run) -> r.AcceptedAnswer:
     if sent.downstream:
         raise Refusal("invalid", "latest and downstream cannot be combined", 422)
     submission = RunRequest(
@@ -273,19 +262,18 @@ async def _repeat(request: web.Request, sent: r.RetryBody, run: Run) -> web.Resp
     done = await context_of(request).service.repairs.repeat(
         run.id, submission, caller(request), only_failed=sent.only_failed, assume_stopped=sent.assume_stopped
     )
-    return json_response(views.accepted(done))
+    return views.accepted(done)
 
 
-async def _retry_several(request: web.Request) -> web.Response:
-    sent, info = await body(request, r.RetryRunsBody), request.match_info
+async def _retry_several(request: web.Request, sent: r.RetryRunsBody) -> s.AppliedView:
+    info = request.match_info
     done = await context_of(request).service.run_actions.retry_several(
         info["project"], info["job"], sent.runs, caller(request)
     )
-    return json_response(views.applied(done))
+    return views.applied(done)
 
 
-async def _clear(request: web.Request) -> web.Response:
-    sent = await body(request, r.ClearBody, optional=True)
+async def _clear(request: web.Request, sent: r.ClearBody) -> r.AcceptedAnswer:
     run = await _find(request)
     task = [instance.plan.name for instance in run.instances if sent.task and instance.plan.kind is InstanceKind.TASK]
     done = await context_of(request).service.run_actions.clear(
@@ -297,11 +285,11 @@ async def _clear(request: web.Request) -> web.Response:
         assume_stopped=sent.assume_stopped,
         why=sent.reason,
     )
-    return json_response(views.accepted(done))
+    return views.accepted(done)
 
 
-async def _clear_period(request: web.Request) -> web.Response:
-    sent, info = await body(request, r.PeriodClearBody), request.match_info
+async def _clear_period(request: web.Request, sent: r.PeriodClearBody) -> r.PeriodClearAnswer:
+    info = request.match_info
     wanted = PeriodClear(
         project=info["project"],
         job=info["job"],
@@ -329,48 +317,39 @@ async def _clear_period(request: web.Request) -> web.Response:
         )
         for each in done
     ]
-    return json_response(r.PeriodClearAnswer(runs=runs, index=index))
+    return r.PeriodClearAnswer(runs=runs, index=index)
 
 
-async def _note(request: web.Request) -> web.Response:
-    sent = await body(request, r.NoteBody)
+async def _note(request: web.Request, sent: r.NoteBody) -> r.AcceptedAnswer:
     run = await _find(request)
-    return json_response(
-        views.accepted(await context_of(request).service.run_actions.note(run.id, sent.note, caller(request)))
-    )
+    return views.accepted(await context_of(request).service.run_actions.note(run.id, sent.note, caller(request)))
 
 
-async def _mark(request: web.Request) -> web.Response:
-    sent = await body(request, r.MarkBody)
+async def _mark(request: web.Request, sent: r.MarkBody) -> r.AcceptedAnswer:
     run = await _find(request)
     done = await context_of(request).service.run_actions.mark(
         run.id, sent.instance, sent.state, caller(request), why=sent.reason, assume_stopped=sent.assume_stopped
     )
-    return json_response(views.accepted(done))
+    return views.accepted(done)
 
 
-async def _assets(request: web.Request) -> web.Response:
-    parameters = await read(request, r.AssetsQuery)
+async def _assets(request: web.Request, parameters: r.AssetsQuery) -> r.AssetsAnswer:
     queries = context_of(request).service.queries
     manifests = await queries.assets(request.match_info["run"], parameters.instance, parameters.attempt)
-    return json_response(r.AssetsAnswer(assets=[_assets_view(manifest) for manifest in manifests]))
+    return r.AssetsAnswer(assets=[_assets_view(manifest) for manifest in manifests])
 
 
 def _assets_view(manifest: dict[str, Any]) -> r.AssetsView:
     return msgspec.convert(manifest, r.AssetsView)
 
 
-async def _outputs(request: web.Request) -> web.Response:
-    parameters = await read(request, r.AssetsQuery)
+async def _outputs(request: web.Request, parameters: r.AssetsQuery) -> r.OutputsAnswer:
     queries = context_of(request).service.queries
     outputs = await queries.outputs(request.match_info["run"], parameters.instance, parameters.attempt)
-    return json_response(
-        r.OutputsAnswer(outputs=[msgspec.convert(attempt_outputs, r.OutputsView) for attempt_outputs in outputs])
-    )
+    return r.OutputsAnswer(outputs=[msgspec.convert(attempt_outputs, r.OutputsView) for attempt_outputs in outputs])
 
 
-async def _explain(request: web.Request) -> web.Response:
-    await read(request, s.ReadQuery)
+async def _explain(request: web.Request, _parameters: s.ReadQuery) -> r.ExplainAnswer:
     context = context_of(request)
     queries = context.service.queries
     run = await queries.run(request.match_info["run"])
@@ -379,31 +358,29 @@ async def _explain(request: web.Request) -> web.Response:
     unproven = {(name, number): reason for name, number, reason in waits.unproven}
     run, explanations, gates = await queries.explain(run.id, silent, unproven)
     events = context.service.notifications.of(run.id)
-    return json_response(
-        r.ExplainAnswer(
-            run=views.run(run),
-            explanations=[views.explanation(with_wait(explanation, waits.waits)) for explanation in explanations],
-            gates=[views.gate_explanation(gate) for gate in gates],
-            events=[views.event(event) for event in events],
-            events_forgotten=is_forgotten(run, events),
-        )
+    return r.ExplainAnswer(
+        run=views.run(run),
+        explanations=[views.explanation(with_wait(explanation, waits.waits)) for explanation in explanations],
+        gates=[views.gate_explanation(gate) for gate in gates],
+        events=[views.event(event) for event in events],
+        events_forgotten=is_forgotten(run, events),
     )
 
 
-async def _diff(request: web.Request) -> web.Response:
-    against = (await read(request, r.DiffQuery)).against
+async def _diff(request: web.Request, parameters: r.DiffQuery) -> r.DiffAnswer:
     context = context_of(request)
-    differences = await context.service.queries.diff(request.match_info["run"], against, partial(last_lines, context))
-    return json_response(msgspec.convert(differences, r.DiffAnswer))
+    differences = await context.service.queries.diff(
+        request.match_info["run"], parameters.against, partial(last_lines, context)
+    )
+    return msgspec.convert(differences, r.DiffAnswer)
 
 
-async def _report(request: web.Request) -> web.Response:
-    sent = await body(request, r.ReportBody)
+async def _report(request: web.Request, sent: r.ReportBody) -> r.AcceptedAnswer:
     info = request.match_info
     done = await context_of(request).service.runs.report(
         info["project"], info["job"], sent.scheduled_at, sent.state, caller(request)
     )
-    return json_response(views.accepted(done))
+    return views.accepted(done)
 
 
 _R = "/api/v1/runs/{run}"
@@ -413,11 +390,10 @@ ROUTES = (
         path="/api/v1/projects/{project}/jobs/{job}/runs",
         name="submitRun",
         summary="Run an applied job; supports Idempotency-Key",
+        role=Role.USER,
         idempotency_key=True,
         handler=_submit,
-        body=r.JobRunBody,
         body_optional=True,
-        response=r.AcceptedAnswer,
         status=202,
         refusals=(404, 409, 422),
         body_bytes_max=JOBS_BODY_BYTES_MAX,
@@ -427,10 +403,9 @@ ROUTES = (
         path="/api/v1/projects/{project}/namespaces/{namespace}/runs",
         name="submitFile",
         summary="Run a job from its file, without applying it; supports Idempotency-Key",
+        role=Role.USER,
         idempotency_key=True,
         handler=_submit_file,
-        body=r.FileRunBody,
-        response=r.AcceptedAnswer,
         status=202,
         refusals=(404, 409, 422),
         body_bytes_max=JOBS_BODY_BYTES_MAX,
@@ -440,9 +415,8 @@ ROUTES = (
         path="/api/v1/projects/{project}/jobs/{job}/imported",
         name="importRun",
         summary="Record the result of a run in another scheduler; the job does not have to be applied",
+        role=Role.USER,
         handler=_report,
-        body=r.ReportBody,
-        response=r.AcceptedAnswer,
         refusals=(404, 422),
     ),
     Route(
@@ -450,9 +424,8 @@ ROUTES = (
         path="/api/v1/projects/{project}/requests/{key}",
         name="showRequest",
         summary="The run that was created with an Idempotency-Key",
+        role=Role.VIEWER,
         handler=_show_by_key,
-        query=s.ReadQuery,
-        response=r.RunAnswer,
         refusals=(404, 409),
     ),
     Route(
@@ -460,9 +433,8 @@ ROUTES = (
         path="/api/v1/runs",
         name="listRuns",
         summary="Runs, newest first",
+        role=Role.VIEWER,
         handler=_list,
-        query=r.RunsQuery,
-        response=r.RunsAnswer,
         refusals=(404, 409, 422),
     ),
     Route(
@@ -470,9 +442,8 @@ ROUTES = (
         path=_R,
         name="showRun",
         summary="A run, by its id or the beginning of the id",
+        role=Role.VIEWER,
         handler=_show,
-        query=s.ReadQuery,
-        response=r.RunDetailAnswer,
         refusals=(404, 409, 504),
     ),
     Route(
@@ -480,9 +451,8 @@ ROUTES = (
         path=f"{_R}/wait",
         name="waitForRun",
         summary="Wait until a run has ended, or until the timeout",
+        role=Role.VIEWER,
         handler=_wait,
-        query=s.WaitQuery,
-        response=r.RunAnswer,
         refusals=(404, 409),
     ),
     Route(
@@ -490,8 +460,8 @@ ROUTES = (
         path=f"{_R}/events",
         name="followRun",
         summary="Follow a run with server-sent events: `run` after each change, and `end`",
+        role=Role.VIEWER,
         handler=_events,
-        query=s.ReadQuery,
         media="",
         events=(("run", r.RunView), ("end", r.RunEndEvent)),
         refusals=(404, 409),
@@ -501,10 +471,9 @@ ROUTES = (
         path=f"{_R}/cancel",
         name="cancelRun",
         summary="Cancel a run",
+        role=Role.USER,
         handler=_cancel,
-        body=r.CancelBody,
         body_optional=True,
-        response=r.AcceptedAnswer,
         refusals=(404, 409),
     ),
     Route(
@@ -512,11 +481,10 @@ ROUTES = (
         path=f"{_R}/retry",
         name="retryRun",
         summary="Run the instances of a run again that did not succeed; `latest` supports Idempotency-Key",
+        role=Role.USER,
         idempotency_key=True,
         handler=_retry,
-        body=r.RetryBody,
         body_optional=True,
-        response=r.AcceptedAnswer,
         refusals=(404, 409, 410, 422),
     ),
     Route(
@@ -524,9 +492,8 @@ ROUTES = (
         path="/api/v1/projects/{project}/jobs/{job}/retry",
         name="retryRuns",
         summary="Retry several runs of a job, all or none",
+        role=Role.USER,
         handler=_retry_several,
-        body=r.RetryRunsBody,
-        response=s.AppliedView,
         refusals=(404, 409, 410, 422),
     ),
     Route(
@@ -534,10 +501,9 @@ ROUTES = (
         path=f"{_R}/clear",
         name="clearRun",
         summary="Run instances of a run again, whatever their result was",
+        role=Role.USER,
         handler=_clear,
-        body=r.ClearBody,
         body_optional=True,
-        response=r.AcceptedAnswer,
         refusals=(404, 409, 410, 422),
     ),
     Route(
@@ -545,9 +511,8 @@ ROUTES = (
         path="/api/v1/projects/{project}/jobs/{job}/clear",
         name="clearPeriod",
         summary="Run the runs of a job's ticks in a period again, all or none",
+        role=Role.USER,
         handler=_clear_period,
-        body=r.PeriodClearBody,
-        response=r.PeriodClearAnswer,
         refusals=(404, 409, 413, 422),
     ),
     Route(
@@ -555,9 +520,8 @@ ROUTES = (
         path=f"{_R}/mark",
         name="markInstance",
         summary="Set the result of unfinished instances, or make an ended run successful",
+        role=Role.USER,
         handler=_mark,
-        body=r.MarkBody,
-        response=r.AcceptedAnswer,
         refusals=(404, 409, 422),
     ),
     Route(
@@ -565,9 +529,8 @@ ROUTES = (
         path=f"{_R}/note",
         name="noteRun",
         summary="Add a note to the audit log of a run, which may have ended",
+        role=Role.USER,
         handler=_note,
-        body=r.NoteBody,
-        response=r.AcceptedAnswer,
         refusals=(404, 409, 422),
     ),
     Route(
@@ -575,9 +538,8 @@ ROUTES = (
         path=f"{_R}/assets",
         name="runAssets",
         summary="What was rendered for the attempts of a run, with `***` for secrets",
+        role=Role.VIEWER,
         handler=_assets,
-        query=r.AssetsQuery,
-        response=r.AssetsAnswer,
         refusals=(404, 409, 410),
     ),
     Route(
@@ -585,9 +547,8 @@ ROUTES = (
         path=f"{_R}/outputs",
         name="runOutputs",
         summary="The outputs of a run's attempts for later instances",
+        role=Role.VIEWER,
         handler=_outputs,
-        query=r.AssetsQuery,
-        response=r.OutputsAnswer,
         refusals=(404, 409, 410),
     ),
     Route(
@@ -595,9 +556,8 @@ ROUTES = (
         path=f"{_R}/explain",
         name="explainRun",
         summary="Why a run is in its state, and what it waits for",
+        role=Role.VIEWER,
         handler=_explain,
-        query=s.ReadQuery,
-        response=r.ExplainAnswer,
         refusals=(404, 409),
     ),
     Route(
@@ -605,9 +565,8 @@ ROUTES = (
         path=f"{_R}/diff",
         name="diffRun",
         summary="The differences between two runs",
+        role=Role.VIEWER,
         handler=_diff,
-        query=r.DiffQuery,
-        response=r.DiffAnswer,
         refusals=(404, 409, 410),
     ),
 )

@@ -10,13 +10,13 @@ from agent.api import views
 from agent.api.schemas import schedule_schema as c
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller
-from agent.api.server.routing import Route, body, context_of, json_response, read
+from agent.api.server.routing import Route, context_of
+from agent.runtable.rows.catalog_rows import Role
 from agent.service.jobs.schedule_status import State
 from agent.util.timestamps import moment
 
 
-async def _list(request: web.Request) -> web.Response:
-    parameters = await read(request, c.SchedulesQuery)
+async def _list(request: web.Request, parameters: c.SchedulesQuery) -> c.SchedulesAnswer:
     context = context_of(request)
     page = await context.service.schedules.page(
         project=parameters.project,
@@ -28,44 +28,37 @@ async def _list(request: web.Request) -> web.Response:
     )
     now_ms = context.service.context.now_ms()
     schedules = [views.schedule(status, now_ms) for status in page.schedules]
-    return json_response(c.SchedulesAnswer(schedules=schedules, next_cursor=page.next_cursor, meta=views.meta(context)))
+    return c.SchedulesAnswer(schedules=schedules, next_cursor=page.next_cursor, meta=views.meta(context))
 
 
-async def _ticks(request: web.Request) -> web.Response:
-    parameters = await read(request, c.TicksQuery)
+async def _ticks(request: web.Request, parameters: c.TicksQuery) -> c.TicksAnswer:
     info, context = request.match_info, context_of(request)
     ticks = await context.service.schedules.ticks(info["project"], info["job"], parameters.limit, parameters.next)
     now_ms = context.service.context.now_ms()
-    return json_response(
-        c.TicksAnswer(
-            schedule=views.schedule(ticks.status, now_ms) if ticks.status is not None else None,
-            past=[views.tick(past) for past in ticks.past],
-            next=[moment(at_ms) for at_ms in ticks.next_ms],
-            meta=views.meta(context),
-        )
+    return c.TicksAnswer(
+        schedule=views.schedule(ticks.status, now_ms) if ticks.status is not None else None,
+        past=[views.tick(past) for past in ticks.past],
+        next=[moment(at_ms) for at_ms in ticks.next_ms],
+        meta=views.meta(context),
     )
 
 
-async def _enable(request: web.Request) -> web.Response:
-    sent, schedules = await body(request, c.EnableBody), context_of(request).service.schedules
-    return json_response(
-        views.applied(await schedules.enable(request.match_info["project"], sent.jobs, caller(request)))
-    )
+async def _enable(request: web.Request, sent: c.EnableBody) -> s.AppliedView:
+    schedules = context_of(request).service.schedules
+    return views.applied(await schedules.enable(request.match_info["project"], sent.jobs, caller(request)))
 
 
-async def _disable(request: web.Request) -> web.Response:
-    sent, schedules = await body(request, c.DisableBody), context_of(request).service.schedules
+async def _disable(request: web.Request, sent: c.DisableBody) -> s.AppliedView:
+    schedules = context_of(request).service.schedules
     project, who = request.match_info["project"], caller(request)
     accepted = await schedules.disable(project, sent.jobs, sent.reason, who, external=sent.external)
-    return json_response(views.applied(accepted))
+    return views.applied(accepted)
 
 
-async def _rename(request: web.Request) -> web.Response:
-    sent, info = await body(request, c.RenameBody), request.match_info
+async def _rename(request: web.Request, sent: c.RenameBody) -> s.AppliedView:
+    info = request.match_info
     schedules = context_of(request).service.schedules
-    return json_response(
-        views.applied(await schedules.rename(info["project"], info["job"], sent.name, caller(request)))
-    )
+    return views.applied(await schedules.rename(info["project"], info["job"], sent.name, caller(request)))
 
 
 _P: Final = "/api/v1/projects/{project}"
@@ -75,9 +68,8 @@ ROUTES: Final = (
         path="/api/v1/schedules",
         name="listSchedules",
         summary="Schedules with their state, last tick and next tick",
+        role=Role.VIEWER,
         handler=_list,
-        query=c.SchedulesQuery,
-        response=c.SchedulesAnswer,
         refusals=(404,),
     ),
     Route(
@@ -85,9 +77,8 @@ ROUTES: Final = (
         path=f"{_P}/jobs/{{job}}/ticks",
         name="listTicks",
         summary="The newest ticks of a job with their runs, or why they have none, and the next ticks",
+        role=Role.VIEWER,
         handler=_ticks,
-        query=c.TicksQuery,
-        response=c.TicksAnswer,
         refusals=(404,),
     ),
     Route(
@@ -95,9 +86,8 @@ ROUTES: Final = (
         path=f"{_P}/schedules/enable",
         name="enableSchedules",
         summary="Let the schedules of jobs run, all or none",
+        role=Role.USER,
         handler=_enable,
-        body=c.EnableBody,
-        response=s.AppliedView,
         refusals=(404, 409, 422),
     ),
     Route(
@@ -105,9 +95,8 @@ ROUTES: Final = (
         path=f"{_P}/schedules/disable",
         name="disableSchedules",
         summary="Stop the schedules of jobs, all or none; their runs go on",
+        role=Role.USER,
         handler=_disable,
-        body=c.DisableBody,
-        response=s.AppliedView,
         refusals=(404, 409, 422),
     ),
     Route(
@@ -115,9 +104,8 @@ ROUTES: Final = (
         path=f"{_P}/jobs/{{job}}/rename",
         name="renameJob",
         summary="Give a job another name, with which its schedule continues",
+        role=Role.USER,
         handler=_rename,
-        body=c.RenameBody,
-        response=s.AppliedView,
         refusals=(404, 409, 422),
     ),
 )

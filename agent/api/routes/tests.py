@@ -10,7 +10,8 @@ from aiohttp import web
 from agent.api import views
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller
-from agent.api.server.routing import Route, body, context_of, json_response
+from agent.api.server.routing import Route, context_of
+from agent.runtable.rows.catalog_rows import Role
 
 
 class TestBody(s.Request, frozen=True):
@@ -35,16 +36,15 @@ class CreatedTestView(s.View, frozen=True):
     index: int
 
 
-async def _create(request: web.Request) -> web.Response:
-    sent = await body(request, TestBody)
+async def _create(request: web.Request, sent: TestBody) -> CreatedTestView:
     made = await context_of(request).service.tests.create(sent.project, sent.keep_s, caller(request))
     folder = str(made.folder) if made.folder is not None else None
-    return json_response(CreatedTestView(project=made.project, dir=folder, index=made.index), 201)
+    return CreatedTestView(project=made.project, dir=folder, index=made.index)
 
 
-async def _delete(request: web.Request) -> web.Response:
+async def _delete(request: web.Request) -> s.AppliedView:
     done = await context_of(request).service.tests.delete(request.match_info["project"], caller(request))
-    return json_response(views.applied(done))
+    return views.applied(done)
 
 
 ROUTES = (
@@ -53,9 +53,8 @@ ROUTES = (
         path="/api/v1/tests",
         name="createTest",
         summary="Create a project for one test",
+        role=Role.USER,
         handler=_create,
-        body=TestBody,
-        response=CreatedTestView,
         status=201,
         refusals=(403, 422),
     ),
@@ -64,8 +63,8 @@ ROUTES = (
         path="/api/v1/tests/{project}",
         name="deleteTest",
         summary="End the runs of a test, and delete its project",
+        role=Role.USER,
         handler=_delete,
-        response=s.AppliedView,
         refusals=(404, 422),
     ),
 )

@@ -20,10 +20,9 @@ from agent.api.access_policy import Access, host_of
 from agent.api.context import ApiContext
 from agent.api.schemas import cluster_schema as c
 from agent.api.schemas import schema as s
-from agent.api.server import console
 from agent.api.server.agent_origins import is_agent
 from agent.api.server.problems import route_of
-from agent.api.server.routing import CONTEXT, READS, Route, body, catch_up, context_of, json_response, read
+from agent.api.server.routing import CONTEXT, Route, catch_up, context_of, role_of
 from agent.config.settings import is_loopback
 from agent.errors import Refusal
 from agent.runtable.rows.catalog_rows import Role, Token
@@ -32,18 +31,6 @@ from agent.service.tokens import BOOTSTRAP, Tokens, digest_of, same
 from agent.util.timestamps import moment
 
 HEALTH: Final = frozenset({"/healthz", "/readyz"})
-OPEN: Final = frozenset({*HEALTH, *console.PATHS, "/openapi.json"})  # routes that never need a token
-METRICS: Final = "/metrics"
-ADMINS: Final = frozenset({"/api/v1/cluster/snapshot", "/api/v1/cluster/audit"})  # reads that need an admin
-PLANS: Final = frozenset(
-    {
-        "/api/v1/projects/{project}/namespaces/{namespace}/plan",
-        "/api/v1/projects/{project}/dependencies/plan",
-        "/api/v1/replay-plans",
-        "/api/v1/runs/{run}/plans",
-    }
-)
-"""Routes that change nothing. They have POST because their input can be large."""
 PROXIED: Final = ("Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-IP")
 OWN_SITE: Final = frozenset({"none", "same-origin"})  # values of `Sec-Fetch-Site` for typed addresses and own pages
 RANKS: Final = {Role.VIEWER: 0, Role.USER: 1, Role.ADMIN: 2}
@@ -64,18 +51,6 @@ def known_caller() -> Caller | None:
     return _CALLER.get(None)
 
 
-def needed(request: web.Request) -> Role | None:
-    """Return the role that a request requires, None if it needs no token. It depends on the route, not the raw path."""
-    path = route_of(request)
-    if path in OPEN or (path == METRICS and request.app[CONTEXT].access.metrics_open):
-        return None
-    if path.startswith("/api/v1/tokens") or path in ADMINS:
-        return Role.ADMIN
-    if request.method in READS or path in PLANS:
-        return Role.VIEWER
-    return Role.ADMIN if path.startswith("/api/v1/cluster") else Role.USER
-
-
 async def admit(request: web.Request) -> None:
     """Authenticate and authorize a request, and store its caller. `enforce_rate_limit` comes next.
 
@@ -83,7 +58,7 @@ async def admit(request: web.Request) -> None:
     "not_allowed", "foreign_host", "foreign_origin"; 429 "too_many_tries"; 503 "no_leader" if this agent does not know
     the token and there is no leader to ask.
     """
-    role = needed(request)
+    role = role_of(request)
     if role is None:
         return
     context = request.app[CONTEXT]
@@ -101,7 +76,7 @@ async def admit(request: web.Request) -> None:
 
 def check_again(request: web.Request) -> None:
     """Check the token of a long request again: it may have expired or been deleted since `admit`. Raises Refusal."""
-    role = needed(request)
+    role = role_of(request)
     if role is None or "Authorization" not in request.headers:
         return
     context = request.app[CONTEXT]
@@ -121,7 +96,7 @@ def enforce_rate_limit(request: web.Request) -> None:
     path = route_of(request)
     if path in HEALTH:
         return
-    if needed(request) is None:
+    if role_of(request) is None:
         _pace(request.app[CONTEXT], f"{path} {host_of(request.remote or '')}")
     elif caller(request).principal != LOCAL:
         _pace(request.app[CONTEXT], caller(request).principal)
@@ -252,29 +227,25 @@ def _view(tokens: Tokens, name: str, row: Token) -> c.TokenView:
     )
 
 
-async def _me(request: web.Request) -> web.Response:
-    await read(request, s.ReadQuery)
+async def _me(request: web.Request, _parameters: s.ReadQuery) -> c.CallerAnswer:
     who = caller(request)
-    return json_response(c.CallerAnswer(name=who.name, role=who.role, meta=views.meta(context_of(request))))
+    return c.CallerAnswer(name=who.name, role=who.role, meta=views.meta(context_of(request)))
 
 
-async def _list(request: web.Request) -> web.Response:
-    await read(request, s.ReadQuery)
+async def _list(request: web.Request, _parameters: s.ReadQuery) -> c.TokensAnswer:
     tokens = context_of(request).service.tokens
-    return json_response(c.TokensAnswer(tokens=[_view(tokens, name, row) for name, row in tokens.all().items()]))
+    return c.TokensAnswer(tokens=[_view(tokens, name, row) for name, row in tokens.all().items()])
 
 
-async def _create(request: web.Request) -> web.Response:
-    sent = await body(request, c.TokenBody)
+async def _create(request: web.Request, sent: c.TokenBody) -> c.NewTokenAnswer:
     tokens = context_of(request).service.tokens
     created = await tokens.create(sent.name, sent.role, caller(request), expires_in_s=sent.expires_in)
-    view = c.NewTokenAnswer(token=created.text, name=created.name, role=created.row.role, index=created.index)
-    return json_response(view, 201, {"Cache-Control": "no-store"})
+    return c.NewTokenAnswer(token=created.text, name=created.name, role=created.row.role, index=created.index)
 
 
-async def _delete(request: web.Request) -> web.Response:
+async def _delete(request: web.Request) -> s.AppliedView:
     done = await context_of(request).service.tokens.delete(request.match_info["token"], caller(request))
-    return json_response(views.applied(done))
+    return views.applied(done)
 
 
 ROUTES: Final = (
@@ -283,28 +254,26 @@ ROUTES: Final = (
         path="/api/v1/me",
         name="showCaller",
         summary="The name and role of the caller",
+        role=Role.VIEWER,
         handler=_me,
-        query=s.ReadQuery,
-        response=c.CallerAnswer,
     ),
     Route(
         method="GET",
         path="/api/v1/tokens",
         name="listTokens",
         summary="All tokens, without their secret part",
+        role=Role.ADMIN,
         handler=_list,
-        query=s.ReadQuery,
-        response=c.TokensAnswer,
     ),
     Route(
         method="POST",
         path="/api/v1/tokens",
         name="createToken",
         summary="Create a token; only this response contains it",
+        role=Role.ADMIN,
         handler=_create,
-        body=c.TokenBody,
-        response=c.NewTokenAnswer,
         status=201,
+        headers={"Cache-Control": "no-store"},
         refusals=(409, 422),
     ),
     Route(
@@ -312,8 +281,8 @@ ROUTES: Final = (
         path="/api/v1/tokens/{token}",
         name="deleteToken",
         summary="Delete a token",
+        role=Role.ADMIN,
         handler=_delete,
-        response=s.AppliedView,
         refusals=(404,),
     ),
 )

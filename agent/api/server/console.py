@@ -17,7 +17,7 @@ from typing import Final
 from aiohttp import web
 
 from agent.api.server.agent_origins import origins_of
-from agent.api.server.routing import CONTEXT, context_of
+from agent.api.server.routing import CONTEXT, ROLES, context_of
 from agent.service.board.job_board import JobBoard
 from agent.store.errors import StoreError
 
@@ -25,7 +25,6 @@ log = logging.getLogger(__name__)
 
 FOLDER: Final = Path(__file__).parents[2] / "console"
 START: Final = "/ui/"
-PATHS: Final = frozenset({"/", "/ui", "/ui/{path}"})  # as aiohttp names these routes
 PAGE: Final = "index.html"
 SCREENS: Final = frozenset({"", "jobs", "runs", "graph", "replays", "cluster"})  # the first part of their paths
 TYPES: Final = {
@@ -92,9 +91,9 @@ def add_to(app: web.Application) -> None:
     """Serve the console. A browser that opens the agent's address is led there."""
     app[FILES] = dict(_files())
     app[BOARD] = _BoardReader(app[CONTEXT].service.board)
-    app.router.add_get("/", _welcome)
-    app.router.add_get("/ui", _redirect)
-    app.router.add_get("/ui/{path:.*}", _serve)
+    for path, handler in (("/", _welcome), ("/ui", _redirect), ("/ui/{path:.*}", _serve)):
+        app.router.add_get(path, handler)
+        app[ROLES][handler] = None
 
 
 async def _welcome(request: web.Request) -> web.Response:

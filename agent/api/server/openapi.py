@@ -23,7 +23,7 @@ def document(routes: Iterable[Route], version: str) -> dict[str, Any]:
     kinds: list[type] = [s.ProblemDetails, RunBody]  # no route has RunBody itself, but it is a released name
     for route in routes:
         kinds += [kind for _name, kind in route.events]
-        kinds += [kind for kind in (route.response, route.body) if kind not in (None, dict)]
+        kinds += [kind for kind in (route.response, route.body) if kind not in (None, msgspec.Raw)]
     _schemas, components = msgspec.json.schema_components(kinds, ref_template=REF)
     # The fields of a query are parameters; only their types are schemas.
     for query in {route.query for route in routes}:
@@ -90,7 +90,7 @@ def _plain(schema: dict[str, Any]) -> dict[str, Any]:
 
 
 def _success(route: Route) -> dict[str, Any]:
-    if route.response is dict:
+    if route.response is msgspec.Raw:
         content: dict[str, Any] = {"application/json": {"schema": {"type": "object"}}}
     elif route.response is not None:
         content = {"application/json": {"schema": {"$ref": REF.format(name=route.response.__name__)}}}

@@ -8,22 +8,25 @@ import time
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from enum import Enum
-from functools import cache
-from typing import Any, Final, TypeVar, get_args
+from functools import cache, cached_property
+from typing import Any, Final, TypeVar, get_args, get_type_hints
 
 import msgspec
 from aiohttp import web
 from aiohttp.http_exceptions import HttpProcessingError
 
 from agent.api.context import ApiContext
-from agent.api.schemas.schema import NoQuery, ReadQuery, Request
+from agent.api.schemas.schema import NoQuery, ReadQuery, Request, WaitQuery
 from agent.errors import Refusal
 from agent.jobspec.errors import Problem
 from agent.jobspec.yaml_document import nearest
 from agent.replication.replica import Replica
+from agent.runtable.rows.catalog_rows import Role
 
 CONTEXT: Final = web.AppKey("context", ApiContext)
+ROLES: Final = web.AppKey[dict[object, Role | None]]("roles")  # by the handler that the router has
 READS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
+WITH_BODY: Final = frozenset({"POST", "PUT"})
 CODINGS: Final = frozenset({"", "identity", "gzip", "deflate", "br", "zstd"})  # aiohttp decompresses or rejects these
 BODY_BYTES_MAX: Final = 1024 * 1024
 JOBS_BODY_BYTES_MAX: Final = 96 * 1024 * 1024  # 64 MiB of assets in base64
@@ -32,8 +35,6 @@ LATE_BODY_S: Final = 1.0  # if a body takes longer, the token is checked again
 LATE_BODY: Final = web.AppKey[Callable[[web.Request], Awaitable[None]]]("late_body")
 MIN_INDEX_WAIT_S: Final = 5.0
 CATCH_UP_S: Final = 5.0
-ReadT = TypeVar("ReadT", bound=ReadQuery)
-QueryT = TypeVar("QueryT", bound=Request)
 BodyT = TypeVar("BodyT", bound=msgspec.Struct)
 
 _INTEGER: Final = re.compile(r"-?[0-9]{1,18}")
@@ -41,15 +42,17 @@ _NUMBER: Final = re.compile(r"-?[0-9]{1,18}(\.[0-9]{1,18})?")
 _encoder: Final = msgspec.json.Encoder()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class Route:
-    """One operation of the API.
+    """One operation of the API. Its types are those in the signature of its handler.
 
     Args:
-        response: the type of the JSON response, None if the response is `media` instead.
-        status: the status of a successful response.
-        body: the type of the request body, None if it has none.
-        query: the type of the query parameters.
+        role: the lowest role that may use the route, None if it needs no token.
+        handler: takes the request and, if the route has any, its decoded input: the body for POST and PUT, otherwise
+            the query. Returns the value of the JSON response, or a response of its own, such as a stream.
+        status: the status of the JSON response.
+        headers: further headers of the JSON response.
+        media: the type of a response that is not JSON.
         events: names and types of server-sent events, if the route can send them.
         refusals: error statuses, in addition to `openapi.EVERY_ROUTE`.
         body_optional: whether an empty body means `{}`.
@@ -60,11 +63,10 @@ class Route:
     path: str
     name: str
     summary: str
-    handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
-    response: type | None = None
+    role: Role | None
+    handler: Callable[[web.Request], Awaitable[object]] | Callable[[web.Request, Any], Awaitable[object]]
     status: int = 200
-    body: type[Request] | None = None
-    query: type[Request] = NoQuery
+    headers: dict[str, str] | None = None
     media: str = "application/json"
     events: tuple[tuple[str, type], ...] = ()
     refusals: tuple[int, ...] = ()
@@ -72,13 +74,64 @@ class Route:
     body_optional: bool = False
     idempotency_key: bool = False
 
+    @cached_property
+    def _input(self) -> type[Request] | None:
+        _request, *inputs, _result = get_type_hints(self.handler).values()
+        return inputs[0] if inputs else None
+
+    @property
+    def body(self) -> type[Request] | None:
+        """The type of the request body, None if it has none."""
+        return self._input if self.method in WITH_BODY else None
+
+    @property
+    def query(self) -> type[Request]:
+        """The type of the query parameters."""
+        return NoQuery if self._input is None or self.method in WITH_BODY else self._input
+
+    @property
+    def response(self) -> type | None:
+        """The type of the JSON response, None if the response is `media` instead."""
+        result = get_type_hints(self.handler)["return"]
+        return next((kind for kind in get_args(result) or [result] if not issubclass(kind, web.StreamResponse)), None)
+
+    async def respond(self, request: web.Request, parameters: Request) -> web.StreamResponse:
+        """Call the handler with the body or with `parameters`, the result of `read_query`, and encode its result."""
+        handler: Callable[..., Awaitable[object]] = self.handler
+        if self.body is not None:
+            sent = await _body(request, self.body, self.body_bytes_max, optional=self.body_optional)
+            result = await handler(request, sent)
+        elif self.query is not NoQuery:
+            result = await handler(request, parameters)
+        else:
+            result = await handler(request)
+        return result if isinstance(result, web.StreamResponse) else json_response(result, self.status, self.headers)
+
 
 def context_of(request: web.Request) -> ApiContext:
     """Return the parts of the agent that handlers use."""
     return request.app[CONTEXT]
 
 
-def query(request: web.Request, kind: type[QueryT]) -> QueryT:
+def role_of(request: web.Request) -> Role | None:
+    """Return the role that the route of a request requires, None if it needs no token.
+
+    A request without a route needs a token too, before it gets its 404 or 405.
+    """
+    return request.app[ROLES].get(request.match_info.handler, Role.VIEWER if request.method in READS else Role.USER)
+
+
+async def read_query(request: web.Request, kind: type[Request]) -> Request:
+    """Return the query parameters, for a read as soon as this agent is as fresh as they demand. Raises Refusal."""
+    parameters, began_s = _query(request, kind), time.monotonic()
+    if isinstance(parameters, ReadQuery):
+        await _await_freshness(context_of(request).service.context.replica, parameters)
+    if isinstance(parameters, WaitQuery):  # that wait counts towards the timeout of a long poll
+        return msgspec.structs.replace(parameters, timeout=parameters.timeout - (time.monotonic() - began_s))
+    return parameters
+
+
+def _query(request: web.Request, kind: type[Request]) -> Request:
     """Return the query parameters. Raises Refusal("invalid") that names the invalid one."""
     values: dict[str, Any] = {}
     expected = _expected(kind)
@@ -140,16 +193,13 @@ def _scalar(text: str, kinds: frozenset[type]) -> Any:
     return text
 
 
-async def read(request: web.Request, kind: type[ReadT]) -> ReadT:
-    """Return the parameters of a read as soon as this agent is fresh enough for `min_index` and `consistent` (P6)."""
-    parameters = query(request, kind)
-    replica = context_of(request).service.context.replica
+async def _await_freshness(replica: Replica, parameters: ReadQuery) -> None:
+    """Wait until this agent is fresh enough for `min_index` and `consistent` (P6)."""
     if parameters.consistent:
         await catch_up(replica)
     if not await replica.wait_applied(parameters.min_index, MIN_INDEX_WAIT_S):
         message = f"this agent has applied the log up to index {replica.applied_index}, not {parameters.min_index} yet"
         raise Refusal("not_applied_yet", message, 504, retry_after_s=1)
-    return parameters
 
 
 async def catch_up(replica: Replica) -> None:
@@ -165,9 +215,7 @@ async def catch_up(replica: Replica) -> None:
         raise Refusal("no_leader", text, 503, retry_after_s=1) from error
 
 
-async def body(
-    request: web.Request, kind: type[BodyT], bytes_max: int = BODY_BYTES_MAX, *, optional: bool = False
-) -> BodyT:
+async def _body(request: web.Request, kind: type[BodyT], bytes_max: int, *, optional: bool) -> BodyT:
     """Read and decode the JSON body. With `optional`, an empty body means `{}`.
 
     Raises Refusal: "bad_json", "invalid", "too_large", "media_type", "body_timeout".
