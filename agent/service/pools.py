@@ -3,37 +3,46 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from datetime import datetime
 from typing import Final
+
+import msgspec
 
 from agent.errors import Refusal
 from agent.jobspec.yaml_document import nearest
 from agent.runtable import commands as c
-from agent.runtable.rows.catalog_rows import PoolSize, Project
+from agent.runtable.rows.catalog_rows import Project
 from agent.runtable.views.statistics import waiting_for_pools
 from agent.service.context import Accepted, Caller, Context, not_found
+from agent.util.timestamps import moment
 
 NAME_CHARACTERS_MAX: Final = 220
 
 
-@dataclass(frozen=True, slots=True)
-class PoolStatus:
-    """A pool of a project.
+class PoolSizeView(msgspec.Struct, frozen=True):
+    """Who has set the slots of a pool, when and why."""
 
-    Attributes:
-        slots: None = the project does not have the pool, and the instances that name it wait.
-        configured: the slots in the project's config, None = it has no such pool.
-        size: None = the config applies.
-        taken: slots that attempts have.
-        waiting: instances that could start and need slots of the pool.
+    who: str
+    at: datetime
+    reason: str
+
+
+class PoolView(msgspec.Struct, frozen=True):
+    """A pool.
+
+    - `slots`: null if the project does not have the pool, although instances name it and wait.
+    - `configured`: the slots in the project's config, null if it has no such pool.
+    - `taken`: slots that attempts have.
+    - `waiting`: instances that could start and need slots of the pool.
+    - `set`: null if `configured` applies.
     """
 
     name: str
     slots: int | None
     configured: int | None
-    size: PoolSize | None
     taken: int
     waiting: int
+    set: PoolSizeView | None
 
 
 class Pools:
@@ -48,19 +57,20 @@ class Pools:
             raise not_found("unknown_project", "project", name, projects)
         return projects[name]
 
-    def list(self, project: str) -> Sequence[PoolStatus]:
+    def list(self, project: str) -> Sequence[PoolView]:
         """Return the pools of a project, and those that its instances name in vain. Raises Refusal."""
         row, table = self._project(project), self._context.replica.table
         slots, waiting, taken = row.slots, waiting_for_pools(table), table.taken.slots
         named = {name for owner, name in waiting if owner == project}
+        set_by = {name: PoolSizeView(size.who, moment(size.at_ms), size.why) for name, size in row.sizes.items()}
         return [
-            PoolStatus(
-                name,
-                slots.get(name),
-                row.pools.get(name),
-                row.sizes.get(name),
-                taken.get((project, name), 0),
-                waiting[project, name],
+            PoolView(
+                name=name,
+                slots=slots.get(name),
+                configured=row.pools.get(name),
+                taken=taken.get((project, name), 0),
+                waiting=waiting[project, name],
+                set=set_by.get(name),
             )
             for name in sorted({*slots, *named})
         ]

@@ -25,7 +25,7 @@ from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.views.explain import Explanation, Unproven, explain
 from agent.runtable.views.explain_gates import GateExplanation, explain_gates
 from agent.service.context import Context, not_found
-from agent.service.run_diff import SPEC, Side, compare, log_of, rendered_of
+from agent.service.run_diff import SPEC, DiffAnswer, Side, compare, log_of, rendered_of
 from agent.store.errors import BlobError, HistoryError, LogsError
 from agent.store.history import HistoryRow, RunFilter, decode_cursor, encode_cursor
 from agent.store.run_records import run_of
@@ -395,13 +395,12 @@ class Queries:
         except ValueError:  # the run fails with this reason
             return bundle.params, None
 
-    async def diff(self, run_id: str, against: str | None = None, tail: Tail | None = None) -> dict[str, Any]:
+    async def diff(self, run_id: str, against: str | None = None, tail: Tail | None = None) -> DiffAnswer:
         """Compare a run with another: spec, params, assets, environment and results.
 
         against: default: the run whose place it has taken, or else the previous one.
         tail: returns the last lines of an attempt's output, or raises Refusal.
-        Returns {"run", "against", "changes": [{"what", "before", "after"}], "texts": {name: unified diff},
-        "untold": {what: why it could not be compared}}. Raises Refusal("no_previous_run").
+        Raises Refusal("no_previous_run").
         """
         after = await self.run(run_id)
         against = against or after.repeats
@@ -410,10 +409,7 @@ class Queries:
             text = f"{after.job} has no run before {after.id}; name another run to compare it with"
             raise Refusal("no_previous_run", text, 404)
         sides = [await self._side(run, tail) for run in (before, after)]
-        comparison = await asyncio.to_thread(compare, *sides)
-        changes = [{"what": what, "before": was, "after": now} for what, was, now in comparison.changes]
-        result = {"run": after.id, "against": before.id, "changes": changes}
-        return {**result, "texts": comparison.texts, "untold": comparison.unavailable}
+        return await asyncio.to_thread(compare, *sides)
 
     async def _side(self, run: Run, tail: Tail | None) -> Side:
         """Collect everything that is stored of a run. Missing parts are listed in `untold`."""

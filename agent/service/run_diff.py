@@ -10,6 +10,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+import msgspec
+
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.files.job_dump import dump_job
 from agent.runtable.rows.model import Run
@@ -49,22 +51,29 @@ class Side:
     unavailable: Mapping[str, str] = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
-class Comparison:
-    """The differences.
+class ChangeView(msgspec.Struct, frozen=True):
+    """One value that differs between two runs."""
 
-    Args:
-        changes: (name, value before, value after); None means that there is no value.
-        texts: unified diffs by name.
-        unavailable: the parts that were not compared, with the reason.
+    what: str
+    before: Any
+    after: Any
+
+
+class DiffAnswer(msgspec.Struct, frozen=True):
+    """The differences between two runs.
+
+    - `texts`: unified diffs of the job, of rendered assets, and of the last lines of output.
+    - `untold`: what could not be compared, with the reason: it was deleted, or is not available now.
     """
 
-    changes: tuple[tuple[str, Any, Any], ...]
+    run: str
+    against: str
+    changes: list[ChangeView]
     texts: dict[str, str]
-    unavailable: dict[str, str]
+    untold: dict[str, str]
 
 
-def compare(before: Side, after: Side) -> Comparison:
+def compare(before: Side, after: Side) -> DiffAnswer:
     """Compare two runs."""
     unavailable = {
         part: "; ".join(
@@ -74,18 +83,20 @@ def compare(before: Side, after: Side) -> Comparison:
     }
     facts, facts_after = dict(_facts(before, unavailable)), dict(_facts(after, unavailable))
     texts, texts_after = dict(_texts(before, unavailable)), dict(_texts(after, unavailable))
-    return Comparison(
-        tuple(
-            (fact, facts.get(fact), facts_after.get(fact))
+    return DiffAnswer(
+        run=after.run.id,
+        against=before.run.id,
+        changes=[
+            ChangeView(fact, facts.get(fact), facts_after.get(fact))
             for fact in sorted({*facts, *facts_after})
             if facts.get(fact) != facts_after.get(fact)
-        ),
-        {
+        ],
+        texts={
             name: unified(texts.get(name, ""), texts_after.get(name, ""), before.run.id, after.run.id)
             for name in sorted({*texts, *texts_after})
             if texts.get(name) != texts_after.get(name)
         },
-        unavailable,
+        untold=unavailable,
     )
 
 

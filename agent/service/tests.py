@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import shutil
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
+
+import msgspec
 
 from agent.errors import Refusal
 from agent.runtable import commands as c
@@ -19,13 +20,15 @@ log = logging.getLogger(__name__)
 KEEP_S_MAX: Final = 86_400.0
 
 
-@dataclass(frozen=True, slots=True)
-class CreatedTest:
-    """A new project for a test. folder: shared with its tasks; None = these can run on other hosts."""
+class CreatedTestView(msgspec.Struct, frozen=True):
+    """The project of a test.
 
-    index: int
+    - `dir`: a folder that the test shares with its tasks, null if tasks can run on other hosts.
+    """
+
     project: str
-    folder: Path | None
+    dir: str | None
+    index: int
 
 
 class Tests:
@@ -34,7 +37,7 @@ class Tests:
     def __init__(self, context: Context) -> None:
         self._context = context
 
-    async def create(self, project: str, keep_s: float, caller: Caller) -> CreatedTest:
+    async def create(self, project: str, keep_s: float, caller: Caller) -> CreatedTestView:
         """Create a project for a test of another one.
 
         Args:
@@ -54,8 +57,8 @@ class Tests:
         applied = await context.propose(c.PutTestProject(context.now_ms(), name, until_ms, context.by(caller)))
         folder = None
         if len(context.replica.table.rows.agents) == 1:
-            folder = await asyncio.to_thread(self._make_folder, context.tests, name)
-        return CreatedTest(applied.index, name, folder)
+            folder = str(await asyncio.to_thread(self._make_folder, context.tests, name))
+        return CreatedTestView(project=name, dir=folder, index=applied.index)
 
     def _make_folder(self, tests: Path, name: str) -> Path:
         """Create the folder of a test, and remove those of tests that have ended without a request."""

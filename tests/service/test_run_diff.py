@@ -44,12 +44,12 @@ BEFORE = Side(a_run("r1"), a_bundle(day="mon"), rendered(TABLE="a"), {"sql": "on
 
 
 def changes(after: Side, before: Side = BEFORE) -> dict[str, tuple[Any, Any]]:
-    return {what: (was, now) for what, was, now in compare(before, after).changes}
+    return {one.what: (one.before, one.after) for one in compare(before, after).changes}
 
 
 def test_the_same_is_no_difference() -> None:
     found = compare(BEFORE, replace(BEFORE, run=a_run("r2")))
-    assert (found.changes, found.texts, found.unavailable) == ((), {}, {})
+    assert (found.changes, found.texts, found.untold) == ([], {}, {})
 
 
 def test_each_fact_that_is_another_is_named_with_both_values() -> None:
@@ -88,10 +88,10 @@ def test_what_is_gone_on_one_side_is_told_and_not_compared() -> None:
     unavailable = {SPEC: "collected", rendered_of("sql"): "swept", log_of("sql"): "lost with a9"}
     after = Side(a_run("r2"), unavailable=unavailable)
     found = compare(BEFORE, after)
-    assert (found.changes, found.texts) == ((), {})
-    assert found.unavailable == {name: f"of r2: {why}" for name, why in unavailable.items()}
+    assert (found.changes, found.texts) == ([], {})
+    assert found.untold == {name: f"of r2: {why}" for name, why in unavailable.items()}
     both = compare(replace(BEFORE, unavailable={SPEC: "away"}), after)
-    assert both.unavailable[SPEC] == "of r1: away; of r2: collected"
+    assert both.untold[SPEC] == "of r1: away; of r2: collected"
 
 
 def test_an_instance_that_only_one_has_is_a_difference() -> None:

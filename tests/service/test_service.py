@@ -17,6 +17,7 @@ from agent.runtable import commands as c
 from agent.runtable.rows.model import Limits
 from agent.service import Caller, JobFile, RunRequest
 from agent.service.jobs.schedule_terms import limits_of
+from agent.service.run_diff import ChangeView
 from agent.store.history import RunFilter
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 
@@ -336,9 +337,9 @@ async def test_a_run_is_compared_with_the_one_before_it(tmp_path: Path) -> None:
         await agent.apply(COLOUR="blue")
         second = (await agent.ended((await agent.submit())["id"]))["id"]
         found = await queries.diff(second)
-        assert (found["run"], found["against"]) == (second, first)
-        assert {"what": "container.env.COLOUR", "before": "red", "after": "blue"} in found["changes"]
-        assert "+" in found["texts"]["spec"]
+        assert (found.run, found.against) == (second, first)
+        assert ChangeView("container.env.COLOUR", "red", "blue") in found.changes
+        assert "+" in found.texts["spec"]
         assert await code(queries.diff(second, "nothere0")) == "unknown_run"
 
 

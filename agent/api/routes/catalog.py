@@ -14,7 +14,7 @@ from agent.jobspec.files.job import dump_job
 from agent.jobspec.files.plugin import BUILTIN, Plugin, PluginKind
 from agent.runtable.rows.catalog_rows import Namespace, Role
 from agent.service import JobFile
-from agent.service.jobs.job_plans import JobPlan
+from agent.service.jobs.dependency_plans import DependencyPlanView
 from agent.util.timestamps import moment
 
 
@@ -137,35 +137,12 @@ async def _plan_jobs(request: web.Request, sent: c.PlanBody) -> c.PlanView:
         presets=_presets(sent.presets),
         namespaces=_namespaces(sent.namespaces),
     )
-    return c.PlanView(jobs=[_planned(plan) for plan in plans])
+    return c.PlanView(jobs=plans)
 
 
-async def _plan_dependencies(request: web.Request, sent: c.DependencyPlanBody) -> c.DependencyPlanView:
+async def _plan_dependencies(request: web.Request, sent: c.DependencyPlanBody) -> DependencyPlanView:
     plans = context_of(request).service.job_plans
-    plan = await plans.dependencies(request.match_info["project"], sent.drafts, sent.deleted)
-    changes = [
-        c.PlannedDependencyView(
-            job="/".join(change.job),
-            on="/".join(change.on),
-            effect="added" if change.added else "removed",
-            resource=change.resource,
-        )
-        for change in plan.changes
-    ]
-    return c.DependencyPlanView(dependencies=changes, warnings=list(plan.warnings))
-
-
-def _planned(plan: JobPlan) -> c.PlannedJobView:
-    return c.PlannedJobView(
-        name=plan.name,
-        effect=plan.effect,
-        changes=[c.PlannedValueView(what=what, before=before, after=after) for what, before, after in plan.changes],
-        texts=dict(plan.texts),
-        next_tick=c.NextTickChangeView(before=views.maybe(plan.next_ms[0]), after=views.maybe(plan.next_ms[1]))
-        if plan.next_ms is not None
-        else None,
-        draft=plan.draft,
-    )
+    return await plans.dependencies(request.match_info["project"], sent.drafts, sent.deleted)
 
 
 async def _delete_job(request: web.Request) -> s.AppliedView:

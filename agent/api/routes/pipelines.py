@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 
+import msgspec
 from aiohttp import web
 
 from agent.api import views
@@ -18,7 +19,7 @@ from agent.api.server.routing import Route, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import RUN_FINAL
 from agent.service.board.job_board import JobState
-from agent.service.jobs.graph import Graph
+from agent.service.jobs.graph import GraphAnswer
 from agent.service.pipelines import AcceptedPipeline, Pipeline, Scope
 from agent.util.timestamps import milliseconds
 
@@ -93,9 +94,9 @@ def _job_key(node: str) -> tuple[str, str]:
     return project, name
 
 
-async def _graph(request: web.Request, parameters: p.GraphQuery) -> p.GraphAnswer:
+async def _graph(request: web.Request, parameters: p.GraphQuery) -> GraphAnswer:
     service = context_of(request).service
-    graph: Graph = service.graph.of(
+    graph = service.graph.of(
         request.match_info["project"], parameters.job, upstream=parameters.upstream, downstream=parameters.downstream
     )
     board = await service.board.read()
@@ -106,24 +107,16 @@ async def _graph(request: web.Request, parameters: p.GraphQuery) -> p.GraphAnswe
         found = await service.board.at([_job_key(name) for name in states], milliseconds(parameters.at))
         newest = {"/".join(key): run for key, run in found.items()}
         states = {name: newest[name].state if name in newest else JobState.NONE.value for name in states}
-    return p.GraphAnswer(
-        nodes=[
-            p.NodeView(
-                id=node.id,
-                kind=node.kind,
-                applied=node.applied,
-                namespace=row.job.namespace if (row := jobs[node.id]) is not None else "",
-                state=states.get(node.id, ""),
-                run=newest[node.id].id if node.id in newest else None,
-            )
-            for node in graph.nodes
-        ],
-        edges=[
-            p.EdgeView(job=edge.job, on=edge.on, inferred=edge.inferred, resource=edge.resource, awaited=edge.awaited)
-            for edge in graph.edges
-        ],
-        truncated=graph.truncated,
-    )
+    nodes = [
+        msgspec.structs.replace(
+            node,
+            namespace=row.job.namespace if (row := jobs[node.id]) is not None else "",
+            state=states.get(node.id, ""),
+            run=newest[node.id].id if node.id in newest else None,
+        )
+        for node in graph.nodes
+    ]
+    return msgspec.structs.replace(graph, nodes=nodes)
 
 
 _P = "/api/v1/pipelines/{pipeline}"

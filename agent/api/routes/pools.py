@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import datetime
 from typing import Annotated, Final
 
 import msgspec
@@ -13,8 +12,7 @@ from agent.api.schemas import schema as s
 from agent.api.server.auth import caller
 from agent.api.server.routing import Route, context_of
 from agent.runtable.rows.catalog_rows import Role
-from agent.service.pools import PoolStatus
-from agent.util.timestamps import moment
+from agent.service.pools import PoolView
 
 
 class PoolBody(s.Request, frozen=True):
@@ -24,32 +22,6 @@ class PoolBody(s.Request, frozen=True):
     reason: s.Words = ""
 
 
-class PoolSizeView(s.View, frozen=True):
-    """Who has set the slots of a pool, when and why."""
-
-    who: str
-    at: datetime
-    reason: str
-
-
-class PoolView(s.View, frozen=True):
-    """A pool.
-
-    - `slots`: null if the project does not have the pool, although instances name it and wait.
-    - `configured`: the slots in the project's config, null if it has no such pool.
-    - `taken`: slots that attempts have.
-    - `waiting`: instances that could start and need slots of the pool.
-    - `set`: null if `configured` applies.
-    """
-
-    name: str
-    slots: int | None
-    configured: int | None
-    taken: int
-    waiting: int
-    set: PoolSizeView | None
-
-
 class PoolsAnswer(s.View, frozen=True):
     """The pools of a project, sorted by name."""
 
@@ -57,22 +29,10 @@ class PoolsAnswer(s.View, frozen=True):
     meta: s.MetaView
 
 
-def _view(pool: PoolStatus) -> PoolView:
-    size = pool.size
-    return PoolView(
-        name=pool.name,
-        slots=pool.slots,
-        configured=pool.configured,
-        taken=pool.taken,
-        waiting=pool.waiting,
-        set=PoolSizeView(who=size.who, at=moment(size.at_ms), reason=size.why) if size is not None else None,
-    )
-
-
 async def _list(request: web.Request, _parameters: s.ReadQuery) -> PoolsAnswer:
     context = context_of(request)
     pools = context.service.pools.list(request.match_info["project"])
-    return PoolsAnswer(pools=[_view(pool) for pool in pools], meta=views.meta(context))
+    return PoolsAnswer(pools=list(pools), meta=views.meta(context))
 
 
 async def _set(request: web.Request, sent: PoolBody) -> s.AppliedView:

@@ -33,6 +33,7 @@ from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import InstanceKind, Run
 from agent.service import RunRequest
 from agent.service.actions.period_clears import PeriodClear
+from agent.service.run_diff import DiffAnswer
 from agent.store.errors import HistoryError
 from agent.store.history import RunFilter, decode_cursor
 from agent.util.shares import Shares
@@ -367,12 +368,11 @@ async def _explain(request: web.Request, _parameters: s.ReadQuery) -> r.ExplainA
     )
 
 
-async def _diff(request: web.Request, parameters: r.DiffQuery) -> r.DiffAnswer:
+async def _diff(request: web.Request, parameters: r.DiffQuery) -> DiffAnswer:
     context = context_of(request)
-    differences = await context.service.queries.diff(
+    return await context.service.queries.diff(
         request.match_info["run"], parameters.against, partial(last_lines, context)
     )
-    return msgspec.convert(differences, r.DiffAnswer)
 
 
 async def _report(request: web.Request, sent: r.ReportBody) -> r.AcceptedAnswer:

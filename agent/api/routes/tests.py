@@ -12,6 +12,7 @@ from agent.api.schemas import schema as s
 from agent.api.server.auth import caller
 from agent.api.server.routing import Route, context_of
 from agent.runtable.rows.catalog_rows import Role
+from agent.service.tests import CreatedTestView
 
 
 class TestBody(s.Request, frozen=True):
@@ -25,21 +26,8 @@ class TestBody(s.Request, frozen=True):
     keep_s: Annotated[float, msgspec.Meta(gt=0, le=86_400)] = 3600.0
 
 
-class CreatedTestView(s.View, frozen=True):
-    """The project of a test.
-
-    - `dir`: a folder that the test shares with its tasks, null if tasks can run on other hosts.
-    """
-
-    project: str
-    dir: str | None
-    index: int
-
-
 async def _create(request: web.Request, sent: TestBody) -> CreatedTestView:
-    made = await context_of(request).service.tests.create(sent.project, sent.keep_s, caller(request))
-    folder = str(made.folder) if made.folder is not None else None
-    return CreatedTestView(project=made.project, dir=folder, index=made.index)
+    return await context_of(request).service.tests.create(sent.project, sent.keep_s, caller(request))
 
 
 async def _delete(request: web.Request) -> s.AppliedView:

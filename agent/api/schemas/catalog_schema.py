@@ -9,6 +9,7 @@ import msgspec
 
 from agent.api.schemas.schedule_schema import ScheduleView
 from agent.api.schemas.schema import AppliedView, Config, JobSpecFile, ReadQuery, Request, SpecFile, View
+from agent.service.jobs.job_plans import PlannedJobView
 
 
 class JobsBody(Request, frozen=True):
@@ -89,63 +90,10 @@ class JobsAppliedView(AppliedView, frozen=True):
     jobs: list[str] = []
 
 
-class PlannedValueView(View, frozen=True):
-    """A value that an apply would change. null means that there is none."""
-
-    what: str
-    before: Any
-    after: Any
-
-
-class NextTickChangeView(View, frozen=True):
-    """The next tick of a schedule before and after the apply, null if there is none or the schedule is disabled."""
-
-    before: datetime | None
-    after: datetime | None
-
-
-class PlannedJobView(View, frozen=True):
-    """What an apply would change about a job.
-
-    - `effect`: new, changed or unchanged.
-    - `changes`: the values that differ.
-    - `texts`: unified diffs of assets and of values with several lines.
-    - `next_tick`: null if the schedule does not change.
-    - `draft`: for the plan of dependencies. Its content is not specified.
-    """
-
-    name: str
-    effect: str
-    changes: list[PlannedValueView]
-    texts: dict[str, str]
-    next_tick: NextTickChangeView | None
-    draft: bytes
-
-
 class PlanView(View, frozen=True):
     """What an apply would change, in the order of the request."""
 
     jobs: list[PlannedJobView]
-
-
-class PlannedDependencyView(View, frozen=True):
-    """An inferred dependency of `job` on `on`, both as `project/job`.
-
-    - `effect`: added or removed.
-    - `resource`: what one writes and the other reads.
-    """
-
-    job: str
-    on: str
-    effect: str
-    resource: str
-
-
-class DependencyPlanView(View, frozen=True):
-    """The inferred dependencies that an apply would change, in all projects. `warnings` are about new circles."""
-
-    dependencies: list[PlannedDependencyView]
-    warnings: list[str]
 
 
 class ProjectView(View, frozen=True):

@@ -472,28 +472,6 @@ class ExplainAnswer(View, frozen=True):
     gates: list[GateExplanationView] = []
 
 
-class ChangeView(View, frozen=True):
-    """One value that differs between two runs."""
-
-    what: str
-    before: Any
-    after: Any
-
-
-class DiffAnswer(View, frozen=True):
-    """The differences between two runs.
-
-    - `texts`: unified diffs of the job, of rendered assets, and of the last lines of output.
-    - `untold`: what could not be compared, with the reason: it was deleted, or is not available now.
-    """
-
-    run: str
-    against: str
-    changes: list[ChangeView]
-    texts: dict[str, str]
-    untold: dict[str, str]
-
-
 class RunsQuery(ReadQuery, frozen=True):
     """Which runs to list.
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
@@ -36,22 +35,24 @@ class _Draft(FrozenRow, frozen=True):
 _decoder: Final = msgspec.msgpack.Decoder(_Draft)
 
 
-@dataclass(frozen=True, slots=True)
-class DependencyChange:
-    """An inferred dependency of `job` on `on` that begins or ends. resource: what one writes and the other reads."""
+class PlannedDependencyView(msgspec.Struct, frozen=True):
+    """An inferred dependency of `job` on `on`, both as `project/job`.
 
-    job: JobKey
-    on: JobKey
-    added: bool
+    - `effect`: added or removed.
+    - `resource`: what one writes and the other reads.
+    """
+
+    job: str
+    on: str
+    effect: str
     resource: str
 
 
-@dataclass(frozen=True, slots=True)
-class DependencyPlan:
-    """The changes in all projects, sorted, and what would become wrong with the dependencies."""
+class DependencyPlanView(msgspec.Struct, frozen=True):
+    """The inferred dependencies that an apply would change, in all projects. `warnings` are about new circles."""
 
-    changes: tuple[DependencyChange, ...]
-    warnings: tuple[str, ...]
+    dependencies: list[PlannedDependencyView]
+    warnings: list[str]
 
 
 def draft_of(scope: Scope, blob: JobBlob, assets: Mapping[str, bytes], now: datetime) -> bytes:
@@ -67,14 +68,14 @@ def draft_of(scope: Scope, blob: JobBlob, assets: Mapping[str, bytes], now: date
 
 async def plan_dependencies(
     rows: TableImage, project: str, drafts: Sequence[bytes], deleted: Collection[str]
-) -> DependencyPlan:
+) -> DependencyPlanView:
     """Return what applying and deleting jobs of a project would change. Raises Refusal("invalid") for a wrong draft."""
     jobs = {name: dict(some) for name, some in rows.jobs.items()}  # copies, because the table changes meanwhile
     resources = {name: dict(some) for name, some in rows.resources.items()}
     alone = {name for name, row in rows.projects.items() if row.until_ms}
     level = rows.level
 
-    def compare() -> DependencyPlan:
+    def compare() -> DependencyPlanView:
         own_jobs, own_resources = dict(jobs.get(project, {})), dict(resources.get(project, {}))
         for name in deleted:
             own_jobs.pop(name, None)
@@ -86,7 +87,7 @@ async def plan_dependencies(
         planned = {**jobs, project: own_jobs}
         after = JobGraph(planned, {**resources, project: own_resources}, alone)
         keys = sorted((owner, name) for owner, some in planned.items() for name in some)
-        return DependencyPlan(tuple(_changes(before, after, keys)), tuple(_warnings(before, after, keys, project)))
+        return DependencyPlanView(list(_changes(before, after, keys)), list(_warnings(before, after, keys, project)))
 
     return await asyncio.to_thread(compare)
 
@@ -98,13 +99,15 @@ def _decode(draft: bytes) -> _Draft:
         raise Refusal("invalid", f"drafts: expected the `draft` of a planned job, unchanged: {error}", 422) from error
 
 
-def _changes(before: JobGraph, after: JobGraph, keys: Sequence[JobKey]) -> Iterator[DependencyChange]:
+def _changes(before: JobGraph, after: JobGraph, keys: Sequence[JobKey]) -> Iterator[PlannedDependencyView]:
     """Yield the changes. A dependency that moves into the job's spec, or out of it, is none."""
     for key in keys:
-        for graph, other in ((after, before), (before, after)):
+        for effect, graph, other in (("added", after, before), ("removed", before, after)):
             for upstream in graph.inferred(key):
                 if upstream not in other.upstreams(key):
-                    yield DependencyChange(key, upstream, graph is after, graph.resource(key, upstream))
+                    yield PlannedDependencyView(
+                        "/".join(key), "/".join(upstream), effect, graph.resource(key, upstream)
+                    )
 
 
 def _warnings(before: JobGraph, after: JobGraph, keys: Sequence[JobKey], project: str) -> Iterator[str]:

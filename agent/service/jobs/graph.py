@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
+
+import msgspec
 
 from agent.runtable.indexes.dependencies import Edges, JobKey, in_order, reached
 from agent.runtable.indexes.job_graph import JobGraph
@@ -14,23 +15,29 @@ from agent.service.jobs.catalog import Catalog
 NODES_MAX: Final = 5000  # P12
 
 
-@dataclass(frozen=True, slots=True)
-class Node:
-    """A job, or another dependency. id: `project/job`, `http NAME of project/job` or `command NAME of project/job`."""
+class NodeView(msgspec.Struct, frozen=True):
+    """A job or an HTTP dependency.
+
+    - `id`: `project/job`, or `http NAME of project/job`.
+    - `applied`: false for a job that others depend on but that is not applied.
+    - `namespace`, `state`: of an applied job. `state` is as in `JobStateView`, or that of a run if `at` is given.
+    - `run`: the newest run, null if there is none.
+    """
 
     id: str
-    kind: DependencyKind
+    kind: str
     applied: bool
+    namespace: str = ""
+    state: str = ""
+    run: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Edge:
-    """`job` depends on `on`.
+class EdgeView(msgspec.Struct, frozen=True):
+    """A dependency: `job` depends on `on`. Both are ids of nodes.
 
-    Args:
-        inferred: whether `on` is an upstream only because it writes what `job` reads.
-        resource: what one writes and the other reads, "" if unknown.
-        awaited: whether runs of `job` can wait for `on`.
+    - `inferred`: the spec of `job` does not name `on`, but its query reads what `on` writes.
+    - `resource`: what one writes and the other reads, if known.
+    - `awaited`: false if `on` has no schedule and is only inferred: no run waits for it.
     """
 
     job: str
@@ -40,13 +47,12 @@ class Edge:
     awaited: bool = True
 
 
-@dataclass(frozen=True, slots=True)
-class Graph:
-    """Nodes and edges. Each job comes after those that it depends on."""
+class GraphAnswer(msgspec.Struct, frozen=True):
+    """The graph of jobs. Each job comes after those that it depends on. `truncated` is true if some are left out."""
 
-    nodes: tuple[Node, ...]
-    edges: tuple[Edge, ...]
-    truncated: bool
+    nodes: list[NodeView]
+    edges: list[EdgeView]
+    truncated: bool = False
 
 
 class Graphs:
@@ -55,10 +61,11 @@ class Graphs:
     def __init__(self, context: Context, catalog: Catalog) -> None:
         self._context, self._catalog = context, catalog
 
-    def of(self, project: str, job: str | None, *, upstream: bool, downstream: bool) -> Graph:
+    def of(self, project: str, job: str | None, *, upstream: bool, downstream: bool) -> GraphAnswer:
         """Return the graph of a project's jobs and their dependencies, or of one job. Raises Refusal.
 
         upstream, downstream: the direction from that job. If neither is set, both are used.
+        The nodes have no `namespace`, `state` and `run` yet: the job board has them.
         """
         graph = self._context.replica.table.graph
         up, down = self._drawn_edges(graph)
@@ -89,20 +96,20 @@ class Graphs:
             lambda key: [*graph.downstreams(key), *readers.get(key, ())],
         )
 
-    def _graph(self, keys: list[JobKey], graph: JobGraph, *, truncated: bool) -> Graph:
+    def _graph(self, keys: list[JobKey], graph: JobGraph, *, truncated: bool) -> GraphAnswer:
         included = set(keys)
-        nodes: dict[str, Node] = {}
-        edges: list[Edge] = []
+        nodes: dict[str, NodeView] = {}
+        edges: list[EdgeView] = []
         for key in keys:
             row, name = self._catalog.applied(*key), "/".join(key)
             for dependency in row.dependencies if row is not None else ():
                 if dependency.kind is not DependencyKind.JOB:
                     on = f"{dependency.kind} {dependency.name} of {name}"
-                    nodes[on] = Node(on, dependency.kind, applied=True)
-                    edges.append(Edge(name, on))
+                    nodes[on] = NodeView(on, dependency.kind, applied=True)
+                    edges.append(EdgeView(name, on))
             inferred, unscheduled = set(graph.inferred(key)), graph.unscheduled(key)
             edges += (
-                Edge(
+                EdgeView(
                     name,
                     "/".join(upstream),
                     inferred=upstream in inferred or upstream in unscheduled,
@@ -112,5 +119,5 @@ class Graphs:
                 for upstream in (*graph.upstreams(key), *unscheduled)
                 if upstream in included
             )
-            nodes[name] = Node(name, DependencyKind.JOB, applied=row is not None)
-        return Graph(tuple(nodes.values()), tuple(edges), truncated)
+            nodes[name] = NodeView(name, DependencyKind.JOB, applied=row is not None)
+        return GraphAnswer(list(nodes.values()), edges, truncated)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from datetime import datetime
 from enum import StrEnum
 from typing import Any, Final
+
+import msgspec
 
 from agent.jobspec.bundle import variables_of
 from agent.jobspec.errors import has_errors
@@ -21,7 +23,7 @@ from agent.runtable.rows.schedule_rows import ScheduleTerms
 from agent.runtable.ticks.schedules import key_of
 from agent.service.context import Context, JobFile
 from agent.service.jobs.catalog import JOBS_AT_A_TIME, Catalog, check_assets, check_name
-from agent.service.jobs.dependency_plans import DependencyPlan, draft_of, plan_dependencies
+from agent.service.jobs.dependency_plans import DependencyPlanView, draft_of, plan_dependencies
 from agent.service.jobs.job_validation import Scope, invalid, scope_of
 from agent.service.jobs.schedule_status import TickFinder
 from agent.service.jobs.schedule_terms import terms_of
@@ -43,23 +45,37 @@ class Effect(StrEnum):
     UNCHANGED = "unchanged"
 
 
-@dataclass(frozen=True, slots=True)
-class JobPlan:
-    """What an apply would change about one job.
+class PlannedValueView(msgspec.Struct, frozen=True):
+    """A value that an apply would change. null means that there is none."""
 
-    Attributes:
-        changes: (key, value before, value after) of an applied job; None means that there is no value.
-        texts: unified diffs of texts with several lines, by key, and of assets, by `assets/PATH`.
-        next_ms: the next tick (before, after) if the schedule is new or changes, else None. Each can be None.
-        draft: what `JobPlans.dependencies` needs to know about the job.
+    what: str
+    before: Any
+    after: Any
+
+
+class NextTickChangeView(msgspec.Struct, frozen=True):
+    """The next tick of a schedule before and after the apply, null if there is none or the schedule is disabled."""
+
+    before: datetime | None
+    after: datetime | None
+
+
+class PlannedJobView(msgspec.Struct, frozen=True):
+    """What an apply would change about a job.
+
+    - `effect`: new, changed or unchanged.
+    - `changes`: the values that differ.
+    - `texts`: unified diffs of assets and of values with several lines.
+    - `next_tick`: null if the schedule does not change.
+    - `draft`: for the plan of dependencies. Its content is not specified.
     """
 
     name: str
-    effect: Effect
-    changes: tuple[tuple[str, Any, Any], ...] = ()
-    texts: Mapping[str, str] = field(default_factory=dict)
-    next_ms: tuple[int | None, int | None] | None = None
-    draft: bytes = b""
+    effect: str
+    changes: list[PlannedValueView]
+    texts: dict[str, str]
+    next_tick: NextTickChangeView | None
+    draft: bytes
 
 
 class JobPlans:
@@ -80,7 +96,7 @@ class JobPlans:
         variables: Mapping[str, str] | None = None,
         presets: Mapping[str, Mapping[str, str]] | None = None,
         namespaces: Mapping[str, Namespace] | None = None,
-    ) -> list[JobPlan]:
+    ) -> list[PlannedJobView]:
         """Return what applying these files to a namespace would change, in their order. The project can be new.
 
         config, variables, presets, namespaces: the project's settings, if the same apply replaces them.
@@ -102,7 +118,7 @@ class JobPlans:
             presets=dict(row.presets if presets is None else presets),
         )
         now = moment(self._context.now_ms())
-        plans: list[JobPlan] = []
+        plans: list[PlannedJobView] = []
         for first in range(0, len(files), JOBS_AT_A_TIME):
             batch = files[first : first + JOBS_AT_A_TIME]
             blobs = await self._context.renderer.in_thread(project, _read, batch)
@@ -111,14 +127,14 @@ class JobPlans:
             applied = await self._catalog.job_blobs([job for job in rows.values() if job is not None])
             for file, blob, draft in zip(batch, blobs, drafts, strict=True):
                 before = rows[blob.job.name]
-                plan = await self._compare(project, namespace, file, blob, before, applied)
-                next_ms = self._next_ms(project, blob, before, external=external)
-                plans.append(replace(plan, next_ms=next_ms, draft=draft))
+                effect, changes, texts = await self._compare(project, namespace, file, blob, before, applied)
+                next_tick = self._next_tick(project, blob, before, external=external)
+                plans.append(PlannedJobView(blob.job.name, effect, changes, texts, next_tick, draft))
         return plans
 
     async def dependencies(
         self, project: str, drafts: Sequence[bytes], deleted: Collection[str] = ()
-    ) -> DependencyPlan:
+    ) -> DependencyPlanView:
         """Return the inferred dependencies that would begin or end, in all projects. Raises Refusal("invalid").
 
         drafts: those of the plans of all jobs to apply. deleted: the jobs that the same apply deletes.
@@ -134,12 +150,12 @@ class JobPlans:
         blob: JobBlob,
         row: Job | None,
         applied: Mapping[str, JobBlob],
-    ) -> JobPlan:
-        name = blob.job.name
+    ) -> tuple[Effect, list[PlannedValueView], dict[str, str]]:
+        """Return the `effect`, `changes` and `texts` of a job's plan."""
         if row is None:
-            return JobPlan(name, Effect.NEW)
+            return Effect.NEW, [], {}
         if row.spec not in applied:  # its content is missing on all agents, and the apply brings it back
-            return JobPlan(name, Effect.CHANGED)
+            return Effect.CHANGED, [], {}
         old = applied[row.spec]
         before, after = _facts(row.namespace, old), _facts(namespace, blob)
         changes, texts = [], {}
@@ -150,13 +166,13 @@ class JobPlans:
             if any(isinstance(value, str) and "\n" in value for value in (was, now)):
                 texts[key] = unified(str(was or ""), str(now or ""), APPLIED, PLANNED)
             else:
-                changes.append((key, was, now))
+                changes.append(PlannedValueView(key, was, now))
         for path in sorted({*old.assets, *blob.assets}):
             if old.assets.get(path) != blob.assets.get(path):
                 was, now = await self._text(old.assets.get(path)), _text(file.assets.get(path))
                 diff = self._context.renderer.in_thread(project, unified, was, now, APPLIED, PLANNED)
                 texts[f"assets/{path}"] = await diff
-        return JobPlan(name, Effect.CHANGED if changes or texts else Effect.UNCHANGED, tuple(changes), texts)
+        return Effect.CHANGED if changes or texts else Effect.UNCHANGED, changes, texts
 
     async def _text(self, digest: str | None) -> str:
         try:
@@ -164,9 +180,9 @@ class JobPlans:
         except BlobError:
             return "(not available)"
 
-    def _next_ms(
+    def _next_tick(
         self, project: str, blob: JobBlob, applied: Job | None, *, external: bool
-    ) -> tuple[int | None, int | None] | None:
+    ) -> NextTickChangeView | None:
         """Return the next tick before and after the apply, None if the schedule does not change."""
         rows, name = self._context.replica.table.rows, blob.job.name
         now_ms, terms = self._context.now_ms(), terms_of(project, blob.job)
@@ -179,7 +195,8 @@ class JobPlans:
             return None
         status = self._ticks.status(rows, project, name, now_ms)
         before_ms = None if status is None else status.due_ms or status.next_ms
-        return before_ms, self._after_ms(rows, key_of(project, name), terms, applied, now_ms, external=external)
+        after_ms = self._after_ms(rows, key_of(project, name), terms, applied, now_ms, external=external)
+        return NextTickChangeView(*(None if at_ms is None else moment(at_ms) for at_ms in (before_ms, after_ms)))
 
     def _after_ms(
         self, rows: TableImage, key: str, terms: ScheduleTerms, applied: Job | None, now_ms: int, *, external: bool

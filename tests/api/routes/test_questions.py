@@ -155,5 +155,5 @@ async def test_the_run_before_is_none_that_was_only_reported(tmp_path: Path) -> 
             report = {"scheduled_at": TICK, "state": state}
             await agent.ok("POST", IMPORTED.replace("elsewhere", "hello"), report)
         second = (await agent.ended((await agent.submit())["id"]))["id"]
-        assert (await service.queries.diff(second))["against"] == first
+        assert (await service.queries.diff(second)).against == first
         assert await code(service.queries.diff(first)) == "no_previous_run"

@@ -9,8 +9,7 @@ import pytest
 
 from agent.errors import Refusal
 from agent.service import Caller, JobFile
-from agent.service.jobs.job_plans import JobPlan
-from agent.util.timestamps import timestamp
+from agent.service.jobs.job_plans import PlannedJobView, PlannedValueView
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 
 CALLER = Caller(name="anna")
@@ -26,16 +25,16 @@ async def apply(agent: Prime, job: JobFile) -> None:
     await agent.service.catalog.put_jobs("p", "n", [job], CALLER)
 
 
-async def plan(agent: Prime, job: JobFile, **more: Any) -> JobPlan:
+async def plan(agent: Prime, job: JobFile, **more: Any) -> PlannedJobView:
     (found,) = await agent.service.job_plans.plan("p", "n", [job], **more)
     return found
 
 
-def ticks(found: JobPlan) -> tuple[str | None, ...] | None:
+def ticks(found: PlannedJobView) -> tuple[str | None, ...] | None:
     """The times of day of the next ticks before and after."""
-    if found.next_ms is None:
+    if found.next_tick is None:
         return None
-    return tuple(None if at_ms is None else timestamp(at_ms)[:10] for at_ms in found.next_ms)
+    return tuple(None if at is None else f"{at:%Y-%m-%d}" for at in (found.next_tick.before, found.next_tick.after))
 
 
 @in_loop
@@ -43,15 +42,15 @@ async def test_values_and_texts_that_differ_are_told_by_their_keys(tmp_path: Pat
     async with prime(tmp_path) as agent:
         await apply(agent, file(assets={"q.sql": b"a\nb\n", "logo": b"\xff", "old": b"x"}, A="1", S="one\ntwo"))
         same = await plan(agent, file(assets={"q.sql": b"a\nb\n", "logo": b"\xff", "old": b"x"}, A="1", S="one\ntwo"))
-        assert (same.effect, same.changes, same.texts, same.next_ms) == ("unchanged", (), {}, None)
+        assert (same.effect, same.changes, same.texts, same.next_tick) == ("unchanged", [], {}, None)
         retry = "behavior: {retry: {count: 2}}\n"
         found = await plan(agent, file(retry, {"q.sql": b"a\nc\n", "logo": b"\xfe"}, A="2", S="one\n2"))
         assert found.effect == "changed"
-        assert [key for key, *_values in found.changes if key.startswith("behavior.retry")][:2] == [
+        assert [one.what for one in found.changes if one.what.startswith("behavior.retry")][:2] == [
             "behavior.retry",
             "behavior.retry.count",
         ]
-        assert ("task.config.A", "1", "2") in found.changes
+        assert PlannedValueView("task.config.A", "1", "2") in found.changes
         assert found.texts.keys() == {"assets/q.sql", "assets/logo", "assets/old", "task.config.S"}
         assert {"-b", "+c"} <= set(found.texts["assets/q.sql"].splitlines())
 
@@ -68,7 +67,7 @@ async def test_schedules_that_begin_change_or_end_are_told_with_their_next_ticks
         assert ticks(await plan(agent, file(DAILY + "params: {day: {}}\n"))) == (None, None), "no run can be made"
         await apply(agent, file(DAILY))
         assert ticks(await plan(agent, file(DAILY, A="changed"))) is None
-        changed = (await plan(agent, file(HOURLY))).next_ms
+        changed = ticks(await plan(agent, file(HOURLY)))
         assert changed is not None
         assert None not in changed
         ended = ticks(await plan(agent, file()))
