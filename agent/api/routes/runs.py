@@ -31,6 +31,7 @@ from agent.jobspec.timing.window import Interval
 from agent.runtable.notify.notifications import is_forgotten
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import InstanceKind, Run
+from agent.runtable.views.run_progress import progress_of
 from agent.service import RunRequest
 from agent.service.actions.period_clears import PeriodClear
 from agent.service.run_diff import DiffAnswer
@@ -363,6 +364,7 @@ async def _explain(request: web.Request, _parameters: s.ReadQuery) -> r.ExplainA
         run=views.run(run),
         explanations=[views.explanation(with_wait(explanation, waits.waits)) for explanation in explanations],
         gates=[views.gate_explanation(gate) for gate in gates],
+        progress=None if run.final else progress_of(run, context.service.context.now_ms()),
         events=[views.event(event) for event in events],
         events_forgotten=is_forgotten(run, events),
     )

@@ -21,6 +21,7 @@ from agent.api.schemas.schema import (
     Words,
 )
 from agent.runtable.rows.model import Origin, RunState
+from agent.runtable.views.run_progress import Progress
 
 
 class GivenBody(Request, frozen=True):
@@ -463,6 +464,7 @@ class ExplainAnswer(View, frozen=True):
     - `explanations`: one for each instance.
     - `events`, `events_forgotten`: as in `RunDetailAnswer`.
     - `gates`: what the run waits for before it starts.
+    - `progress`: what the run does now, like `state` in `RecentRunView`. Null if it has ended.
     """
 
     run: RunView
@@ -470,6 +472,7 @@ class ExplainAnswer(View, frozen=True):
     events: list[EventView]
     events_forgotten: bool
     gates: list[GateExplanationView] = []
+    progress: Progress | None = None
 
 
 class RunsQuery(ReadQuery, frozen=True):

@@ -200,7 +200,7 @@ export default function run(id) {
             "div",
             { class: "title" },
             el("h1", {}, jobName(name).at(-1), ", ", time(tick, undefined, job?.schedule?.location)),
-            badge(stateOf(run)),
+            badge(explained.progress ?? run.state),
           ),
           facts(run, detail, job),
         ),
@@ -253,11 +253,6 @@ export default function run(id) {
       clearInterval(ticking);
     },
   };
-}
-
-/** A queued run that waits for something else has the state "waiting". @param {Schemas["RunView"]} run */
-function stateOf(run) {
-  return run.state === "queued" && run.gates?.some((gate) => gate.state === "waiting") ? "waiting" : run.state;
 }
 
 /**

@@ -148,7 +148,11 @@ async def test_a_run_that_waits_for_a_slot_too_long_is_late_and_says_why(tmp_pat
             await asyncio.shield(agent.replica.changed())
         trouble = (await agent.ok("GET", "/api/v1/overview?consistent=true"))["attention"][0]
         assert "slot" in trouble["why"]
+        for run, progress in ((trouble["run"], "late"), (busy["id"], "running")):
+            assert (await agent.ok("GET", f"/api/v1/runs/{run}/explain"))["progress"] == progress
         agent.engine.release(name)
+        await agent.ended(busy["id"])
+        assert (await agent.ok("GET", f"/api/v1/runs/{busy['id']}/explain"))["progress"] is None
 
 
 @in_loop
