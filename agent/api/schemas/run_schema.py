@@ -21,6 +21,7 @@ from agent.api.schemas.schema import (
     Words,
 )
 from agent.runtable.rows.model import Origin, RunState
+from agent.runtable.views.run_progress import Progress
 
 
 class GivenBody(Request, frozen=True):
@@ -463,6 +464,7 @@ class ExplainAnswer(View, frozen=True):
     - `explanations`: one for each instance.
     - `events`, `events_forgotten`: as in `RunDetailAnswer`.
     - `gates`: what the run waits for before it starts.
+    - `progress`: what the run does now, like `state` in `RecentRunView`. Null if it has ended.
     """
 
     run: RunView
@@ -470,28 +472,7 @@ class ExplainAnswer(View, frozen=True):
     events: list[EventView]
     events_forgotten: bool
     gates: list[GateExplanationView] = []
-
-
-class ChangeView(View, frozen=True):
-    """One value that differs between two runs."""
-
-    what: str
-    before: Any
-    after: Any
-
-
-class DiffAnswer(View, frozen=True):
-    """The differences between two runs.
-
-    - `texts`: unified diffs of the job, of rendered assets, and of the last lines of output.
-    - `untold`: what could not be compared, with the reason: it was deleted, or is not available now.
-    """
-
-    run: str
-    against: str
-    changes: list[ChangeView]
-    texts: dict[str, str]
-    untold: dict[str, str]
+    progress: Progress | None = None
 
 
 class RunsQuery(ReadQuery, frozen=True):
