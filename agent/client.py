@@ -1,9 +1,4 @@
-"""HTTP client for the agents. It tries several addresses, raises problems as exceptions and resumes broken streams.
-
-ClientError
-├── Unreachable    no agent responds at any of the addresses
-└── Refused        an agent refused the request: `code`, `detail`, `status`, `problems`
-"""
+"""HTTP client for the agents. It tries several addresses, raises problems as exceptions and resumes broken streams."""
 
 from __future__ import annotations
 
@@ -18,6 +13,13 @@ from typing import Any, Final, NoReturn, Protocol
 from urllib.parse import quote, urlencode
 
 import urllib3
+
+from agent.client_errors import ClientError, Refused, Unreachable
+
+__all__ = ["Client", "ClientError", "Event", "Refused", "Unreachable", "parse_events", "path"]
+
+ApiPath = str | list[str]
+"""A whole path such as `"/readyz"`, or the parts after `/api/v1`, which the client quotes: `["runs", run_id]`."""
 
 CONNECT_S: Final = 3.0
 READ_S: Final = 60.0
@@ -39,25 +41,6 @@ NOTHING_DONE: Final = frozenset(
         *("too_many_connections", TOO_OFTEN),
     }
 )
-
-
-class ClientError(Exception):
-    """Base class of the errors between a client and the agents."""
-
-
-class Unreachable(ClientError):
-    """No agent responded."""
-
-
-class Refused(ClientError):
-    """An agent refused the request (RFC 9457). problems: errors in the texts that were sent."""
-
-    def __init__(self, status: int, code: str, detail: str, problems: Sequence[Mapping[str, Any]] = ()) -> None:
-        super().__init__(detail)
-        self.status = status
-        self.code = code
-        self.detail = detail
-        self.problems = tuple(problems)
 
 
 class JsonObject(dict[str, Any]):
@@ -136,30 +119,30 @@ class Client:
             retries=False, ca_certs=self.ca or None, cert_reqs="CERT_NONE" if self.ca is None else "CERT_REQUIRED"
         )
 
-    def get(self, path: str, **parameters: object) -> Any:
+    def get(self, path: ApiPath, **parameters: object) -> Any:
         """GET a JSON response. Parameters that are None are left out. Raises Unreachable, Refused."""
         return self._json("GET", path, parameters=parameters, repeatable=True)
 
-    def poll(self, path: str, timeout_s: int) -> Any:
+    def poll(self, path: ApiPath, timeout_s: int) -> Any:
         """GET a JSON response that the agent delays until there is news, for at most `timeout_s` seconds."""
         return self._json(
             "GET", path, parameters={"timeout": timeout_s}, repeatable=True, read_s=timeout_s + PASS_OVER_S
         )
 
-    def post(self, path: str, body: object | None = None, *, key: str = "", read_s: float | None = None) -> Any:
+    def post(self, path: ApiPath, body: object | None = None, *, key: str = "", read_s: float | None = None) -> Any:
         """POST a JSON body. key: an Idempotency-Key, which allows repeating the request at another agent (P2)."""
         headers = {"Idempotency-Key": key} if key else {}
         return self._json("POST", path, body, headers=headers, repeatable=bool(key), read_s=read_s)
 
-    def put(self, path: str, body: object) -> Any:
+    def put(self, path: ApiPath, body: object) -> Any:
         """PUT a JSON body."""
         return self._json("PUT", path, body, repeatable=True)
 
-    def delete(self, path: str, **parameters: object) -> Any:
+    def delete(self, path: ApiPath, **parameters: object) -> Any:
         """DELETE."""
         return self._json("DELETE", path, parameters=parameters, repeatable=False)
 
-    def text(self, path: str, **parameters: object) -> Iterator[bytes]:
+    def text(self, path: ApiPath, **parameters: object) -> Iterator[bytes]:
         """GET a response of any type, in pieces. Raises Unreachable if the connection breaks."""
         response = self._send("GET", _with(path, parameters), None, {}, repeatable=True, read_s=READ_S, stream=True)
         try:
@@ -170,7 +153,7 @@ class Client:
         finally:
             response.close()
 
-    def events(self, path: str, **parameters: object) -> Iterator[Event]:
+    def events(self, path: ApiPath, **parameters: object) -> Iterator[Event]:
         """Yield server-sent events until one is called `end`. A broken stream is resumed after its last event.
 
         Raises Refused, or Unreachable if no agent has responded for half a minute.
@@ -220,7 +203,7 @@ class Client:
     def _json(
         self,
         method: str,
-        path: str,
+        path: ApiPath,
         body: object | None = None,
         *,
         parameters: Mapping[str, object] | None = None,
@@ -477,7 +460,8 @@ def path(*parts: str) -> str:
     return "/api/v1/" + "/".join(quote(part, safe="", errors="replace") for part in parts)
 
 
-def _with(base: str, parameters: Mapping[str, object]) -> str:
+def _with(where: ApiPath, parameters: Mapping[str, object]) -> str:
+    base = where if isinstance(where, str) else path(*where)
     values = {key: str(value).lower() if isinstance(value, bool) else value for key, value in parameters.items()}
     present = {key: value for key, value in values.items() if value is not None}
     return f"{base}?{urlencode(present, errors='replace')}" if present else base

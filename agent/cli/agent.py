@@ -14,6 +14,7 @@ from agent.cli import formatting
 from agent.cli.common import REFUSED, RUN_FAILED, UNREACHABLE, USAGE, fail
 from agent.cli.config import data_dir_here, read_settings, settings_options
 from agent.cli.lazy import LazyGroup
+from agent.client_errors import Refused, Unreachable
 from agent.util import logging as log_lines
 
 if TYPE_CHECKING:
@@ -76,7 +77,7 @@ def ready(*, wait: bool) -> None:
 
 def _unready(file: Path) -> tuple[str, int] | None:
     """Return why the agent that wrote this file does not accept work, with the exit code. None: it accepts work."""
-    from agent.client import Client, Refused, Unreachable
+    from agent.client import Client
 
     try:
         Client([json.loads(file.read_text())["http"]], limit_s=READY_S, ca=None).get("/readyz")

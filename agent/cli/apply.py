@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING, Any, Final
 from agent.cli import formatting
 from agent.cli.common import REFUSED, USAGE, count, fail, listed, problem_view, show_applied, show_problems
 from agent.cli.project_settings import Change, applied_settings, changes_of, lines_of
+from agent.client_errors import Refused
 from agent.project.requests import EXECUTABLE, job_body, project_body
 
 if TYPE_CHECKING:
-    from agent.client import Client, Refused
+    from agent.client import ApiPath, Client
     from agent.jobspec.files.job import ParsedJob
     from agent.jobspec.jobspec import JobSpec
     from agent.project.folder import Folder, FolderJob
@@ -70,11 +71,10 @@ def apply_jobs(
 
     move: let them come from other namespaces.
     """
-    from agent.client import Refused, path
-
     assert folder.project is not None
-    namespaces = path("projects", folder.project.name, "namespaces")
-    requests = [(f"{namespaces}/{name}/jobs", batch) for name, batch in batches_of(jobs)]
+    requests = [
+        (["projects", folder.project.name, "namespaces", name, "jobs"], batch) for name, batch in batches_of(jobs)
+    ]
     responses = []
     for number, (url, batch) in enumerate(requests, 1):
         try:
@@ -104,11 +104,9 @@ def drop_settled_warnings(responses: Sequence[dict[str, Any]], folder: Folder, j
 
 
 def _with_other_problems(
-    error: Refused, client: Client, requests: Sequence[tuple[str, list[dict[str, Any]]]]
+    error: Refused, client: Client, requests: Sequence[tuple[ApiPath, list[dict[str, Any]]]]
 ) -> Refused:
     """Return the refusal with the problems of all jobs that were not sent yet. A dry run finds them, applying none."""
-    from agent.client import Refused
-
     problems = list(error.problems)
     for url, batch in requests if problems else ():
         try:
@@ -119,11 +117,9 @@ def _with_other_problems(
 
 
 def post_jobs(
-    client: Client, url: str, body: dict[str, Any], *, key: str = "", read_s: float | None = None
+    client: Client, url: ApiPath, body: dict[str, Any], *, key: str = "", read_s: float | None = None
 ) -> dict[str, Any]:
     """POST a body with jobs. An agent of an older release, as during an upgrade, gets them without execute bits."""
-    from agent.client import Refused
-
     try:
         response: dict[str, Any] = client.post(url, body, key=key, read_s=read_s)
     except Refused as error:
@@ -160,12 +156,10 @@ def _batches(jobs: Sequence[FolderJob]) -> list[list[dict[str, Any]]]:
 
 def _with_advice(error: Refused, client: Client, folder: Folder, jobs: Sequence[FolderJob]) -> Refused:
     """Return the refusal, with advice at each plugin that the folder has but the project does not have yet."""
-    from agent.client import Refused, path
-
     if not error.problems:
         return error
     assert folder.project is not None
-    applied = client.get(path("projects", folder.project.name, "plugins"))["plugins"]
+    applied = client.get(["projects", folder.project.name, "plugins"])["plugins"]
     missing = folder.plugins.keys() - {plugin["name"] for plugin in applied}
     positions = {position for position, plugin in _plugins_named(jobs).items() if plugin in missing}
     remedy = "; it is in plugins/: run `prime plugin apply` first"
@@ -234,8 +228,6 @@ def missing_jobs(client: Client, folder: Folder, where: Path, names: Collection[
 
     names: the jobs that the folder has.
     """
-    from agent.client import Refused, path
-
     assert folder.project is not None
     whole = [
         namespace.name
@@ -243,7 +235,7 @@ def missing_jobs(client: Client, folder: Folder, where: Path, names: Collection[
         if (base := (folder.root / namespace.job_path).resolve()).is_relative_to(where.resolve()) and base.is_dir()
     ]
     try:
-        jobs = client.get(path("projects", folder.project.name, "jobs"))["jobs"] if whole else []
+        jobs = client.get(["projects", folder.project.name, "jobs"])["jobs"] if whole else []
     except Refused as error:
         if error.code != "unknown_project":
             raise
@@ -261,11 +253,9 @@ def apply_project(client: Client, folder: Folder) -> list[Change]:
     They are printed at once, because they stay changed if the rest of the command fails. A new project has no earlier
     settings to lose, so nothing is printed for it.
     """
-    from agent.client import path
-
     assert folder.project is not None
     before = applied_settings(client, folder, consistent=True)
-    response = client.put(path("projects", folder.project.name), project_body(folder))
+    response = client.put(["projects", folder.project.name], project_body(folder))
     changes = changes_of(before, folder)
     for line in lines_of(folder.project.name, changes) if before is not None else ():
         formatting.note(line)

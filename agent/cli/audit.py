@@ -27,7 +27,7 @@ def list_changes(client: Client, form: str) -> None:
 
     For changes to a run or a replay, see `run show` and `replay show`.
     """
-    response = client.get("/api/v1/cluster/audit")
+    response = client.get(["cluster", "audit"])
     if form == "json":
         formatting.show_json(response)
     else:

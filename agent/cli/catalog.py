@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Final
-from urllib.parse import quote
 
 import click
 
@@ -26,6 +25,7 @@ from agent.cli.common import (
     show_applied,
 )
 from agent.cli.lazy import LazyGroup
+from agent.client_errors import ClientError, Refused
 from agent.util.text import file_text
 
 if TYPE_CHECKING:
@@ -44,9 +44,7 @@ def project() -> None:
 @online
 def list_projects(client: Client, form: str) -> None:
     """List projects."""
-    from agent.client import path
-
-    response = client.get(path("projects"))
+    response = client.get(["projects"])
     if form == "json":
         formatting.show_json(response)
         return
@@ -65,9 +63,7 @@ def list_projects(client: Client, form: str) -> None:
 @online
 def show(client: Client, project: str | None, form: str) -> None:
     """Show the variables of an applied project and its namespaces."""
-    from agent.client import path
-
-    response = client.get(path("projects", project_name(project)))
+    response = client.get(["projects", project_name(project)])
     if form == "json":
         formatting.show_json(response)
         return
@@ -108,7 +104,6 @@ def plugin() -> None:
 @online
 def apply_plugins(client: Client, where: Path, form: str) -> None:
     """Apply the plugins of a project folder: plugins/*.yaml beside optimus.yaml."""
-    from agent.client import path
     from agent.project.folder import PLUGINS, PROJECT_FILE
 
     folder = open_folder(where)
@@ -118,7 +113,7 @@ def apply_plugins(client: Client, where: Path, form: str) -> None:
     if not plugins:
         fail(f"{where} has no plugin: expected *.yaml files in {folder.root / PLUGINS}", USAGE)
     settings = apply_project(client, folder)
-    response = client.post(path("projects", folder.project.name, "plugins"), {"plugins": plugins})
+    response = client.post(["projects", folder.project.name, "plugins"], {"plugins": plugins})
     show_applied(response, folder)
     if form == "json":
         formatting.show_json({"project": folder.project.name, "plugins": response["names"], "settings": settings})
@@ -133,9 +128,7 @@ def apply_plugins(client: Client, where: Path, form: str) -> None:
 @online
 def list_plugins(client: Client, project: str | None, form: str) -> None:
     """List the plugins that jobs of the project can use."""
-    from agent.client import path
-
-    response = client.get(path("projects", project_name(project), "plugins"))
+    response = client.get(["projects", project_name(project), "plugins"])
     if form == "json":
         formatting.show_json(response)
         return
@@ -169,8 +162,6 @@ def set_secret(
     client: Client, name: str, typed: tuple[str, ...], file: IO[bytes] | None, namespace: str, project: str | None
 ) -> None:
     """Set a secret. The value is read from a prompt, stdin or --file: other users could see an argument."""
-    from agent.client import path
-
     if typed:
         command = f"{click.get_current_context().command_path} {name}"
         fail(f"other users can see arguments: pipe the value in with `{command} < FILE`, or enter it when asked", USAGE)
@@ -183,8 +174,8 @@ def set_secret(
     body = {"value": value, "namespace": namespace}
     project = project_name(project)
     _create_if_missing(client, project)
-    url = path("projects", project, "secrets")
-    client.put(f"{url}/{quote(name, safe='')}", body)
+    url = ["projects", project, "secrets"]
+    client.put([*url, name], body)
     click.echo(f"set {name} in {project}{'/' + namespace if namespace else ''}")
     secrets = client.get(url)
     if any((row["name"], row["namespace"]) == (name, namespace) for row in secrets.get("external", ())):
@@ -199,12 +190,11 @@ def set_secret(
 
 def _create_if_missing(client: Client, project: str) -> None:
     """Create the project of a first secret, with a note: its name may be mistyped."""
-    from agent.client import path
     from agent.jobspec.yaml_document import nearest
 
-    existing = {row["name"] for row in client.get(path("projects"))["projects"]}
+    existing = {row["name"] for row in client.get(["projects"])["projects"]}
     if project not in existing:
-        client.put(path("projects", project), {})
+        client.put(["projects", project], {})
         formatting.note(f"note: the project {project!r} did not exist and is created{nearest(project, existing)}")
 
 
@@ -218,15 +208,13 @@ def import_secrets(client: Client, file: IO[bytes], namespace: str, project: str
 
     Values can be quoted. A $ is an ordinary character. If a line has an error, nothing is set.
     """
-    from agent.client import ClientError, path
-
     values = _read_env(_text(file.read()), getattr(file, "name", "<stdin>"))
     project = project_name(project)
     _create_if_missing(client, project)
-    url = path("projects", project, "secrets")
+    url = ["projects", project, "secrets"]
     for number, (name, value) in enumerate(values.items()):
         try:
-            client.put(f"{url}/{quote(name, safe='')}", {"value": value, "namespace": namespace})
+            client.put([*url, name], {"value": value, "namespace": namespace})
         except ClientError:
             formatting.note(f"only {number} of {len(values)} secrets were set: repeat the import to set all")
             raise
@@ -284,9 +272,7 @@ def _text(data: bytes) -> str:
 @online
 def list_secrets(client: Client, project: str | None, form: str) -> None:
     """List the names of secrets."""
-    from agent.client import path
-
-    response = client.get(path("projects", project_name(project), "secrets"))
+    response = client.get(["projects", project_name(project), "secrets"])
     if form == "json":
         formatting.show_json(response)
         return
@@ -304,11 +290,9 @@ def list_secrets(client: Client, project: str | None, form: str) -> None:
 @online
 def delete_secret(client: Client, name: str, namespace: str, project: str | None) -> None:
     """Delete a secret."""
-    from agent.client import Refused, path
-
-    url = path("projects", project_name(project), "secrets")
+    url = ["projects", project_name(project), "secrets"]
     try:
-        client.delete(f"{url}/{quote(name, safe='')}", namespace=namespace)
+        client.delete([*url, name], namespace=namespace)
     except Refused as error:
         if error.code != "unknown_secret":
             raise

@@ -43,7 +43,7 @@ def status(client: Client, watch: bool, form: str) -> None:  # noqa: FBT001  cli
     """Show the cluster as one agent sees it."""
     try:
         while True:
-            response = client.get("/api/v1/cluster")
+            response = client.get(["cluster"])
             if watch:
                 formatting.clear()
             if form == "json":
@@ -140,7 +140,6 @@ def leave(client: Client, agent: str, lose_logs: bool, archive_wait: int) -> Non
     waits for it, up to --archive-wait seconds. The agent stays in the cluster if output would still be lost then.
     """
     from agent.cli import drain_warnings as warnings
-    from agent.client import path
 
     _drain(client, agent, on=True)
     warnings.warn_of_votes(client, agent)
@@ -148,7 +147,7 @@ def leave(client: Client, agent: str, lose_logs: bool, archive_wait: int) -> Non
         warnings.wait_until_idle(client, agent)
         result = warnings.wait_until_archived(client, agent, 0 if lose_logs else archive_wait, lose=lose_logs)
         warnings.warn_of_unknown_work(client, agent)
-    client.delete(path("cluster", "agents", agent))
+    client.delete(["cluster", "agents", agent])
     click.echo(result)
     click.echo(f"{agent} has left the cluster; it stops by itself, and its data directory is no longer needed")
 
@@ -158,7 +157,7 @@ def leave(client: Client, agent: str, lose_logs: bool, archive_wait: int) -> Non
 @online
 def transfer(client: Client, agent: str) -> None:
     """Make an agent the leader, within a few milliseconds. Use it before you stop the current leader."""
-    client.post("/api/v1/cluster/transfer", {"to": agent})
+    client.post(["cluster", "transfer"], {"to": agent})
     click.echo(f"{agent} leads")
 
 
@@ -173,8 +172,8 @@ def leases(client: Client, form: str, **terms: float | None) -> None:
     """Show or set how long agents may run work without a leader. Omitted options keep their values."""
     changes = {name: value for name, value in terms.items() if value is not None}
     if changes:
-        client.put("/api/v1/cluster/leases", changes)
-    now = client.get("/api/v1/cluster", consistent=bool(changes))["leases"]
+        client.put(["cluster", "leases"], changes)
+    now = client.get(["cluster"], consistent=bool(changes))["leases"]
     if form == "json":
         formatting.show_json({"leases": now})
     else:
@@ -184,9 +183,7 @@ def leases(client: Client, form: str, **terms: float | None) -> None:
 
 
 def _drain(client: Client, agent: str, *, on: bool) -> None:
-    from agent.client import path
-
-    client.post(path("cluster", "agents", agent, "drain"), {"on": on})
+    client.post(["cluster", "agents", agent, "drain"], {"on": on})
 
 
 @cluster.group(cls=LazyGroup)

@@ -15,12 +15,13 @@ import click
 
 from agent.cli import formatting
 from agent.cli.lazy import shared_options
+from agent.client_errors import Refused, Unreachable
 
 if TYPE_CHECKING:
     from datetime import datetime
 
     from agent.cli.target import Target
-    from agent.client import Client, Refused
+    from agent.client import Client
     from agent.project.folder import Folder
 
 OK, RUN_FAILED, USAGE, UNREACHABLE, REFUSED, CHANGES = range(6)
@@ -72,8 +73,6 @@ def online(command: F) -> F:
 
     @functools.wraps(command)
     def wrapped(*args: Any, **kwargs: Any) -> Any:
-        from agent.client import Refused, Unreachable
-
         click.get_current_context().meta[START] = kwargs.get("where")
         try:
             return command(*args, client=make_client(), **kwargs)

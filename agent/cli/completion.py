@@ -7,8 +7,12 @@ import shlex
 from collections.abc import MutableMapping
 from typing import TYPE_CHECKING, Any, Final
 
+from agent.client_errors import ClientError
+
 if TYPE_CHECKING:
     import click
+
+    from agent.client import ApiPath
 
 LIMIT_S: Final = 2.0  # a user does not wait longer for a completion
 RUNS: Final = 100  # number of latest runs that are searched
@@ -53,12 +57,11 @@ def folder_jobs(_ctx: click.Context, _param: click.Parameter, incomplete: str) -
 def applied_jobs(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     """Return the names of the project's applied jobs. Without an agent, return the jobs of the folder."""
     from agent.cli.common import folder_here
-    from agent.client import path
 
     with ctx.scope(cleanup=False):
         folder = folder_here()
         project = ctx.params.get("project") or (folder.project.name if folder and folder.project else None)
-        response = _get_or_none(path("projects", project, "jobs")) if project else None
+        response = _get_or_none(["projects", project, "jobs"]) if project else None
     if response is None:
         return folder_jobs(ctx, _param, incomplete)
     return [job["name"] for job in response["jobs"] if job["name"].startswith(incomplete)]
@@ -66,10 +69,8 @@ def applied_jobs(ctx: click.Context, _param: click.Parameter, incomplete: str) -
 
 def run_ids(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     """Return the ids of the latest runs."""
-    from agent.client import path
-
     with ctx.scope(cleanup=False):
-        response = _get_or_none(path("runs"), limit=RUNS)
+        response = _get_or_none(["runs"], limit=RUNS)
     runs = response["runs"] if response is not None else []
     return [run["id"] for run in runs if run["id"].startswith(incomplete.lower())]
 
@@ -82,34 +83,30 @@ def runs_and_jobs(ctx: click.Context, param: click.Parameter, incomplete: str) -
 def instances(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     """Return the task and the hooks of the run named earlier on the command line."""
     from agent.cli.common import job_of
-    from agent.client import path
 
     run_id = ctx.params.get("run_id") or next(iter(ctx.args), None)  # click stops at an option without its value
     if not run_id:
         return []
     with ctx.scope(cleanup=False):
         project, job = job_of(run_id)
-        latest = _get_or_none(path("runs"), job=job, project=project or None, limit=1)
+        latest = _get_or_none(["runs"], job=job, project=project or None, limit=1)
         runs = latest["runs"] if latest is not None else []
-        response = {"run": runs[0]} if runs else _get_or_none(path("runs", run_id))
+        response = {"run": runs[0]} if runs else _get_or_none(["runs", run_id])
     members = response["run"]["instances"] if response is not None else []
     return [member["name"] for member in members if member["name"].startswith(incomplete)]
 
 
 def replay_ids(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     """Return the ids of the latest replays."""
-    from agent.client import path
-
     with ctx.scope(cleanup=False):
-        response = _get_or_none(path("replays"), limit=RUNS)
+        response = _get_or_none(["replays"], limit=RUNS)
     replays = response["replays"] if response is not None else []
     return [replay["id"] for replay in replays if replay["id"].startswith(incomplete.lower())]
 
 
-def _get_or_none(url: str, **parameters: object) -> Any:
+def _get_or_none(url: ApiPath, **parameters: object) -> Any:
     """Return an agent's response, or None on an error: a message would appear in the middle of the user's typing."""
     from agent.cli.common import make_client
-    from agent.client import ClientError
 
     try:
         client = make_client()

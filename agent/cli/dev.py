@@ -19,6 +19,7 @@ import click
 from agent.cli import formatting
 from agent.cli.agent import run_agent
 from agent.cli.common import RUN_FAILED, USAGE, fail
+from agent.client_errors import ClientError, Refused
 from agent.util import logging
 from agent.util.python import python_command
 
@@ -162,7 +163,7 @@ def _free_ports(host: str, count: int) -> list[tuple[int, int]]:
 
 def _wait_until_ready(agents: list[subprocess.Popen[bytes]], urls: list[str]) -> None:
     """Wait until all agents take work, however long that takes. An agent that cannot continue exits by itself."""
-    from agent.client import Client, ClientError, Refused
+    from agent.client import Client
 
     noted_s = time.monotonic()
     waiting = list(urls)
@@ -215,10 +216,10 @@ def _keep_out_of_git(data_dir: Path) -> None:
 
 def _greet(urls: list[str], root: Path | None) -> None:
     """Apply the current project, and print what to do next."""
-    from agent.client import Client, ClientError
+    from agent.client import Client
 
     context = _add_context(urls)
-    agents = Client(urls).get("/api/v1/cluster")["agents"]
+    agents = Client(urls).get(["cluster"])["agents"]
     subject = f"agent {agents[0]['id']} is ready at {urls[0]}" if len(urls) == 1 else f"{len(urls)} agents are ready"
     click.echo(f"{subject}; Ctrl-C stops {'it; its' if len(urls) == 1 else 'them; their'} runs continue")
     if len(urls) > 1:
@@ -295,7 +296,7 @@ def _apply(urls: list[str], root: Path) -> str:
     """
     from agent.cli.apply import apply_jobs, apply_project, drop_settled_warnings
     from agent.cli.common import listed, open_folder, show_applied, show_problems, user_name
-    from agent.client import Client, Refused, path
+    from agent.client import Client
 
     client, folder = Client(urls, user_name()), open_folder(root)
     assert folder.project is not None
@@ -303,7 +304,7 @@ def _apply(urls: list[str], root: Path) -> str:
     name = folder.project.name
     if folder.plugin_files:
         plugins = [{"path": file, "yaml": text} for file, text in folder.plugin_files]
-        client.post(path("projects", name, "plugins"), {"plugins": plugins})
+        client.post(["projects", name, "plugins"], {"plugins": plugins})
     jobs, responses = list(folder.jobs()), []
     for job in jobs:
         try:
@@ -317,5 +318,5 @@ def _apply(urls: list[str], root: Path) -> str:
         show_applied(response, folder)
         applied |= dict.fromkeys(response["jobs"], bool(response["warnings"]))
     click.echo(f"project {name} is applied: {listed(list(applied)) or 'no jobs'}")
-    scheduled = {job["name"] for job in client.get(path("projects", name, "jobs"))["jobs"] if job["interval"]}
+    scheduled = {job["name"] for job in client.get(["projects", name, "jobs"])["jobs"] if job["interval"]}
     return min(applied, key=lambda job: (applied[job], job not in scheduled), default="")

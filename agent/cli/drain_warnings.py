@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from agent.cli import formatting
 from agent.cli.common import LISTED_MAX, REFUSED, count, fail, listed
 from agent.cli.streams import INTERRUPTED
+from agent.client_errors import ClientError, Refused
 
 if TYPE_CHECKING:
     from agent.client import Client
@@ -33,7 +34,7 @@ def warn_of_votes(client: Client, agent: str) -> None:
     """Warn if the cluster has a single voter without this agent, because its loss can lose accepted runs."""
     from agent.cluster.autopilot import voter_count
 
-    others = [row["id"] for row in client.get("/api/v1/cluster")["agents"] if row["id"] != agent]
+    others = [row["id"] for row in client.get(["cluster"])["agents"] if row["id"] != agent]
     if others and voter_count(len(others)) == 1:
         formatting.note(
             f"warning: without {agent} the cluster has only 1 voter left. If that agent is lost, accepted runs can be "
@@ -45,7 +46,7 @@ def wait_until_idle(client: Client, agent: str) -> None:
     """Wait until an agent has no open attempts, or is lost."""
     notes = formatting.WaitNotes(QUIET_S)
     while True:
-        row = next((row for row in client.get("/api/v1/cluster")["agents"] if row["id"] == agent), None)
+        row = next((row for row in client.get(["cluster"])["agents"] if row["id"] == agent), None)
         if row is None or not row["running"]:
             return
         if row["state"] == "lost":
@@ -57,7 +58,7 @@ def wait_until_idle(client: Client, agent: str) -> None:
 
 def warn_of_unknown_work(client: Client, agent: str) -> None:
     """Name the runs whose work on a lost agent may continue, and the commands that end them."""
-    row = next((row for row in client.get("/api/v1/cluster")["agents"] if row["id"] == agent), None)
+    row = next((row for row in client.get(["cluster"])["agents"] if row["id"] == agent), None)
     if row is None or not row["running"] or row["state"] != "lost":
         return
     if runs := _runs_with_unknown_work(client, agent):
@@ -73,7 +74,7 @@ def _runs_with_unknown_work(client: Client, agent: str) -> list[str]:
     runs: list[str] = []
     cursor = None
     while len(runs) <= LISTED_MAX:
-        page = client.get("/api/v1/runs", state="running", limit=PAGE, cursor=cursor)
+        page = client.get(["runs"], state="running", limit=PAGE, cursor=cursor)
         runs += [
             run["id"]
             for run in page["runs"]
@@ -90,12 +91,10 @@ def wait_until_archived(client: Client, agent: str, limit_s: float, *, lose: boo
 
     Exits with the code of a refusal if output would be lost after `limit_s` seconds. lose: accept the loss.
     """
-    from agent.client import ClientError, Refused, path
-
     end_s, notes = time.monotonic() + limit_s, formatting.WaitNotes()
     while True:
         try:
-            state: dict[str, Any] = client.get(path("cluster", "agents", agent, "archive"))
+            state: dict[str, Any] = client.get(["cluster", "agents", agent, "archive"])
         except Refused as error:
             if error.status == 404:
                 raise

@@ -16,9 +16,10 @@ import click
 from agent.cli import formatting
 from agent.cli.common import RUN_FAILED, WENT_WELL
 from agent.cli.streams import INTERRUPTED, OutputLost, report_lost
+from agent.client_errors import ClientError, Refused
 
 if TYPE_CHECKING:
-    from agent.client import Client, ClientError
+    from agent.client import Client
 
 WAIT_S: Final = 10  # then the command shows why the run waits
 LINE_MAX: Final = 64 * 1024  # characters kept of a line without an end
@@ -38,17 +39,15 @@ def wait_for_run(client: Client, run_id: str) -> dict[str, Any]:
 
     If an instance cannot start until an operator removes the cause, the cause is printed to stderr.
     """
-    from agent.client import path
-
     noted: set[str] = set()
     try:
-        run: dict[str, Any] = client.get(path("runs", run_id))["run"]
+        run: dict[str, Any] = client.get(["runs", run_id])["run"]
         while run["finished_at"] is None:
             for text in _blocked(run):
                 if text not in noted:
                     formatting.note(text)
                     noted.add(text)
-            run = client.patient(lambda: client.poll(path("runs", run_id, "wait"), WAIT_S))["run"]
+            run = client.patient(lambda: client.poll(["runs", run_id, "wait"], WAIT_S))["run"]
             if run["state"] == "queued" and not noted:
                 noted.add("queued")
                 formatting.note(f"the run has not started yet; `prime run explain {run_id}` shows what it waits for")
@@ -136,8 +135,6 @@ def follow_instance(
         times: print the time and stream of each line.
         ended: the run has already ended.
     """
-    from agent.client import Refused
-
     single = selection.get("attempt")
     refused: Refused | None = None
     try:
@@ -167,10 +164,8 @@ def follow_instance(
 
 def _follow_attempt(client: Client, run_id: str, instance: str, selection: Mapping[str, Any], *, times: bool) -> bool:
     """Show the output of an attempt. Returns whether it exists: the instance may end without another attempt."""
-    from agent.client import path
-
     out = sys.stdout.buffer
-    for event in client.events(path("runs", run_id, "instances", instance, "logs"), **selection, follow=True):
+    for event in client.events(["runs", run_id, "instances", instance, "logs"], **selection, follow=True):
         if event.name == "line":
             head = f"{event.data['time']} {event.data['stream']} ".encode() if times else b""
             out.write(head + line_bytes(event.data) + (b"" if event.data["partial"] and not times else b"\n"))
@@ -259,10 +254,8 @@ class Follower:
 
     def follow(self) -> dict[str, Any]:
         """Show the run until it ends, and return it."""
-        from agent.client import path
-
         run: dict[str, Any] = {}
-        for event in self._client.events(path("runs", self.run_id, "events")):
+        for event in self._client.events(["runs", self.run_id, "events"]):
             if event.name == "run":
                 run = event.data
                 self.ended = run["finished_at"] is not None
@@ -277,8 +270,6 @@ class Follower:
 
     def follow_beside(self) -> None:
         """Follow the run in its own thread. An error is shown, and ends only this view."""
-        from agent.client import ClientError
-
         try:
             self.follow()
         except (BrokenPipeError, OutputLost) as error:
@@ -331,10 +322,8 @@ class Follower:
         end_program(self._watched, error, ended=self.ended)
 
     def _show_output(self, name: str, attempt: int, number: int) -> None:
-        from agent.client import ClientError, Refused, path
-
         client = self._client.copy()
-        url = path("runs", self.run_id, "instances", name, "logs")
+        url = ["runs", self.run_id, "instances", name, "logs"]
         lines = _Lines(
             lambda text, stream: self._write(name, text, number, stream=stream), self._end, times=self._times
         )

@@ -26,10 +26,8 @@ def import_run(client: Client, job: str, at: str, state: str, project: str | Non
 
     The project must exist; the job need not. If a tick is reported several times, the newest report counts.
     """
-    from agent.client import path
-
     body = {"scheduled_at": moment(at, "--at"), "state": state}
-    response = client.post(path("projects", project_name(project), "jobs", job, "imported"), body)
+    response = client.post(["projects", project_name(project), "jobs", job, "imported"], body)
     if form == "json":
         formatting.show_json(response)
         return

@@ -134,7 +134,6 @@ def run(
 ) -> None:
     """Run a job now, alone or in a pipeline. Prints the id without waiting, unless --wait or --follow is given."""
     from agent.cli import pipeline as pipelines
-    from agent.client import path
 
     if name is not None and file is None and Path(name).suffix in SPECS and Path(name).is_file():
         file, name = Path(name), None
@@ -157,12 +156,12 @@ def run(
         body["spec"]["assets"] |= body.pop("assets", {})
         body["config"] = config_of(config, "--config", names)
         project = project or in_project
-        url = path("projects", project, "namespaces", namespace or in_namespace, "runs")
+        url = ["projects", project, "namespaces", namespace or in_namespace, "runs"]
     else:
         assert name is not None
-        job_url = path("projects", project_name(project), "jobs", name)
+        job_url = ["projects", project_name(project), "jobs", name]
         body["config"] = config_of(config, "--config", applied_names(client, job_url)) if config else {}
-        url = f"{job_url}/{'runs' if scope is None else 'pipelines'}"
+        url = [*job_url, "runs" if scope is None else "pipelines"]
         body |= {"check_dependencies": True} if check_dependencies else {}
         body |= {"scope": scope} if scope is not None else {}
         body |= {"depth": depth} if depth is not None else {}
@@ -228,9 +227,7 @@ def _from_stdin() -> FolderJob:
 @online
 def list_jobs(client: Client, namespace: str | None, project: str | None, form: str) -> None:
     """List applied jobs."""
-    from agent.client import path
-
-    response = client.get(path("projects", project_name(project), "jobs"), namespace=namespace)
+    response = client.get(["projects", project_name(project), "jobs"], namespace=namespace)
     if form == "json":
         formatting.show_json(response)
         return
@@ -264,9 +261,7 @@ def _schedule_state(job: dict[str, Any]) -> str | None:
 @online
 def show(client: Client, name: str, ticks: bool, project: str | None, form: str) -> None:  # noqa: FBT001
     """Show the spec of an applied job, the state of its schedule, and the names of its assets."""
-    from agent.client import path
-
-    url = path("projects", project_name(project), "jobs", name)
+    url = ["projects", project_name(project), "jobs", name]
     if ticks:
         show_ticks(client, url, form)
         return
@@ -350,12 +345,11 @@ def graph(client: Client, name: str | None, upstream: bool, downstream: bool, pr
     A branch ends with ~ if the dependency was inferred from a query, and with . if no run waits for it.
     """
     from agent.cli import graph as drawings
-    from agent.client import path
 
     if name is None and (upstream or downstream):
         fail("--upstream and --downstream need the name of a job", USAGE)
     response = client.get(
-        path("projects", project_name(project), "graph"), job=name, upstream=upstream, downstream=downstream
+        ["projects", project_name(project), "graph"], job=name, upstream=upstream, downstream=downstream
     )
     if form == "json":
         formatting.show_json(response)
@@ -372,12 +366,10 @@ def graph(client: Client, name: str | None, upstream: bool, downstream: bool, pr
 @online
 def delete(client: Client, name: str, namespace: str | None, project: str | None) -> None:
     """Delete a job. Its runs and their history stay."""
-    from agent.client import path
-
     project = project_name(project)
     if namespace is None:
-        namespace = client.get(path("projects", project, "jobs", name))["job"]["namespace"]
-    show_applied(client.delete(path("projects", project, "namespaces", namespace, "jobs", name)))
+        namespace = client.get(["projects", project, "jobs", name])["job"]["namespace"]
+    show_applied(client.delete(["projects", project, "namespaces", namespace, "jobs", name]))
     click.echo(f"deleted {name}")
 
 

@@ -12,7 +12,8 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from agent.cli.context_file import user_folder
-from agent.client import Client, ClientError
+from agent.client import Client
+from agent.client_errors import ClientError
 from agent.util.files import write_whole
 
 CLUSTER: Final = "Prime-Cluster"
@@ -67,7 +68,7 @@ class KnownAgents:
         """Return the id of an agent's cluster. Another cluster may have its address by now."""
         try:
             client = Client([url], limit_s=ANSWER_S, token=self._token, ca=self._ca)
-            return str(client.get("/api/v1/cluster")["cluster"])
+            return str(client.get(["cluster"])["cluster"])
         except ClientError:
             return None
 

@@ -40,8 +40,8 @@ def limits(client: Client, changes: tuple[str, ...], form: str) -> None:
     """
     index = 0
     if changes:
-        index = client.put("/api/v1/cluster/limits", dict(map(_change, changes)))["index"]
-    response = client.get("/api/v1/cluster/limits", min_index=index)
+        index = client.put(["cluster", "limits"], dict(map(_change, changes)))["index"]
+    response = client.get(["cluster", "limits"], min_index=index)
     if form == "json":
         formatting.show_json(response)
         return

@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from agent.cli import formatting
 from agent.cli.follow import GAP, LINE_MAX, line_bytes
+from agent.client_errors import Refused
 
 if TYPE_CHECKING:
-    from agent.client import Client, Refused
+    from agent.client import Client
 
 
 AT_ONCE = 50  # instances whose output is merged: each takes a connection
@@ -52,13 +53,11 @@ def _lines(
     client: Client, instance: str, of: Instance, selection: Mapping[str, Any], refused: list[Refused]
 ) -> Iterator[_Line]:
     """Yield the whole lines of one instance, ordered by the times of their ends."""
-    from agent.client import Refused, path
-
     run_id, name = of
     unfinished: dict[str, list[bytes]] = {"stdout": [], "stderr": []}  # pieces of unfinished lines
     time = ""
     try:
-        for event in client.events(path("runs", run_id, "instances", name, "logs"), **selection):
+        for event in client.events(["runs", run_id, "instances", name, "logs"], **selection):
             if event.name == "gap":
                 yield _Line(time, instance, "stdout", GAP.encode())
             if event.name != "line":

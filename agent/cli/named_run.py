@@ -12,6 +12,7 @@ import click
 from agent.cli import formatting
 from agent.cli.common import REFUSED, USAGE, fail, job_of, online
 from agent.cli.completion import runs_and_jobs
+from agent.client_errors import Refused
 from agent.util.ids import ALPHABET, CHARACTERS, PIPELINE
 
 if TYPE_CHECKING:
@@ -69,10 +70,8 @@ def find(client: Client, text: str) -> str:
 
 def _latest(client: Client, text: str) -> dict[str, Any] | None:
     """Return the latest run of the job `JOB` or `PROJECT/JOB`. None: there is none, but the text may begin an id."""
-    from agent.client import path
-
     project, name = job_of(text)
-    response = client.get(path("runs"), job=name, project=project or None, limit=1 if project else SEARCHED)
+    response = client.get(["runs"], job=name, project=project or None, limit=1 if project else SEARCHED)
     runs: list[dict[str, Any]] = response["runs"]
     projects = sorted({run["project"] for run in runs})
     if len(projects) > 1:
@@ -87,10 +86,8 @@ def _latest(client: Client, text: str) -> dict[str, Any] | None:
 
 def _begins_so(client: Client, text: str) -> str | None:
     """Return the id of the run that begins with the text, None if there is none."""
-    from agent.client import Refused, path
-
     try:
-        return str(client.get(path("runs", text))["run"]["id"])
+        return str(client.get(["runs", text])["run"]["id"])
     except Refused as error:
         if error.code != "unknown_run":
             raise

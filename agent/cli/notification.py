@@ -31,7 +31,7 @@ def list_events(client: Client, run: str | None, limit: int, form: str) -> None:
 
     `prime run show` lists the delivered ones.
     """
-    response = client.get("/api/v1/events", run=run, limit=limit)
+    response = client.get(["events"], run=run, limit=limit)
     if form == "json":
         formatting.show_json(response)
         return
@@ -47,8 +47,6 @@ def retry(client: Client, ids: tuple[str, ...]) -> None:
 
     Each keeps its idempotency key, and is tried for another day. An id can be shortened to its first 4 characters.
     """
-    from agent.client import path
-
     for event_id in ids:
-        client.post(path("events", event_id, "retry"))
+        client.post(["events", event_id, "retry"])
         click.echo(f"{event_id} is sent again")

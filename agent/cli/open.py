@@ -37,19 +37,17 @@ def open_console(client: Client, name: str, project: str | None, *, print_only: 
 
 def _screen(client: Client, name: str, project: str | None) -> str:
     """Return the path of a screen. Asks the agent at least once, so that the address works."""
-    from agent.client import path
-
     if not name:
-        client.get("/api/v1/me")
+        client.get(["me"])
         return ""
     if name.startswith("r-"):
-        return f"replays/{client.get(path('replays', name))['replay']['id']}"
-    jobs = client.get("/api/v1/jobs", job=name, project=project)["jobs"]
+        return f"replays/{client.get(['replays', name])['replay']['id']}"
+    jobs = client.get(["jobs"], job=name, project=project)["jobs"]
     if len(jobs) > 1:
         fail(f"{name} is a job of several projects: {', '.join(job['project'] for job in jobs)}; use --project", USAGE)
     if jobs:
         return f"jobs/{quote(jobs[0]['project'], safe='')}/{quote(name, safe='')}"
-    return f"runs/{client.get(path('runs', name.lower()))['run']['id']}"
+    return f"runs/{client.get(['runs', name.lower()])['run']['id']}"
 
 
 def _has_display() -> bool:

@@ -62,12 +62,10 @@ def end(final: dict[str, Any], form: str, *, shown: bool = False) -> None:
 
 def wait_for_pipeline(client: Client, pipeline: str) -> dict[str, Any]:
     """Wait until all runs of a pipeline have ended, and return it. Ctrl-C leaves them running."""
-    from agent.client import path
-
     try:
-        current: dict[str, Any] = client.get(path("pipelines", pipeline))["pipeline"]
+        current: dict[str, Any] = client.get(["pipelines", pipeline])["pipeline"]
         while not _ended(current):
-            current = client.patient(lambda: client.poll(path("pipelines", pipeline, "wait"), WAIT_S))["pipeline"]
+            current = client.patient(lambda: client.poll(["pipelines", pipeline, "wait"], WAIT_S))["pipeline"]
     except KeyboardInterrupt:
         leave(pipeline)
     return current
@@ -85,8 +83,6 @@ def _follow(
 
     The runs that a run waited for are shown before it, also if the agent reports all of them at once.
     """
-    from agent.client import path
-
     screen, threads, current = Screen(err=err), dict[str, threading.Thread](), started
     followers: list[Follower] = []
     names = _names(started)
@@ -114,7 +110,7 @@ def _follow(
                     threads[run["id"]] = begin(run)
             if _ended(current):
                 break
-            current = client.patient(lambda: client.poll(path("pipelines", started["id"], "wait"), LOOK_S))["pipeline"]
+            current = client.patient(lambda: client.poll(["pipelines", started["id"], "wait"], LOOK_S))["pipeline"]
         for thread in threads.values():
             thread.join()
     except KeyboardInterrupt:
@@ -128,9 +124,8 @@ def logs(client: Client, pipeline: str, selection: dict[str, Any], *, follow: bo
     Raises ClientError if output is missing, after the rest was shown.
     """
     from agent.cli import merged_logs
-    from agent.client import path
 
-    current = client.get(path("pipelines", pipeline))["pipeline"]
+    current = client.get(["pipelines", pipeline])["pipeline"]
     if follow:
         _, followers = _follow(client, current, selection=selection, times=times)
         if lacking := next(filter(None, (follower.lacking for follower in followers)), None):
@@ -188,11 +183,9 @@ def _note_forgotten(pipeline: dict[str, Any]) -> None:
 
 def explain(client: Client, pipeline: str, form: str) -> None:
     """Explain the state of each run of a pipeline that has not succeeded, in the order of their dependencies."""
-    from agent.client import path
-
-    current = client.get(path("pipelines", pipeline))["pipeline"]
+    current = client.get(["pipelines", pipeline])["pipeline"]
     open_ = [run for run in current["runs"] if run["state"] not in WENT_WELL]
-    explained = {run["id"]: client.get(path("runs", run["id"], "explain")) for run in open_}
+    explained = {run["id"]: client.get(["runs", run["id"], "explain"]) for run in open_}
     if form == "json":
         formatting.show_json({"pipeline": current, "explained": explained})
         return
@@ -246,9 +239,7 @@ def show_gates(gates: list[dict[str, Any]]) -> None:
 
 def get(client: Client, pipeline: str, form: str) -> None:
     """Fetch a pipeline and print it."""
-    from agent.client import path
-
-    response = client.get(path("pipelines", pipeline))
+    response = client.get(["pipelines", pipeline])
     if form == "json":
         formatting.show_json(response)
     else:
@@ -257,9 +248,7 @@ def get(client: Client, pipeline: str, form: str) -> None:
 
 def change(client: Client, pipeline: str, verb: str, body: dict[str, Any], outcome: str, form: str) -> None:
     """Cancel or retry a pipeline."""
-    from agent.client import path
-
-    response = client.post(path("pipelines", pipeline, verb), body)
+    response = client.post(["pipelines", pipeline, verb], body)
     if form == "json":
         formatting.show_json(response)
     else:

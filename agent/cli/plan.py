@@ -27,6 +27,7 @@ from agent.cli.common import (
 )
 from agent.cli.project_settings import VALUE_CHARACTERS, Change, applied_settings, changes_of, counted, lines_of
 from agent.cli.streams import plain
+from agent.client_errors import Refused
 from agent.project.requests import project_body
 
 if TYPE_CHECKING:
@@ -80,13 +81,11 @@ def _check(folder: Folder, where: Path) -> None:
 
 def _planned(client: Client, folder: Folder, jobs: Sequence[FolderJob]) -> list[dict[str, Any]]:
     """Return what the agent says about each job, with its namespace."""
-    from agent.client import Refused, path
-
     assert folder.project is not None
     settings = project_body(folder)
     found = []
     for namespace, batch in batches_of(jobs):
-        url = path("projects", folder.project.name, "namespaces", namespace, "plan")
+        url = ["projects", folder.project.name, "namespaces", namespace, "plan"]
         try:
             response = post_jobs(client, url, {"specs": batch, **settings}, read_s=APPLY_S)
         except Refused as error:
@@ -102,14 +101,12 @@ def _dependencies(
     client: Client, project: str, jobs: Sequence[dict[str, Any]], deleted: Mapping[str, Sequence[str]]
 ) -> list[dict[str, Any]]:
     """Return the inferred dependencies that would begin or end. Takes the drafts out of the planned jobs."""
-    from agent.client import path
-
     drafts = [job.pop("draft", None) for job in jobs]
     if None in drafts:
         formatting.note("note: this agent is older than the command; the plan has no inferred dependencies")
         return []
     body = {"drafts": drafts, "deleted": [name for names in deleted.values() for name in names]}
-    response = client.post(path("projects", project, "dependencies", "plan"), body, read_s=APPLY_S)
+    response = client.post(["projects", project, "dependencies", "plan"], body, read_s=APPLY_S)
     for text in response["warnings"]:
         formatting.note(f"warning: {plain(text)}")
     return list(response["dependencies"])
@@ -209,13 +206,11 @@ def confirm_deletions(client: Client, folder: Folder, where: Path, *, yes: bool)
 
 def delete_jobs(client: Client, project: str, jobs: Mapping[str, Collection[str]]) -> list[str]:
     """Delete jobs, by namespace, and return their names. Those that are gone already do not matter."""
-    from agent.client import Refused, path
-
     deleted = []
     for namespace, names in jobs.items():
         for name in names:
             try:
-                response = client.delete(path("projects", project, "namespaces", namespace, "jobs", name))
+                response = client.delete(["projects", project, "namespaces", namespace, "jobs", name])
             except Refused as error:
                 if error.code != "unknown_job":
                     raise

@@ -33,9 +33,7 @@ def pool() -> None:
 @online
 def list_pools(client: Client, project: str | None, form: str) -> None:
     """List the pools of a project: their slots, how many are taken, and how many instances wait."""
-    from agent.client import path
-
-    response = client.get(path("projects", project_name(project), "pools"))
+    response = client.get(["projects", project_name(project), "pools"])
     if form == "json":
         formatting.show_json(response)
         return
@@ -83,7 +81,5 @@ def reset_pool(client: Client, name: str, project: str | None) -> None:
     click.echo(f"{name} has the slots of the project's config")
 
 
-def _url(project: str | None, name: str) -> str:
-    from agent.client import path
-
-    return path("projects", project_name(project), "pools", name)
+def _url(project: str | None, name: str) -> list[str]:
+    return ["projects", project_name(project), "pools", name]

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, TypedDict
 from agent.cli import formatting
 from agent.cli.common import count
 from agent.cli.streams import plain
+from agent.client_errors import Refused
 from agent.project.requests import project_body
 
 if TYPE_CHECKING:
@@ -40,11 +41,9 @@ class Change(TypedDict):
 
 def applied_settings(client: Client, folder: Folder, *, consistent: bool = False) -> dict[str, Any] | None:
     """Return the settings of the folder's project in the cluster, None if it is not applied."""
-    from agent.client import Refused, path
-
     assert folder.project is not None
     try:
-        applied: dict[str, Any] = client.get(path("projects", folder.project.name), consistent=consistent or None)
+        applied: dict[str, Any] = client.get(["projects", folder.project.name], consistent=consistent or None)
     except Refused as error:
         if error.code != "unknown_project":
             raise

@@ -14,6 +14,7 @@ import click
 from agent.cli import formatting
 from agent.cli.common import RUN_FAILED, USAGE, count, fail, format_option, listed, online
 from agent.cli.lazy import LazyGroup
+from agent.client_errors import Unreachable
 from agent.util.files import sync_directory
 from agent.util.timestamps import timestamp
 
@@ -64,12 +65,11 @@ def save(client: Client, file: Path, history: bool) -> None:  # noqa: FBT001  cl
     """
     from agent.backup.snapshot import read
     from agent.backup.snapshot_file import SnapshotError
-    from agent.client import Unreachable
 
     temporary = file.with_name(f"{file.name}.{os.getpid()}.tmp")
     try:
         with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600), "wb") as opened:
-            contents = read(_written(client.text("/api/v1/cluster/snapshot", history=history), opened))
+            contents = read(_written(client.text(["cluster", "snapshot"], history=history), opened))
             opened.flush()
             os.fsync(opened.fileno())
         temporary.replace(file)

@@ -94,11 +94,9 @@ def create(
     Without END, the replay covers START alone. With --downstream, the jobs that depend on JOB also run again, for those
     of their own ticks that depend on the replayed ones.
     """
-    from agent.client import path
-
     _check_times(request)
     project = project_name(project)
-    job_url = path("projects", project, "jobs", name)
+    job_url = ["projects", project, "jobs", name]
     config = config_of(job_config, "--config", applied_names(client, job_url)) if job_config else {}
     body = {
         **request,
@@ -109,9 +107,9 @@ def create(
         "params": params_of(param),
     }
     if dry_run:
-        _show_plan(client.post("/api/v1/replay-plans", body), form)
+        _show_plan(client.post(["replay-plans"], body), form)
         return
-    response = submit_once(client, "/api/v1/replays", with_reason(body, reason), request_id, "replay")
+    response = submit_once(client, ["replays"], with_reason(body, reason), request_id, "replay")
     _after(client, response, form, wait=wait, new=True)
 
 
@@ -163,11 +161,9 @@ def _show_plan(plan: dict[str, Any], form: str) -> None:
 @online
 def list_replays(client: Client, form: str, **selection: Any) -> None:
     """List replays, newest first."""
-    from agent.client import path
-
-    response = client.get(path("replays"), **selection)
+    response = client.get(["replays"], **selection)
     if not response["replays"] and selection["project"]:  # an unknown project is an error, not an empty list
-        client.get(path("projects", selection["project"], *(("jobs", selection["job"]) if selection["job"] else ())))
+        client.get(["projects", selection["project"], *(("jobs", selection["job"]) if selection["job"] else ())])
     if form == "json":
         formatting.show_json(response)
         return
@@ -212,9 +208,7 @@ def _counted(progress: dict[str, Any]) -> str:
 @online
 def show(client: Client, replay_id: str, form: str) -> None:
     """Show a replay: its progress, what it waits for, and its notifications."""
-    from agent.client import path
-
-    _show(client.get(path("replays", replay_id)), form)
+    _show(client.get(["replays", replay_id]), form)
 
 
 @replay.command(epilog=IDS)
@@ -226,10 +220,8 @@ def show(client: Client, replay_id: str, form: str) -> None:
 @online
 def cancel(client: Client, replay_id: str, assume_stopped: bool, wait: bool, reason: str, form: str) -> None:  # noqa: FBT001
     """Cancel a replay: create no more runs, and cancel the unfinished ones."""
-    from agent.client import path
-
     body = with_reason({"assume_stopped": assume_stopped}, reason)
-    response = client.post(path("replays", replay_id, "cancel"), body)
+    response = client.post(["replays", replay_id, "cancel"], body)
     if wait:
         response = {"replay": until_ended(client, response["replay"])}
     _show(response, form)
@@ -244,10 +236,8 @@ def cancel(client: Client, replay_id: str, assume_stopped: bool, wait: bool, rea
 @online
 def resume(client: Client, replay_id: str, failed: bool, wait: bool, reason: str, form: str) -> None:  # noqa: FBT001
     """Resume a replay that has ended, with the remaining ticks and those that were cancelled."""
-    from agent.client import path
-
     body = with_reason({"failed": failed}, reason)
-    _after(client, client.post(path("replays", replay_id, "resume"), body), form, wait=wait)
+    _after(client, client.post(["replays", replay_id, "resume"], body), form, wait=wait)
 
 
 def _after(client: Client, response: dict[str, Any], form: str, *, wait: bool, new: bool = False) -> None:
@@ -272,13 +262,11 @@ def _after(client: Client, response: dict[str, Any], form: str, *, wait: bool, n
 
 def until_ended(client: Client, replay: dict[str, Any]) -> dict[str, Any]:
     """Wait for the end of a replay and return it. Prints its progress. Ctrl-C leaves the replay running."""
-    from agent.client import path
-
     replay_id = replay["id"]
     noted = ""
     try:
         while replay["finished_at"] is None:
-            replay = client.patient(lambda: client.poll(path("replays", replay_id, "wait"), WAIT_S))["replay"]
+            replay = client.patient(lambda: client.poll(["replays", replay_id, "wait"], WAIT_S))["replay"]
             progress = f"{_ended(replay)} of {replay['ticks']} ticks have ended; {replay['why']}"
             if replay["finished_at"] is None and progress != noted:
                 noted = progress

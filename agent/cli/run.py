@@ -76,8 +76,6 @@ run.add_command(import_run)
 @online
 def list_runs(client: Client, of: str | None, form: str, pipeline: str | None, **selection: Any) -> None:
     """List runs, newest first: all, or those of JOB."""
-    from agent.client import path
-
     if of is not None:
         if selection["job"]:
             fail("expected either JOB or --job", USAGE)
@@ -92,9 +90,9 @@ def list_runs(client: Client, of: str | None, form: str, pipeline: str | None, *
     for key in ("since", "until"):
         if selection[key] is not None:
             selection[key] = moment(selection[key], f"--{key}")
-    response = client.get(path("runs"), **selection)
+    response = client.get(["runs"], **selection)
     if not response["runs"] and selection["project"]:  # an unknown project is an error, not an empty list
-        client.get(path("projects", selection["project"]))
+        client.get(["projects", selection["project"]])
     if response.get("notes"):  # older agents send no notes
         fail("; ".join(response["notes"]), REFUSED)
     if form == "json":
@@ -142,12 +140,10 @@ def _only_last(selection: dict[str, Any]) -> bool:
 @on_a_run
 def show(client: Client, run_id: str, form: str) -> None:
     """Show a run with its instances, attempts, audit entries and notifications, or the runs of a pipeline."""
-    from agent.client import path
-
     if pipelines.is_pipeline(run_id):
         pipelines.get(client, run_id, form)
         return
-    response = client.get(path("runs", run_id))
+    response = client.get(["runs", run_id])
     if form == "json":
         formatting.show_json(response)
     else:
@@ -181,7 +177,6 @@ def logs(
     """Show the output of a run's instances, or of all runs of a pipeline."""
     from agent.cli import merged_logs
     from agent.cli.follow import follow_instance, follow_logs
-    from agent.client import path
 
     if follow and tail is not None:
         fail("--tail and --follow cannot be combined", USAGE)
@@ -191,7 +186,7 @@ def logs(
         selection = {"stream": stream, "since": None if since is None else moment(since, "--since")}
         pipelines.logs(client, run_id, {**selection, "tail": tail}, follow=follow, times=timestamps)
         return
-    run = client.get(path("runs", run_id))["run"]
+    run = client.get(["runs", run_id])["run"]
     instance, task, members = _with_output(run, instance, attempt, follow=follow)
     names, attempts = [member["name"] for member in members], [member["attempts"] for member in members]
     if attempt is None and attempts and not any(attempts) and not (follow and run["finished_at"] is None):
@@ -213,7 +208,7 @@ def logs(
             merged_logs.show(client, streams, {**log_selection, "tail": tail}, times=timestamps)
         return
     pieces = client.text(
-        path("runs", run["id"], "instances", instance, "logs"), **log_selection, tail=tail, timestamps=timestamps
+        ["runs", run["id"], "instances", instance, "logs"], **log_selection, tail=tail, timestamps=timestamps
     )
     out = sys.stdout.buffer
     sys.stdout.flush()
@@ -266,13 +261,11 @@ assume_stopped_option = click.option(
 @on_a_run
 def cancel(client: Client, run_id: str, teardown: bool, reason: str, assume_stopped: bool, form: str) -> None:  # noqa: FBT001
     """Cancel a run or a pipeline. Running attempts are stopped first; then the teardown hooks run."""
-    from agent.client import path
-
     body = with_reason({"assume_stopped": assume_stopped, "teardown": teardown}, reason)
     if pipelines.is_pipeline(run_id):
         pipelines.change(client, run_id, "cancel", body, "is being cancelled", form)
         return
-    _after(client.post(path("runs", run_id, "cancel"), body), form, "is being cancelled")
+    _after(client.post(["runs", run_id, "cancel"], body), form, "is being cancelled")
 
 
 @run.command(epilog=IDS)
@@ -304,8 +297,6 @@ def retry(
 
     A retry uses the spec with which the run was accepted. After `prime job apply`, --latest uses the new one.
     """
-    from agent.client import path
-
     body = with_reason({"only_failed": not everything, "assume_stopped": assume_stopped}, reason)
     if latest:
         pipelines.only_runs(run_id, "retry --latest")
@@ -321,21 +312,20 @@ def retry(
         pipelines.change(client, run_id, "retry", body, "runs again", form)
         return
     body |= {"downstream": True} if downstream else {}
-    _after(client.post(path("runs", run_id, "retry"), body), form, "runs again")
+    _after(client.post(["runs", run_id, "retry"], body), form, "runs again")
 
 
 def _repeat(
     client: Client, run_id: str, body: dict[str, Any], config: tuple[str, ...], param: tuple[str, ...], form: str
 ) -> None:
     from agent.cli.submission import applied_names, config_of, params_of
-    from agent.client import path
 
     body |= {"latest": True, "params": params_of(param)}
     if config:
-        run = client.get(path("runs", run_id))["run"]
-        names = applied_names(client, path("projects", run["project"], "jobs", run["job"]))
+        run = client.get(["runs", run_id])["run"]
+        names = applied_names(client, ["projects", run["project"], "jobs", run["job"]])
         body["config"] = config_of(config, "--config", names)
-    response = client.post(path("runs", run_id, "retry"), body, key=str(uuid.uuid4()))
+    response = client.post(["runs", run_id, "retry"], body, key=str(uuid.uuid4()))
     _after(response, form, f"runs in place of {response['run']['repeats']}")
 
 
@@ -374,8 +364,6 @@ def clear(
 
     A period has at most 200 runs. All of them are cleared, or none. Manual runs stand for no tick and are left.
     """
-    from agent.client import path
-
     if (run_id is None) == (job is None):
         fail("expected either the id of a run or --job", USAGE)
     if (job is None) != (start is None) or (job is None and (end or dry_run or project)):
@@ -390,11 +378,11 @@ def clear(
     body = with_reason(body, reason)
     if run_id is not None:
         pipelines.only_runs(run_id, "clear")
-        _after(client.post(path("runs", run_id, "clear"), body), form, "runs again")
+        _after(client.post(["runs", run_id, "clear"], body), form, "runs again")
         return
     assert job is not None
     body |= {"start": start, "end": end, "dry_run": dry_run}
-    _after_period(client.post(path("projects", project_name(project), "jobs", job, "clear"), body), form)
+    _after_period(client.post(["projects", project_name(project), "jobs", job, "clear"], body), form)
 
 
 def _after_period(response: dict[str, Any], form: str) -> None:
@@ -434,11 +422,9 @@ def mark(
 
     A run that has ended without success can be marked as success with --reason, and what waits for it goes on.
     """
-    from agent.client import path
-
     pipelines.only_runs(run_id, "mark")
     body = {"instance": instance, "state": state, "assume_stopped": assume_stopped}
-    response = client.post(path("runs", run_id, "mark"), with_reason(body, reason))
+    response = client.post(["runs", run_id, "mark"], with_reason(body, reason))
     _after(response, form, f"has {instance or 'everything that had not succeeded'} marked {state}")
 
 
@@ -449,10 +435,8 @@ def mark(
 @on_a_run
 def note(client: Client, run_id: str, text: str, form: str) -> None:
     """Add a note to the audit log of a run. The run can have ended."""
-    from agent.client import path
-
     pipelines.only_runs(run_id, "note")
-    response = client.post(path("runs", run_id, "note"), {"note": text})
+    response = client.post(["runs", run_id, "note"], {"note": text})
     if form == "json":
         formatting.show_json(response)
     else:
@@ -469,10 +453,8 @@ def diff(client: Client, run_id: str, against: str | None, form: str) -> None:
 
     Times and ids that differ between any two attempts are left out; -o json includes them.
     """
-    from agent.client import path
-
     pipelines.only_runs(run_id, "diff")
-    response = client.get(path("runs", run_id, "diff"), against=against)
+    response = client.get(["runs", run_id, "diff"], against=against)
     if form == "json":
         formatting.show_json(response)
         return
@@ -528,10 +510,8 @@ def _split_field(name: str) -> tuple[str, str]:
 @on_a_run
 def assets(client: Client, run_id: str, instance: str | None, attempt: int | None, form: str) -> None:
     """Show what was rendered for an attempt: variables and files, with secrets as ***."""
-    from agent.client import path
-
     pipelines.only_runs(run_id, "assets")
-    response = client.get(path("runs", run_id, "assets"), instance=instance, attempt=attempt)
+    response = client.get(["runs", run_id, "assets"], instance=instance, attempt=attempt)
     if form == "json":
         formatting.show_json(response)
         return
@@ -561,9 +541,7 @@ def assets(client: Client, run_id: str, instance: str | None, attempt: int | Non
 @on_a_run
 def outputs(client: Client, run_id: str, instance: str | None, attempt: int | None, form: str) -> None:
     """Show the outputs of successful attempts, which later instances can use as .tasks.NAME.outputs.KEY."""
-    from agent.client import path
-
-    response = client.get(path("runs", run_id, "outputs"), instance=instance, attempt=attempt)
+    response = client.get(["runs", run_id, "outputs"], instance=instance, attempt=attempt)
     if form == "json":
         formatting.show_json(response)
         return
@@ -591,12 +569,10 @@ def outputs(client: Client, run_id: str, instance: str | None, attempt: int | No
 @on_a_run
 def explain(client: Client, run_id: str, form: str) -> None:
     """Explain the state of a run or a pipeline: what each instance waits for, since when and until when."""
-    from agent.client import path
-
     if pipelines.is_pipeline(run_id):
         pipelines.explain(client, run_id, form)
         return
-    response = client.get(path("runs", run_id, "explain"))
+    response = client.get(["runs", run_id, "explain"])
     if form == "json":
         formatting.show_json(response)
         return

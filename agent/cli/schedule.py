@@ -56,7 +56,7 @@ def list_schedules(client: Client, form: str, due: str | None, limit: int, **sel
     cursor: str | None = ""
     while cursor is not None and (len(found) < limit or due is not None):
         size = PAGE_MAX if due is not None else min(PAGE_MAX, limit - len(found))
-        response = client.get("/api/v1/schedules", **selection, due_within=within_s, limit=size, cursor=cursor or None)
+        response = client.get(["schedules"], **selection, due_within=within_s, limit=size, cursor=cursor or None)
         found += response["schedules"]
         cursor = response["next_cursor"]
     if due is not None:
@@ -119,9 +119,9 @@ def reason_of(status: Mapping[str, Any]) -> str:
 # -- of `prime job` ----------------------------------------------------------------------------------------------------
 
 
-def show_ticks(client: Client, url: str, form: str) -> None:
+def show_ticks(client: Client, job_url: list[str], form: str) -> None:
     """Print the newest ticks of a job with their runs, or why they have none, and the next ticks."""
-    response = client.get(f"{url}/ticks")
+    response = client.get([*job_url, "ticks"])
     if form == "json":
         formatting.show_json(response)
         return
@@ -193,24 +193,18 @@ def _selected(
     client: Client, project: str, names: tuple[str, ...], namespace: str | None, *, every: bool
 ) -> tuple[str, ...]:
     """Return the named jobs, or with --all those that have a schedule. Exits with code 2 if neither is given."""
-    from agent.client import path
-
     if every == bool(names) or (namespace is not None and not every):
         fail("expected either the names of jobs or --all, which --namespace can restrict", USAGE)
     if names:
         return names
-    jobs = client.get(path("projects", project, "jobs"), namespace=namespace)["jobs"]
+    jobs = client.get(["projects", project, "jobs"], namespace=namespace)["jobs"]
     return tuple(job["name"] for job in jobs if job["interval"])
 
 
 def _change(client: Client, project: str, verb: str, names: Iterable[str], more: Mapping[str, object]) -> None:
-    from agent.client import path
-
     names, changed = list(names), []
     for first in range(0, len(names), BATCH):
-        response = client.post(
-            path("projects", project, "schedules", verb), {"jobs": names[first : first + BATCH], **more}
-        )
+        response = client.post(["projects", project, "schedules", verb], {"jobs": names[first : first + BATCH], **more})
         show_applied(response)
         changed += response["names"]
     click.echo(f"{verb}d {count(len(changed), 'schedule')}" + (f": {listed(changed)}" if changed else ""))
@@ -223,7 +217,5 @@ def _change(client: Client, project: str, verb: str, names: Iterable[str], more:
 @online
 def rename(client: Client, old: str, new: str, project: str | None) -> None:
     """Give an applied job another name. Its schedule continues; its earlier runs keep the old name."""
-    from agent.client import path
-
-    show_applied(client.post(path("projects", project_name(project), "jobs", old, "rename"), {"name": new}))
+    show_applied(client.post(["projects", project_name(project), "jobs", old, "rename"], {"name": new}))
     click.echo(f"renamed {old} to {new}")

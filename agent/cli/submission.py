@@ -14,9 +14,10 @@ import click
 from agent.cli import formatting
 from agent.cli.apply import post_jobs
 from agent.cli.common import USAGE, fail, read_clock, show_applied
+from agent.client_errors import Unreachable
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.client import ApiPath, Client
     from agent.jobspec.render.config_names import ConfigNames
     from agent.jobspec.timing.window import Interval
 
@@ -89,14 +90,12 @@ def data_of(since: str | None, until: str | None, assets: tuple[str, ...]) -> di
 
 
 def submit_once(
-    client: Client, url: str, body: dict[str, Any], request_id: str | None, kind: str = "run"
+    client: Client, url: ApiPath, body: dict[str, Any], request_id: str | None, kind: str = "run"
 ) -> dict[str, Any]:
     """Submit a run, pipeline or replay, and print its warnings and notes. A repeated request returns the same one (P2).
 
     kind: what is submitted, for the note that it exists already.
     """
-    from agent.client import Unreachable
-
     key = _request_key(request_id)
     try:
         response = post_jobs(client, url, body, key=key)
@@ -119,7 +118,7 @@ def _request_key(request_id: str | None) -> str:
     return request_id
 
 
-def applied_names(client: Client, job_url: str) -> ConfigNames:
+def applied_names(client: Client, job_url: ApiPath) -> ConfigNames:
     """Return the names by which a run can override the config of an applied job."""
     from agent.jobspec.render.config_names import ConfigNames, reads_more
 

@@ -28,6 +28,7 @@ from agent.cli.common import (
 )
 from agent.cli.completion import folder_jobs
 from agent.cli.lazy import Command
+from agent.client_errors import Refused, Unreachable
 
 if TYPE_CHECKING:
     from agent.project.folder import Folder
@@ -84,7 +85,6 @@ def test(
     Exit codes: 0 all tests passed or were skipped, 1 a test failed, 2 a test file has errors or no test was found, 3 no
     agent could be started or reached, 4 the agent runs no tests.
     """
-    from agent.client import Refused, Unreachable
     from agent.testing.coverage import coverage_of
     from agent.testing.reports import as_json, as_junit
     from agent.testing.runner import Runner

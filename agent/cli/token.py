@@ -39,7 +39,7 @@ def new(client: Client, name: str, role: str, expires: str | None, out: Path | N
     if out is not None:
         _reserve(out)
     try:
-        response = client.post("/api/v1/tokens", sent)
+        response = client.post(["tokens"], sent)
     except BaseException:
         if out is not None:
             out.unlink()
@@ -59,7 +59,7 @@ def new(client: Client, name: str, role: str, expires: str | None, out: Path | N
 @online
 def list_tokens(client: Client, form: str) -> None:
     """List all tokens by name. Only the last characters of a token are shown."""
-    response = client.get("/api/v1/tokens")
+    response = client.get(["tokens"])
     if form == "json":
         formatting.show_json(response)
         return
@@ -82,9 +82,7 @@ def list_tokens(client: Client, form: str) -> None:
 @online
 def delete(client: Client, name: str) -> None:
     """Delete a token. Requests with it are refused from then on."""
-    from agent.client import path
-
-    client.delete(path("tokens", name))
+    client.delete(["tokens", name])
     click.echo(f"deleted {name}")
 
 

@@ -19,7 +19,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Final
 
-from agent.client import Client, ClientError, path
+from agent.client import Client, ClientError
 from executors.privileges import PR_SET_CHILD_SUBREAPER, prctl
 
 AGENT_FILE: Final = "agent/agent.json"  # below the folder: where the agent responds
@@ -67,8 +67,8 @@ def _ignore(_number: int, _frame: FrameType | None) -> None:
 
 def _delete_tests(client: Client) -> None:
     """Delete the projects of tests that the command has left. The agent then stops their attempts."""
-    for project in client.get("/api/v1/projects")["projects"]:
-        client.delete(path("tests", project["name"]))
+    for project in client.get(["projects"])["projects"]:
+        client.delete(["tests", project["name"]])
 
 
 def _wait_for_attempts(client: Client) -> None:

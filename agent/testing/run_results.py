@@ -8,7 +8,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-from agent.client import Client, Refused, path
+from agent.client import Client, Refused
 from agent.testing.case import FILE, Address, Expectation, address_of
 from agent.testing.comparison import time_of
 from agent.testing.expected_values import OF_RUN
@@ -106,7 +106,7 @@ class RunResults:
 
     def _log(self, address: Address, stream: str) -> bytearray:
         """Return the output of an instance, at most a little more than OUTPUT_BYTES_MAX. Raises Refused."""
-        url = path("runs", self._runs[address.job]["id"], "instances", address.name, "logs")
+        url = ["runs", self._runs[address.job]["id"], "instances", address.name, "logs"]
         data = bytearray()
         for piece in self._client.text(url, stream=stream):
             data += piece
@@ -122,11 +122,11 @@ class RunResults:
         return data.decode(errors="replace")
 
     def _read_outputs(self, job: str) -> dict[str, Any]:
-        found = self._client.get(path("runs", self._runs[job]["id"], "outputs"))["outputs"]
+        found = self._client.get(["runs", self._runs[job]["id"], "outputs"])["outputs"]
         return {instance["instance"]: instance["outputs"] for instance in found}
 
     def _read_assets(self, job: str) -> dict[str, dict[str, Any]]:
-        found = self._client.get(path("runs", self._runs[job]["id"], "assets"))["assets"]
+        found = self._client.get(["runs", self._runs[job]["id"], "assets"])["assets"]
         return {instance["instance"]: instance for instance in found}
 
     def _rendered(self, address: Address, *keys: str) -> dict[str, Any] | None:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from threading import Event
 from typing import Any, Final
 
-from agent.client import Client, Refused, path
+from agent.client import Client, Refused
 from agent.jobspec.errors import PluginError, SpecError
 from agent.jobspec.yaml_document import Node, Scalar, Sequence
 from agent.testing.accidents import expects_refusal, missing_items, not_compared, out_of_scope, unexpected_failure
@@ -130,9 +130,9 @@ def _wait(
         if left_s <= 0:
             runs = current["runs"] if kind == "pipeline" else [current]
             raise _TimedOut("; ".join(_waiting(client, runs)))
-        current = client.poll(path(f"{kind}s", current["id"], "wait"), max(1, min(WAIT_S, round(left_s))))[kind]
+        current = client.poll([f"{kind}s", current["id"], "wait"], max(1, min(WAIT_S, round(left_s))))[kind]
     runs = current["runs"] if kind == "pipeline" else [current]
-    return current["state"], {run["job"]: client.get(path("runs", run["id"]))["run"] for run in runs}
+    return current["state"], {run["job"]: client.get(["runs", run["id"]])["run"] for run in runs}
 
 
 def _waiting(client: Client, runs: Iterable[dict[str, Any]]) -> Iterator[str]:
@@ -140,7 +140,7 @@ def _waiting(client: Client, runs: Iterable[dict[str, Any]]) -> Iterator[str]:
     for run in runs:
         if run["state"] in _ENDED:
             continue
-        explained = client.get(path("runs", run["id"], "explain"))
+        explained = client.get(["runs", run["id"], "explain"])
         yield from (f"{run['job']}: {gate['why']}" for gate in explained["gates"] if gate["state"] == "waiting")
         for instance in explained["explanations"]:
             if instance["state"] not in _ENDED | {"pending"}:

@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from agent.client import Client, path
+from agent.client import Client
 from agent.errors import PrimeError
 from agent.project.folder import Folder
 from agent.project.requests import job_body, project_body
@@ -76,14 +76,14 @@ class Sandbox:
 
     def __enter__(self) -> Sandbox:
         """Create the project."""
-        made = self.client.post("/api/v1/tests", {"project": self._index.project, "keep_s": KEEP_S})
+        made = self.client.post(["tests"], {"project": self._index.project, "keep_s": KEEP_S})
         self.name, self.folder = made["project"], made["dir"] or ""
         return self
 
     def __exit__(self, *_error: object) -> None:
         """Delete the project, which ends its runs."""
         if not self.keeps:
-            self.client.delete(path("tests", self.name))
+            self.client.delete(["tests", self.name])
 
     def is_real(self, job: str, instance: str) -> bool:
         """Return whether an instance does its work. An item that the test does not name behaves as its task."""
@@ -103,18 +103,18 @@ class Sandbox:
             file = Path(self.folder, name)
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text(self._text(text))
-        folder, project = self._project(), path("projects", self.name)
+        folder, project = self._project(), ["projects", self.name]
         self.client.put(project, project_body(folder))
         if folder.plugin_files:
             plugins = [{"path": file, "yaml": text} for file, text in folder.plugin_files]
-            self.client.post(f"{project}/plugins", {"plugins": plugins})
+            self.client.post([*project, "plugins"], {"plugins": plugins})
         for name, secret in values.secrets.items():
-            self.client.put(path("projects", self.name, "secrets", name), {"value": self._secret(name, secret)})
+            self.client.put(["projects", self.name, "secrets", name], {"value": self._secret(name, secret)})
         by_namespace: dict[str, list[dict[str, Any]]] = {}
         for job in self.jobs:
             by_namespace.setdefault(job.source.namespace, []).append(job_body(job.source))
         for namespace, specs in by_namespace.items():
-            self.client.post(path("projects", self.name, "namespaces", namespace, "jobs"), {"specs": specs})
+            self.client.post(["projects", self.name, "namespaces", namespace, "jobs"], {"specs": specs})
 
     def submit(self) -> dict[str, Any]:
         """Start the run or the pipeline of the test, and return the response."""
@@ -128,7 +128,7 @@ class Sandbox:
             **({} if case.scope is Scope.JOB else {"scope": str(case.scope)}),
         }
         answer: dict[str, Any] = self.client.post(
-            path("projects", self.name, "jobs", case.job, kind), body, key=str(uuid.uuid4())
+            ["projects", self.name, "jobs", case.job, kind], body, key=str(uuid.uuid4())
         )
         return answer
 

@@ -15,7 +15,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.client import Client, Event, Refused, Unreachable, parse_events, path
+from agent.client import Client, Event, Refused, Unreachable, parse_events
 from tests.cli.terminal import UNUSED_URL
 
 Answer = Callable[["Request"], None]
@@ -217,7 +217,7 @@ def test_an_address_that_redirects_is_told_with_where_to() -> None:
 
 def test_names_are_quoted_and_a_user_name_that_no_header_can_carry_is_masked() -> None:
     with serving(says({})) as server:
-        Client([server.url], "søren\n").get(path("projects", "a/b c"), state=None, follow=True)
+        Client([server.url], "søren\n").get(["projects", "a/b c"], state=None, follow=True)
         (asked,) = server.asked
         assert asked.path == "/api/v1/projects/a%2Fb%20c?follow=true"
         assert asked.headers["Prime-User"] == "s?ren?"

@@ -24,8 +24,8 @@ class Told:
     def __init__(self, *answers: Mapping[str, Any] | Refused) -> None:
         self.answers = list(answers)
 
-    def get(self, path: str) -> Mapping[str, Any]:
-        assert path == "/api/v1/cluster/agents/a1/archive"
+    def get(self, path: list[str]) -> Mapping[str, Any]:
+        assert path == ["cluster", "agents", "a1", "archive"]
         answer = self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
         if isinstance(answer, Refused):
             raise answer
@@ -86,8 +86,8 @@ class Members:
     def __init__(self, *agents: str) -> None:
         self.agents = agents
 
-    def get(self, path: str) -> Mapping[str, Any]:
-        assert path == "/api/v1/cluster"
+    def get(self, path: list[str]) -> Mapping[str, Any]:
+        assert path == ["cluster"]
         return {"agents": [{"id": agent} for agent in self.agents]}
 
 
@@ -106,10 +106,10 @@ class Lost:
     def __init__(self, state: str, **runs: tuple[str, str]) -> None:
         self.state, self.runs = state, runs
 
-    def get(self, path: str, **query: Any) -> Mapping[str, Any]:
-        if path == "/api/v1/cluster":
+    def get(self, path: list[str], **query: Any) -> Mapping[str, Any]:
+        if path == ["cluster"]:
             return {"agents": [{"id": "a1", "running": 2, "state": self.state}]}
-        assert (path, query["state"]) == ("/api/v1/runs", "running")
+        assert (path, query["state"]) == (["runs"], "running")
         at = query["cursor"] or 0
         name, (state, agent) = list(self.runs.items())[at]
         instances = [{"state": "pending", "attempts": []}, {"state": state, "attempts": [{"agent": agent}]}]
@@ -136,8 +136,8 @@ class Busy:
     def __init__(self, *running: int, state: str = "draining") -> None:
         self.left, self.state = list(running), state
 
-    def get(self, path: str) -> Mapping[str, Any]:
-        assert path == "/api/v1/cluster"
+    def get(self, path: list[str]) -> Mapping[str, Any]:
+        assert path == ["cluster"]
         return {"agents": [{"id": "a0", "running": 9}, {"id": "a1", "running": self.left.pop(0), "state": self.state}]}
 
 

@@ -23,9 +23,9 @@ class Streams:
     def copy(self) -> Streams:
         return self
 
-    def events(self, path: str, **wanted: object) -> Iterator[Event]:
+    def events(self, path: list[str], **wanted: object) -> Iterator[Event]:
         assert wanted == {"stream": None}
-        name = path.split("/")[-2]
+        name = path[-2]
         stream = self.streams[name]
         if isinstance(stream, Refused):
             raise stream

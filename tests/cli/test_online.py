@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from agent.cli.follow import wait_for_run
-from agent.client import Client
+from agent.client import ApiPath, Client
 from tests import certificates
 from tests.cli.project import SHELL, Prime, shell_job
 from tests.cli.terminal import SHOP, UNUSED_URL, Answer, prime
@@ -563,7 +563,7 @@ class Told(Client):
         super().__init__(hosts)
         self.waits = threading.Event()
 
-    def poll(self, path: str, timeout_s: int) -> Any:
+    def poll(self, path: ApiPath, timeout_s: int) -> Any:
         self.waits.set()
         return super().poll(path, timeout_s)
 

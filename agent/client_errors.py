@@ -1,0 +1,30 @@
+"""The exceptions of the client. Commands import them without loading the client and urllib3.
+
+ClientError
+├── Unreachable    no agent responds at any of the addresses
+└── Refused        an agent refused the request: `code`, `detail`, `status`, `problems`
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+
+class ClientError(Exception):
+    """Base class of the errors between a client and the agents."""
+
+
+class Unreachable(ClientError):
+    """No agent responded."""
+
+
+class Refused(ClientError):
+    """An agent refused the request (RFC 9457). problems: errors in the texts that were sent."""
+
+    def __init__(self, status: int, code: str, detail: str, problems: Sequence[Mapping[str, Any]] = ()) -> None:
+        super().__init__(detail)
+        self.status = status
+        self.code = code
+        self.detail = detail
+        self.problems = tuple(problems)
