@@ -22,13 +22,9 @@ def audit() -> None:
 @audit.command("list")
 @format_option
 @online
-def list_changes(client: Client, form: str) -> None:
+def list_changes(client: Client) -> None:
     """List the newest 1000 changes to projects, jobs, secrets, tokens, agents, leases and limits, oldest first.
 
     For changes to a run or a replay, see `run show` and `replay show`.
     """
-    response = client.get(["cluster", "audit"])
-    if form == "json":
-        formatting.show_json(response)
-    else:
-        formatting.show_audit(response["changes"])
+    formatting.output(client.get(["cluster", "audit"]), lambda response: formatting.show_audit(response["changes"]))

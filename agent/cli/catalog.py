@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Final
+from typing import IO, TYPE_CHECKING, Any, Final
 
 import click
 
@@ -42,12 +42,12 @@ def project() -> None:
 @project.command("list")
 @list_format_option
 @online
-def list_projects(client: Client, form: str) -> None:
+def list_projects(client: Client) -> None:
     """List projects."""
-    response = client.get(["projects"])
-    if form == "json":
-        formatting.show_json(response)
-        return
+    formatting.output(client.get(["projects"]), _show_projects)
+
+
+def _show_projects(response: dict[str, Any]) -> None:
     formatting.table(
         ["PROJECT", "NAMESPACES", "VARIABLES"],
         [
@@ -61,12 +61,12 @@ def list_projects(client: Client, form: str) -> None:
 @project_option
 @format_option
 @online
-def show(client: Client, project: str | None, form: str) -> None:
+def show(client: Client, project: str | None) -> None:
     """Show the variables of an applied project and its namespaces."""
-    response = client.get(["projects", project_name(project)])
-    if form == "json":
-        formatting.show_json(response)
-        return
+    formatting.output(client.get(["projects", project_name(project)]), _show_project)
+
+
+def _show_project(response: dict[str, Any]) -> None:
     click.echo(f"project {response['name']}")
     rows = []
     for name, scope in {
@@ -82,15 +82,12 @@ def show(client: Client, project: str | None, form: str) -> None:
 @click.argument("where", required=False, default=".", type=PATH, metavar="[PATH]")
 @format_option
 @online
-def apply_project_command(client: Client, where: Path, form: str) -> None:
+def apply_project_command(client: Client, where: Path) -> None:
     """Apply the project in optimus.yaml: its variables, presets and namespaces."""
     folder = open_folder(where)
     settings = apply_project(client, folder)
     assert folder.project is not None
-    if form == "json":
-        formatting.show_json({"project": folder.project.name, "settings": settings})
-    else:
-        click.echo(f"applied project {folder.project.name}")
+    formatting.output({"project": folder.project.name, "settings": settings}, f"applied project {folder.project.name}")
 
 
 @click.group(cls=LazyGroup)
@@ -102,7 +99,7 @@ def plugin() -> None:
 @click.argument("where", required=False, default=".", type=PATH, metavar="[PATH]")
 @format_option
 @online
-def apply_plugins(client: Client, where: Path, form: str) -> None:
+def apply_plugins(client: Client, where: Path) -> None:
     """Apply the plugins of a project folder: plugins/*.yaml beside optimus.yaml."""
     from agent.project.folder import PLUGINS, PROJECT_FILE
 
@@ -115,23 +112,23 @@ def apply_plugins(client: Client, where: Path, form: str) -> None:
     settings = apply_project(client, folder)
     response = client.post(["projects", folder.project.name, "plugins"], {"plugins": plugins})
     show_applied(response, folder)
-    if form == "json":
-        formatting.show_json({"project": folder.project.name, "plugins": response["names"], "settings": settings})
-    else:
-        names = response["names"]
-        click.echo(f"applied {count(len(names), 'plugin')} to project {folder.project.name}: {listed(names)}")
+    names = response["names"]
+    formatting.output(
+        {"project": folder.project.name, "plugins": names, "settings": settings},
+        f"applied {count(len(names), 'plugin')} to project {folder.project.name}: {listed(names)}",
+    )
 
 
 @plugin.command("list")
 @project_option
 @list_format_option
 @online
-def list_plugins(client: Client, project: str | None, form: str) -> None:
+def list_plugins(client: Client, project: str | None) -> None:
     """List the plugins that jobs of the project can use."""
-    response = client.get(["projects", project_name(project), "plugins"])
-    if form == "json":
-        formatting.show_json(response)
-        return
+    formatting.output(client.get(["projects", project_name(project), "plugins"]), _show_plugins)
+
+
+def _show_plugins(response: dict[str, Any]) -> None:
     rows = [
         (
             plugin["name"],
@@ -270,12 +267,12 @@ def _text(data: bytes) -> str:
 @project_option
 @list_format_option
 @online
-def list_secrets(client: Client, project: str | None, form: str) -> None:
+def list_secrets(client: Client, project: str | None) -> None:
     """List the names of secrets."""
-    response = client.get(["projects", project_name(project), "secrets"])
-    if form == "json":
-        formatting.show_json(response)
-        return
+    formatting.output(client.get(["projects", project_name(project), "secrets"]), _show_secrets)
+
+
+def _show_secrets(response: dict[str, Any]) -> None:
     rows = [
         (secret["name"], secret["namespace"] or None, secret.get("updated_at"), secret.get("source", "prime"))
         for secret in (*response["secrets"], *response.get("external", ()))

@@ -39,17 +39,14 @@ cluster.add_command(limits)
 @click.option("--watch", is_flag=True, help="Refresh every second until interrupted.")
 @list_format_option
 @online
-def status(client: Client, watch: bool, form: str) -> None:  # noqa: FBT001  click gives flags so
+def status(client: Client, watch: bool) -> None:  # noqa: FBT001  click gives flags so
     """Show the cluster as one agent sees it."""
     try:
         while True:
             response = client.get(["cluster"])
             if watch:
                 formatting.clear()
-            if form == "json":
-                formatting.show_json(response)
-            else:
-                _show_cluster(response)
+            formatting.output(response, _show_cluster)
             if not watch:
                 return
             time.sleep(AGAIN_S)
@@ -168,18 +165,14 @@ def transfer(client: Client, agent: str) -> None:
 @click.option("--rho", type=float, help="Maximum drift of a clock, fast or slow: 0.01 = one percent.")
 @format_option
 @online
-def leases(client: Client, form: str, **terms: float | None) -> None:
+def leases(client: Client, **terms: float | None) -> None:
     """Show or set how long agents may run work without a leader. Omitted options keep their values."""
     changes = {name: value for name, value in terms.items() if value is not None}
     if changes:
         client.put(["cluster", "leases"], changes)
     now = client.get(["cluster"], consistent=bool(changes))["leases"]
-    if form == "json":
-        formatting.show_json({"leases": now})
-    else:
-        formatting.table(
-            ["TTL", "STOP", "KILL", "RHO"], [tuple(f"{now[name]:g}" for name in ("ttl", "stop", "kill", "rho"))]
-        )
+    row = [f"{now[name]:g}" for name in ("ttl", "stop", "kill", "rho")]
+    formatting.output({"leases": now}, lambda _: formatting.table(["TTL", "STOP", "KILL", "RHO"], [row]))
 
 
 def _drain(client: Client, agent: str, *, on: bool) -> None:
@@ -212,15 +205,15 @@ def new(out: Path) -> None:
 @key.command("list")
 @FILE
 @format_option
-def list_keys(file: Path, form: str) -> None:
+def list_keys(file: Path) -> None:
     """List the fingerprints of the keys in a file. The keys themselves are not shown."""
     keys = _open(file)
     uses = ["in use", *("next" if at == keys.next else "accepted" for at in range(1, len(keys.keys)))]
     rows = list(zip(keys.fingerprints, uses, strict=True))
-    if form == "json":
-        formatting.show_json({"keys": [{"fingerprint": name, "use": use} for name, use in rows]})
-    else:
-        formatting.table(["KEY", "USE"], rows)
+    formatting.output(
+        {"keys": [{"fingerprint": name, "use": use} for name, use in rows]},
+        lambda _: formatting.table(["KEY", "USE"], rows),
+    )
 
 
 @key.command()

@@ -47,14 +47,19 @@ def list_format_option(command: F) -> F:
 
 
 def _format_option(forms: Sequence[str], text: str) -> Callable[[F], F]:
-    def keep(context: click.Context, _option: click.Parameter, form: str) -> str:
-        """Keep the form for `formatting`. The command only has to tell a document from text."""
+    def keep(context: click.Context, _option: click.Parameter, form: str) -> None:
+        """Keep the form for `formatting`. The command does not get it."""
         context.meta[formatting.FORM] = form
-        return "json" if form in ("json", "yaml") else "table"
 
-    choice = click.Choice(forms)
     return click.option(
-        "-o", "--output", "form", type=choice, default="table", callback=keep, help=f"Output format. {text}"
+        "-o",
+        "--output",
+        "form",
+        type=click.Choice(forms),
+        default="table",
+        callback=keep,
+        expose_value=False,
+        help=f"Output format. {text}",
     )
 
 

@@ -113,7 +113,7 @@ def config() -> None:
 @config.command()
 @FILE
 @format_option
-def check(file: str | None, form: str) -> None:
+def check(file: str | None) -> None:
     """Check the settings that an agent would have here. The exit code is 1 if they have errors.
 
     FILE is the value for `agent start --config`. No agent is started and nothing is changed. Each of the
@@ -125,7 +125,7 @@ def check(file: str | None, form: str) -> None:
     founds = not settings.config.join  # otherwise another agent of the cluster may create the first token
     errors = [*settings.errors, *unread, *(locked if founds else ())]
     warnings = [*settings.unrecognized, *settings.misleading, *(() if founds else locked)]
-    if form == "json":
+    if formatting.wants_document():
         formatting.show_json({"errors": _views(errors), "warnings": _views(warnings)})
         raise SystemExit(RUN_FAILED if errors else 0)
     for problem in (*warnings, *errors):
@@ -186,7 +186,7 @@ def _views(problems: Iterable[InvalidSetting]) -> list[dict[str, str]]:
 @config.command()
 @FILE
 @format_option
-def show(file: str | None, form: str) -> None:
+def show(file: str | None) -> None:
     """Show each setting that an agent would have here, and its source. Passwords are left out."""
     settings = read_settings(file, {})
     rows = [
@@ -194,10 +194,9 @@ def show(file: str | None, form: str) -> None:
         for setting in SETTINGS.values()
         if not setting.hidden
     ]
-    if form == "json":
-        formatting.show_json({"settings": [dict(zip(("key", "value", "from"), row, strict=True)) for row in rows]})
-    else:
-        formatting.table(("key", "value", "from"), rows)
+    head = ("key", "value", "from")
+    document = {"settings": [dict(zip(head, row, strict=True)) for row in rows]}
+    formatting.output(document, lambda _: formatting.table(head, rows))
     for problem in (*settings.unrecognized, *settings.misleading, *settings.errors):
         formatting.note(str(problem))
 

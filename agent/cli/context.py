@@ -32,7 +32,7 @@ def context() -> None:
 
 @context.command("list")
 @format_option
-def list_contexts(form: str) -> None:
+def list_contexts() -> None:
     """List all contexts. A star marks the current one."""
     from agent.cli import context_file, target
 
@@ -49,9 +49,10 @@ def list_contexts(form: str) -> None:
         for name, one in sorted(contexts.by_name.items())
     ]
     rows: list[dict[str, Any]] = [{**row, "current": row["name"] == contexts.current} for row in (default, *others)]
-    if form == "json":
-        formatting.show_json({"contexts": rows})
-        return
+    formatting.output({"contexts": rows}, lambda _: _show_contexts(rows))
+
+
+def _show_contexts(rows: list[dict[str, Any]]) -> None:
     formatting.table(
         ["", "CONTEXT", "AGENTS", "TOKEN", "CA"],
         [("*" if row["current"] else "", row["name"], ",".join(row["hosts"]), row["token"], row["ca"]) for row in rows],

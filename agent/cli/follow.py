@@ -56,12 +56,10 @@ def wait_for_run(client: Client, run_id: str) -> dict[str, Any]:
     return run
 
 
-def end(final: dict[str, Any], form: str, *, shown: bool = False) -> None:
+def end(final: dict[str, Any], *, shown: bool = False) -> None:
     """Print how a run ended, and exit with code 1 if it failed. shown: it was followed, so only JSON is printed."""
-    if form == "json":
-        formatting.show_json({"run": final})
-    elif not shown:
-        formatting.show_run(final)
+    if formatting.wants_document() or not shown:
+        formatting.output({"run": final}, lambda _: formatting.show_run(final))
     if final["state"] not in WENT_WELL:
         raise SystemExit(RUN_FAILED)
 

@@ -8,9 +8,9 @@ import re
 import shutil
 import sys
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import click
 
@@ -31,6 +31,7 @@ MOMENT: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
 FRACTION: Final = re.compile(r"\.\d+Z$")
 PLACES_MAX: Final = 5  # further places shown for a repeated warning
 PREFIX_COLOURS: Final = ("cyan", "magenta", "blue", "yellow", "green")
+T = TypeVar("T")
 
 
 def coloured(text: str, colour: str | None, stream: Any = None) -> str:
@@ -39,6 +40,24 @@ def coloured(text: str, colour: str | None, stream: Any = None) -> str:
     if colour is None or os.environ.get("NO_COLOR") or not stream.isatty():
         return text
     return click.style(text, fg=colour)
+
+
+def output(document: T, text: str | Callable[[T], None]) -> None:
+    """Print the result of a command: the document with `-o json` or `-o yaml`, else the text.
+
+    text: a line, or a function that prints the document for people.
+    """
+    if wants_document():
+        show_json(document)
+    elif isinstance(text, str):
+        click.echo(text)
+    else:
+        text(document)
+
+
+def wants_document() -> bool:
+    """Return whether the user gave `-o json` or `-o yaml`. Then stdout must have nothing but the document."""
+    return _form() in ("json", "yaml")
 
 
 def show_json(value: object) -> None:

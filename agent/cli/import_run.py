@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -21,16 +21,17 @@ if TYPE_CHECKING:
 @project_option
 @format_option
 @online
-def import_run(client: Client, job: str, at: str, state: str, project: str | None, form: str) -> None:
+def import_run(client: Client, job: str, at: str, state: str, project: str | None) -> None:
     """Report how another scheduler's run of a job ended, so that jobs here can depend on it.
 
     The project must exist; the job need not. If a tick is reported several times, the newest report counts.
     """
     body = {"scheduled_at": moment(at, "--at"), "state": state}
     response = client.post(["projects", project_name(project), "jobs", job, "imported"], body)
-    if form == "json":
-        formatting.show_json(response)
-        return
+    formatting.output(response, lambda _: _show_imported(response, job, state))
+
+
+def _show_imported(response: dict[str, Any], job: str, state: str) -> None:
     click.echo(f"{response['run']['id']} imported for {job} at {response['run']['scheduled_at']}: {state}")
     if response["duplicate"]:
         formatting.note("note: this was reported before")

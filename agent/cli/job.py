@@ -130,7 +130,6 @@ def run(
     wait: bool,  # noqa: FBT001
     follow: bool,  # noqa: FBT001
     project: str | None,
-    form: str,
 ) -> None:
     """Run a job now, alone or in a pipeline. Prints the id without waiting, unless --wait or --follow is given."""
     from agent.cli import pipeline as pipelines
@@ -170,26 +169,28 @@ def run(
         kind = "run" if scope is None else "pipeline"
         formatting.note(f"{kind} {response[kind]['id']} is accepted")
     if scope is not None:
-        pipelines.after_submit(client, response["pipeline"], wait=wait, follow=follow, form=form)
+        pipelines.after_submit(client, response["pipeline"], wait=wait, follow=follow)
     else:
-        _after_submit(client, response["run"], wait=wait, follow=follow, form=form)
+        _after_submit(client, response["run"], wait=wait, follow=follow)
 
 
-def _after_submit(client: Client, started: dict[str, Any], *, wait: bool, follow: bool, form: str) -> None:
+def _after_submit(client: Client, started: dict[str, Any], *, wait: bool, follow: bool) -> None:
     from agent.cli.follow import end, follow_run, wait_for_run
 
     run_id = started["id"]
     if follow:
         if started["gates"]:
             formatting.note(f"the run does not start yet: `prime run explain {run_id}` shows what it waits for")
-        end(follow_run(client, run_id, err=form == "json"), form, shown=True)
+        end(follow_run(client, run_id, err=formatting.wants_document()), shown=True)
     elif wait:
-        end(wait_for_run(client, run_id), form)
-    elif form == "json":
-        formatting.show_json({"run": started})
+        end(wait_for_run(client, run_id))
     else:
-        click.echo(run_id)
-        formatting.note(f"see `prime run show {run_id}`, or follow it with `prime run logs {run_id} -f`")
+        formatting.output({"run": started}, lambda _: _show_id(run_id))
+
+
+def _show_id(run_id: str) -> None:
+    click.echo(run_id)
+    formatting.note(f"see `prime run show {run_id}`, or follow it with `prime run logs {run_id} -f`")
 
 
 def _adhoc(file: Path) -> tuple[dict[str, Any], str, str, ConfigNames]:
@@ -225,12 +226,13 @@ def _from_stdin() -> FolderJob:
 @project_option
 @list_format_option
 @online
-def list_jobs(client: Client, namespace: str | None, project: str | None, form: str) -> None:
+def list_jobs(client: Client, namespace: str | None, project: str | None) -> None:
     """List applied jobs."""
     response = client.get(["projects", project_name(project), "jobs"], namespace=namespace)
-    if form == "json":
-        formatting.show_json(response)
-        return
+    formatting.output(response, lambda _: _show_jobs(response, namespace))
+
+
+def _show_jobs(response: dict[str, Any], namespace: str | None) -> None:
     rows = [
         (
             job["name"],
@@ -259,16 +261,16 @@ def _schedule_state(job: dict[str, Any]) -> str | None:
 @project_option
 @format_option
 @online
-def show(client: Client, name: str, ticks: bool, project: str | None, form: str) -> None:  # noqa: FBT001
+def show(client: Client, name: str, ticks: bool, project: str | None) -> None:  # noqa: FBT001
     """Show the spec of an applied job, the state of its schedule, and the names of its assets."""
     url = ["projects", project_name(project), "jobs", name]
     if ticks:
-        show_ticks(client, url, form)
-        return
-    response = client.get(url)
-    if form == "json":
-        formatting.show_json(response)
-        return
+        formatting.output(client.get([*url, "ticks"]), show_ticks)
+    else:
+        formatting.output(client.get(url), _show_job)
+
+
+def _show_job(response: dict[str, Any]) -> None:
     click.echo(
         f"# {response['job']['project']}/{response['job']['namespace']}, applied {response['job']['updated_at']}"
     )
@@ -296,7 +298,6 @@ def apply(
     move: bool,  # noqa: FBT001  click gives flags so
     prune: bool,  # noqa: FBT001
     yes: bool,  # noqa: FBT001
-    form: str,
 ) -> None:
     """Apply the jobs of a project folder, or those below PATH, with the project's variables and presets."""
     if file is not None and where != Path():
@@ -318,11 +319,10 @@ def apply(
     deleted = delete_jobs(client, name, stale)
     for response in (*responses, {"notes": [*notes, *removed_job_notes(client, folder, where, applied)]}):
         show_applied(response, folder)
-    if form == "json":
-        view = {"project": name, "jobs": applied, "settings": settings}
-        formatting.show_json({**view, **({"deleted": deleted} if prune else {})})
-    else:
-        click.echo(f"applied {count(len(applied), 'job')} to project {name}: {listed(applied)}{told(deleted)}")
+    formatting.output(
+        {"project": name, "jobs": applied, "settings": settings, **({"deleted": deleted} if prune else {})},
+        f"applied {count(len(applied), 'job')} to project {name}: {listed(applied)}{told(deleted)}",
+    )
 
 
 @job.command()
@@ -376,7 +376,7 @@ def delete(client: Client, name: str, namespace: str | None, project: str | None
 @job.command()
 @click.argument("where", required=False, default=".", type=click.Path(exists=True, path_type=Path), metavar="[PATH]")
 @format_option
-def validate(where: Path, form: str) -> None:
+def validate(where: Path) -> None:
     """Check the jobs and tests of a project folder, of any other folder, or in one file. Needs no agent."""
     from agent.jobspec.errors import Severity
     from agent.project.folder import load_folder
@@ -396,7 +396,7 @@ def validate(where: Path, form: str) -> None:
         fail(f"{no_project(where)}. It has no jobs either, so there is nothing to check", USAGE)
     errors = placed([problem_view(problem) for problem in report.of(Severity.ERROR)], folder)
     warnings = placed([problem_view(problem) for problem in report.of(Severity.WARNING)], folder)
-    if form == "json":
+    if formatting.wants_document():
         for problem in (*errors, *warnings):
             del problem["severity"]  # each list has one severity
         counted = {"jobs": report.jobs, **({"tests": len(tests.cases)} if tests is not None and tests.cases else {})}
@@ -429,7 +429,6 @@ def compile_(
     asset: tuple[str, ...],
     config: tuple[str, ...],
     param: tuple[str, ...],
-    form: str,
 ) -> None:
     """Show a job's variables and files, rendered for a scheduled time. Secrets appear as ***. Needs no agent.
 
@@ -465,7 +464,7 @@ def compile_(
             fail(f"the job {name} has no instance {instance!r}{nearest(instance, names)}", USAGE)
     compiled = _checked(folder, lambda: offline_checks.compile_job(bundle, job, moment, instance))
     texts = {path: _text(data) for path, data in compiled.files.items()}
-    if form == "json":
+    if formatting.wants_document():
         task = compiled
         if compiled.instance != spec.task.name:
             task = _checked(folder, lambda: offline_checks.compile_job(bundle, job, moment))
@@ -519,7 +518,7 @@ def _text(data: bytes) -> str | None:
     "--count", "number", default=5, show_default=True, type=click.IntRange(1, 10_000), help="Number of ticks."
 )
 @format_option
-def next_(name: str, after: str | None, number: int, form: str) -> None:
+def next_(name: str, after: str | None, number: int) -> None:
     """Show the next ticks of a job's schedule. A job without a schedule has none. Needs no agent."""
     from datetime import UTC, datetime
 
@@ -531,7 +530,7 @@ def next_(name: str, after: str | None, number: int, form: str) -> None:
     scheduled = bool(spec.schedule.interval)
     moments = _checked(folder, lambda: next_ticks(spec, moment, number)) if scheduled else []
     ticks = [rfc3339(tick) for tick in moments]
-    if form == "json":
+    if formatting.wants_document():
         formatting.show_json({"ticks": ticks})
     elif not scheduled:
         after = spec.schedule.after

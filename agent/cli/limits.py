@@ -32,7 +32,7 @@ OF: Final = {
 @click.argument("changes", metavar="[NAME=VALUE]...", nargs=-1)
 @format_option
 @online
-def limits(client: Client, changes: tuple[str, ...], form: str) -> None:
+def limits(client: Client, changes: tuple[str, ...]) -> None:
     """Show or change the limits of the cluster. Limits that are not named keep their values.
 
     A request beyond a limit is refused with HTTP 429. Sizes are numbers of bytes or values such as 512Mi, and times are
@@ -41,10 +41,10 @@ def limits(client: Client, changes: tuple[str, ...], form: str) -> None:
     index = 0
     if changes:
         index = client.put(["cluster", "limits"], dict(map(_change, changes)))["index"]
-    response = client.get(["cluster", "limits"], min_index=index)
-    if form == "json":
-        formatting.show_json(response)
-        return
+    formatting.output(client.get(["cluster", "limits"], min_index=index), _show_limits)
+
+
+def _show_limits(response: dict[str, Any]) -> None:
     rows = [
         (name, _shown(name, value), _shown(name, response["used"].get(name)), OF[name])
         for name, value in response["limits"].items()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -26,15 +26,15 @@ def event() -> None:
 )
 @list_format_option
 @online
-def list_events(client: Client, run: str | None, limit: int, form: str) -> None:
+def list_events(client: Client, run: str | None, limit: int) -> None:
     """List notifications that wait for delivery or were given up, newest first, with the reason.
 
     `prime run show` lists the delivered ones.
     """
-    response = client.get(["events"], run=run, limit=limit)
-    if form == "json":
-        formatting.show_json(response)
-        return
+    formatting.output(client.get(["events"], run=run, limit=limit), _show_events)
+
+
+def _show_events(response: dict[str, Any]) -> None:
     formatting.show_events(response["events"], of_many=True)
     formatting.note(f"waiting: {response['waiting']}; given up so far: {response['given_up']}")
 

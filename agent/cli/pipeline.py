@@ -33,29 +33,26 @@ def scope_of(*, upstream: bool, downstream: bool, pipeline: bool) -> str | None:
     return "upstream" if upstream else "downstream" if downstream else None
 
 
-def after_submit(client: Client, started: dict[str, Any], *, wait: bool, follow: bool, form: str) -> None:
+def after_submit(client: Client, started: dict[str, Any], *, wait: bool, follow: bool) -> None:
     """Print the ids of the pipeline and its runs, or wait for the end and exit with its result."""
     if follow:
-        end(_follow(client, started, err=form == "json")[0], form, shown=True)
+        end(_follow(client, started, err=formatting.wants_document())[0], shown=True)
     elif wait:
-        end(wait_for_pipeline(client, started["id"]), form)
-    elif form == "json":
-        formatting.show_json({"pipeline": started})
+        end(wait_for_pipeline(client, started["id"]))
     else:
-        click.echo(started["id"])
-        for run in started["runs"]:
-            click.echo(f"{run['id']} {run['project']}/{run['job']}")
-        formatting.note(f"see `prime run show {started['id']}`, or wait for it with `prime run wait {started['id']}`")
+        formatting.output({"pipeline": started}, lambda _: _show_ids(started))
 
 
-def end(final: dict[str, Any], form: str, *, shown: bool = False) -> None:
+def _show_ids(started: dict[str, Any]) -> None:
+    click.echo(started["id"])
+    for run in started["runs"]:
+        click.echo(f"{run['id']} {run['project']}/{run['job']}")
+    formatting.note(f"see `prime run show {started['id']}`, or wait for it with `prime run wait {started['id']}`")
+
+
+def end(final: dict[str, Any], *, shown: bool = False) -> None:
     """Print how a pipeline ended, and exit with code 1 if it failed. shown: its runs were followed."""
-    if form == "json":
-        formatting.show_json({"pipeline": final})
-    elif shown:
-        click.echo(f"{final['id']} {final['state']}")
-    else:
-        show(final, form)
+    formatting.output({"pipeline": final}, f"{final['id']} {final['state']}" if shown else _show)
     if final["state"] not in WENT_WELL:
         raise SystemExit(RUN_FAILED)
 
@@ -153,11 +150,9 @@ def _ended(pipeline: dict[str, Any]) -> bool:
     return all(run["finished_at"] is not None for run in pipeline["runs"])
 
 
-def show(pipeline: dict[str, Any], form: str) -> None:
+def _show(response: dict[str, Any]) -> None:
     """Print a pipeline with its runs."""
-    if form == "json":
-        formatting.show_json({"pipeline": pipeline})
-        return
+    pipeline = response["pipeline"]
     state = formatting.coloured(pipeline["state"], formatting.COLOURS.get(pipeline["state"]))
     click.echo(f"pipeline {pipeline['id']}  {state}")
     rows = [
@@ -181,14 +176,15 @@ def _note_forgotten(pipeline: dict[str, Any]) -> None:
         formatting.note(f"not shown: {count(len(forgotten), 'run')} whose records were pruned: {listed(forgotten)}")
 
 
-def explain(client: Client, pipeline: str, form: str) -> None:
+def explain(client: Client, pipeline: str) -> None:
     """Explain the state of each run of a pipeline that has not succeeded, in the order of their dependencies."""
     current = client.get(["pipelines", pipeline])["pipeline"]
-    open_ = [run for run in current["runs"] if run["state"] not in WENT_WELL]
-    explained = {run["id"]: client.get(["runs", run["id"], "explain"]) for run in open_}
-    if form == "json":
-        formatting.show_json({"pipeline": current, "explained": explained})
-        return
+    open_ = [run["id"] for run in current["runs"] if run["state"] not in WENT_WELL]
+    explained = {run_id: client.get(["runs", run_id, "explain"]) for run_id in open_}
+    formatting.output({"pipeline": current, "explained": explained}, lambda _: _show_explained(current, explained))
+
+
+def _show_explained(current: dict[str, Any], explained: dict[str, Any]) -> None:
     names = _names(current)
     rows = [
         (names[run_id], explanation["instance"], *(explanation[key] for key in ("state", "since", "until", "why")))
@@ -197,10 +193,10 @@ def explain(client: Client, pipeline: str, form: str) -> None:
     ]
     if rows:
         formatting.table(["JOB", "INSTANCE", "STATE", "SINCE", "UNTIL", "WHY"], rows)
-    if len(open_) < len(current["runs"]):
-        formatting.note(f"{count(len(current['runs']) - len(open_), 'run')} of the pipeline succeeded")
+    if len(explained) < len(current["runs"]):
+        formatting.note(f"{count(len(current['runs']) - len(explained), 'run')} of the pipeline succeeded")
     _note_forgotten(current)
-    for run in open_:
+    for run in current["runs"]:
         if run["state"] == "failed":
             formatting.note(f"output of {names[run['id']]}: `prime run logs {run['id']}`")
 
@@ -237,23 +233,20 @@ def show_gates(gates: list[dict[str, Any]]) -> None:
         formatting.note(f"to run the missing ticks of {name}: {run}; if another scheduler runs them, use {report}")
 
 
-def get(client: Client, pipeline: str, form: str) -> None:
+def get(client: Client, pipeline: str) -> None:
     """Fetch a pipeline and print it."""
-    response = client.get(["pipelines", pipeline])
-    if form == "json":
-        formatting.show_json(response)
-    else:
-        show(response["pipeline"], form)
+    formatting.output(client.get(["pipelines", pipeline]), _show)
 
 
-def change(client: Client, pipeline: str, verb: str, body: dict[str, Any], outcome: str, form: str) -> None:
+def change(client: Client, pipeline: str, verb: str, body: dict[str, Any], outcome: str) -> None:
     """Cancel or retry a pipeline."""
     response = client.post(["pipelines", pipeline, verb], body)
-    if form == "json":
-        formatting.show_json(response)
-    else:
-        click.echo(f"{response['pipeline']['id']} {outcome}: {response['pipeline']['state']}")
-        _note_forgotten(response["pipeline"])
+    formatting.output(response, lambda _: _show_change(response["pipeline"], outcome))
+
+
+def _show_change(pipeline: dict[str, Any], outcome: str) -> None:
+    click.echo(f"{pipeline['id']} {outcome}: {pipeline['state']}")
+    _note_forgotten(pipeline)
 
 
 def only_runs(run_id: str, verb: str) -> None:

@@ -43,26 +43,27 @@ MARKS: Final = {"new": "+", "changed": "~"}
 @click.option("--prune", is_flag=True, help="Count the jobs that `job apply --prune` would delete as changes.")
 @format_option
 @online
-def plan(client: Client, where: Path, prune: bool, form: str) -> None:  # noqa: FBT001  click gives flags so
+def plan(client: Client, where: Path, prune: bool) -> None:  # noqa: FBT001  click gives flags so
     """Show what `job apply` would change, without changing it. The exit code is 5 if there are changes, else 0."""
     folder = open_folder(where)
     assert folder.project is not None
+    project = folder.project.name
     jobs, _notes = read_jobs(folder, where)
     _check(folder, where)
     before = applied_settings(client, folder)
     settings = changes_of(before, folder)
     planned = _planned(client, folder, jobs)
     missing = missing_jobs(client, folder, where, names_in(folder))
-    dependencies = _dependencies(client, folder.project.name, planned, missing if prune else {})
+    dependencies = _dependencies(client, project, planned, missing if prune else {})
     changed = bool(before is None or settings or dependencies or (prune and missing)) or any(
         job["effect"] != "unchanged" for job in planned
     )
-    if form == "json":
-        view = {"project": folder.project.name, "changed": changed, "settings": settings, "jobs": planned}
-        gone = [{"name": name, "namespace": namespace} for namespace, names in missing.items() for name in names]
-        formatting.show_json({**view, "missing": gone, "dependencies": dependencies})
-    else:
-        _show(folder.project.name, settings, planned, missing, dependencies, prune=prune)
+    view = {"project": project, "changed": changed, "settings": settings, "jobs": planned}
+    gone = [{"name": name, "namespace": namespace} for namespace, names in missing.items() for name in names]
+    formatting.output(
+        {**view, "missing": gone, "dependencies": dependencies},
+        lambda _: _show(project, settings, planned, missing, dependencies, prune=prune),
+    )
     if changed:
         raise SystemExit(CHANGES)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -31,12 +31,12 @@ def pool() -> None:
 @project_option
 @list_format_option
 @online
-def list_pools(client: Client, project: str | None, form: str) -> None:
+def list_pools(client: Client, project: str | None) -> None:
     """List the pools of a project: their slots, how many are taken, and how many instances wait."""
-    response = client.get(["projects", project_name(project), "pools"])
-    if form == "json":
-        formatting.show_json(response)
-        return
+    formatting.output(client.get(["projects", project_name(project), "pools"]), _show_pools)
+
+
+def _show_pools(response: dict[str, Any]) -> None:
     rows = [
         (
             row["name"],

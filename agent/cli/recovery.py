@@ -95,7 +95,7 @@ def _written(pieces: Iterator[bytes], opened: Any) -> Iterator[bytes]:
 @snapshot.command()
 @FILE
 @format_option
-def inspect(file: Path, form: str) -> None:
+def inspect(file: Path) -> None:
     """Check a whole snapshot, and show its content. Needs no agent."""
     from agent.backup.restore import pieces_of
     from agent.backup.snapshot import read
@@ -108,15 +108,16 @@ def inspect(file: Path, form: str) -> None:
     except OSError as error:
         fail(f"{file}: {error.strerror or error}", USAGE)
     summary = contents.described()
-    saved_at = timestamp(summary.pop("time_ms"))
-    if form == "json":
-        formatting.show_json({**summary, "saved_at": saved_at, "sound": True})
-        return
+    summary |= {"saved_at": timestamp(summary.pop("time_ms")), "sound": True}
+    formatting.output(summary, lambda _: _print_snapshot(file, summary, contents.lacking))
+
+
+def _print_snapshot(file: Path, summary: dict[str, Any], lacking: Sequence[str]) -> None:
     click.echo(f"{file}: sound; {_summary_text(summary)}")
-    click.echo(f"saved {saved_at} by {summary['agent']}, version {summary['version']}")
+    click.echo(f"saved {summary['saved_at']} by {summary['agent']}, version {summary['version']}")
     click.echo(f"agents: {listed(summary['agents']) or 'none'}; projects: {listed(summary['projects']) or 'none'}")
     _print_keys(summary)
-    _warn_missing(contents.lacking)
+    _warn_missing(lacking)
 
 
 @snapshot.command()
@@ -140,7 +141,7 @@ def restore(file: Path, data_dir: Path, secret_key: Path, *, assume_stopped: boo
 @DATA_DIR
 @click.option("--confirm", default="", metavar="CLUSTER", help="Id of the cluster. Recovers it and accepts the loss.")
 @format_option
-def recover(data_dir: Path, confirm: str, form: str) -> None:
+def recover(data_dir: Path, confirm: str) -> None:
     """Start a cluster again with one stopped agent, after a majority of its voters is lost for good.
 
     Without --confirm nothing is changed: the command shows what this agent has. Compare all remaining agents. Recover
@@ -153,18 +154,20 @@ def recover(data_dir: Path, confirm: str, form: str) -> None:
         if not salvage.is_unfinished(data_dir):
             survivor = salvage.inspect(data_dir)
             if confirm != survivor.identity.cluster:
-                _print_survivor(survivor, data_dir, form)
+                formatting.output(_described(survivor), lambda summary: _print_survivor(summary, survivor, data_dir))
                 if confirm:
                     fail(f"--confirm {confirm}: expected {survivor.identity.cluster}; nothing was changed", USAGE)
                 return
         elif not confirm:
             fail(f"{data_dir}: a recovery was interrupted; repeat it with --confirm CLUSTER to complete it", USAGE)
         restored = salvage.recover(data_dir, _now_ms())
-    if form == "json":
-        formatting.show_json(
-            {"agent": restored.identity.agent, "cluster": restored.identity.cluster, **_position(restored)}
-        )
-        return
+    formatting.output(
+        {"agent": restored.identity.agent, "cluster": restored.identity.cluster, **_position(restored)},
+        lambda _: _print_recovered(restored, data_dir),
+    )
+
+
+def _print_recovered(restored: NewCluster, data_dir: Path) -> None:
     _print_next_steps(restored, data_dir)
     click.echo(f"the earlier files are in {data_dir}/before-generation-{restored.identity.generation}")
 
@@ -174,9 +177,9 @@ def _position(restored: NewCluster) -> dict[str, Any]:
     return {"generation": rows.generation, "index": rows.index, "lacking": restored.lacking}
 
 
-def _print_survivor(survivor: Survivor, data_dir: Path, form: str) -> None:
+def _described(survivor: Survivor) -> dict[str, Any]:
     rows = survivor.table.rows
-    summary: dict[str, Any] = {
+    return {
         "cluster": survivor.identity.cluster,
         "generation": rows.generation,
         "agent": survivor.identity.agent,
@@ -189,12 +192,12 @@ def _print_survivor(survivor: Survivor, data_dir: Path, form: str) -> None:
         "open_attempts": sum(survivor.open_attempts.values()),
         "lacking": survivor.lacking,
     }
-    if form == "json":
-        formatting.show_json(summary)
-        return
+
+
+def _print_survivor(summary: dict[str, Any], survivor: Survivor, data_dir: Path) -> None:
     click.echo(f"cluster {summary['cluster']}, generation {summary['generation']}, agent {summary['agent']}")
     click.echo(f"term {summary['term']}, index {summary['index']}; the last change was at {summary['last_change']}")
-    click.echo(f"kept: all changes up to then, with {count(len(rows.runs), 'unfinished run')}")
+    click.echo(f"kept: all changes up to then, with {count(summary['unfinished_runs'], 'unfinished run')}")
     click.echo("lost: later changes that were accepted but are not on this disk")
     click.echo(
         f"given up: {count(summary['open_attempts'], 'attempt')}; `on_agent_lost` of each job decides what follows"

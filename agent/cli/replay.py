@@ -85,7 +85,6 @@ def create(
     reason: str,
     wait: bool,  # noqa: FBT001
     project: str | None,
-    form: str,
     **request: Any,
 ) -> None:
     """Run JOB for each of its ticks from START to END, both inclusive.
@@ -107,10 +106,10 @@ def create(
         "params": params_of(param),
     }
     if dry_run:
-        _show_plan(client.post(["replay-plans"], body), form)
+        formatting.output(client.post(["replay-plans"], body), _show_plan)
         return
     response = submit_once(client, ["replays"], with_reason(body, reason), request_id, "replay")
-    _after(client, response, form, wait=wait, new=True)
+    _after(client, response, wait=wait, new=True)
 
 
 def _check_times(request: dict[str, Any]) -> None:
@@ -125,10 +124,7 @@ def _check_times(request: dict[str, Any]) -> None:
             fail(f"{name.upper()} {request[name]!r}: {such}", REFUSED)
 
 
-def _show_plan(plan: dict[str, Any], form: str) -> None:
-    if form == "json":
-        formatting.show_json(plan)
-        return
+def _show_plan(plan: dict[str, Any]) -> None:
     rows = [
         (
             f"{tick['project']}/{tick['job']}",
@@ -159,14 +155,17 @@ def _show_plan(plan: dict[str, Any], form: str) -> None:
 )
 @list_format_option
 @online
-def list_replays(client: Client, form: str, **selection: Any) -> None:
+def list_replays(client: Client, **selection: Any) -> None:
     """List replays, newest first."""
     response = client.get(["replays"], **selection)
     if not response["replays"] and selection["project"]:  # an unknown project is an error, not an empty list
         client.get(["projects", selection["project"], *(("jobs", selection["job"]) if selection["job"] else ())])
-    if form == "json":
-        formatting.show_json(response)
-        return
+    formatting.output(
+        response, lambda _: _show_replays(response, filtered=bool(selection["job"] or selection["state"]))
+    )
+
+
+def _show_replays(response: dict[str, Any], *, filtered: bool) -> None:
     rows = [
         (
             replay["id"],
@@ -184,9 +183,7 @@ def list_replays(client: Client, form: str, **selection: Any) -> None:
     ]
     formatting.table(["REPLAY", "JOB", "STATE", "FROM", "TO", "DONE", "FAILED", "CREATED", "BY"], rows)
     if not rows:
-        formatting.note(
-            "no replays match" if any(selection[key] for key in ("job", "state")) else "there are no replays"
-        )
+        formatting.note("no replays match" if filtered else "there are no replays")
 
 
 def _ended(progress: dict[str, Any]) -> int:
@@ -206,9 +203,9 @@ def _counted(progress: dict[str, Any]) -> str:
 @replay_argument
 @format_option
 @online
-def show(client: Client, replay_id: str, form: str) -> None:
+def show(client: Client, replay_id: str) -> None:
     """Show a replay: its progress, what it waits for, and its notifications."""
-    _show(client.get(["replays", replay_id]), form)
+    formatting.output(client.get(["replays", replay_id]), _show)
 
 
 @replay.command(epilog=IDS)
@@ -218,13 +215,13 @@ def show(client: Client, replay_id: str, form: str) -> None:
 @reason_option
 @format_option
 @online
-def cancel(client: Client, replay_id: str, assume_stopped: bool, wait: bool, reason: str, form: str) -> None:  # noqa: FBT001
+def cancel(client: Client, replay_id: str, assume_stopped: bool, wait: bool, reason: str) -> None:  # noqa: FBT001
     """Cancel a replay: create no more runs, and cancel the unfinished ones."""
     body = with_reason({"assume_stopped": assume_stopped}, reason)
     response = client.post(["replays", replay_id, "cancel"], body)
     if wait:
         response = {"replay": until_ended(client, response["replay"])}
-    _show(response, form)
+    formatting.output(response, _show)
 
 
 @replay.command(epilog=IDS)
@@ -234,30 +231,29 @@ def cancel(client: Client, replay_id: str, assume_stopped: bool, wait: bool, rea
 @reason_option
 @format_option
 @online
-def resume(client: Client, replay_id: str, failed: bool, wait: bool, reason: str, form: str) -> None:  # noqa: FBT001
+def resume(client: Client, replay_id: str, failed: bool, wait: bool, reason: str) -> None:  # noqa: FBT001
     """Resume a replay that has ended, with the remaining ticks and those that were cancelled."""
     body = with_reason({"failed": failed}, reason)
-    _after(client, client.post(["replays", replay_id, "resume"], body), form, wait=wait)
+    _after(client, client.post(["replays", replay_id, "resume"], body), wait=wait)
 
 
-def _after(client: Client, response: dict[str, Any], form: str, *, wait: bool, new: bool = False) -> None:
+def _after(client: Client, response: dict[str, Any], *, wait: bool, new: bool = False) -> None:
     """Print a replay, or wait for its end first. new: it was just created, so its id is printed at once."""
     if not wait:
-        if new and form != "json":
-            replay_id = response["replay"]["id"]
-            click.echo(replay_id)
-            formatting.note(
-                f"see `prime replay show {replay_id}`, or its runs with `prime run list --replay {replay_id}`"
-            )
-            return
-        _show(response, form)
+        formatting.output(response, _show_id if new else _show)
         return
     if new:
         formatting.note(f"replay {response['replay']['id']} is accepted")
     final = until_ended(client, response["replay"])
-    _show({"replay": final}, form)
+    formatting.output({"replay": final}, _show)
     if final["state"] != "success":
         raise SystemExit(RUN_FAILED)
+
+
+def _show_id(response: dict[str, Any]) -> None:
+    replay_id = response["replay"]["id"]
+    click.echo(replay_id)
+    formatting.note(f"see `prime replay show {replay_id}`, or its runs with `prime run list --replay {replay_id}`")
 
 
 def until_ended(client: Client, replay: dict[str, Any]) -> dict[str, Any]:
@@ -280,10 +276,7 @@ def until_ended(client: Client, replay: dict[str, Any]) -> dict[str, Any]:
     return replay
 
 
-def _show(response: dict[str, Any], form: str) -> None:
-    if form == "json":
-        formatting.show_json(response)
-        return
+def _show(response: dict[str, Any]) -> None:
     replay = response["replay"]
     state = formatting.coloured(replay["state"], formatting.COLOURS.get(replay["state"]))
     click.echo(f"replay {replay['id']}  {replay['project']}/{replay['job']}  {state}")

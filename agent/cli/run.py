@@ -74,7 +74,7 @@ run.add_command(import_run)
 @click.option("--pipeline", help="All runs of this pipeline, in the order of their dependencies.", metavar="ID")
 @list_format_option
 @online
-def list_runs(client: Client, of: str | None, form: str, pipeline: str | None, **selection: Any) -> None:
+def list_runs(client: Client, of: str | None, pipeline: str | None, **selection: Any) -> None:
     """List runs, newest first: all, or those of JOB."""
     if of is not None:
         if selection["job"]:
@@ -84,7 +84,7 @@ def list_runs(client: Client, of: str | None, form: str, pipeline: str | None, *
     if pipeline is not None:
         if any(selection[key] for key in FILTERS):
             fail("--pipeline lists all runs of a pipeline: it cannot be combined with other filters", USAGE)
-        pipelines.get(client, pipeline.lower(), form)
+        pipelines.get(client, pipeline.lower())
         return
     newest_only = _only_last(selection)
     for key in ("since", "until"):
@@ -95,9 +95,10 @@ def list_runs(client: Client, of: str | None, form: str, pipeline: str | None, *
         client.get(["projects", selection["project"]])
     if response.get("notes"):  # older agents send no notes
         fail("; ".join(response["notes"]), REFUSED)
-    if form == "json":
-        formatting.show_json(response)
-        return
+    formatting.output(response, lambda _: _show_runs(response, selection, newest_only=newest_only))
+
+
+def _show_runs(response: dict[str, Any], selection: dict[str, Any], *, newest_only: bool) -> None:
     rows = [
         (
             run["id"],
@@ -138,17 +139,17 @@ def _only_last(selection: dict[str, Any]) -> bool:
 @run_argument
 @format_option
 @on_a_run
-def show(client: Client, run_id: str, form: str) -> None:
+def show(client: Client, run_id: str) -> None:
     """Show a run with its instances, attempts, audit entries and notifications, or the runs of a pipeline."""
     if pipelines.is_pipeline(run_id):
-        pipelines.get(client, run_id, form)
+        pipelines.get(client, run_id)
         return
-    response = client.get(["runs", run_id])
-    if form == "json":
-        formatting.show_json(response)
-    else:
-        formatting.show_run(response["run"], response["params"], response.get("window"))
-        formatting.show_notifications(response)
+    formatting.output(client.get(["runs", run_id]), _show_run)
+
+
+def _show_run(response: dict[str, Any]) -> None:
+    formatting.show_run(response["run"], response["params"], response.get("window"))
+    formatting.show_notifications(response)
 
 
 @run.command(epilog=IDS)
@@ -239,11 +240,9 @@ def _with_output(
     return members[0]["name"] if len(members) == 1 and not follow else None, instance, members
 
 
-def _after(response: dict[str, Any], form: str, outcome: str) -> None:
-    if form == "json":
-        formatting.show_json(response)
-    else:
-        click.echo(f"{response['run']['id']} {outcome}: {response['run']['state']}")
+def _after(response: dict[str, Any], outcome: str) -> None:
+    formatting.output(response, f"{response['run']['id']} {outcome}: {response['run']['state']}")
+    if not formatting.wants_document():
         show_applied(response)
 
 
@@ -259,13 +258,13 @@ assume_stopped_option = click.option(
 @assume_stopped_option
 @format_option
 @on_a_run
-def cancel(client: Client, run_id: str, teardown: bool, reason: str, assume_stopped: bool, form: str) -> None:  # noqa: FBT001
+def cancel(client: Client, run_id: str, teardown: bool, reason: str, assume_stopped: bool) -> None:  # noqa: FBT001
     """Cancel a run or a pipeline. Running attempts are stopped first; then the teardown hooks run."""
     body = with_reason({"assume_stopped": assume_stopped, "teardown": teardown}, reason)
     if pipelines.is_pipeline(run_id):
-        pipelines.change(client, run_id, "cancel", body, "is being cancelled", form)
+        pipelines.change(client, run_id, "cancel", body, "is being cancelled")
         return
-    _after(client.post(["runs", run_id, "cancel"], body), form, "is being cancelled")
+    _after(client.post(["runs", run_id, "cancel"], body), "is being cancelled")
 
 
 @run.command(epilog=IDS)
@@ -291,7 +290,6 @@ def retry(
     param: tuple[str, ...],
     reason: str,
     assume_stopped: bool,  # noqa: FBT001
-    form: str,
 ) -> None:
     """Retry what did not succeed in a run or a pipeline. Earlier attempts are kept.
 
@@ -302,22 +300,20 @@ def retry(
         pipelines.only_runs(run_id, "retry --latest")
         if downstream:
             fail("--latest and --downstream cannot be combined", USAGE)
-        _repeat(client, run_id, body, config, param, form)
+        _repeat(client, run_id, body, config, param)
         return
     if config or param:
         fail("--config and --param need --latest: a retry uses the values of the run", USAGE)
     if pipelines.is_pipeline(run_id):
         if downstream:
             fail("--downstream is for a run: retrying a pipeline always includes what is downstream", USAGE)
-        pipelines.change(client, run_id, "retry", body, "runs again", form)
+        pipelines.change(client, run_id, "retry", body, "runs again")
         return
     body |= {"downstream": True} if downstream else {}
-    _after(client.post(["runs", run_id, "retry"], body), form, "runs again")
+    _after(client.post(["runs", run_id, "retry"], body), "runs again")
 
 
-def _repeat(
-    client: Client, run_id: str, body: dict[str, Any], config: tuple[str, ...], param: tuple[str, ...], form: str
-) -> None:
+def _repeat(client: Client, run_id: str, body: dict[str, Any], config: tuple[str, ...], param: tuple[str, ...]) -> None:
     from agent.cli.submission import applied_names, config_of, params_of
 
     body |= {"latest": True, "params": params_of(param)}
@@ -326,7 +322,7 @@ def _repeat(
         names = applied_names(client, ["projects", run["project"], "jobs", run["job"]])
         body["config"] = config_of(config, "--config", names)
     response = client.post(["runs", run_id, "retry"], body, key=str(uuid.uuid4()))
-    _after(response, form, f"runs in place of {response['run']['repeats']}")
+    _after(response, f"runs in place of {response['run']['repeats']}")
 
 
 @run.command(epilog=IDS)
@@ -358,7 +354,6 @@ def clear(
     only_failed: bool,  # noqa: FBT001
     reason: str,
     assume_stopped: bool,  # noqa: FBT001
-    form: str,
 ) -> None:
     """Run instances again, whatever their result: those of a run, or of all runs of a job in a period.
 
@@ -378,18 +373,15 @@ def clear(
     body = with_reason(body, reason)
     if run_id is not None:
         pipelines.only_runs(run_id, "clear")
-        _after(client.post(["runs", run_id, "clear"], body), form, "runs again")
+        _after(client.post(["runs", run_id, "clear"], body), "runs again")
         return
     assert job is not None
     body |= {"start": start, "end": end, "dry_run": dry_run}
-    _after_period(client.post(["projects", project_name(project), "jobs", job, "clear"], body), form)
+    formatting.output(client.post(["projects", project_name(project), "jobs", job, "clear"], body), _show_period)
 
 
-def _after_period(response: dict[str, Any], form: str) -> None:
+def _show_period(response: dict[str, Any]) -> None:
     """Print what a clear did, or would do, with the run of each tick."""
-    if form == "json":
-        formatting.show_json(response)
-        return
     rows = [
         (row["run"], row["scheduled_at"], row["state"], ", ".join(row["instances"]) or None, row["left"])
         for row in response["runs"]
@@ -416,7 +408,6 @@ def mark(
     instance: str | None,
     reason: str,
     assume_stopped: bool,  # noqa: FBT001  click gives flags so
-    form: str,
 ) -> None:
     """Set the result of all unfinished instances of a run, including hooks. Running attempts are stopped first.
 
@@ -425,7 +416,7 @@ def mark(
     pipelines.only_runs(run_id, "mark")
     body = {"instance": instance, "state": state, "assume_stopped": assume_stopped}
     response = client.post(["runs", run_id, "mark"], with_reason(body, reason))
-    _after(response, form, f"has {instance or 'everything that had not succeeded'} marked {state}")
+    _after(response, f"has {instance or 'everything that had not succeeded'} marked {state}")
 
 
 @run.command(epilog=IDS)
@@ -433,14 +424,11 @@ def mark(
 @click.argument("text")
 @format_option
 @on_a_run
-def note(client: Client, run_id: str, text: str, form: str) -> None:
+def note(client: Client, run_id: str, text: str) -> None:
     """Add a note to the audit log of a run. The run can have ended."""
     pipelines.only_runs(run_id, "note")
     response = client.post(["runs", run_id, "note"], {"note": text})
-    if form == "json":
-        formatting.show_json(response)
-    else:
-        click.echo(f"{response['run']['id']} has a new note")
+    formatting.output(response, f"{response['run']['id']} has a new note")
 
 
 @run.command(epilog=IDS)
@@ -448,16 +436,16 @@ def note(client: Client, run_id: str, text: str, form: str) -> None:
 @click.argument("against", required=False, shell_complete=run_ids)
 @format_option
 @on_a_run
-def diff(client: Client, run_id: str, against: str | None, form: str) -> None:
+def diff(client: Client, run_id: str, against: str | None) -> None:
     """Show what differs between a run and another one. Default: the previous run of its job.
 
     Times and ids that differ between any two attempts are left out; -o json includes them.
     """
     pipelines.only_runs(run_id, "diff")
-    response = client.get(["runs", run_id, "diff"], against=against)
-    if form == "json":
-        formatting.show_json(response)
-        return
+    formatting.output(client.get(["runs", run_id, "diff"], against=against), _show_diff)
+
+
+def _show_diff(response: dict[str, Any]) -> None:
     click.echo(f"{response['against']} -> {response['run']}")
     changes = _changes(response["changes"])
     if changes:
@@ -508,13 +496,14 @@ def _split_field(name: str) -> tuple[str, str]:
 @click.option("--attempt", type=click.IntRange(1), help="Number of the attempt. Default: the last one.")
 @format_option
 @on_a_run
-def assets(client: Client, run_id: str, instance: str | None, attempt: int | None, form: str) -> None:
+def assets(client: Client, run_id: str, instance: str | None, attempt: int | None) -> None:
     """Show what was rendered for an attempt: variables and files, with secrets as ***."""
     pipelines.only_runs(run_id, "assets")
     response = client.get(["runs", run_id, "assets"], instance=instance, attempt=attempt)
-    if form == "json":
-        formatting.show_json(response)
-        return
+    formatting.output(response, lambda _: _show_assets(response, run_id))
+
+
+def _show_assets(response: dict[str, Any], run_id: str) -> None:
     if not response["assets"]:
         formatting.note(f"nothing was rendered, as there was no attempt; `prime run explain {run_id}` shows why")
     shown: dict[tuple[str, str | None], str] = {}  # (path, text) -> the first instance that has it
@@ -539,12 +528,12 @@ def assets(client: Client, run_id: str, instance: str | None, attempt: int | Non
 @click.option("--attempt", type=click.IntRange(1), help="Number of the attempt. Default: the last one.")
 @format_option
 @on_a_run
-def outputs(client: Client, run_id: str, instance: str | None, attempt: int | None, form: str) -> None:
+def outputs(client: Client, run_id: str, instance: str | None, attempt: int | None) -> None:
     """Show the outputs of successful attempts, which later instances can use as .tasks.NAME.outputs.KEY."""
-    response = client.get(["runs", run_id, "outputs"], instance=instance, attempt=attempt)
-    if form == "json":
-        formatting.show_json(response)
-        return
+    formatting.output(client.get(["runs", run_id, "outputs"], instance=instance, attempt=attempt), _show_outputs)
+
+
+def _show_outputs(response: dict[str, Any]) -> None:
     rows = [
         (
             attempt_outputs["instance"],
@@ -567,15 +556,15 @@ def outputs(client: Client, run_id: str, instance: str | None, attempt: int | No
 @run_argument
 @format_option
 @on_a_run
-def explain(client: Client, run_id: str, form: str) -> None:
+def explain(client: Client, run_id: str) -> None:
     """Explain the state of a run or a pipeline: what each instance waits for, since when and until when."""
     if pipelines.is_pipeline(run_id):
-        pipelines.explain(client, run_id, form)
+        pipelines.explain(client, run_id)
         return
-    response = client.get(["runs", run_id, "explain"])
-    if form == "json":
-        formatting.show_json(response)
-        return
+    formatting.output(client.get(["runs", run_id, "explain"]), lambda response: _show_explained(response, run_id))
+
+
+def _show_explained(response: dict[str, Any], run_id: str) -> None:
     if not response["explanations"]:
         formatting.note("this run was imported: another scheduler ran it and reported how it ended")
     rows = [
@@ -594,11 +583,11 @@ def explain(client: Client, run_id: str, form: str) -> None:
 @run_argument
 @format_option
 @on_a_run
-def wait(client: Client, run_id: str, form: str) -> None:
+def wait(client: Client, run_id: str) -> None:
     """Wait for the end of a run or a pipeline. The exit code is its result."""
     from agent.cli.follow import end, wait_for_run
 
     if pipelines.is_pipeline(run_id):
-        pipelines.end(pipelines.wait_for_pipeline(client, run_id), form)
+        pipelines.end(pipelines.wait_for_pipeline(client, run_id))
         return
-    end(wait_for_run(client, run_id), form)
+    end(wait_for_run(client, run_id))

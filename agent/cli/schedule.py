@@ -46,7 +46,7 @@ def schedule() -> None:
 )
 @list_format_option
 @online
-def list_schedules(client: Client, form: str, due: str | None, limit: int, **selection: str | None) -> None:
+def list_schedules(client: Client, due: str | None, limit: int, **selection: str | None) -> None:
     """List schedules with their state, last tick and next tick.
 
     LATE says since when a due tick waits for its run.
@@ -61,17 +61,22 @@ def list_schedules(client: Client, form: str, due: str | None, limit: int, **sel
         cursor = response["next_cursor"]
     if due is not None:
         found.sort(key=lambda one: one["due_tick"] or one["next_tick"])
-    if form == "json":
-        formatting.show_json({"schedules": found[:limit]})
-        return
+    filtered = bool(due or any(selection.values()))
+    formatting.output(
+        {"schedules": found[:limit]},
+        lambda _: _show_schedules(found, limit, filtered=filtered, more=cursor is not None),
+    )
+
+
+def _show_schedules(found: list[dict[str, Any]], limit: int, *, filtered: bool, more: bool) -> None:
     formatting.table(["JOB", "STATE", "LAST TICK", "NEXT TICK", "LATE", "REASON"], map(_row, found[:limit]))
     if not found:
-        formatting.note("no schedules match" if due or any(selection.values()) else "no applied job has a schedule")
+        formatting.note("no schedules match" if filtered else "no applied job has a schedule")
     if elsewhere := sum(status["reason"] == "not_taken_over" for status in found):
         formatting.note(
             f"{count(elsewhere, 'job')} not taken over from another scheduler: see `prime job enable --help`"
         )
-    if len(found) > limit or cursor is not None:
+    if len(found) > limit or more:
         formatting.note("there are more schedules: use --limit or a filter")
 
 
@@ -119,12 +124,8 @@ def reason_of(status: Mapping[str, Any]) -> str:
 # -- of `prime job` ----------------------------------------------------------------------------------------------------
 
 
-def show_ticks(client: Client, job_url: list[str], form: str) -> None:
+def show_ticks(response: dict[str, Any]) -> None:
     """Print the newest ticks of a job with their runs, or why they have none, and the next ticks."""
-    response = client.get([*job_url, "ticks"])
-    if form == "json":
-        formatting.show_json(response)
-        return
     rows = [
         (
             _ticks_of(tick),

@@ -78,7 +78,6 @@ def test(
     listing: bool,  # noqa: FBT001
     coverage: bool,  # noqa: FBT001
     junit: Path | None,
-    form: str,
 ) -> None:
     """Test the jobs of a project folder, or those that WHAT names: jobs, files or folders.
 
@@ -94,25 +93,23 @@ def test(
     place = _environment(folder, environment)
     chosen = _select(folder, Selection(what, text, level == "render"), changed_since)
     if listing:
-        _list(folder, chosen.cases, form)
+        _list(folder, chosen.cases)
         return
     if junit is not None:
         _make_room(junit)
     begin_s = time.monotonic()
     runner = Runner(chosen.suite.index, place, client_of, at_a_time=at_a_time, keep=keep)
     try:
-        outcomes = _run(folder, runner, chosen.cases, fail_fast=fail_fast, quiet=form == "json")
+        outcomes = _run(folder, runner, chosen.cases, fail_fast=fail_fast, quiet=formatting.wants_document())
     except Unreachable as error:
         fail(str(error), UNREACHABLE)
     except Refused as error:
         refused(error)
     took_s = time.monotonic() - begin_s
     gaps = coverage_of(chosen.suite.index, chosen.cases) if coverage else None
-    if form == "json":
-        formatting.show_json(as_json(outcomes, took_s, gaps))
-    else:
+    if not formatting.wants_document():
         _show_gaps(gaps)
-        click.echo(_summary(outcomes, took_s))
+    formatting.output(as_json(outcomes, took_s, gaps), _summary(outcomes, took_s))
     if runner.kept is not None:
         url, kept = runner.kept.url, runner.kept.folder
         formatting.note(f"the agent of the failed tests goes on: see `prime --host {url} run list`")
@@ -198,22 +195,13 @@ def _select(folder: Folder, selection: Selection, changed_since: str | None) -> 
     return chosen
 
 
-def _list(folder: Folder, cases: Sequence[Case], form: str) -> None:
-    if form == "json":
-        tests = [
-            {
-                "name": case.name,
-                "job": case.job,
-                "scope": str(case.scope),
-                "file": case.file,
-                "line": case.position.line,
-            }
-            for case in cases
-        ]
-        formatting.show_json({"tests": tests})
-        return
-    rows = [(case.job, case.name, str(case.scope), f"{folder.shown(case.file)}:{case.position.line}") for case in cases]
-    formatting.table(["JOB", "TEST", "SCOPE", "FILE"], rows)
+def _list(folder: Folder, cases: Sequence[Case]) -> None:
+    tests = [
+        {"name": case.name, "job": case.job, "scope": str(case.scope), "file": case.file, "line": case.position.line}
+        for case in cases
+    ]
+    rows = ((case.job, case.name, str(case.scope), f"{folder.shown(case.file)}:{case.position.line}") for case in cases)
+    formatting.output({"tests": tests}, lambda _: formatting.table(["JOB", "TEST", "SCOPE", "FILE"], rows))
 
 
 def _run(folder: Folder, runner: Runner, cases: Sequence[Case], *, fail_fast: bool, quiet: bool) -> list[Outcome]:

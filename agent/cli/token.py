@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -33,7 +33,7 @@ def token() -> None:
 @click.option("--out", type=FILE, help="Write the token to a new file, mode 0600, instead of the terminal.")
 @format_option
 @online
-def new(client: Client, name: str, role: str, expires: str | None, out: Path | None, form: str) -> None:
+def new(client: Client, name: str, role: str, expires: str | None, out: Path | None) -> None:
     """Create a token. It is shown only once, because only a hash of it is stored."""
     sent = {"name": name, "role": role, "expires_in": None if expires is None else _seconds(expires)}
     if out is not None:
@@ -47,22 +47,21 @@ def new(client: Client, name: str, role: str, expires: str | None, out: Path | N
     if out is not None:
         out.write_text(f"{response['token']}\n")
         formatting.note(f"{out}: created, with the token {name} of the role {role}")
-    elif form == "json":
-        formatting.show_json(response)
-    else:
+        return
+    if not formatting.wants_document():
         formatting.note(f"the token {name} of the role {role}; it is not shown again:")
-        click.echo(response["token"])
+    formatting.output(response, response["token"])
 
 
 @token.command("list")
 @list_format_option
 @online
-def list_tokens(client: Client, form: str) -> None:
+def list_tokens(client: Client) -> None:
     """List all tokens by name. Only the last characters of a token are shown."""
-    response = client.get(["tokens"])
-    if form == "json":
-        formatting.show_json(response)
-        return
+    formatting.output(client.get(["tokens"]), _show_tokens)
+
+
+def _show_tokens(response: dict[str, Any]) -> None:
     rows = [
         (
             token["name"],

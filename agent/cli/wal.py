@@ -29,26 +29,25 @@ def wal() -> None:
 @wal.command()
 @DIR
 @format_option
-def inspect(directory: Path, form: str) -> None:
+def inspect(directory: Path) -> None:
     """Show the content of a log: its identity, segments, snapshots and problems."""
     report = _report(directory)
-    if form == "json":
-        formatting.show_json({**_described(report), **_verdict(report)})
-    else:
-        _show(report)
+    formatting.output({**_described(report), **_verdict(report)}, lambda _: _show(report))
     _end(report)
 
 
 @wal.command()
 @DIR
 @format_option
-def verify(directory: Path, form: str) -> None:
+def verify(directory: Path) -> None:
     """Check every record, snapshot and vote of a log. Shows each problem with its file and byte offset."""
     report = _report(directory)
-    verdict = _verdict(report)
-    if form == "json":
-        formatting.show_json(verdict)
-    elif verdict["problems"]:
+    formatting.output(_verdict(report), lambda verdict: _show_verdict(verdict, report))
+    _end(report)
+
+
+def _show_verdict(verdict: dict[str, Any], report: Report) -> None:
+    if verdict["problems"]:
         rows = [(problem["file"], problem["offset"], problem["problem"]) for problem in verdict["problems"]]
         formatting.table(["FILE", "OFFSET", "PROBLEM"], rows)
     else:
@@ -56,9 +55,7 @@ def verify(directory: Path, form: str) -> None:
         records = sum(segment.last_index - segment.first_index + 1 for segment in files.segments)
         snapshots = count(len(files.snapshots), "snapshot")
         click.echo(f"{files.directory}: sound; {count(records, 'record')}, {snapshots}")
-    if form != "json":
-        _show_torn(report)
-    _end(report)
+    _show_torn(report)
 
 
 def _report(directory: Path) -> Report:
