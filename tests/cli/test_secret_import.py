@@ -34,3 +34,9 @@ def test_jobs_read_the_values_of_an_env_file(ask: Prime, folder: Path) -> None:
 def test_a_wrong_line_is_named_without_its_value_and_nothing_is_set(text: str, line: int) -> None:
     done = prime("secret", "import", "-", "--project", "shop", "--host", UNUSED_URL, stdin=text)
     assert (done.code, f":{line}: " in done.err, "sesame" in done.err) == (2, True, False), done.err
+
+
+@pytest.mark.slow
+def test_the_agent_refuses_a_secret_whose_name_is_not_unicode(ask: Prime) -> None:
+    done = ask("secret", "set", "\udce4", stdin="value")
+    assert (done.code, "(invalid_name)" in done.err) == (4, True)
