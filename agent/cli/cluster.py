@@ -39,17 +39,14 @@ cluster.add_command(limits)
 @click.option("--watch", is_flag=True, help="Refresh every second until interrupted.")
 @list_format_option
 @online
-def status(client: Client, watch: bool, form: str) -> None:  # noqa: FBT001  click gives flags so
+def status(client: Client, watch: bool) -> None:  # noqa: FBT001  click gives flags so
     """Show the cluster as one agent sees it."""
     try:
         while True:
-            response = client.get("/api/v1/cluster")
+            response = client.get(["cluster"])
             if watch:
                 formatting.clear()
-            if form == "json":
-                formatting.show_json(response)
-            else:
-                _show_cluster(response)
+            formatting.output(response, _show_cluster)
             if not watch:
                 return
             time.sleep(AGAIN_S)
@@ -140,7 +137,6 @@ def leave(client: Client, agent: str, lose_logs: bool, archive_wait: int) -> Non
     waits for it, up to --archive-wait seconds. The agent stays in the cluster if output would still be lost then.
     """
     from agent.cli import drain_warnings as warnings
-    from agent.client import path
 
     _drain(client, agent, on=True)
     warnings.warn_of_votes(client, agent)
@@ -148,7 +144,7 @@ def leave(client: Client, agent: str, lose_logs: bool, archive_wait: int) -> Non
         warnings.wait_until_idle(client, agent)
         result = warnings.wait_until_archived(client, agent, 0 if lose_logs else archive_wait, lose=lose_logs)
         warnings.warn_of_unknown_work(client, agent)
-    client.delete(path("cluster", "agents", agent))
+    client.delete(["cluster", "agents", agent])
     click.echo(result)
     click.echo(f"{agent} has left the cluster; it stops by itself, and its data directory is no longer needed")
 
@@ -158,7 +154,7 @@ def leave(client: Client, agent: str, lose_logs: bool, archive_wait: int) -> Non
 @online
 def transfer(client: Client, agent: str) -> None:
     """Make an agent the leader, within a few milliseconds. Use it before you stop the current leader."""
-    client.post("/api/v1/cluster/transfer", {"to": agent})
+    client.post(["cluster", "transfer"], {"to": agent})
     click.echo(f"{agent} leads")
 
 
@@ -169,24 +165,18 @@ def transfer(client: Client, agent: str) -> None:
 @click.option("--rho", type=float, help="Maximum drift of a clock, fast or slow: 0.01 = one percent.")
 @format_option
 @online
-def leases(client: Client, form: str, **terms: float | None) -> None:
+def leases(client: Client, **terms: float | None) -> None:
     """Show or set how long agents may run work without a leader. Omitted options keep their values."""
     changes = {name: value for name, value in terms.items() if value is not None}
     if changes:
-        client.put("/api/v1/cluster/leases", changes)
-    now = client.get("/api/v1/cluster", consistent=bool(changes))["leases"]
-    if form == "json":
-        formatting.show_json({"leases": now})
-    else:
-        formatting.table(
-            ["TTL", "STOP", "KILL", "RHO"], [tuple(f"{now[name]:g}" for name in ("ttl", "stop", "kill", "rho"))]
-        )
+        client.put(["cluster", "leases"], changes)
+    now = client.get(["cluster"], consistent=bool(changes))["leases"]
+    row = [f"{now[name]:g}" for name in ("ttl", "stop", "kill", "rho")]
+    formatting.output({"leases": now}, lambda _: formatting.table(["TTL", "STOP", "KILL", "RHO"], [row]))
 
 
 def _drain(client: Client, agent: str, *, on: bool) -> None:
-    from agent.client import path
-
-    client.post(path("cluster", "agents", agent, "drain"), {"on": on})
+    client.post(["cluster", "agents", agent, "drain"], {"on": on})
 
 
 @cluster.group(cls=LazyGroup)
@@ -215,15 +205,15 @@ def new(out: Path) -> None:
 @key.command("list")
 @FILE
 @format_option
-def list_keys(file: Path, form: str) -> None:
+def list_keys(file: Path) -> None:
     """List the fingerprints of the keys in a file. The keys themselves are not shown."""
     keys = _open(file)
     uses = ["in use", *("next" if at == keys.next else "accepted" for at in range(1, len(keys.keys)))]
     rows = list(zip(keys.fingerprints, uses, strict=True))
-    if form == "json":
-        formatting.show_json({"keys": [{"fingerprint": name, "use": use} for name, use in rows]})
-    else:
-        formatting.table(["KEY", "USE"], rows)
+    formatting.output(
+        {"keys": [{"fingerprint": name, "use": use} for name, use in rows]},
+        lambda _: formatting.table(["KEY", "USE"], rows),
+    )
 
 
 @key.command()

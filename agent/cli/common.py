@@ -15,12 +15,13 @@ import click
 
 from agent.cli import formatting
 from agent.cli.lazy import shared_options
+from agent.client_errors import Refused, Unreachable
 
 if TYPE_CHECKING:
     from datetime import datetime
 
     from agent.cli.target import Target
-    from agent.client import Client, Refused
+    from agent.client import Client
     from agent.project.folder import Folder
 
 OK, RUN_FAILED, USAGE, UNREACHABLE, REFUSED, CHANGES = range(6)
@@ -46,14 +47,19 @@ def list_format_option(command: F) -> F:
 
 
 def _format_option(forms: Sequence[str], text: str) -> Callable[[F], F]:
-    def keep(context: click.Context, _option: click.Parameter, form: str) -> str:
-        """Keep the form for `formatting`. The command only has to tell a document from text."""
+    def keep(context: click.Context, _option: click.Parameter, form: str) -> None:
+        """Keep the form for `formatting`. The command does not get it."""
         context.meta[formatting.FORM] = form
-        return "json" if form in ("json", "yaml") else "table"
 
-    choice = click.Choice(forms)
     return click.option(
-        "-o", "--output", "form", type=choice, default="table", callback=keep, help=f"Output format. {text}"
+        "-o",
+        "--output",
+        "form",
+        type=click.Choice(forms),
+        default="table",
+        callback=keep,
+        expose_value=False,
+        help=f"Output format. {text}",
     )
 
 
@@ -72,8 +78,6 @@ def online(command: F) -> F:
 
     @functools.wraps(command)
     def wrapped(*args: Any, **kwargs: Any) -> Any:
-        from agent.client import Refused, Unreachable
-
         click.get_current_context().meta[START] = kwargs.get("where")
         try:
             return command(*args, client=make_client(), **kwargs)

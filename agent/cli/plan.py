@@ -27,6 +27,7 @@ from agent.cli.common import (
 )
 from agent.cli.project_settings import VALUE_CHARACTERS, Change, applied_settings, changes_of, counted, lines_of
 from agent.cli.streams import plain
+from agent.client_errors import Refused
 from agent.project.requests import project_body
 
 if TYPE_CHECKING:
@@ -42,26 +43,27 @@ MARKS: Final = {"new": "+", "changed": "~"}
 @click.option("--prune", is_flag=True, help="Count the jobs that `job apply --prune` would delete as changes.")
 @format_option
 @online
-def plan(client: Client, where: Path, prune: bool, form: str) -> None:  # noqa: FBT001  click gives flags so
+def plan(client: Client, where: Path, prune: bool) -> None:  # noqa: FBT001  click gives flags so
     """Show what `job apply` would change, without changing it. The exit code is 5 if there are changes, else 0."""
     folder = open_folder(where)
     assert folder.project is not None
+    project = folder.project.name
     jobs, _notes = read_jobs(folder, where)
     _check(folder, where)
     before = applied_settings(client, folder)
     settings = changes_of(before, folder)
     planned = _planned(client, folder, jobs)
     missing = missing_jobs(client, folder, where, names_in(folder))
-    dependencies = _dependencies(client, folder.project.name, planned, missing if prune else {})
+    dependencies = _dependencies(client, project, planned, missing if prune else {})
     changed = bool(before is None or settings or dependencies or (prune and missing)) or any(
         job["effect"] != "unchanged" for job in planned
     )
-    if form == "json":
-        view = {"project": folder.project.name, "changed": changed, "settings": settings, "jobs": planned}
-        gone = [{"name": name, "namespace": namespace} for namespace, names in missing.items() for name in names]
-        formatting.show_json({**view, "missing": gone, "dependencies": dependencies})
-    else:
-        _show(folder.project.name, settings, planned, missing, dependencies, prune=prune)
+    view = {"project": project, "changed": changed, "settings": settings, "jobs": planned}
+    gone = [{"name": name, "namespace": namespace} for namespace, names in missing.items() for name in names]
+    formatting.output(
+        {**view, "missing": gone, "dependencies": dependencies},
+        lambda _: _show(project, settings, planned, missing, dependencies, prune=prune),
+    )
     if changed:
         raise SystemExit(CHANGES)
 
@@ -80,13 +82,11 @@ def _check(folder: Folder, where: Path) -> None:
 
 def _planned(client: Client, folder: Folder, jobs: Sequence[FolderJob]) -> list[dict[str, Any]]:
     """Return what the agent says about each job, with its namespace."""
-    from agent.client import Refused, path
-
     assert folder.project is not None
     settings = project_body(folder)
     found = []
     for namespace, batch in batches_of(jobs):
-        url = path("projects", folder.project.name, "namespaces", namespace, "plan")
+        url = ["projects", folder.project.name, "namespaces", namespace, "plan"]
         try:
             response = post_jobs(client, url, {"specs": batch, **settings}, read_s=APPLY_S)
         except Refused as error:
@@ -102,14 +102,12 @@ def _dependencies(
     client: Client, project: str, jobs: Sequence[dict[str, Any]], deleted: Mapping[str, Sequence[str]]
 ) -> list[dict[str, Any]]:
     """Return the inferred dependencies that would begin or end. Takes the drafts out of the planned jobs."""
-    from agent.client import path
-
     drafts = [job.pop("draft", None) for job in jobs]
     if None in drafts:
         formatting.note("note: this agent is older than the command; the plan has no inferred dependencies")
         return []
     body = {"drafts": drafts, "deleted": [name for names in deleted.values() for name in names]}
-    response = client.post(path("projects", project, "dependencies", "plan"), body, read_s=APPLY_S)
+    response = client.post(["projects", project, "dependencies", "plan"], body, read_s=APPLY_S)
     for text in response["warnings"]:
         formatting.note(f"warning: {plain(text)}")
     return list(response["dependencies"])
@@ -209,13 +207,11 @@ def confirm_deletions(client: Client, folder: Folder, where: Path, *, yes: bool)
 
 def delete_jobs(client: Client, project: str, jobs: Mapping[str, Collection[str]]) -> list[str]:
     """Delete jobs, by namespace, and return their names. Those that are gone already do not matter."""
-    from agent.client import Refused, path
-
     deleted = []
     for namespace, names in jobs.items():
         for name in names:
             try:
-                response = client.delete(path("projects", project, "namespaces", namespace, "jobs", name))
+                response = client.delete(["projects", project, "namespaces", namespace, "jobs", name])
             except Refused as error:
                 if error.code != "unknown_job":
                     raise

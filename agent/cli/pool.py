@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -31,14 +31,12 @@ def pool() -> None:
 @project_option
 @list_format_option
 @online
-def list_pools(client: Client, project: str | None, form: str) -> None:
+def list_pools(client: Client, project: str | None) -> None:
     """List the pools of a project: their slots, how many are taken, and how many instances wait."""
-    from agent.client import path
+    formatting.output(client.get(["projects", project_name(project), "pools"]), _show_pools)
 
-    response = client.get(path("projects", project_name(project), "pools"))
-    if form == "json":
-        formatting.show_json(response)
-        return
+
+def _show_pools(response: dict[str, Any]) -> None:
     rows = [
         (
             row["name"],
@@ -83,7 +81,5 @@ def reset_pool(client: Client, name: str, project: str | None) -> None:
     click.echo(f"{name} has the slots of the project's config")
 
 
-def _url(project: str | None, name: str) -> str:
-    from agent.client import path
-
-    return path("projects", project_name(project), "pools", name)
+def _url(project: str | None, name: str) -> list[str]:
+    return ["projects", project_name(project), "pools", name]

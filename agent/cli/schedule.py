@@ -46,7 +46,7 @@ def schedule() -> None:
 )
 @list_format_option
 @online
-def list_schedules(client: Client, form: str, due: str | None, limit: int, **selection: str | None) -> None:
+def list_schedules(client: Client, due: str | None, limit: int, **selection: str | None) -> None:
     """List schedules with their state, last tick and next tick.
 
     LATE says since when a due tick waits for its run.
@@ -56,22 +56,27 @@ def list_schedules(client: Client, form: str, due: str | None, limit: int, **sel
     cursor: str | None = ""
     while cursor is not None and (len(found) < limit or due is not None):
         size = PAGE_MAX if due is not None else min(PAGE_MAX, limit - len(found))
-        response = client.get("/api/v1/schedules", **selection, due_within=within_s, limit=size, cursor=cursor or None)
+        response = client.get(["schedules"], **selection, due_within=within_s, limit=size, cursor=cursor or None)
         found += response["schedules"]
         cursor = response["next_cursor"]
     if due is not None:
         found.sort(key=lambda one: one["due_tick"] or one["next_tick"])
-    if form == "json":
-        formatting.show_json({"schedules": found[:limit]})
-        return
+    filtered = bool(due or any(selection.values()))
+    formatting.output(
+        {"schedules": found[:limit]},
+        lambda _: _show_schedules(found, limit, filtered=filtered, more=cursor is not None),
+    )
+
+
+def _show_schedules(found: list[dict[str, Any]], limit: int, *, filtered: bool, more: bool) -> None:
     formatting.table(["JOB", "STATE", "LAST TICK", "NEXT TICK", "LATE", "REASON"], map(_row, found[:limit]))
     if not found:
-        formatting.note("no schedules match" if due or any(selection.values()) else "no applied job has a schedule")
+        formatting.note("no schedules match" if filtered else "no applied job has a schedule")
     if elsewhere := sum(status["reason"] == "not_taken_over" for status in found):
         formatting.note(
             f"{count(elsewhere, 'job')} not taken over from another scheduler: see `prime job enable --help`"
         )
-    if len(found) > limit or cursor is not None:
+    if len(found) > limit or more:
         formatting.note("there are more schedules: use --limit or a filter")
 
 
@@ -119,12 +124,8 @@ def reason_of(status: Mapping[str, Any]) -> str:
 # -- of `prime job` ----------------------------------------------------------------------------------------------------
 
 
-def show_ticks(client: Client, url: str, form: str) -> None:
+def show_ticks(response: dict[str, Any]) -> None:
     """Print the newest ticks of a job with their runs, or why they have none, and the next ticks."""
-    response = client.get(f"{url}/ticks")
-    if form == "json":
-        formatting.show_json(response)
-        return
     rows = [
         (
             _ticks_of(tick),
@@ -193,24 +194,18 @@ def _selected(
     client: Client, project: str, names: tuple[str, ...], namespace: str | None, *, every: bool
 ) -> tuple[str, ...]:
     """Return the named jobs, or with --all those that have a schedule. Exits with code 2 if neither is given."""
-    from agent.client import path
-
     if every == bool(names) or (namespace is not None and not every):
         fail("expected either the names of jobs or --all, which --namespace can restrict", USAGE)
     if names:
         return names
-    jobs = client.get(path("projects", project, "jobs"), namespace=namespace)["jobs"]
+    jobs = client.get(["projects", project, "jobs"], namespace=namespace)["jobs"]
     return tuple(job["name"] for job in jobs if job["interval"])
 
 
 def _change(client: Client, project: str, verb: str, names: Iterable[str], more: Mapping[str, object]) -> None:
-    from agent.client import path
-
     names, changed = list(names), []
     for first in range(0, len(names), BATCH):
-        response = client.post(
-            path("projects", project, "schedules", verb), {"jobs": names[first : first + BATCH], **more}
-        )
+        response = client.post(["projects", project, "schedules", verb], {"jobs": names[first : first + BATCH], **more})
         show_applied(response)
         changed += response["names"]
     click.echo(f"{verb}d {count(len(changed), 'schedule')}" + (f": {listed(changed)}" if changed else ""))
@@ -223,7 +218,5 @@ def _change(client: Client, project: str, verb: str, names: Iterable[str], more:
 @online
 def rename(client: Client, old: str, new: str, project: str | None) -> None:
     """Give an applied job another name. Its schedule continues; its earlier runs keep the old name."""
-    from agent.client import path
-
-    show_applied(client.post(path("projects", project_name(project), "jobs", old, "rename"), {"name": new}))
+    show_applied(client.post(["projects", project_name(project), "jobs", old, "rename"], {"name": new}))
     click.echo(f"renamed {old} to {new}")
