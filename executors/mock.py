@@ -235,20 +235,6 @@ class MockExecutor:
         """Do nothing: running attempts continue in the engine."""
 
 
-class SharedMockExecutor(MockExecutor):
-    """A MockExecutor that is also `Adoptable`, for several agents that share one MockEngine."""
-
-    fenceable = False
-
-    def __init__(self, engine: MockEngine) -> None:
-        super().__init__(engine)
-        self.engine_id = f"mock-{id(engine):x}"
-
-    async def adopt(self, name: str, directory: Path, facts: Mapping[str, str] | None) -> Started | None:
-        """See `Adoptable.adopt`. No start is ever under way here, so `facts` makes no difference."""
-        return self.engine.adopt(name)
-
-
 def create(config: Mapping[str, str]) -> MockExecutor:
     """Create the executor; the entry point. It has no configuration."""
     return MockExecutor()

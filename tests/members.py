@@ -16,8 +16,8 @@ from consensus.disk.filesystem import RealFileSystem
 from consensus.disk.wal_identity import Identity
 from consensus.messages import ConfState, Entry, EntryKind, HardState, SnapshotMeta
 from consensus.ready import Role
+from tests.transport.memory import Network, Transport
 from transport.frames import Envelope
-from transport.memory import Network, Transport
 
 
 class UnsyncedFiles(RealFileSystem):

@@ -2,5 +2,5 @@
 
 frames.py   the bytes of a frame, pure      base.py    the contract of a transport
 zmq.py      over ZeroMQ, encrypted          authenticator.py     checks the keys of new connections
-memory.py   inside one process, for tests   errors.py
+errors.py
 """

@@ -24,7 +24,6 @@ from agent.cluster.bootstrap_promises import PromiseFile
 from agent.errors import ConfigError
 from agent.leader.dispatcher import lead
 from agent.runtable import commands as c
-from agent.runtable import invariants
 from agent.runtable.assignment.planner import plan
 from agent.runtable.rows.agent_rows import LeaseTerms
 from agent.runtable.rows.model import InstanceState, OnAgentLost
@@ -45,6 +44,7 @@ from consensus.errors import LogError, LogLocked
 from tests.api.harness import in_loop, job_yaml
 from tests.api.harness import prime as agent_in_loop
 from tests.cluster.left_behind import NOW_MS, Left, left_behind
+from tests.runtable import invariants
 from tests.runtable.builders import START_MS, Driver, task
 
 # -- a new generation --------------------------------------------------------------------------------------------------

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from agent.runtable import invariants
 from agent.runtable.apply import Applied, apply
 from agent.runtable.rows.model import Run
 from agent.runtable.table import Table, unpack_run
 from consensus.messages import Entry, EntryKind
+from tests.runtable import invariants
 
 WHOLE_EVERY: Final = 16  # entries from one hash of the whole table to the next; between them, of what was done
 CHECKED_EVERY: Final = 8  # entries from one check of the whole table to the next; between them, of the runs it changed

@@ -13,7 +13,6 @@ from unittest.mock import patch
 
 from agent import outbound_http
 from agent.cluster import gossip
-from agent.runtable import invariants
 from agent.runtable.notify import notification_delivery
 from agent.runtable.table import Table
 from agent.service import context
@@ -25,6 +24,7 @@ from tests.chaos.nemesis import ChaosNemesis
 from tests.chaos.plan import Chaos, make
 from tests.chaos.schedulers import Schedulers
 from tests.chaos.users import Users
+from tests.runtable import invariants
 from tests.simulator.invariants import Stuck, Violation
 from tests.simulator.steady_state import at_rest, check_durable, states
 

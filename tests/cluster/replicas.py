@@ -23,8 +23,8 @@ from consensus.disk.durable_log import DurableLog
 from consensus.disk.wal_identity import Identity
 from tests.members import UnsyncedFiles
 from tests.runtable.builders import START_MS, Driver, task
+from tests.transport.memory import Network, Transport
 from transport.frames import Envelope
-from transport.memory import Network, Transport
 
 
 class Member:

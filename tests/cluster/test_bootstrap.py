@@ -22,8 +22,8 @@ from agent.errors import AgentStopped, ConfigError, Refusal
 from agent.replication.peers import Peers
 from consensus.disk.filesystem import RealFileSystem
 from tests.api.harness import in_loop
+from tests.transport.memory import Network, Transport
 from transport.frames import Envelope
-from transport.memory import Network, Transport
 
 pytestmark = pytest.mark.slow  # founders wait for each other
 

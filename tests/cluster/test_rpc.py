@@ -20,9 +20,9 @@ from agent.util import request_id
 from tests.api.harness import in_loop
 from tests.refusals import refused
 from tests.transport.harness import trying
+from tests.transport.memory import Network, Transport
 from transport import zmq
 from transport.frames import Envelope, Kind, Lane
-from transport.memory import Network, Transport
 from transport.zmq import CurveKey
 
 

@@ -12,7 +12,7 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from executors.base import AttemptSpec, Executor
-from executors.mock import MockEngine, MockExecutor, SharedMockExecutor
+from executors.mock import MockEngine, MockExecutor
 from executors.privileges import User, look_up
 from executors.process import ProcessExecutor
 from tests.executors.contract import (
@@ -26,6 +26,7 @@ from tests.executors.contract import (
     shell_starts,
 )
 from tests.executors.processes import left_of
+from tests.executors.shared_mock import SharedMockExecutor
 from tests.open_files import open_files, opened_since
 
 

@@ -7,11 +7,10 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from agent.runtable import codec, invariants, levels
+from agent.runtable import codec, levels
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied, apply
 from agent.runtable.assignment.planner import plan
-from agent.runtable.invariants import check_replay_step
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import (
@@ -33,6 +32,8 @@ from agent.runtable.rows.notification_rows import NotificationRule
 from agent.runtable.runs.lifecycle import FinishedRun
 from agent.runtable.table import Table, pack_run, unpack_run
 from agent.runtable.views.explain import explain
+from tests.runtable import invariants
+from tests.runtable.invariants import check_replay_step
 
 START_MS = 1_700_000_000_000
 HOUR_MS = 3_600_000

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from tests.transport import memory
 from tests.transport.harness import Inbox, envelope, run
-from transport import memory
 from transport.frames import Lane
 
 

@@ -10,8 +10,9 @@ from functools import partial
 import pytest
 import uvloop
 
+from tests.transport import memory
 from tests.transport.harness import Inbox, envelope, run, trying
-from transport import memory, zmq
+from transport import zmq
 from transport.base import Transport
 from transport.errors import BindFailed, PayloadTooLarge, TransportClosed
 from transport.frames import PAYLOAD_BYTES_MAX, Envelope, Kind, Lane

@@ -18,8 +18,9 @@ from agent.runtable.rows.model import AttemptState
 from agent.worker import orphans as orphans_module
 from executors.base import AttemptSpec
 from executors.errors import StartRefused, StateLost
-from executors.mock import MockEngine, SharedMockExecutor
+from executors.mock import MockEngine
 from tests.api.harness import Prime, in_loop, prime
+from tests.executors.shared_mock import SharedMockExecutor
 from tests.worker.fixtures import GATE, attempts, cleaned, entries, journaled, kill, name_of, records, shown, start
 
 ME, OTHER = "agent-1", "agent-2"

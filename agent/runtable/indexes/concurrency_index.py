@@ -63,8 +63,3 @@ class ConcurrencySlots:
     def longest(self) -> int:
         """Return how many runs the longest queue has."""
         return max(map(len, self._held.values()), default=0)
-
-    def as_sets(self) -> dict[str, dict[JobKey, set[str]]]:
-        """Return everything, for comparisons. Sets lose the order of held runs: compare `held` too."""
-        kinds = (("active", self._active), ("held", self._held), ("behind", self._behind))
-        return {name: {key: set(queue) for key, queue in queues.items()} for name, queues in kinds}

@@ -334,7 +334,6 @@ def test_p11_no_text_for_users_names_a_promise_by_its_number() -> None:
         f"{path.relative_to(ROOT)}:{text.lineno}"
         for package in ("agent", "executors", "consensus", "transport")
         for path in sorted((ROOT / package).rglob("*.py"))
-        if path.name != "invariants.py"  # what they say is for who changes the code
         for text in told(ast.parse(path.read_text()))
         if PROMISE.search(str(text.value))
     ]

@@ -7,13 +7,13 @@ import sys
 import pytest
 
 from agent.runtable import commands as c
-from agent.runtable import invariants
 from agent.runtable.assignment.planner import next_deadline_ms, plan
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.rows.model import InstanceKind, InstanceState, OnAgentLost, Origin, Reason, RetryPolicy, RunState
 from agent.runtable.table import Table
 from agent.runtable.views.explain import STOP_GRACE_MS, Unproven, agents_with, explain, no_agent_has
 from agent.worker import preparation
+from tests.runtable import invariants
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, job_with_hooks, mentions, task
 
 

@@ -6,12 +6,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from agent.runtable import codec, invariants
+from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.notify import notification_delivery, notifications
 from agent.runtable.rows.audit import Audit
 from agent.runtable.rows.notification_rows import Event, EventKind, EventState, NotificationRule
 from agent.runtable.table import Table
+from tests.runtable import invariants
 from tests.runtable.builders import HOUR_MS, Driver, mentions
 
 MINUTE_MS = 60_000

@@ -242,9 +242,15 @@ def _check_indexes(table: Table, fresh: Table) -> None:
     assert ended == sorted(ended), "finished runs are not in their order"
 
 
+def _places(table: Table) -> list[dict[tuple[str, str], set[str]]]:
+    """Return the active, held and behind runs of each job. Sets lose the order of held runs: compare `held` too."""
+    index = table.concurrency
+    return [{job: set(runs) for job, runs in kind.items()} for kind in (index._active, index._held, index._behind)]
+
+
 def _check_concurrency(table: Table, fresh: Table) -> None:
     """Check that no job has more active runs than their limits allow, and that no run is held while there is room."""
-    assert table.concurrency.as_sets() == fresh.concurrency.as_sets(), "places"
+    assert _places(table) == _places(fresh), "places"
     for job in {(run.project, run.job) for run in table.rows.runs.values()}:
         active, held = table.concurrency.active(job), list(table.concurrency.held(job))
         assert held == list(fresh.concurrency.held(job)), f"{job}: the line has another order after a restart"
