@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final, cast
+from typing import Any, Final, get_args
 
 from agent.runtable import codec, levels
 from agent.runtable import commands as c
@@ -24,6 +24,7 @@ from agent.runtable.handlers import (
     projects_for_tests,
     submission,
 )
+from agent.runtable.handlers.effect import Effect, waiters
 from agent.runtable.handlers.operator_commands import find
 from agent.runtable.indexes.deadlines import EVENT, FINISHED, GATE, INSTANCE, PROJECT, REQUEST, RUN, SLA, START
 from agent.runtable.indexes.ready_queue import need_of
@@ -111,7 +112,8 @@ REFUSALS: Final = {
     "not_proven_stopped": "its work may still run on a lost agent; if it has ended, confirm it with `--assume-stopped`",
 }
 
-Handler = Callable[[Table, codec.AnyCommand], str]
+Handler = Callable[[Table, Any], Effect | str]
+"""Applies one type of command. A code alone is short for an `Effect` that changes the run which the command names."""
 
 
 def apply(table: Table, index: int, data: bytes) -> Applied:
@@ -129,50 +131,27 @@ def apply(table: Table, index: int, data: bytes) -> Applied:
     table.rows.time_ms = max(table.rows.time_ms, command.time_ms)
     if isinstance(command, c.SubmitRun) and command.replay:
         return Applied(index, "invalid", command.run_id)  # only a replay creates its runs
-    return _carry_out(table, index, command)
+    return _carry_out(table, command)
 
 
-def _carry_out(table: Table, index: int, command: codec.AnyCommand) -> Applied:
-    if isinstance(command, replays.ReplayCommand):
-        return _replay(table, index, command)
-    if isinstance(command, c.SubmitRun | c.SubmitPipeline | c.RepeatRun):
-        code, result_id, touched = submission.submit(table, command)
-        return Applied(index, code, result_id, _touch(table, *touched))
-    if isinstance(command, c.ScheduleTicks):
-        code, result_id, touched = submission.decide_ticks(table, command)
-        if code == "ok":
-            tick_notifications.missed(table, command)
-        return Applied(index, code, result_id, _touch(table, *touched, *awaited_ticks.waiting_runs(table, command)))
-    if isinstance(command, c.AdvanceTime):
-        return Applied(index, finished=_advance(table))
-    of_record = RECORD_HANDLERS.get(type(command))
-    if of_record is not None:
-        return _recorded(table, index, *of_record(table, command))
-    handler = MULTI_RUN_HANDLERS.get(type(command))
-    if handler is not None:
-        code, run_ids = handler(table, command)
-        return Applied(index, code, getattr(command, "run_id", ""), _touch(table, *run_ids))
-    code = HANDLERS[type(command)](table, command)
-    run_id = getattr(command, "run_id", "")
-    return Applied(index, code, run_id, _touch(table, run_id, *awaited_ticks.waiting_runs(table, command)))
+def _carry_out(table: Table, command: codec.AnyCommand) -> Applied:
+    effect, run_id = HANDLERS[type(command)](table, command), getattr(command, "run_id", "")
+    if isinstance(effect, str):
+        effect = Effect(effect, (run_id,))
+    finished = _touch(table, *effect.changed, *awaited_ticks.waiting_runs(table, command))
+    return Applied(table.rows.index, effect.code, effect.id or run_id, (*effect.finished, *finished))
 
 
-def _recorded(table: Table, index: int, code: str, run_id: str, finished: tuple[FinishedRun, ...]) -> Applied:
-    """Return the result of a command with the final state of a run that is not in the table."""
-    waiters = [run_id for ended in finished for run_id in _waiters(table, ended)]
-    return Applied(index, code, run_id, (*finished, *_touch(table, *waiters)))
-
-
-def _replay(table: Table, index: int, command: replays.ReplayCommand) -> Applied:
+def _replay(table: Table, command: replays.ReplayCommand) -> Effect:
     finished: list[FinishedRun] = []
 
     def execute(part: codec.AnyCommand) -> str:
-        applied = _carry_out(table, index, part)
+        applied = _carry_out(table, part)
         finished.extend(applied.finished)
         return applied.code
 
     code, replay_id = replays.carry_out(table, command, execute)
-    return Applied(index, code, replay_id, tuple(finished))
+    return Effect(code, id=replay_id, finished=finished)
 
 
 def _touch(table: Table, *run_ids: str) -> tuple[FinishedRun, ...]:
@@ -197,15 +176,10 @@ def _touch(table: Table, *run_ids: str) -> tuple[FinishedRun, ...]:
         if ended is not None:
             finished.append(ended)
             todo += concurrency.start_held(table, concurrency.job_of(run))
-            todo += _waiters(table, ended)
+            todo += waiters(table, ended)
         else:
             table.size(f"run/{run_id}", run)
     return tuple(finished)
-
-
-def _waiters(table: Table, ended: FinishedRun) -> list[str]:
-    """Return the runs that may go on or end because of a run that has ended."""
-    return [*table.awaiting.waiters(ended.run), *table.past.waiters(ended.run), *ended.freed]
 
 
 # -- runs --------------------------------------------------------------------------------------------------------------
@@ -297,7 +271,7 @@ def _record_report(table: Table, run: Run, instance: Instance, attempt: Attempt,
 # -- time --------------------------------------------------------------------------------------------------------------
 
 
-def _advance(table: Table) -> tuple[FinishedRun, ...]:
+def _advance(table: Table, _cmd: c.AdvanceTime) -> Effect:
     """Fire the deadlines that are due, at most FIRED_MAX.
 
     The rest stays due, and the planner proposes the next command.
@@ -329,7 +303,7 @@ def _advance(table: Table) -> tuple[FinishedRun, ...]:
         else:
             assert kind == FINISHED
             finished += _touch(table, *table.forget_finished(key))
-    return tuple(finished)
+    return Effect("ok", finished=finished)
 
 
 def _run_timeout(table: Table, run_id: str) -> tuple[FinishedRun, ...]:
@@ -360,62 +334,57 @@ def _instance_due(table: Table, run_id: str, name: str) -> tuple[FinishedRun, ..
     return _touch(table, run_id)
 
 
-RECORD_HANDLERS: Final = cast(
-    "dict[type[codec.AnyCommand], Callable[[Table, codec.AnyCommand], tuple[str, str, tuple[FinishedRun, ...]]]]",
-    {
-        c.ImportRun: external_runs.import_run,
-        c.MarkRun: operator_commands.mark_run,
-        c.NoteRun: operator_commands.note,
-    },
-)  # these handlers return a code, the id of a run, and its new record if it is not in the table
-
-MULTI_RUN_HANDLERS: Final = cast(
-    "dict[type[codec.AnyCommand], Callable[[Table, codec.AnyCommand], tuple[str, tuple[str, ...]]]]",
-    {
-        c.AgentUp: agents.agent_up,
-        c.AgentLost: agents.agent_lost,
-        c.CancelPipeline: operator_commands.cancel_pipeline,
-        c.ClearRun: operator_commands.clear,
-        c.ClearRuns: operator_commands.clear_runs,
-        c.NextGeneration: new_generation.next_generation,
-        c.DeleteTestProject: projects_for_tests.delete,
-        c.PutSecret: catalog.put_secret,
-        c.ResealSecret: catalog.reseal_secret,
-    },
-)  # these handlers return a code and the runs they changed
-
-HANDLERS: Final = cast(
-    "dict[type[codec.AnyCommand], Handler]",
-    {
-        c.Found: catalog.found,
-        c.SetLimits: catalog.set_limits,
-        c.SetLeaseTerms: agents.set_lease_terms,
-        c.AgentDraining: agents.agent_draining,
-        c.AgentRemoved: agents.agent_removed,
-        c.PutProject: catalog.put_project,
-        c.SetPool: catalog.set_pool,
-        c.PutPlugins: catalog.put_plugins,
-        c.PutJobs: catalog.put_jobs,
-        c.ApplyJobs: catalog.put_jobs,
-        c.PutScheduledJobs: catalog.put_jobs,
-        c.EnableSchedules: catalog.enable_schedules,
-        c.DisableSchedules: catalog.disable_schedules,
-        c.PutTestProject: projects_for_tests.create,
-        c.RenameJob: catalog.rename_job,
-        c.DeleteJob: catalog.delete_job,
-        c.TickOverdue: tick_notifications.overdue,
-        c.DeleteSecret: catalog.delete_secret,
-        c.PutToken: catalog.put_token,
-        c.DeleteToken: catalog.delete_token,
-        c.Assign: _assign,
-        c.Adopt: agents.adopt,
-        c.InstanceStarted: _started,
-        c.InstanceEnded: _ended,
-        c.CancelRun: operator_commands.cancel,
-        c.MarkInstance: operator_commands.mark,
-        c.GateAnswered: gates.record_response,
-        c.Delivered: notification_delivery.delivered,
-        c.NotDelivered: notification_delivery.not_delivered,
-        c.RetryEvent: notification_delivery.retry,
-    },
-)
+HANDLERS: Final[dict[type[codec.AnyCommand], Handler]] = {
+    c.PutSecret: catalog.put_secret,
+    c.ResealSecret: catalog.reseal_secret,
+    c.Found: catalog.found,
+    c.SetLimits: catalog.set_limits,
+    c.PutProject: catalog.put_project,
+    c.SetPool: catalog.set_pool,
+    c.PutPlugins: catalog.put_plugins,
+    c.PutJobs: catalog.put_jobs,
+    c.ApplyJobs: catalog.put_jobs,
+    c.PutScheduledJobs: catalog.put_jobs,
+    c.EnableSchedules: catalog.enable_schedules,
+    c.DisableSchedules: catalog.disable_schedules,
+    c.RenameJob: catalog.rename_job,
+    c.DeleteJob: catalog.delete_job,
+    c.DeleteSecret: catalog.delete_secret,
+    c.PutToken: catalog.put_token,
+    c.DeleteToken: catalog.delete_token,
+    c.DeleteTestProject: projects_for_tests.delete,
+    c.PutTestProject: projects_for_tests.create,
+    c.AgentUp: agents.agent_up,
+    c.AgentLost: agents.agent_lost,
+    c.SetLeaseTerms: agents.set_lease_terms,
+    c.AgentDraining: agents.agent_draining,
+    c.AgentRemoved: agents.agent_removed,
+    c.Adopt: agents.adopt,
+    c.NextGeneration: new_generation.next_generation,
+    c.SubmitRun: submission.submit,
+    c.SubmitPipeline: submission.submit,
+    c.RepeatRun: submission.repeat,
+    c.ScheduleTicks: submission.decide_ticks,
+    c.ImportRun: external_runs.import_run,
+    c.Assign: _assign,
+    c.InstanceStarted: _started,
+    c.InstanceEnded: _ended,
+    c.GateAnswered: gates.record_response,
+    c.AdvanceTime: _advance,
+    c.MarkRun: operator_commands.mark_run,
+    c.NoteRun: operator_commands.note,
+    c.CancelPipeline: operator_commands.cancel_pipeline,
+    c.ClearRun: operator_commands.clear,
+    c.ClearRuns: operator_commands.clear_runs,
+    c.CancelRun: operator_commands.cancel,
+    c.MarkInstance: operator_commands.mark,
+    c.CreateReplay: _replay,
+    c.ReplayTicks: _replay,
+    c.CancelReplay: _replay,
+    c.ResumeReplay: _replay,
+    c.TickOverdue: tick_notifications.overdue,
+    c.Delivered: notification_delivery.delivered,
+    c.NotDelivered: notification_delivery.not_delivered,
+    c.RetryEvent: notification_delivery.retry,
+}
+assert HANDLERS.keys() == set(get_args(codec.AnyCommand)), "every command needs a handler"

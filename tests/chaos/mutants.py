@@ -21,6 +21,7 @@ from agent.leader.notification_payloads import message
 from agent.leader.replay_scheduler import ticks_after
 from agent.leader.webhook_client import DeliveryResult, WebhookClient
 from agent.leases.manager import Leases
+from agent.runtable import apply
 from agent.runtable import commands as c
 from agent.runtable.assignment import planner, pools
 from agent.runtable.handlers import submission
@@ -60,13 +61,11 @@ def _without_waiting_for_the_intent() -> Any:
 
 
 def _forgets_requests() -> Any:
-    submit = submission.submit
-
     def mutant(table: Table, command: Any) -> Any:
         table.rows.requests.clear()
-        return submit(table, command)
+        return submission.submit(table, command)
 
-    return mutant
+    return {**apply.HANDLERS, c.SubmitRun: mutant, c.SubmitPipeline: mutant}
 
 
 def _all_but_the_first(*arguments: Any) -> Iterator[int]:
@@ -136,7 +135,7 @@ MUTANTS: Final[dict[str, Callable[[], list[Patch]]]] = {
     "a loss is declared without waiting": lambda: [(Leases, "_loss_s", property(lambda _leases: 0.5))],
     "the intent is not waited for": lambda: [(Worker, "_journaled", _without_waiting_for_the_intent())],
     "the watchdog is not told of a start": lambda: [(Leases, "guard", _untold)],
-    "a repeated request is another one": lambda: [(submission, "submit", _forgets_requests())],
+    "a repeated request is another one": lambda: [(apply, "HANDLERS", _forgets_requests())],
 }
 OF_USERS: Final[dict[str, Callable[[], list[Patch]]]] = {
     "a job's limit is not asked for": lambda: [(concurrency, "may_start", lambda _table, _run: True)],

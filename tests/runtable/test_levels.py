@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from typing import get_args
+from typing import get_args, get_type_hints
 
 import msgspec
 import pytest
 
 from agent.runtable import codec, levels
 from agent.runtable import commands as c
-from agent.runtable.apply import apply
+from agent.runtable.apply import HANDLERS, apply
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.table import Table
 from tests.runtable.builders import START_MS, Driver, at_level_2
@@ -38,6 +38,12 @@ def test_every_command_has_a_level_and_a_new_one_is_not_of_the_first() -> None:
     assert codec.LEVELS.keys() == set(get_args(codec.AnyCommand))
     assert {one.__name__ for one, level in codec.LEVELS.items() if level == 1} == set(FIRST.split())
     assert max(codec.LEVELS.values()) <= levels.NEWEST < 128
+
+
+def test_every_handler_takes_the_commands_that_it_is_listed_for() -> None:
+    for command, handler in HANDLERS.items():
+        _table, taken, _result = get_type_hints(handler).values()
+        assert issubclass(command, taken), command
 
 
 def test_the_level_stands_before_the_command_and_a_log_of_before_has_none() -> None:

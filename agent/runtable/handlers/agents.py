@@ -1,7 +1,7 @@
 """The commands about agents and leases: register, drain, lose, return, adopt work and remove.
 
 These are handlers of `apply.py`. Each takes the table and a command and returns a code: "ok", or why nothing was
-changed. Handlers that change runs also return their ids.
+changed. Handlers that change runs return an `Effect`.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.assignment.placement import adopts
 from agent.runtable.handlers.catalog import record_change
+from agent.runtable.handlers.effect import Effect
 from agent.runtable.handlers.operator_commands import find
 from agent.runtable.rows.agent_rows import Agent, Leases, Removed
 from agent.runtable.rows.audit import differences
@@ -19,8 +20,6 @@ from agent.runtable.rows.model import Attempt, Instance, InstanceState, Limits, 
 from agent.runtable.runs import lifecycle
 from agent.runtable.table import Table
 from agent.runtable.ticks import schedules
-
-Touched = tuple[str, tuple[str, ...]]  # code, ids of the changed runs
 
 
 def set_lease_terms(table: Table, cmd: c.SetLeaseTerms) -> str:
@@ -37,12 +36,12 @@ def set_lease_terms(table: Table, cmd: c.SetLeaseTerms) -> str:
     return "ok"
 
 
-def agent_up(table: Table, cmd: c.AgentUp) -> Touched:
+def agent_up(table: Table, cmd: c.AgentUp) -> Effect:
     """Register an agent, update its row, or let a lost agent return with the next epoch."""
     rows, new = table.rows, cmd.agent
     refusal = _refuse_up(rows, cmd)
     if refusal is not None:
-        return refusal, ()
+        return Effect(refusal)
     old = rows.agents.get(new.id)
     returned = old is not None and old.lost
     rows.agents[new.id] = Agent(
@@ -62,11 +61,11 @@ def agent_up(table: Table, cmd: c.AgentUp) -> Touched:
     )
     _raise_level(rows)
     if not returned:
-        return "ok", ()
+        return Effect("ok")
     regained = _open_attempts(table, new.id)  # the attempts that were left open when it was lost
     for run, instance, attempt in regained:
         lifecycle.regain(table, run, instance, attempt)
-    return "ok", _ids(regained)
+    return Effect("ok", _ids(regained))
 
 
 def _refuse_up(rows: TableImage, cmd: c.AgentUp) -> str | None:
@@ -93,18 +92,18 @@ def _raise_level(rows: TableImage) -> None:
     rows.level = level
 
 
-def agent_lost(table: Table, cmd: c.AgentLost) -> Touched:
+def agent_lost(table: Table, cmd: c.AgentLost) -> Effect:
     """Declare an agent lost, and handle each of its open attempts as its job wants."""
     agent = table.rows.agents.get(cmd.agent)
     if agent is None:
-        return "unknown_agent", ()
+        return Effect("unknown_agent")
     if agent.lost or agent.epoch != cmd.epoch:
-        return "stale", ()
+        return Effect("stale")
     agent.lost, agent.lost_at_ms = True, table.rows.time_ms
     attempts = _open_attempts(table, agent.id)
     for run, instance, attempt in attempts:
         lifecycle.lose(table, run, instance, attempt)
-    return "ok", _ids(attempts)
+    return Effect("ok", _ids(attempts))
 
 
 def adopt(table: Table, cmd: c.Adopt) -> str:

@@ -11,6 +11,7 @@ from typing import Final, TypeVar
 from msgspec.structs import replace
 
 from agent.runtable import commands as c
+from agent.runtable.handlers.effect import Effect
 from agent.runtable.indexes.dependencies import circle, edges_of
 from agent.runtable.rows.audit import CHANGES_MAX, Audit, By, added, because, differences
 from agent.runtable.rows.base_row import FrozenRow, Row
@@ -195,24 +196,24 @@ def disable_schedules(table: Table, cmd: c.DisableSchedules) -> str:
     return code
 
 
-def put_secret(table: Table, cmd: c.PutSecret) -> tuple[str, tuple[str, ...]]:
-    """Create or replace a secret. Also return the runs that can continue with it."""
+def put_secret(table: Table, cmd: c.PutSecret) -> Effect:
+    """Create or replace a secret. Runs that wait for it continue."""
     if cmd.project not in table.rows.projects:
-        return "unknown_project", ()
+        return Effect("unknown_project")
     key = secret_key(cmd.project, cmd.namespace, cmd.name)
     code = _put(table, "secret", table.rows.secrets, {key: cmd.secret}, cmd.by)
-    return code, lifecycle.unblock(table, cmd.project, cmd.namespace) if code == "ok" else ()
+    return Effect(code, lifecycle.unblock(table, cmd.project, cmd.namespace) if code == "ok" else ())
 
 
-def reseal_secret(table: Table, cmd: c.ResealSecret) -> tuple[str, tuple[str, ...]]:
-    """Replace a secret's ciphertext, unless it was set or deleted meanwhile. Also return the runs that can continue."""
+def reseal_secret(table: Table, cmd: c.ResealSecret) -> Effect:
+    """Replace a secret's ciphertext, unless it was set or deleted meanwhile. Runs that wait for it continue."""
     secret = table.rows.secrets.get(cmd.key)
     if secret is None or secret.ciphertext != cmd.before:
-        return "stale", ()
+        return Effect("stale")
     table.rows.secrets[cmd.key] = replace(secret, ciphertext=cmd.after)
     table.size(f"secret/{cmd.key}", table.rows.secrets[cmd.key])
     project, namespace, _name = cmd.key.split("/", 2)
-    return "ok", lifecycle.unblock(table, project, namespace)
+    return Effect("ok", lifecycle.unblock(table, project, namespace))
 
 
 def delete_secret(table: Table, cmd: c.DeleteSecret) -> str:

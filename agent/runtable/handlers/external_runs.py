@@ -10,29 +10,29 @@ from __future__ import annotations
 from typing import Final
 
 from agent.runtable import commands as c
+from agent.runtable.handlers.effect import Effect, recorded
 from agent.runtable.rows.model import Audit, Origin, Run, RunState, tick_key
-from agent.runtable.runs.lifecycle import FinishedRun, record
+from agent.runtable.runs.lifecycle import record
 from agent.runtable.table import Table
 
 REPORTED: Final = frozenset({RunState.SUCCESS, RunState.FAILED, RunState.SKIPPED})
-Imported = tuple[str, str, tuple[FinishedRun, ...]]
 
 
-def import_run(table: Table, cmd: c.ImportRun) -> Imported:
-    """Record a report. Return a code, the id of the run that stands for the tick, and the record if it is new."""
+def import_run(table: Table, cmd: c.ImportRun) -> Effect:
+    """Record a report. The proposer gets the id of the run that stands for the tick."""
     rows = table.rows
     tick = tick_key(cmd.project, cmd.job, cmd.scheduled_at_ms, Origin.EXTERNAL)
     code = _refuse(table, cmd)
     if code is not None:
-        return code, cmd.run_id, ()
+        return Effect(code)
     run_id = rows.ticks.get(tick, "")
     row = rows.finished.get(run_id)
     if row is not None and row.state is cmd.state:
-        return "duplicate", run_id, ()
+        return Effect("duplicate", id=run_id)
     if cmd.run_id in rows.runs or cmd.run_id in rows.finished:
-        return "exists", cmd.run_id, ()
+        return Effect("exists")
     rows.ticks[tick] = cmd.run_id
-    return "ok", cmd.run_id, (record(table, _run(rows.time_ms, cmd)),)
+    return recorded(table, record(table, _run(rows.time_ms, cmd)))
 
 
 def _refuse(table: Table, cmd: c.ImportRun) -> str | None:

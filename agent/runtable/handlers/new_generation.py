@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from agent.runtable import codec, levels
 from agent.runtable import commands as c
 from agent.runtable.handlers import agents
+from agent.runtable.handlers.effect import Effect
 from agent.runtable.rows.model import InstanceState, Reason, TableImage
 from agent.runtable.runs import lifecycle
 from agent.runtable.runs.replays import end_if_over
@@ -26,13 +27,13 @@ MESSAGE: Final = (
 )
 
 
-def next_generation(table: Table, _cmd: c.NextGeneration) -> agents.Touched:
-    """Begin the next generation, without any agent. Return the changed runs."""
+def next_generation(table: Table, _cmd: c.NextGeneration) -> Effect:
+    """Begin the next generation, without any agent."""
     rows = table.rows
     unfenceable = {executor for agent in rows.agents.values() for executor in agent.unfenceable}
     touched = _forbid_adoption(table)
     for agent in tuple(rows.agents.values()):
-        touched += agents.agent_lost(table, c.AgentLost(rows.time_ms, agent.id, agent.epoch))[1]
+        touched += agents.agent_lost(table, c.AgentLost(rows.time_ms, agent.id, agent.epoch)).changed
         agents.agent_removed(table, c.AgentRemoved(rows.time_ms, agent.id))
     for run in rows.runs.values():
         for instance in run.instances:
@@ -46,7 +47,7 @@ def next_generation(table: Table, _cmd: c.NextGeneration) -> agents.Touched:
     rows.generation += 1
     rows.generation_ms = rows.time_ms
     rows.hold_ms = _hold_ms(rows)
-    return "ok", tuple(dict.fromkeys(touched))
+    return Effect("ok", tuple(dict.fromkeys(touched)))
 
 
 def _forbid_adoption(table: Table) -> list[str]:

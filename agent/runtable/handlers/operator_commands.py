@@ -1,8 +1,6 @@
 """The commands of operators about runs: cancel, mark, clear and note.
 
-Each takes the table and a command and returns a code.
-
-Handlers that change several runs also return their ids.
+These are handlers of `apply.py`.
 """
 
 from __future__ import annotations
@@ -14,6 +12,7 @@ from msgspec.structs import replace
 
 from agent.runtable import commands as c
 from agent.runtable import levels
+from agent.runtable.handlers.effect import Effect, recorded
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.notify import notifications
 from agent.runtable.rows.audit import AUDIT_MAX, MARK_ENDED, because
@@ -30,7 +29,6 @@ from agent.runtable.rows.model import (
     tick_key,
 )
 from agent.runtable.runs import concurrency, gates, items, lifecycle, past, replays
-from agent.runtable.runs.lifecycle import FinishedRun
 from agent.runtable.table import Table, unpack_run
 from agent.runtable.ticks.tick_runs import newer_run
 
@@ -38,7 +36,6 @@ ASSUMED: Final = ", assumed stopped"  # marks a command in the audit
 MARKS: Final = frozenset({InstanceState.SUCCESS, InstanceState.FAILED})
 
 Operation = c.CancelRun | c.CancelPipeline | c.ClearRun | c.ClearRuns | c.MarkInstance | c.MarkRun
-Touched = tuple[str, tuple[str, ...]]  # code, ids of the changed runs
 
 
 def cancel(table: Table, cmd: c.CancelRun) -> str:
@@ -52,20 +49,20 @@ def cancel(table: Table, cmd: c.CancelRun) -> str:
     return "ok"
 
 
-def cancel_pipeline(table: Table, cmd: c.CancelPipeline) -> Touched:
+def cancel_pipeline(table: Table, cmd: c.CancelPipeline) -> Effect:
     """End all unfinished runs of a pipeline."""
     rows = table.rows
     run_ids = table.pipelines.get(cmd.pipeline)
     if run_ids is None:
-        return "unknown_pipeline", ()
+        return Effect("unknown_pipeline")
     runs = [rows.runs[run_id] for run_id in sorted(run_ids) if run_id in rows.runs]
     if not runs:
-        return "pipeline_final", ()
+        return Effect("pipeline_final")
     if any(map(_is_out_of_reach, runs)) and not cmd.assume_stopped:
-        return "not_proven_stopped", ()
+        return Effect("not_proven_stopped")
     for run in runs:
         _cancel(table, run, cmd)
-    return "ok", tuple(run.id for run in runs)
+    return Effect("ok", tuple(run.id for run in runs))
 
 
 def _is_out_of_reach(run: Run) -> bool:
@@ -124,17 +121,17 @@ def _to_mark(table: Table, cmd: c.MarkInstance) -> tuple[Run, list[Instance]] | 
     return found if isinstance(found, str) else (found[0], [found[1], *found[0].items_of(found[1])])
 
 
-def mark_run(table: Table, cmd: c.MarkRun) -> tuple[str, str, tuple[FinishedRun, ...]]:
-    """Make an ended run successful. Return a code, its id, and its new record.
+def mark_run(table: Table, cmd: c.MarkRun) -> Effect:
+    """Make an ended run successful.
 
     The task and everything that did not succeed become successful. What waits for the run goes on.
     """
     run = _ended_run(table, cmd.run_id, cmd.record, cmd.ended_index)
     if isinstance(run, str):
-        return run, cmd.run_id, ()
+        return Effect(run)
     code = _refuse_mark(run, cmd)
     if code is not None:
-        return code, run.id, ()
+        return Effect(code)
     assumed = any(instance.unproven for instance in run.instances)
     _audit(table, run, cmd, f"{MARK_ENDED}{cmd.why}{ASSUMED if assumed else ''}")
     _take_back(table, run)
@@ -144,7 +141,7 @@ def mark_run(table: Table, cmd: c.MarkRun) -> tuple[str, str, tuple[FinishedRun,
             lifecycle.set_state(table, run, instance, InstanceState.SUCCESS, Reason.MARKED)
     run.state, run.reason, run.cancelled_by, run.displaced = RunState.SUCCESS, Reason.MARKED, None, False
     notifications.ended(table, run, f"marked by {cmd.who}: {cmd.why}")
-    return "ok", run.id, (lifecycle.record(table, run),)
+    return recorded(table, lifecycle.record(table, run))
 
 
 def _refuse_mark(run: Run, cmd: c.MarkRun) -> str | None:
@@ -156,24 +153,24 @@ def _refuse_mark(run: Run, cmd: c.MarkRun) -> str | None:
     return "not_proven_stopped" if unproven and not cmd.assume_stopped else None
 
 
-def note(table: Table, cmd: c.NoteRun) -> tuple[str, str, tuple[FinishedRun, ...]]:
-    """Add a note to the audit log of a run. Return a code, its id, and its new record if it has ended."""
+def note(table: Table, cmd: c.NoteRun) -> Effect:
+    """Add a note to the audit log of a run."""
     live = table.rows.runs.get(cmd.run_id)
     run = live or _run_in(table, cmd.run_id, cmd.record, cmd.ended_index)
     if isinstance(run, str):
-        return run, cmd.run_id, ()
+        return Effect(run)
     if len(run.audit) >= AUDIT_MAX:
-        return "too_many_notes", run.id, ()
+        return Effect("too_many_notes")
     if table.bytes_used >= table.rows.limits.bytes_max:
-        return "table_full", run.id, ()
+        return Effect("table_full")
     _audit(table, run, cmd, because("note", cmd.note))
     if live is None:
-        return "ok", run.id, (lifecycle.record_note(table, run),)
+        return recorded(table, lifecycle.record_note(table, run))
     table.size(f"run/{run.id}", run)
-    return "ok", run.id, ()
+    return Effect("ok")
 
 
-def clear(table: Table, cmd: c.ClearRun) -> Touched:
+def clear(table: Table, cmd: c.ClearRun) -> Effect:
     """Make instances of a run pending again, whether or not the run has ended."""
     run = table.rows.runs.get(cmd.run_id)
     if run is None:
@@ -193,38 +190,38 @@ def clear(table: Table, cmd: c.ClearRun) -> Touched:
         )
     code = _refuse_clear(run, cmd.instances, cmd)
     if code is not None:
-        return code, ()
+        return Effect(code)
     if run.ending:
-        return "run_ending", ()
+        return Effect("run_ending")
     if not all(instance.final for instance in run.instances if instance.plan.name in cmd.instances):
-        return "not_final", ()
+        return Effect("not_final")
     _clear_instances(table, run, cmd.instances, cmd)
-    return "ok", (run.id,)
+    return Effect("ok", (run.id,))
 
 
-def clear_runs(table: Table, cmd: c.ClearRuns) -> Touched:
+def clear_runs(table: Table, cmd: c.ClearRuns) -> Effect:
     """Bring finished runs back. The command carries their records, because the table only kept small rows (P4)."""
     rows = table.rows
     ids = tuple(cleared.run_id for cleared in cmd.runs)
     if not ids or len(set(ids)) < len(ids):
-        return "invalid", ()
+        return Effect("invalid")
     found: list[Run] = []
     for cleared in cmd.runs:
         run = _recorded(table, cleared, cmd)
         if isinstance(run, str):
-            return run, ()
+            return Effect(run)
         found.append(run)
     if len(rows.runs) + len(found) > rows.limits.runs_max or table.bytes_used >= rows.limits.bytes_max:
-        return "table_full", ()
+        return Effect("table_full")
     if any(concurrency.queue_is_full(table, run, returns=True) for run in found):
-        return "line_full", ()
+        return Effect("line_full")
     for known in cmd.known:
         if known.row.state in RUN_FINAL and known.run_id not in {*rows.runs, *rows.finished}:
             table.add_finished(known.run_id, replace(known.row, finished_at_ms=rows.time_ms))  # kept as if it ended now
     for cleared, run in zip(cmd.runs, found, strict=True):
         _bring_back(table, run, ids)
         _clear_instances(table, run, cleared.instances, cmd)
-    return "ok", (*ids, *gates.close_again(table, found), *past.close_again(table, found))
+    return Effect("ok", (*ids, *gates.close_again(table, found), *past.close_again(table, found)))
 
 
 def _recorded(table: Table, cleared: c.ClearedRun, cmd: c.ClearRuns) -> Run | str:

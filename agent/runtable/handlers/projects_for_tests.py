@@ -12,6 +12,7 @@ from typing import Final
 
 from agent.runtable import commands as c
 from agent.runtable.handlers.catalog import record_change
+from agent.runtable.handlers.effect import Effect
 from agent.runtable.rows.audit import Audit
 from agent.runtable.rows.catalog_rows import Project
 from agent.runtable.rows.model import Reason
@@ -45,15 +46,15 @@ def create(table: Table, cmd: c.PutTestProject) -> str:
     return "ok"
 
 
-def delete(table: Table, cmd: c.DeleteTestProject) -> tuple[str, tuple[str, ...]]:
-    """Delete a project for tests. Return a code and the runs that are being stopped."""
+def delete(table: Table, cmd: c.DeleteTestProject) -> Effect:
+    """Delete a project for tests, and stop its runs."""
     project = table.rows.projects.get(cmd.project)
     if project is None:
-        return "unknown_project", ()
+        return Effect("unknown_project")
     if not project.until_ms:
-        return "invalid", ()
+        return Effect("invalid")
     record_change(table, cmd.by, f"delete project/{cmd.project}")
-    return "ok", remove(table, cmd.project, cmd.by.who or "its end")
+    return Effect("ok", remove(table, cmd.project, cmd.by.who or "its end"))
 
 
 def remove(table: Table, name: str, who: str) -> tuple[str, ...]:

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from agent.runtable import commands as c
 from agent.runtable import levels
+from agent.runtable.handlers.effect import Effect
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.notify import notifications, tick_notifications
 from agent.runtable.rows.audit import because
@@ -25,25 +26,19 @@ PIPELINE_RUNS_MAX: Final = 200  # P12
 ALARMS_MAX: Final = 20  # runs whose incidents one success resolves (P12)
 SCHEDULED_PERCENT: Final = 90  # of all runs that fit; schedules leave the rest to people (P12)
 
-Submitted = tuple[str, str, tuple[str, ...]]  # code, the run or pipeline to return, ids of the changed runs
 
-
-def submit(table: Table, cmd: c.SubmitRun | c.SubmitPipeline | c.RepeatRun) -> Submitted:
+def submit(table: Table, cmd: c.SubmitRun | c.SubmitPipeline) -> Effect:
     """Accept a submission, return the result of the same earlier request (P2), or refuse it."""
-    if isinstance(cmd, c.RepeatRun):
-        return _repeat(table, cmd)
-    new_id = cmd.run_id if isinstance(cmd, c.SubmitRun) else cmd.pipeline
     earlier = requests.earlier_result(table, cmd)
     if earlier is not None:
-        return *earlier, ()
-    code, result_id, changed = _run(table, cmd) if isinstance(cmd, c.SubmitRun) else _pipeline(table, cmd)
-    if code is not None:
-        return code, result_id, ()
-    requests.remember(table, cmd, new_id)
-    return "ok", new_id, changed
+        return Effect(earlier[0], id=earlier[1])
+    effect = _run(table, cmd) if isinstance(cmd, c.SubmitRun) else _pipeline(table, cmd)
+    if effect.code == "ok":
+        requests.remember(table, cmd, effect.id)
+    return effect
 
 
-def _repeat(table: Table, cmd: c.RepeatRun) -> Submitted:
+def repeat(table: Table, cmd: c.RepeatRun) -> Effect:
     """Accept a run that takes the place of an ended one.
 
     Runs that have not begun, and were allowed to by the ended one, wait for the new one.
@@ -51,13 +46,13 @@ def _repeat(table: Table, cmd: c.RepeatRun) -> Submitted:
     rows, run = table.rows, cmd.run
     earlier = requests.earlier_result(table, run)
     if earlier is not None:
-        return *earlier, ()
+        return Effect(earlier[0], id=earlier[1])
     code = _refuse_repetition(table, cmd) or _refuse(table, run) or _refuse_room(table, run, 1)
     new = _new_run(table, run, run, run.origin)
     if code is None and concurrency.queue_is_full(table, new):
         code = "line_full"
     if code is not None:
-        return code, run.run_id, ()
+        return Effect(code, id=run.run_id)
     row = rows.finished.get(cmd.repeats)
     if row is not None:
         replays.run_replaced(table, cmd.repeats, row)
@@ -70,7 +65,7 @@ def _repeat(table: Table, cmd: c.RepeatRun) -> Submitted:
     new.audit.append(Audit(rows.time_ms, run.requested_by, run.via, because(what, cmd.why), cmd.address))
     requests.remember(table, run, run.run_id)
     touched = concurrency.accept(table, new)
-    return "ok", run.run_id, (*touched, *gates.close_again(table, [new]), *past.close_again(table, [new]))
+    return Effect("ok", (*touched, *gates.close_again(table, [new]), *past.close_again(table, [new])), run.run_id)
 
 
 def _tick_of(run: c.SubmitRun) -> str:
@@ -93,19 +88,16 @@ def _refuse_repetition(table: Table, cmd: c.RepeatRun) -> str | None:
     return "run_replaced" if any(other.repeats == cmd.repeats for other in rows.runs.values()) else None
 
 
-Decision = tuple[str | None, str, tuple[str, ...]]  # as `Submitted`; code None = accepted
-
-
-def _run(table: Table, cmd: c.SubmitRun, ticks: c.ScheduleTicks | None = None) -> Decision:
+def _run(table: Table, cmd: c.SubmitRun, ticks: c.ScheduleTicks | None = None) -> Effect:
     """Accept a run or refuse it. ticks: the decision by which a schedule creates it."""
     rows = table.rows
     tick = tick_key(cmd.project, cmd.job, cmd.scheduled_at_ms, cmd.replay or cmd.origin)
     if cmd.origin in DERIVED_TICK_ORIGINS and tick in rows.ticks:
-        return "duplicate", rows.ticks[tick], ()
+        return Effect("duplicate", id=rows.ticks[tick])
     if not (ticks is not None and ticks.follows) and schedule_ticks.is_passed(rows, cmd):
-        return "tick_passed", cmd.run_id, ()
+        return Effect("tick_passed", id=cmd.run_id)
     if cmd.origin is Origin.EXTERNAL:  # `ImportRun` is the command for these
-        return "invalid", cmd.run_id, ()
+        return Effect("invalid", id=cmd.run_id)
     code = _refuse(table, cmd) or _refuse_room(table, cmd, 1)
     run = _new_run(table, cmd, cmd, cmd.origin)
     if ticks is not None:
@@ -115,27 +107,34 @@ def _run(table: Table, cmd: c.SubmitRun, ticks: c.ScheduleTicks | None = None) -
     if code is None and concurrency.queue_is_full(table, run):
         code = "line_full"
     if code is not None:
-        return code, cmd.run_id, ()
+        return Effect(code, id=cmd.run_id)
     if cmd.origin in DERIVED_TICK_ORIGINS:
         rows.ticks[tick] = cmd.run_id
     touched = concurrency.accept(table, run)
     schedule_ticks.passed(table, cmd)
-    return None, cmd.run_id, tuple(touched)
+    return Effect("ok", tuple(touched), cmd.run_id)
 
 
-def decide_ticks(table: Table, cmd: c.ScheduleTicks) -> Submitted:
-    """Apply a decision of the leader about the next ticks of a schedule."""
+def decide_ticks(table: Table, cmd: c.ScheduleTicks) -> Effect:
+    """Apply a decision of the leader about the next ticks of a schedule, and notify about the missed ones."""
+    effect = _decide_ticks(table, cmd)
+    if effect.code == "ok":
+        tick_notifications.missed(table, cmd)
+    return effect
+
+
+def _decide_ticks(table: Table, cmd: c.ScheduleTicks) -> Effect:
     rows = table.rows
     code = schedules.refuse(table, cmd)
     if code is not None:
-        return code, "", ()
+        return Effect(code)
     if cmd.run is None or not cmd.gives:
         schedules.settle(table, cmd, cmd.missed)
-        return "ok", "", ()
+        return Effect("ok")
     done = _done_elsewhere(table, cmd)
     if done is not None:
         schedules.settle(table, cmd, (*cmd.missed, done))
-        return "ok", "", ()
+        return Effect("ok")
     run = cmd.run
     if (run.project, run.job, run.scheduled_at_ms, run.origin) != (
         cmd.project,
@@ -143,19 +142,18 @@ def decide_ticks(table: Table, cmd: c.ScheduleTicks) -> Submitted:
         cmd.through_ms,
         Origin.SCHEDULE,
     ):
-        return "invalid", run.run_id, ()
+        return Effect("invalid", id=run.run_id)
     if not cmd.follows and schedule_ticks.is_passed(
         rows, run
     ):  # it is later than the mark, so it may have run before a restore
         schedules.skip_uncertain(table, schedules.key_of(cmd.project, cmd.job))
-        return "ok", "", ()
+        return Effect("ok")
     if room_for_schedules(table) <= 0:
-        return "table_full", run.run_id, ()
-    code, run_id, touched = _run(table, run, cmd)
-    if code is not None:
-        return code, run_id, ()
-    schedules.settle(table, cmd, cmd.missed)
-    return "ok", run_id, touched
+        return Effect("table_full", id=run.run_id)
+    effect = _run(table, run, cmd)
+    if effect.code == "ok":
+        schedules.settle(table, cmd, cmd.missed)
+    return effect
 
 
 def room_for_schedules(table: Table) -> int:
@@ -177,15 +175,15 @@ def _done_elsewhere(table: Table, cmd: c.ScheduleTicks) -> Missed | None:
     return Missed(cmd.through_ms, cmd.through_ms, 1, reason, run_id)
 
 
-def _pipeline(table: Table, cmd: c.SubmitPipeline) -> Decision:
+def _pipeline(table: Table, cmd: c.SubmitPipeline) -> Effect:
     code = _refuse_pipeline(table, cmd)
     runs = [_new_run(table, cmd, run, Origin.PIPELINE, cmd.pipeline) for run in cmd.runs]
     if code is None and any(concurrency.queue_is_full(table, run) for run in runs):
         code = "line_full"
     if code is not None:
-        return code, cmd.pipeline, ()
+        return Effect(code, id=cmd.pipeline)
     touched = [concurrency.accept(table, run) for run in runs]
-    return None, cmd.pipeline, tuple(run_id for ids in touched for run_id in ids)
+    return Effect("ok", [run_id for ids in touched for run_id in ids], cmd.pipeline)
 
 
 def _refuse_pipeline(table: Table, cmd: c.SubmitPipeline) -> str | None:
