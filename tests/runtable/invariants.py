@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from agent.runtable.indexes.deadlines import SPARE
+from agent.runtable.indexes.deadlines import FINISHED, SPARE, Deadline
 from agent.runtable.indexes.ready_queue import need_of
 from agent.runtable.indexes.replay_index import Replaying
 from agent.runtable.notify import notification_delivery
@@ -214,6 +214,13 @@ def _check_attempt(where: str, attempt: Attempt) -> None:
     assert not (attempt.engine and attempt.fenceable), f"{where}: ends with its agent, and goes on without it"
 
 
+def all_deadlines(table: Table) -> list[Deadline]:
+    """Return the entries of the index of deadlines, with outdated ones, in no order."""
+    index = table.deadlines
+    finished = [(index._forget_ms(at_ms), FINISHED, run_id, "") for at_ms, run_id, _index in index._finished]
+    return [*index._work, *index._requests, *finished]
+
+
 def _check_indexes(table: Table, fresh: Table) -> None:
     assert dict.fromkeys(sorted(table.ready)) == dict.fromkeys(sorted(fresh.ready)), "ready"
     held = {agent: keys for agent, keys in table.assigned.items() if keys}
@@ -232,12 +239,14 @@ def _check_indexes(table: Table, fresh: Table) -> None:
     assert table.pipelines == fresh.pipelines, "pipelines"
     assert table.bytes_used == fresh.bytes_used, "bytes (P12)"
     assert table.sizes == fresh.sizes, "sizes (P12)"
-    missing = set(fresh.deadlines) - set(table.deadlines)
+    missing = set(all_deadlines(fresh)) - set(all_deadlines(table))
     assert not {d for d in missing if fresh.deadlines.meaningful(d)}, f"deadlines that would never fire (P1): {missing}"
     rows = table.rows
     due = len(rows.events) + sum(len(run.wants) for run in rows.runs.values())
     due += 2 * len(rows.runs) + sum(len(run.instances) for run in rows.runs.values()) + len(rows.finished)
-    assert len(table.deadlines) <= 2 * (due + SPARE) + len(rows.requests), "deadlines that outlive their rows (P12)"
+    assert len(all_deadlines(table)) <= 2 * (due + SPARE) + len(rows.requests), (
+        "deadlines that outlive their rows (P12)"
+    )
     ended = [row.finished_at_ms for row in rows.finished.values()]
     assert ended == sorted(ended), "finished runs are not in their order"
 

@@ -15,6 +15,7 @@ from agent.runtable.rows.model import Limits, Origin
 from agent.runtable.runs.requests import RECHECK_MS
 from agent.runtable.table import Table
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, task
+from tests.runtable.invariants import all_deadlines
 
 DAY_MS = 24 * HOUR_MS
 MANY = 10_000
@@ -55,7 +56,7 @@ def test_after_ten_thousand_runs_there_is_no_more_than_what_is_remembered_of_the
     assert (len(rows.runs), len(rows.finished), len(rows.ticks)) == (0, 500, 500)
     of_a_day, of_ten_minutes = DAY_MS // 20_000 // 10, HOUR_MS // 6 // 20_000
     assert len(rows.requests) <= of_a_day + of_ten_minutes + 1
-    assert len(fast.table.deadlines) <= len(rows.requests) + len(rows.finished) + SPARE + 1
+    assert len(all_deadlines(fast.table)) <= len(rows.requests) + len(rows.finished) + SPARE + 1
     fast.say(c.AdvanceTime(START_MS + 20_000 * MANY + DAY_MS))
     assert rows.requests == {}
 
@@ -73,8 +74,8 @@ def test_a_run_that_ends_again_and_again_leaves_one_deadline(monkeypatch: pytest
         index = driver.table.rows.finished["r1"].index
         assert driver.say(c.ClearRun(driver.now_ms, "r1", ("bq2bq",), ended.record, index, "me", "a1", "retry")).ok
         driver.go("bq2bq")
-    assert len(driver.table.deadlines) < 20
-    assert set(Table.load([driver.table.dump()]).deadlines) <= set(driver.table.deadlines)
+    assert len(all_deadlines(driver.table)) < 20
+    assert set(all_deadlines(Table.load([driver.table.dump()]))) <= set(all_deadlines(driver.table))
 
 
 def test_a_run_that_ends_twice_in_a_millisecond_is_forgotten_as_the_last_of_it_by_every_replica() -> None:

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import heapq
 from collections import deque
-from collections.abc import Iterator
 from typing import Final
 
 from agent.runtable.indexes import sla
@@ -33,16 +32,6 @@ class Deadlines:
         self._work_max = SPARE
         self._requests: list[Deadline] = []  # a heap with one entry per request; never outdated
         self._finished: deque[tuple[int, str, int]] = deque()  # (finished_at_ms, run id, index), in order of time
-
-    def __len__(self) -> int:
-        """Return the number of entries, with outdated ones."""
-        return len(self._work) + len(self._requests) + len(self._finished)
-
-    def __iter__(self) -> Iterator[Deadline]:
-        """Yield all entries, in no order."""
-        yield from self._work
-        yield from self._requests
-        yield from ((self._forget_ms(at_ms), FINISHED, run_id, "") for at_ms, run_id, _index in self._finished)
 
     def parts(self) -> list[object]:
         """Return all entries, to free them a few at a time."""
