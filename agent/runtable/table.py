@@ -108,7 +108,7 @@ class Table:
     def graph(self) -> JobGraph:
         """The dependencies of the applied jobs, derived at the first use after a job has changed."""
         if self._graph is None:
-            alone = {name for name, project in self.rows.projects.items() if project.until_ms}
+            alone = {name for name, project in self.rows.projects.items() if project.for_tests}
             self._graph = JobGraph(self.rows.jobs, self.rows.resources, alone)
         return self._graph
 
@@ -173,11 +173,15 @@ class Table:
         self.awaiting.index(run, number)
         self.deadlines.add_gate(run, number)
 
+    def is_test(self, project: str) -> bool:
+        """Return whether a project exists and is one for tests."""
+        return project in self.rows.projects and self.rows.projects[project].for_tests
+
     def add_run(self, run: Run) -> None:
         """Add a run to the table, or update the indexes for its deadline and its place."""
         self.rows.runs[run.id] = run
         project = self.rows.projects.get(run.project)
-        if project is not None and project.until_ms and run.id not in project.runs:
+        if project is not None and project.for_tests and run.id not in project.runs:
             project.runs.append(run.id)
             self.size(f"project/{run.project}", project)
         self._index_run(run)
@@ -367,7 +371,7 @@ class Table:
         rows = self.rows
         for name, project in rows.projects.items():
             self.size(f"project/{name}", project)
-            if project.until_ms:
+            if project.for_tests:
                 self.deadlines.add_project(name, project.until_ms)
         for project_name, jobs in rows.jobs.items():
             for name, job in jobs.items():

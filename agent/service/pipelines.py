@@ -17,7 +17,13 @@ from agent.runtable.apply import REFUSALS
 from agent.runtable.handlers.submission import PIPELINE_RUNS_MAX
 from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.gate_rows import GateKind
-from agent.runtable.rows.model import RUN_FINAL, Run, RunState
+from agent.runtable.rows.model import (
+    RUN_FAILED,
+    RUN_FINAL,
+    RUN_SUCCESSFUL,
+    Run,
+    RunState,
+)
 from agent.service.actions.retry_selection import nothing_to_retry, to_retry, with_companions
 from agent.service.actions.run_actions import RunActions
 from agent.service.context import Caller, Context, RunRequest, naming_job, new_id, refuse_large
@@ -31,7 +37,6 @@ from agent.util.ids import PIPELINE
 from agent.util.timestamps import milliseconds
 
 PREFIX_MIN: Final = 6  # shortest beginning of an id that is accepted, `p-` included
-SUCCESSFUL: Final = frozenset({RunState.SUCCESS, RunState.SKIPPED})
 
 
 class Scope(StrEnum):
@@ -56,7 +61,7 @@ class Pipeline:
         states = {run.state for run in self.runs}
         if not states <= RUN_FINAL:
             return RunState.QUEUED if states == {RunState.QUEUED} else RunState.RUNNING
-        if states & {RunState.FAILED, RunState.UPSTREAM_FAILED}:
+        if states & RUN_FAILED:
             return RunState.FAILED
         if RunState.CANCELLED in states:
             return RunState.CANCELLED
@@ -130,8 +135,7 @@ class Pipelines:
     def scope_of(self, requested: JobKey, scope: Scope, depth: int | None = None) -> list[JobKey]:
         """Return the jobs of a pipeline, each after those that it depends on. Raises Refusal."""
         table, keys = self._context.replica.table, dict[JobKey, None]()
-        graph, row = table.graph, table.rows.projects.get(requested[0])
-        is_test = row is not None and row.until_ms > 0
+        graph, is_test = table.graph, table.is_test(requested[0])
 
         def in_reach(found: Sequence[JobKey]) -> Sequence[JobKey]:
             """Leave out other projects in a test, which must not run their jobs."""
@@ -273,7 +277,9 @@ class Pipelines:
     ) -> AcceptedPipeline:
         """Run failed runs again, and those downstream of them that did not succeed, in one command."""
         current = await self.show(pipeline)
-        to_repeat = {run.id for run in current.runs if run.final and (run.state not in SUCCESSFUL or not only_failed)}
+        to_repeat = {
+            run.id for run in current.runs if run.final and (run.state not in RUN_SUCCESSFUL or not only_failed)
+        }
         selected = [
             run
             for run in _with_dependents(current.runs, to_repeat)

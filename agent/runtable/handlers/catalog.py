@@ -128,7 +128,7 @@ def put_jobs(table: Table, cmd: c.PutJobs | c.ApplyJobs | c.PutScheduledJobs) ->
         resources = {} if isinstance(cmd, c.PutJobs) else cmd.resources
         for name in cmd.jobs:
             table.put_resources(cmd.project, name, resources.get(name))
-            if scheduled is not None and not project.until_ms:
+            if scheduled is not None and not project.for_tests:
                 terms = scheduled.schedules[name]
                 schedules.apply_terms(table, cmd.project, name, before[name], terms, external=scheduled.external)
     return code

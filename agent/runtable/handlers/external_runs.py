@@ -36,11 +36,9 @@ def import_run(table: Table, cmd: c.ImportRun) -> Effect:
 
 
 def _refuse(table: Table, cmd: c.ImportRun) -> str | None:
-    rows = table.rows
-    if cmd.project not in rows.projects:
+    if cmd.project not in table.rows.projects:
         return "unknown_project"
-    is_test = rows.projects[cmd.project].until_ms > 0
-    return "invalid" if cmd.state not in REPORTED or not cmd.run_id or is_test else None
+    return "invalid" if cmd.state not in REPORTED or not cmd.run_id or table.is_test(cmd.project) else None
 
 
 def _run(now_ms: int, cmd: c.ImportRun) -> Run:

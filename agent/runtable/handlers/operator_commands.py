@@ -17,6 +17,7 @@ from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.notify import notifications
 from agent.runtable.rows.audit import AUDIT_MAX, MARK_ENDED, because
 from agent.runtable.rows.model import (
+    INSTANCE_UNSUCCESSFUL,
     RUN_FINAL,
     Audit,
     Instance,
@@ -137,7 +138,7 @@ def mark_run(table: Table, cmd: c.MarkRun) -> Effect:
     _take_back(table, run)
     for instance in run.instances:
         skipped_task = instance.state is InstanceState.SKIPPED and instance.plan.kind is InstanceKind.TASK
-        if (instance.state in lifecycle.BAD or skipped_task) and not instance.dropped:
+        if (instance.state in INSTANCE_UNSUCCESSFUL or skipped_task) and not instance.dropped:
             lifecycle.set_state(table, run, instance, InstanceState.SUCCESS, Reason.MARKED)
     run.state, run.reason, run.cancelled_by, run.displaced = RunState.SUCCESS, Reason.MARKED, None, False
     notifications.ended(table, run, f"marked by {cmd.who}: {cmd.why}")

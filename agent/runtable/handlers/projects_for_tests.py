@@ -36,7 +36,7 @@ def create(table: Table, cmd: c.PutTestProject) -> str:
         return "exists"
     if cmd.until_ms <= table.rows.time_ms:
         return "invalid"
-    if sum(bool(project.until_ms) for project in projects.values()) >= PROJECTS_MAX:
+    if sum(project.for_tests for project in projects.values()) >= PROJECTS_MAX:
         return "too_many_tests"
     if table.bytes_used >= table.rows.limits.bytes_max:
         return "table_full"
@@ -51,7 +51,7 @@ def delete(table: Table, cmd: c.DeleteTestProject) -> Effect:
     project = table.rows.projects.get(cmd.project)
     if project is None:
         return Effect("unknown_project")
-    if not project.until_ms:
+    if not project.for_tests:
         return Effect("invalid")
     record_change(table, cmd.by, f"delete project/{cmd.project}")
     return Effect("ok", remove(table, cmd.project, cmd.by.who or "its end"))

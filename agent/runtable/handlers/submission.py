@@ -13,13 +13,19 @@ from agent.runtable.handlers.effect import Effect
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.notify import notifications, tick_notifications
 from agent.runtable.rows.audit import because
-from agent.runtable.rows.model import RUN_FINAL, Audit, Instance, Origin, Run, tick_key
+from agent.runtable.rows.model import (
+    RUN_UNSUCCESSFUL,
+    Audit,
+    Instance,
+    Origin,
+    Run,
+    tick_key,
+)
 from agent.runtable.rows.schedule_rows import Missed, MissedReason
 from agent.runtable.runs import concurrency, gates, past, replays, requests
 from agent.runtable.runs.plan_validation import well_formed
 from agent.runtable.table import DERIVED_TICK_ORIGINS, Table
 from agent.runtable.ticks import schedule_ticks, schedules
-from agent.runtable.ticks.replay_ticks import GOOD
 from agent.runtable.ticks.tick_runs import tick_run
 
 PIPELINE_RUNS_MAX: Final = 200  # P12
@@ -167,7 +173,7 @@ def room_for_schedules(table: Table) -> int:
 def _done_elsewhere(table: Table, cmd: c.ScheduleTicks) -> Missed | None:
     """Return why a tick needs no run: a replay runs it or has, or another scheduler has."""
     last = tick_run(table, cmd.project, cmd.job, cmd.through_ms)
-    if last is None or last[1] in RUN_FINAL - GOOD:
+    if last is None or last[1] in RUN_UNSUCCESSFUL:
         return None
     run_id, _state = last
     row = table.rows.runs.get(run_id) or table.rows.finished[run_id]
@@ -207,18 +213,13 @@ def _refuse(table: Table, run: c.SubmitRun | c.PipelineRun, beside: Collection[s
         return "exists"
     if run.project not in rows.projects:
         return "unknown_project"
-    if isinstance(run, c.SubmitRun) and run.origin in TICK_ORIGINS and _is_test(table, run.project):
+    if isinstance(run, c.SubmitRun) and run.origin in TICK_ORIGINS and table.is_test(run.project):
         return "invalid"
     if not notifications.well_formed(run.instances, run.wants):
         return "invalid"
     if not well_formed(run.instances) or min(run.timeout_ms, run.queue_timeout_ms) <= 0:
         return "invalid"
     return gates.refuse(table, run.gates, beside)
-
-
-def _is_test(table: Table, project: str) -> bool:
-    row = table.rows.projects.get(project)
-    return row is not None and row.until_ms > 0
 
 
 def _refuse_room(table: Table, cmd: c.SubmitRun | c.SubmitPipeline, runs: int) -> str | None:
@@ -244,7 +245,7 @@ def _new_run(
         namespace=planned.namespace,
         job=planned.job,
         scheduled_at_ms=cmd.scheduled_at_ms,
-        origin=Origin.TEST if _is_test(table, planned.project) else origin,
+        origin=Origin.TEST if table.is_test(planned.project) else origin,
         requested_by=cmd.requested_by,
         via=cmd.via,
         bundle=planned.bundle,

@@ -9,7 +9,15 @@ import json
 from collections.abc import Iterable
 from typing import Final
 
-from agent.runtable.rows.model import Attempt, Instance, InstanceKind, InstanceState, Reason, Run
+from agent.runtable.rows.model import (
+    INSTANCE_SUCCESSFUL,
+    Attempt,
+    Instance,
+    InstanceKind,
+    InstanceState,
+    Reason,
+    Run,
+)
 
 ITEM_MAX: Final = 200  # characters of an item's value
 _LOST: Final = frozenset({Reason.AGENT_LOST, Reason.FENCED})  # repeated at once, without a notification
@@ -45,7 +53,7 @@ def first_failing(instances: Iterable[Instance]) -> Instance | None:
 def _last_failure(instance: Instance) -> Attempt | None:
     """Return the newest ended attempt since the last clear, unless it has succeeded or an operator says so."""
     ended = [attempt for attempt in instance.current if not attempt.open]
-    done = instance.state in {InstanceState.SUCCESS, InstanceState.SKIPPED}
+    done = instance.state in INSTANCE_SUCCESSFUL
     return ended[-1] if ended and ended[-1].reason is not None and not done else None
 
 

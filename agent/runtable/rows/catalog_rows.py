@@ -50,6 +50,11 @@ class Project(Row):
     runs: list[str] = []
 
     @property
+    def for_tests(self) -> bool:
+        """Whether it is a project for tests."""
+        return self.until_ms > 0
+
+    @property
     def slots(self) -> dict[str, int]:
         """The slots of each pool that apply now."""
         return {**self.pools, **{name: size.slots for name, size in self.sizes.items()}}

@@ -119,18 +119,13 @@ class InstanceKind(StrEnum):
 
 SIDE_KINDS = frozenset({InstanceKind.FAIL, InstanceKind.TEARDOWN})  # their end does not affect the result of their run
 
-RUN_FINAL = frozenset(
-    {RunState.SUCCESS, RunState.FAILED, RunState.CANCELLED, RunState.SKIPPED, RunState.UPSTREAM_FAILED}
-)
-INSTANCE_FINAL = frozenset(
-    {
-        InstanceState.SUCCESS,
-        InstanceState.FAILED,
-        InstanceState.SKIPPED,
-        InstanceState.UPSTREAM_FAILED,
-        InstanceState.CANCELLED,
-    }
-)
+RUN_SUCCESSFUL = frozenset({RunState.SUCCESS, RunState.SKIPPED})
+RUN_FAILED = frozenset({RunState.FAILED, RunState.UPSTREAM_FAILED})
+RUN_UNSUCCESSFUL = RUN_FAILED | {RunState.CANCELLED}
+RUN_FINAL = RUN_SUCCESSFUL | RUN_UNSUCCESSFUL
+INSTANCE_SUCCESSFUL = frozenset({InstanceState.SUCCESS, InstanceState.SKIPPED})
+INSTANCE_UNSUCCESSFUL = frozenset({InstanceState.FAILED, InstanceState.UPSTREAM_FAILED, InstanceState.CANCELLED})
+INSTANCE_FINAL = INSTANCE_SUCCESSFUL | INSTANCE_UNSUCCESSFUL
 ATTEMPT_OPEN = frozenset({AttemptState.ASSIGNED, AttemptState.RUNNING})
 
 EARLIER_MAX = 20  # former agents of an attempt that are kept (P12)

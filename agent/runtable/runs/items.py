@@ -16,7 +16,14 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from agent.runtable.rows.model import Instance, InstanceKind, InstanceState, Reason, Run
+from agent.runtable.rows.model import (
+    INSTANCE_UNSUCCESSFUL,
+    Instance,
+    InstanceKind,
+    InstanceState,
+    Reason,
+    Run,
+)
 from agent.util.text import listed
 
 SHOWN = 5  # names of items in one message
@@ -24,7 +31,6 @@ KEPT_MAX = 3_000  # items of one task, with the dropped ones (P12)
 DROPPED = "its value is no longer in the list"
 TOO_MANY = f"the lists of this run have had more than {KEPT_MAX} values; use `prime run retry --latest`"
 _BEFORE_TASK = frozenset({InstanceKind.SENSOR, InstanceKind.SETUP, InstanceKind.PRE})
-_UNSUCCESSFUL = frozenset({InstanceState.FAILED, InstanceState.UPSTREAM_FAILED, InstanceState.CANCELLED})
 
 
 def put(run: Run, task: Instance, values: Sequence[str], now_ms: int) -> bool:
@@ -95,7 +101,7 @@ def result(
         return task.mark, Reason.MARKED, ""
     if not items:
         return InstanceState.SKIPPED, None, "its list has no values"
-    failed = [item for item, state in zip(items, states, strict=True) if state in _UNSUCCESSFUL]
+    failed = [item for item, state in zip(items, states, strict=True) if state in INSTANCE_UNSUCCESSFUL]
     if failed:
         stopped = all(item.state is InstanceState.CANCELLED for item in failed)
         names = listed([item.plan.name for item in failed], SHOWN)

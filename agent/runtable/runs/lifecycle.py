@@ -16,7 +16,10 @@ from agent.runtable.notify import notifications
 from agent.runtable.rows.gate_rows import GateKind, GateState
 from agent.runtable.rows.model import (
     INSTANCE_FINAL,
+    INSTANCE_SUCCESSFUL,
+    INSTANCE_UNSUCCESSFUL,
     MAX_ATTEMPTS,
+    RUN_SUCCESSFUL,
     SIDE_KINDS,
     WAITED_KEPT,
     Attempt,
@@ -39,10 +42,7 @@ from agent.runtable.runs.transitions import allowed
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table, pack_run
 from agent.runtable.ticks import schedules
-from agent.runtable.ticks.replay_ticks import GOOD
 
-BAD = frozenset({InstanceState.FAILED, InstanceState.UPSTREAM_FAILED, InstanceState.CANCELLED})
-DONE = frozenset({InstanceState.SUCCESS, InstanceState.SKIPPED})
 BY_HAND = frozenset({Reason.CANCELLED, Reason.MARKED})
 LOST = frozenset({Reason.AGENT_LOST, Reason.FENCED})
 WAITING = frozenset({InstanceState.PENDING, InstanceState.SCHEDULED, InstanceState.UP_FOR_RETRY})
@@ -220,7 +220,7 @@ def _decide_fail_hook(run: Run, before: list[InstanceState]) -> InstanceState:
     Teardowns come later and have not ended yet.
     """
     core = [as_seen(instance) for instance in run.instances if instance.plan.kind not in SIDE_KINDS]
-    if any(state in BAD for state in core):
+    if any(state in INSTANCE_UNSUCCESSFUL for state in core):
         ordered = all(state in INSTANCE_FINAL for state in before)
         return InstanceState.SCHEDULED if ordered else InstanceState.PENDING
     if all(state in INSTANCE_FINAL for state in core):
@@ -517,7 +517,7 @@ def _past(table: Table, run: Run) -> Past:
     if run.shut_by is not None and run.shut_by.plan.kind is GateKind.PAST:
         return Past.WAITED
     tasks = {as_seen(task) for task in _deciding(table, run) if task.plan.kind is InstanceKind.TASK}
-    return Past.DONE if run.state not in GOOD and tasks and tasks <= DONE else Past.BY_STATE
+    return Past.DONE if run.state not in RUN_SUCCESSFUL and tasks and tasks <= INSTANCE_SUCCESSFUL else Past.BY_STATE
 
 
 def _deciding(table: Table, run: Run) -> list[Instance]:
@@ -544,12 +544,12 @@ def _result(table: Table, run: Run) -> tuple[RunState, Reason | None]:
     if shut_by is not None:
         skips = shut_by.state is GateState.SKIPPED
         return (RunState.SKIPPED if skips else RunState.UPSTREAM_FAILED), Reason.TIMEOUT if shut_by.timed_out else None
-    if run.reason is Reason.TIMEOUT and states & BAD:
+    if run.reason is Reason.TIMEOUT and states & INSTANCE_UNSUCCESSFUL:
         return RunState.FAILED, Reason.TIMEOUT
     if sensors.verdict(run) is InstanceState.UPSTREAM_FAILED:
-        unmet = next(sensor for sensor in sensors.of_run(run) if sensor.state in BAD)
+        unmet = next(sensor for sensor in sensors.of_run(run) if sensor.state in INSTANCE_UNSUCCESSFUL)
         return RunState.UPSTREAM_FAILED, unmet.reason
-    if states & BAD:
+    if states & INSTANCE_UNSUCCESSFUL:
         return RunState.FAILED, next((i.reason for i in core if as_seen(i) is InstanceState.FAILED), None)
     skipped = all(task.state is InstanceState.SKIPPED for task in core if task.plan.kind is InstanceKind.TASK)
     return (RunState.SKIPPED if skipped else RunState.SUCCESS), None

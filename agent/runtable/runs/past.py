@@ -15,10 +15,15 @@ from collections.abc import Collection
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, GateState
-from agent.runtable.rows.model import FinishedRow, Origin, Past, Run
+from agent.runtable.rows.model import (
+    RUN_SUCCESSFUL,
+    FinishedRow,
+    Origin,
+    Past,
+    Run,
+)
 from agent.runtable.runs import concurrency, gates
 from agent.runtable.table import Table
-from agent.runtable.ticks.replay_ticks import GOOD
 from agent.runtable.ticks.tick_runs import counting_run
 
 
@@ -47,7 +52,7 @@ def run_before(table: Table, project: str, job: str, tick_ms: int) -> tuple[str,
 
 def has_done_its_work(past: Run | FinishedRow) -> bool:
     """Return whether a run allows those of later ticks to start."""
-    return isinstance(past, FinishedRow) and (past.state in GOOD or past.past is Past.DONE)
+    return isinstance(past, FinishedRow) and (past.state in RUN_SUCCESSFUL or past.past is Past.DONE)
 
 
 def verdict(table: Table, run: Run) -> GateState:

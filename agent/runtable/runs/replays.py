@@ -16,7 +16,13 @@ from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.notify import notifications, tick_notifications
 from agent.runtable.rows.audit import Audit, added, because
-from agent.runtable.rows.model import FinishedRow, Origin, Run, RunState
+from agent.runtable.rows.model import (
+    RUN_UNSUCCESSFUL,
+    FinishedRow,
+    Origin,
+    Run,
+    RunState,
+)
 from agent.runtable.rows.replay_rows import (
     JOBS_BYTES_MAX,
     JOBS_MAX,
@@ -32,7 +38,7 @@ from agent.runtable.rows.replay_rows import (
 from agent.runtable.runs import requests
 from agent.runtable.runs.plan_validation import well_formed
 from agent.runtable.table import Table
-from agent.runtable.ticks.replay_ticks import BAD, Gates, TickDecision, decide_tick, key_of, run_id_of
+from agent.runtable.ticks.replay_ticks import Gates, TickDecision, decide_tick, key_of, run_id_of
 
 ACTIVE_MAX: Final = 100  # unfinished replays (P12)
 KEPT_MAX: Final = 500  # ended replays, for listings; the oldest are deleted first (P12)
@@ -236,7 +242,7 @@ def _changed(replay: Replay, position: int, progress: Progress) -> Replay:
 def run_ended(table: Table, run: Run) -> None:
     """Count a run that has left the table, if a replay created it, and end that replay if it is over."""
     replay = _count(table, run.id, run, 1)
-    if replay is not None and replay.plan.stop_on_failure and run.state in BAD:
+    if replay is not None and replay.plan.stop_on_failure and run.state in RUN_UNSUCCESSFUL:
         table.put_replay(replace(replay, stopped=True))
     end_if_over(table, run.replay)
 
@@ -281,7 +287,7 @@ def end_if_over(table: Table, replay_id: str) -> None:
     if replay.cancelled_by is not None:
         state = ReplayState.CANCELLED
     else:
-        state = ReplayState.FAILED if replay.stopped or replay.count(*BAD) else ReplayState.SUCCESS
+        state = ReplayState.FAILED if replay.stopped or replay.count(*RUN_UNSUCCESSFUL) else ReplayState.SUCCESS
     _end(table, replay, state)
 
 
@@ -346,7 +352,7 @@ def _resume(table: Table, cmd: c.ResumeReplay) -> tuple[str, str]:
         return "unknown_replay", cmd.replay_id
     if not replay.final:
         return "replay_not_final", cmd.replay_id
-    again = BAD if cmd.failed else (RunState.CANCELLED,)
+    again = RUN_UNSUCCESSFUL if cmd.failed else (RunState.CANCELLED,)
     if replay.whole and not replay.count(*again):
         return "nothing_to_resume", cmd.replay_id
     conflict = find_conflict(table, replay.plan, replay.id)

@@ -9,11 +9,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from agent.runtable.rows.model import Instance, InstanceState, Reason, Run
+from agent.runtable.rows.model import (
+    INSTANCE_UNSUCCESSFUL,
+    Instance,
+    InstanceState,
+    Reason,
+    Run,
+)
 from agent.runtable.table import Table
 
 TRY_MS: Final = 600_000  # a try that takes longer is stopped and counts as not met: a command may hang
-_UNMET: Final = frozenset({InstanceState.FAILED, InstanceState.UPSTREAM_FAILED, InstanceState.CANCELLED})
 
 
 def of_run(run: Run) -> list[Instance]:
@@ -27,7 +32,7 @@ def verdict(run: Run) -> InstanceState:
     SUCCESS: they may start. PENDING: they wait. UPSTREAM_FAILED, SKIPPED: they end so.
     """
     states = {sensor.state for sensor in of_run(run)}
-    if states & _UNMET:
+    if states & INSTANCE_UNSUCCESSFUL:
         return InstanceState.UPSTREAM_FAILED
     if InstanceState.SKIPPED in states:
         return InstanceState.SKIPPED

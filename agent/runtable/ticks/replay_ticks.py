@@ -11,15 +11,20 @@ from typing import Final
 
 from agent.runtable import levels
 from agent.runtable.rows.gate_rows import GatePlan
-from agent.runtable.rows.model import RUN_FINAL, Past, RunState, tick_key
+from agent.runtable.rows.model import (
+    RUN_FINAL,
+    RUN_SUCCESSFUL,
+    RUN_UNSUCCESSFUL,
+    Past,
+    RunState,
+    tick_key,
+)
 from agent.runtable.rows.replay_rows import Replay, ReplayPlan, Reprocess
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_runs import run_state, tick_run
 from agent.util import ids
 
-GOOD: Final = frozenset({RunState.SUCCESS, RunState.SKIPPED})
-BAD: Final = (RunState.FAILED, RunState.UPSTREAM_FAILED, RunState.CANCELLED)
-NOT_DONE: Final = (*BAD, RunState.SKIPPED)
+NOT_DONE: Final = RUN_UNSUCCESSFUL | {RunState.SKIPPED}
 
 Gates = tuple[GatePlan, ...]
 Tick = tuple[int, int]  # the position of a job in the plan, and one of its ticks
@@ -71,7 +76,7 @@ def decide_new_tick(
     if state not in RUN_FINAL:
         return TickDecision(run=False, why=f"its run {run_id} has not ended")
     why = f"its last run {run_id} ended {state}"
-    if plan.reprocess is Reprocess.COMPLETED or (plan.reprocess is Reprocess.FAILED and state not in GOOD):
+    if plan.reprocess is Reprocess.COMPLETED or (plan.reprocess is Reprocess.FAILED and state not in RUN_SUCCESSFUL):
         return TickDecision(run=True, why=why)
     if upstream_rerun:
         return TickDecision(run=True, why=f"{why}, and what it depends on is run again")
@@ -110,7 +115,7 @@ def _decide(
     repaired = _is_repaired(table, replay, position, tick_ms)
     if own is not None:
         state = run_state(table, own)
-        repeat = state is RunState.CANCELLED or (replay.failed_again and state in BAD)
+        repeat = state is RunState.CANCELLED or (replay.failed_again and state in RUN_UNSUCCESSFUL)
         if not repeat and state in NOT_DONE:  # it may have ended so because of a run that this round repeats
             row = table.rows.finished.get(own)
             repeat = any(run_id == run_id_of(replay, *tick) for tick, run_id in made.items())

@@ -15,7 +15,14 @@ from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.catalog_rows import Job
-from agent.runtable.rows.model import NEVER, Origin, Run, RunState, tick_key
+from agent.runtable.rows.model import (
+    NEVER,
+    RUN_FAILED,
+    Origin,
+    Run,
+    RunState,
+    tick_key,
+)
 from agent.runtable.rows.schedule_rows import (
     Missed,
     MissedReason,
@@ -200,7 +207,7 @@ def count_failures(table: Table, run: Run) -> str:
     row = table.rows.schedules.get(key)
     if row is None or not row.terms.disable_after or run.origin is not Origin.SCHEDULE:
         return ""
-    failed = run.state in {RunState.FAILED, RunState.UPSTREAM_FAILED}
+    failed = run.state in RUN_FAILED
     failures = row.failures + 1 if failed else 0 if run.state is RunState.SUCCESS else row.failures
     if failures < row.terms.disable_after or row.off is not None:
         if failures != row.failures:

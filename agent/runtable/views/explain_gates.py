@@ -9,7 +9,11 @@ from types import MappingProxyType
 from typing import Final
 
 from agent.runtable.rows.gate_rows import Gate, GateKind, GateState, OnFailure, TriggerRule
-from agent.runtable.rows.model import Run, RunState
+from agent.runtable.rows.model import (
+    RUN_UNSUCCESSFUL,
+    Run,
+    RunState,
+)
 from agent.runtable.runs.past import past_run
 from agent.runtable.table import Table
 from agent.runtable.ticks.awaited_ticks import NoRun, is_met, no_run
@@ -21,7 +25,7 @@ AWAITED_MAX: Final = 1000  # shown per gate, those that keep it closed first (P1
 FORGOTTEN: Final = "forgotten"
 _NONE: Final[Mapping[str, str]] = MappingProxyType({})
 _GOOD: Final = frozenset({RunState.SUCCESS.value})
-_BAD: Final = frozenset({RunState.FAILED.value, RunState.CANCELLED.value, RunState.UPSTREAM_FAILED.value, NoRun.MISSED})
+_BAD: Final = RUN_UNSUCCESSFUL | {NoRun.MISSED}
 _NO_RUN: Final = {
     NoRun.MISSING: "no run yet",
     NoRun.EARLIER: "no run, because its schedule began later here",

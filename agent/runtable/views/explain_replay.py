@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from agent.runtable.rows.model import Run
+from agent.runtable.rows.model import (
+    RUN_UNSUCCESSFUL,
+    Run,
+)
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.runs.replays import unfinished
 from agent.runtable.table import Table
-from agent.runtable.ticks.replay_ticks import BAD
 from agent.util.text import listed
 
 
@@ -55,7 +57,7 @@ def _why_final(replay: Replay) -> str:
         return f"cancelled by {replay.cancelled_by}; `prime replay resume {replay.id}` continues it"
     if replay.stopped:
         return f"stopped after a failure, as requested; `prime replay resume {replay.id}` continues it"
-    failed = replay.count(*BAD)
+    failed = replay.count(*RUN_UNSUCCESSFUL)
     if failed:
         return f"{failed} of its ticks have not succeeded; `prime replay resume {replay.id} --failed` runs these again"
     return "all its ticks have been run"

@@ -7,7 +7,16 @@ from typing import Final
 
 from agent.errors import Refusal
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
-from agent.runtable.rows.model import SIDE_KINDS, FinishedRow, Instance, InstanceKind, InstanceState, Past, Run
+from agent.runtable.rows.model import (
+    INSTANCE_UNSUCCESSFUL,
+    SIDE_KINDS,
+    FinishedRow,
+    Instance,
+    InstanceKind,
+    InstanceState,
+    Past,
+    Run,
+)
 from agent.runtable.runs import sensors
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_runs import counting_run
@@ -15,7 +24,6 @@ from agent.util.text import listed
 
 LATER_MAX: Final = 200  # runs that one retry brings back besides its own (P12)
 NAMES_SHOWN: Final = 20  # instances in one message
-UNSUCCESSFUL: Final = frozenset({InstanceState.FAILED, InstanceState.UPSTREAM_FAILED, InstanceState.CANCELLED})
 
 
 def to_retry(run: Run, *, only_failed: bool = True) -> list[str]:
@@ -23,7 +31,7 @@ def to_retry(run: Run, *, only_failed: bool = True) -> list[str]:
 
     They include instances that were skipped because of a failed one.
     """
-    selected = [i.plan.name for i in _current(run) if not only_failed or i.state in UNSUCCESSFUL]
+    selected = [i.plan.name for i in _current(run) if not only_failed or i.state in INSTANCE_UNSUCCESSFUL]
     skipped = {i.plan.name for i in _current(run) if i.state is InstanceState.SKIPPED}
     unmet = sensors.verdict(run) is not InstanceState.SUCCESS
     if run.shut_by is not None or unmet:  # a dependency skipped them all, not their own trigger rules
@@ -49,7 +57,7 @@ def to_clear(run: Run, names: Collection[str], *, downstream: bool, only_failed:
     if downstream:
         selected = with_downstream(run, selected)
     if only_failed:
-        failed = {instance.plan.name for instance in run.instances if instance.state in UNSUCCESSFUL}
+        failed = {instance.plan.name for instance in run.instances if instance.state in INSTANCE_UNSUCCESSFUL}
         selected = [name for name in existing if name in failed.intersection(selected)]
     return selected
 

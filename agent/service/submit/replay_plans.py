@@ -21,11 +21,15 @@ from agent.jobspec.ticks import affected_ticks
 from agent.leader.replay_scheduler import ticks_after
 from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.gate_rows import GatePlan
-from agent.runtable.rows.model import FinishedRow, Origin
+from agent.runtable.rows.model import (
+    RUN_SUCCESSFUL,
+    FinishedRow,
+    Origin,
+)
 from agent.runtable.rows.replay_rows import JOBS_MAX, PARALLEL_MAX, STRETCHES_MAX, TICKS_MAX, ReplayJob, ReplayPlan
 from agent.runtable.runs.past import has_done_its_work, run_before
 from agent.runtable.table import Table
-from agent.runtable.ticks.replay_ticks import GOOD, decide_new_tick, own_ticks
+from agent.runtable.ticks.replay_ticks import decide_new_tick, own_ticks
 from agent.runtable.ticks.tick_runs import tick_run
 from agent.service.context import Context, RunRequest, naming_job
 from agent.service.jobs.catalog import Catalog
@@ -327,7 +331,7 @@ class _TickJudge:
                 if (upstream, tick_ms) in self._planned_runs:
                     continue
                 run = tick_run(table, gate.project, gate.job, tick_ms)
-                if run is None or run[1] not in GOOD:
+                if run is None or run[1] not in RUN_SUCCESSFUL:
                     self._missing.setdefault(names, set()).add(tick_ms)
 
     def notes(self) -> list[str]:

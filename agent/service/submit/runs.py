@@ -138,7 +138,7 @@ class Runs:
         at = request.scheduled_at or this_second(context)
         prepared = await self.prepare(project, namespace, blob, request, at)
         waits = request.check_dependencies
-        if self._is_test(project):
+        if context.replica.table.is_test(project):
             waits, gates = True, run_gates(self._catalog, prepared.bundle, {})
         else:
             gates = await ticks_gates(self._catalog, prepared.bundle, at) if waits else ()
@@ -226,7 +226,7 @@ class Runs:
             overrides=dict(request.config),
             own_assets=tuple(sorted(request.assets)),
         )
-        test = self._is_test(project)
+        test = self._context.replica.table.is_test(project)
         if request.given and not test:
             raise Refusal(
                 "invalid", f"given: only tests have chosen results, and {project} is no project of a test", 422
@@ -240,10 +240,6 @@ class Runs:
         planned = (await self._check(scope, bundle, blob, request, at)).planned
         prepared = await self._prepared(scope, bundle, planned, () if test else self._notes(scope, bundle, planned))
         return replace(prepared, plans=plans_of_test(bundle, prepared.plans, level)) if test else prepared
-
-    def _is_test(self, project: str) -> bool:
-        row = self._context.replica.table.rows.projects.get(project)
-        return row is not None and row.until_ms > 0
 
     async def prepare_scheduled(self, scope: Scope, blob: JobBlob) -> Prepared:
         """Return everything that the scheduled runs of an applied job are proposed with. Raises Refusal.
