@@ -21,6 +21,7 @@ from agent.runtable.rows.model import (
     RUN_FAILED,
     RUN_FINAL,
     RUN_SUCCESSFUL,
+    Origin,
     Run,
     RunState,
 )
@@ -108,7 +109,7 @@ class Pipelines:
         requests = {key: _without_values(request) for key in keys} | {(project, job): request}  # `given` is for all
         prepared = [await self._prepare(key, requests[key], at, namespace_scope) for key in keys]
         ids = {key: new_id() for key in keys}
-        runs = tuple(self._run(key, run, ids) for key, run in zip(keys, prepared, strict=True))
+        runs = tuple(self._run(key, run, ids, caller) for key, run in zip(keys, prepared, strict=True))
         key, keep_ms = request_key(context, request, project, caller)
         scheduled_at_ms, pipeline = milliseconds(at), f"{PIPELINE}{new_id()}"
         command = c.SubmitPipeline(
@@ -176,21 +177,10 @@ class Pipelines:
             scope = namespace_scope(project, row.namespace)
             return await self._runs.prepare(project, row.namespace, blob, request, at, scope)
 
-    def _run(self, key: JobKey, prepared: Prepared, ids: dict[JobKey, str]) -> c.PipelineRun:
-        return c.PipelineRun(
-            ids[key],
-            key[0],
-            prepared.bundle.namespace,
-            key[1],
-            prepared.digest,
-            prepared.timeout_ms,
-            prepared.queue_timeout_ms,
-            prepared.plans,
-            run_gates(self._catalog, prepared.bundle, ids),
-            prepared.max_active,
-            prepared.overlap,
-            prepared.notifications,
-        )
+    def _run(self, key: JobKey, prepared: Prepared, ids: dict[JobKey, str], caller: Caller) -> c.PipelineRun:
+        gates = run_gates(self._catalog, prepared.bundle, ids)
+        run = prepared.command(self._context, caller, Origin.PIPELINE, run_id=ids[key], gates=gates)
+        return c.PipelineRun(**{name: getattr(run, name) for name in c.PipelineRun.__struct_fields__})
 
     async def _accepted(self, pipeline: str) -> Pipeline:
         """Return an accepted pipeline. Raises Refusal("outcome_unknown") if it cannot be read (P2)."""

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace as with_values
 
-from msgspec.structs import replace
-
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
@@ -14,7 +12,7 @@ from agent.jobspec.files.params import defaults
 from agent.jobspec.jobspec import JobSpec
 from agent.runtable import commands as c
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
-from agent.runtable.rows.model import Origin, Overlap, Run
+from agent.runtable.rows.model import Origin, Run
 from agent.service.actions.retry_selection import held_up_by, nothing_to_retry, to_retry, with_companions
 from agent.service.actions.run_actions import LATER_SHOWN, RunActions, refuse_external, refuse_replaced, refuse_unproven
 from agent.service.context import Accepted, Caller, Context, RunRequest, new_id
@@ -22,7 +20,7 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries
 from agent.service.submit.gates import ticks_gates
 from agent.service.submit.instance_plans import without_sensors
-from agent.service.submit.runs import Runs, check_request, request_key, run_template
+from agent.service.submit.runs import Runs, check_request, request_key
 from agent.util.text import listed
 from agent.util.timestamps import moment
 
@@ -71,14 +69,16 @@ class Repairs:
         waits = run.origin is Origin.SCHEDULE or bool(run.gates) or any(i.plan.sensor for i in run.instances)
         plans = prepared.plans if waits else without_sensors(prepared.plans)
         await context.store([bundles.encode(prepared.bundle)], also=prepared.bundle.assets.values())
-        new = replace(
-            run_template(prepared, caller, context, run.origin),
+        new = prepared.command(
+            context,
+            caller,
+            run.origin,
             run_id=new_id(),
             scheduled_at_ms=run.scheduled_at_ms,
             request=key,
             body_hash=request.body_hash,
             keep_ms=keep_ms,
-            overlap=Overlap.QUEUE if prepared.max_active else prepared.overlap,  # the operator wants exactly this run
+            overlap=prepared.overlap_of_operator,
             instances=plans,
             gates=gates,
             replay=run.replay,

@@ -16,6 +16,7 @@ from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS
 from agent.runtable.rows.gate_rows import GatePlan
+from agent.runtable.rows.model import Origin
 from agent.runtable.rows.replay_rows import JOBS_BYTES_MAX, Replay, ReplayJob, ReplayPlan, ReplayState
 from agent.runtable.runs.replays import find_conflict, unfinished
 from agent.runtable.views.explain_replay import ReplayExplanation, explain_replay
@@ -25,7 +26,7 @@ from agent.service.submit.gates import Replayed, ticks_gates
 from agent.service.submit.instance_plans import without_sensors
 from agent.service.submit.replay_plans import DryRun, ReplayDraft, ReplayPlans, upstream_positions
 from agent.service.submit.replay_request import ReplayRequest
-from agent.service.submit.runs import Runs, request_key, run_template
+from agent.service.submit.runs import Prepared, Runs, request_key
 from agent.store.errors import BlobError
 from agent.util import ids
 from agent.util.timestamps import moment
@@ -59,9 +60,7 @@ class Replays:
         draft = await self._plans.draft(request)
         context = self._context
         jobs = tuple(
-            replace(
-                job, run=codec.encode(_template(draft, run_template(prepared, caller, context))), bundle=prepared.digest
-            )
+            replace(job, run=codec.encode(_template(context, caller, draft, prepared)), bundle=prepared.digest)
             for job, prepared in zip(draft.plan.jobs, draft.prepared, strict=True)
         )
         plan = replace(draft.plan, jobs=jobs)
@@ -231,6 +230,7 @@ def _conflict_text(code: str, name: str) -> str:
     return REFUSALS[code] + named.get(code, "")
 
 
-def _template(draft: ReplayDraft, run: c.SubmitRun) -> c.SubmitRun:
+def _template(context: Context, caller: Caller, draft: ReplayDraft, prepared: Prepared) -> c.SubmitRun:
     """Return the template for runs of a replay. They run no commands if they wait for no dependencies."""
-    return run if draft.plan.gated else replace(run, instances=without_sensors(run.instances))
+    plans = prepared.plans if draft.plan.gated else without_sensors(prepared.plans)
+    return prepared.command(context, caller, Origin.REPLAY, instances=plans, overlap=prepared.overlap_of_operator)

@@ -53,7 +53,6 @@ from agent.util.text import listed
 from agent.util.timestamps import milliseconds
 
 MINTED_KEEP_MS: Final = 600_000
-LATER_SHOWN: Final = 5  # run ids in one message
 KEY_CHARACTERS_MAX: Final = 256
 YEAR_10000_S: Final = 253_402_300_800
 CONFIG_KEY: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.\-]*")
@@ -72,6 +71,43 @@ class Prepared:
     overlap: Overlap
     notes: tuple[str, ...]
     notifications: tuple[NotificationRule, ...]
+
+    def command(self, context: Context, caller: Caller, origin: Origin, **fields: object) -> c.SubmitRun:
+        """Return the command that submits the run. Without id, time and request it is a template for runs of ticks.
+
+        fields: of `SubmitRun`, in place of the defaults and of what the job says.
+        """
+        template = c.SubmitRun(
+            time_ms=context.now_ms(),
+            run_id="",
+            project=self.bundle.project,
+            namespace=self.bundle.namespace,
+            job=self.bundle.job.name,
+            scheduled_at_ms=0,
+            origin=origin,
+            requested_by=caller.name,
+            via=context.agent,
+            request="",
+            body_hash="",
+            keep_ms=MINTED_KEEP_MS,
+            bundle=self.digest,
+            timeout_ms=self.timeout_ms,
+            queue_timeout_ms=self.queue_timeout_ms,
+            instances=self.plans,
+            max_active=self.max_active,
+            overlap=self.overlap,
+            wants=self.notifications,
+            depends_on_past=self.bundle.job.behavior.depends_on_past,
+        )
+        return msgspec.structs.replace(template, **fields)
+
+    @property
+    def overlap_of_operator(self) -> Overlap:
+        """The `overlap` of a replayed or repeated run: if the job limits its active runs, the run waits.
+
+        Otherwise a tick that the operator has requested would be skipped, or each run would cancel the previous one.
+        """
+        return Overlap.QUEUE if self.max_active else self.overlap
 
 
 class Runs:
@@ -145,34 +181,24 @@ class Runs:
         bundle = bundles.encode(prepared.bundle)
         await context.store([bundle], also=prepared.bundle.assets.values(), names=[prepared.digest])
         key, keep_ms = request_key(context, request, project, caller)
-        run_id = new_id()
-        applied = await context.propose(
-            c.SubmitRun(
-                context.now_ms(),
-                run_id,
-                project,
-                namespace,
-                prepared.bundle.job.name,
-                milliseconds(at),
-                request.origin,
-                caller.name,
-                context.agent,
-                key,
-                request.body_hash,
-                keep_ms,
-                prepared.digest,
-                prepared.timeout_ms,
-                prepared.queue_timeout_ms,
-                prepared.plans if waits else without_sensors(prepared.plans),
-                prepared.max_active,
-                prepared.overlap,
-                gates,
-                wants=prepared.notifications,
-                why=context.reason(request.why),
-            )
+        command = prepared.command(
+            context,
+            caller,
+            request.origin,
+            run_id=new_id(),
+            scheduled_at_ms=milliseconds(at),
+            request=key,
+            body_hash=request.body_hash,
+            keep_ms=keep_ms,
+            instances=prepared.plans if waits else without_sensors(prepared.plans),
+            gates=gates,
+            depends_on_past=False,
+            why=context.reason(request.why),
         )
+        applied = await context.propose(command)
         run = await self._queries.accepted(applied.run_id)
-        return Accepted(applied.index, run, applied.code == "duplicate" and run.id != run_id, notes=prepared.notes)
+        duplicate = applied.code == "duplicate" and run.id != command.run_id
+        return Accepted(applied.index, run, duplicate, notes=prepared.notes)
 
     def _check_interval(self, request: RunRequest) -> None:
         """Raise Refusal if a run cannot have the data interval of its request."""
@@ -380,38 +406,6 @@ def request_key(context: Context, request: RunRequest, project: str, caller: Cal
 def scoped_key(project: str, caller: Caller, key: str) -> str:
     """Return a client's key as stored in the run table. Each caller and project has separate keys (P2)."""
     return f"{caller.principal}/{project}/{key}"
-
-
-def run_template(prepared: Prepared, caller: Caller, context: Context, origin: Origin = Origin.REPLAY) -> c.SubmitRun:
-    """Return the template for runs of a job that stand for ticks, without id, time and request.
-
-    If the job limits its active runs, those of a replay wait (`queue`), whatever its `overlap` is. Otherwise ticks that
-    the user requested would be skipped, or each run would cancel the previous one.
-    """
-    bundle = prepared.bundle
-    waits = origin is Origin.REPLAY and prepared.max_active
-    return c.SubmitRun(
-        context.now_ms(),
-        "",
-        bundle.project,
-        bundle.namespace,
-        bundle.job.name,
-        0,
-        origin,
-        caller.name,
-        context.agent,
-        "",
-        "",
-        MINTED_KEEP_MS,
-        prepared.digest,
-        prepared.timeout_ms,
-        prepared.queue_timeout_ms,
-        prepared.plans,
-        prepared.max_active,
-        Overlap.QUEUE if waits else prepared.overlap,
-        wants=prepared.notifications,
-        depends_on_past=prepared.bundle.job.behavior.depends_on_past,
-    )
 
 
 def check_request(request: RunRequest) -> None:

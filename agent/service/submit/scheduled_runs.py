@@ -30,7 +30,7 @@ from agent.service.jobs.followed_jobs import FOLLOWED_MAX
 from agent.service.jobs.job_validation import Scope
 from agent.service.notifications import with_deadlines
 from agent.service.submit.gates import ticks_gates
-from agent.service.submit.runs import Prepared, Runs, run_template
+from agent.service.submit.runs import Prepared, Runs
 from agent.service.submit.tick_alerts import TickAlerts
 from agent.store.errors import BlobError
 from agent.util.timestamps import moment
@@ -196,7 +196,7 @@ class ScheduledRuns:
 
     def _shared(self, origin: _Origin, prepared: Prepared) -> _Prepared:
         """Return what the runs of a job have in common. Jobs with equal plans share them."""
-        run = run_template(prepared, SCHEDULE, self._context, Origin.SCHEDULE)
+        run = prepared.command(self._context, SCHEDULE, Origin.SCHEDULE)
         run = replace(run, instances=self._plans.setdefault(run.instances, run.instances))
         bundle = prepared.bundle
         location = bundle.job.schedule.location
