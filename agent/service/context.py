@@ -7,7 +7,7 @@ import logging
 import secrets
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from pathlib import Path
 from typing import Final
@@ -65,12 +65,20 @@ class Caller:
         name: shown as `requested_by`.
         role: the sender's permissions.
         address: the client's address, "" if unknown.
+        why: the reason for an action on runs (cancel, retry, clear, mark), for the audit log.
+        assume_stopped: with such an action the sender confirms that work on lost agents has ended.
     """
 
     principal: str = "local"
     name: str = "anonymous"
     role: Role = Role.ADMIN
     address: str = ""
+    why: str = ""
+    assume_stopped: bool = False
+
+    def stating(self, why: str, *, assume_stopped: bool = False) -> Caller:
+        """Return the caller with what the request states."""
+        return replace(self, why=why, assume_stopped=assume_stopped)
 
 
 ANONYMOUS: Final = Caller()

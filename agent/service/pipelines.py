@@ -25,8 +25,11 @@ from agent.runtable.rows.model import (
     Run,
     RunState,
 )
-from agent.service.actions.retry_selection import nothing_to_retry, to_retry, with_companions
-from agent.service.actions.run_actions import RunActions
+from agent.service.actions.retry_selection import Chosen, nothing_to_retry, to_retry, with_companions
+from agent.service.actions.run_again import (
+    refuse_unfinished,
+    run_again,
+)
 from agent.service.context import Caller, Context, RunRequest, naming_job, new_id, refuse_large
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import relative_name
@@ -82,9 +85,8 @@ class AcceptedPipeline:
 class Pipelines:
     """The use cases for pipelines."""
 
-    def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs, actions: RunActions) -> None:
-        self._context, self._catalog, self._queries = context, catalog, queries
-        self._runs, self._actions = runs, actions
+    def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs) -> None:
+        self._context, self._catalog, self._queries, self._runs = context, catalog, queries, runs
 
     # -- submit ----------------------------------------------------------------------------------------------------
 
@@ -242,9 +244,7 @@ class Pipelines:
 
     # -- operators -------------------------------------------------------------------------------------------------
 
-    async def cancel(
-        self, pipeline: str, caller: Caller, *, assume_stopped: bool = False, teardown: bool = False, why: str = ""
-    ) -> AcceptedPipeline:
+    async def cancel(self, pipeline: str, caller: Caller, *, teardown: bool = False) -> AcceptedPipeline:
         """Cancel all runs in one command. Raises Refusal("pipeline_final", "not_proven_stopped")."""
         context, pipeline = self._context, await self.resolve(pipeline)
         if pipeline not in context.replica.table.pipelines:  # it is only in the history
@@ -254,17 +254,15 @@ class Pipelines:
             pipeline,
             caller.name,
             context.agent,
-            assume_stopped,
+            caller.assume_stopped,
             teardown,
             caller.address,
-            context.reason(why),
+            context.reason(caller.why),
         )
         applied = await context.propose(command)
         return AcceptedPipeline(applied.index, await self._accepted(pipeline))
 
-    async def retry(
-        self, pipeline: str, caller: Caller, *, only_failed: bool = True, assume_stopped: bool = False, why: str = ""
-    ) -> AcceptedPipeline:
+    async def retry(self, pipeline: str, caller: Caller, *, only_failed: bool = True) -> AcceptedPipeline:
         """Run failed runs again, and those downstream of them that did not succeed, in one command."""
         current = await self.show(pipeline)
         to_repeat = {
@@ -275,41 +273,34 @@ class Pipelines:
             for run in _with_dependents(current.runs, to_repeat)
             if run.id in to_repeat or run.state is not RunState.SUCCESS
         ]
-        return await self._clear(
-            current.id, selected, caller, only_failed=only_failed, assume_stopped=assume_stopped, why=why
-        )
+        return await self._retry(current.id, selected, caller, only_failed=only_failed)
 
-    async def retry_downstream(
-        self, run_id: str, caller: Caller, *, only_failed: bool = True, assume_stopped: bool = False, why: str = ""
-    ) -> AcceptedPipeline:
+    async def retry_downstream(self, run_id: str, caller: Caller, *, only_failed: bool = True) -> AcceptedPipeline:
         """Run a run of a pipeline again, with the runs downstream of it that did not succeed. Raises Refusal."""
         run = await self._queries.run(run_id)
         if not run.pipeline:
             text = f"run {run.id} does not belong to a pipeline, so no runs are downstream of it; retry it alone"
             raise Refusal("no_pipeline", text, 409)
-        if not run.final:
-            raise Refusal("run_not_final", f"run {run.id} has not ended: {run.state}; cancel it first, or wait", 409)
+        refuse_unfinished(run)
         current = await self.show(run.pipeline)
         selected = [
             member
             for member in _with_dependents(current.runs, {run.id})
             if member.id == run.id or member.state is not RunState.SUCCESS or not only_failed
         ]
-        return await self._clear(
-            current.id, selected, caller, only_failed=only_failed, assume_stopped=assume_stopped, why=why
-        )
+        return await self._retry(current.id, selected, caller, only_failed=only_failed)
 
-    async def _clear(
-        self, pipeline: str, runs: Sequence[Run], caller: Caller, *, only_failed: bool, assume_stopped: bool, why: str
+    async def _retry(
+        self, pipeline: str, runs: Sequence[Run], caller: Caller, *, only_failed: bool
     ) -> AcceptedPipeline:
         chosen = [
-            (run, names)
+            Chosen(run, names)
             for run in runs
             if run.final and (names := with_companions(run, to_retry(run, only_failed=only_failed)))
         ]
         if not chosen:
             raise nothing_to_retry(f"pipeline {pipeline} that has ended")
-        index = await self._actions.retry_all(chosen, caller, assume_stopped=assume_stopped, why=why)
+        index = await run_again(self._context, self._queries, chosen, caller)
         return AcceptedPipeline(index, await self._accepted(pipeline))
 
 

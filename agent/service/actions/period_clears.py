@@ -8,11 +8,13 @@ from typing import Final
 
 from agent.errors import Refusal
 from agent.jobspec.jobspec import ScheduleSpec
-from agent.runtable import commands as c
 from agent.runtable.rows.model import InstanceKind, Origin, Run, RunState
 from agent.runtable.ticks.tick_runs import runs_of_ticks
-from agent.service.actions.retry_selection import to_clear, with_companions
-from agent.service.context import Caller, Context, refuse_large
+from agent.service.actions.retry_selection import Chosen, choose, to_clear
+from agent.service.actions.run_again import (
+    run_again,
+)
+from agent.service.context import Caller, Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries
 from agent.service.submit.replay_request import ReplayRequest, range_of, text_of
@@ -29,10 +31,8 @@ class PeriodClear:
 
     Args:
         start, end: as in `ReplayRequest`.
-        instances, downstream, only_failed: as in `Runs.clear`.
+        instances, downstream, only_failed: as in `RunActions.clear`.
         task: also the task, without naming it.
-        assume_stopped: the caller confirms that work on lost agents has ended.
-        why: the caller's reason.
     """
 
     project: str
@@ -43,8 +43,6 @@ class PeriodClear:
     task: bool = False
     downstream: bool = False
     only_failed: bool = False
-    assume_stopped: bool = False
-    why: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,28 +93,15 @@ class PeriodClears:
         Return the log index, and what was done with the run of each tick. Raises Refusal: "unknown_job", "invalid",
         "unknown_instance", "too_large", "nothing_to_clear", "not_proven_stopped", "stale", ...
         """
-        context, planned = self._context, await self.plan(request)
-        chosen = [(each.run, each.names) for each in planned if each.run is not None and each.names]
+        planned = await self.plan(request)
+        chosen = [Chosen(each.run, each.names) for each in planned if each.run is not None and each.names]
         if not chosen:
             raise Refusal("nothing_to_clear", "none of the runs in this period can be cleared; see --dry-run", 409)
         unproven = [run.id for run, _names in chosen if any(instance.unproven for instance in run.instances)]
-        if unproven and not request.assume_stopped:
+        if unproven and not caller.assume_stopped:
             text = "their work may still run on a lost agent; if it has ended, confirm it with `--assume-stopped`"
             raise Refusal("not_proven_stopped", f"{listed(unproven, NAMED_MAX)}: {text}", 409)
-        cleared = [c.ClearedRun(run.id, names, *await self._queries.record(run.id)) for run, names in chosen]
-        command = c.ClearRuns(
-            context.now_ms(),
-            tuple(cleared),
-            caller.name,
-            context.agent,
-            "clear",
-            request.assume_stopped,
-            caller.address,
-            await self._queries.forgotten_before([run for run, _names in chosen]),
-            context.reason(request.why),
-        )
-        refuse_large(command, "choose a shorter period")
-        return (await context.propose(command)).index, planned
+        return await run_again(self._context, self._queries, chosen, caller, "clear"), planned
 
     async def _of_tick(self, request: PeriodClear, found: TickClear) -> TickClear:
         try:
@@ -132,7 +117,5 @@ class PeriodClears:
             return replace(found, left="another scheduler ran it")
         task = [instance.plan.name for instance in run.instances if instance.plan.kind is InstanceKind.TASK]
         names = [*request.instances, *(task if request.task else ())]
-        selected = to_clear(run, names, downstream=request.downstream, only_failed=request.only_failed)
-        return (
-            replace(found, names=with_companions(run, selected)) if selected else replace(found, left="nothing failed")
-        )
+        chosen = choose(run, to_clear(run, names, downstream=request.downstream, only_failed=request.only_failed))
+        return replace(found, names=chosen.names, left="" if chosen.names else "nothing failed")

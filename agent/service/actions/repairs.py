@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace as with_values
+from dataclasses import replace
 
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
@@ -13,34 +13,32 @@ from agent.jobspec.jobspec import JobSpec
 from agent.runtable import commands as c
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import Origin, Run
-from agent.service.actions.retry_selection import held_up_by, nothing_to_retry, to_retry, with_companions
-from agent.service.actions.run_actions import LATER_SHOWN, RunActions, refuse_external, refuse_replaced, refuse_unproven
+from agent.service.actions.retry_selection import (
+    for_retry,
+    held_up_by,
+)
+from agent.service.actions.run_actions import later_note
+from agent.service.actions.run_again import (
+    check,
+    refuse_unproven,
+    run_again,
+)
 from agent.service.context import Accepted, Caller, Context, RunRequest, new_id
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries
 from agent.service.submit.gates import ticks_gates
 from agent.service.submit.instance_plans import without_sensors
 from agent.service.submit.runs import Runs, check_request, request_key
-from agent.util.text import listed
 from agent.util.timestamps import moment
 
 
 class Repairs:
     """The use case."""
 
-    def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs, actions: RunActions) -> None:
-        self._context, self._catalog, self._queries = context, catalog, queries
-        self._runs, self._actions = runs, actions
+    def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs) -> None:
+        self._context, self._catalog, self._queries, self._runs = context, catalog, queries, runs
 
-    async def repeat(
-        self,
-        run_id: str,
-        request: RunRequest,
-        caller: Caller,
-        *,
-        only_failed: bool = True,
-        assume_stopped: bool = False,
-    ) -> Accepted:
+    async def repeat(self, run_id: str, request: RunRequest, caller: Caller, *, only_failed: bool = True) -> Accepted:
         """Create a run for the same scheduled time, with the job, plugins and variables that are applied now.
 
         It takes the place of the ended run, which stays as it is. Later runs of the job that ended only because of that
@@ -51,12 +49,11 @@ class Repairs:
             request: config and params to change. The others are those of the ended run.
             caller: the operator.
             only_failed: refuse a run that has succeeded.
-            assume_stopped: see `RunActions`.
         """
         context, run = self._context, await self._queries.run(run_id)
         key, keep_ms = request_key(context, request, run.project, caller)
         if key not in context.replica.table.rows.requests:
-            self._refuse_repetition(run, only_failed=only_failed, assume_stopped=assume_stopped)
+            self._refuse_repetition(run, caller, only_failed=only_failed)
         check_request(request)
         row = self._catalog.job(run.project, run.job)
         blob = await self._catalog.job_blob(row)
@@ -90,31 +87,26 @@ class Repairs:
             run.id,
             ended_index,
             alarms,
-            assume_stopped,
+            caller.assume_stopped,
             caller.address,
-            context.reason(request.why),
+            context.reason(caller.why),
         )
         applied = await context.propose(command)
         notes = (*prepared.notes, *hints)
         if applied.run_id == new.run_id and later:
-            notes = (*notes, await self._retry_later(later, caller, request.why))
+            notes = (*notes, await self._retry_later(later, caller))
         duplicate = applied.code == "duplicate" and applied.run_id != new.run_id
         return Accepted(applied.index, await self._queries.accepted(applied.run_id), duplicate, notes=notes)
 
-    def _refuse_repetition(self, run: Run, *, only_failed: bool, assume_stopped: bool) -> None:
-        if not run.final:
-            raise Refusal("run_not_final", f"run {run.id} has not ended: {run.state}; cancel it first, or wait", 409)
-        refuse_external(run)
-        if run.pipeline:
+    def _refuse_repetition(self, run: Run, caller: Caller, *, only_failed: bool) -> None:
+        if run.final and run.pipeline:
             text = (
                 f"run {run.id} belongs to pipeline {run.pipeline}, whose other runs wait for this very run; start "
                 f"a new pipeline with `prime job run {run.job} --pipeline`"
             )
             raise Refusal("in_pipeline", text, 409)
-        refuse_replaced(self._context, run)
-        if not to_retry(run, only_failed=only_failed):
-            raise nothing_to_retry(f"run {run.id}")
-        refuse_unproven(run, assume_stopped=assume_stopped)
+        check(self._context, for_retry(run, only_failed=only_failed))
+        refuse_unproven(run, caller)
 
     async def _with_earlier_values(
         self, run: Run, job: JobSpec, request: RunRequest
@@ -127,7 +119,7 @@ class Repairs:
         given = {name: value for name, value in bundle.params.items() if name not in usual or usual[name] != value}
         params = {**{name: value for name, value in given.items() if name in job.params}, **request.params}
         config = {**bundle.overrides, **request.config}
-        request = with_values(request, params=params, config=config, interval=bundle.interval)
+        request = replace(request, params=params, config=config, interval=bundle.interval)
         own = ", ".join(bundle.own_assets)
         return request, ((f"run {run.id} had its own {own}; this run has what is applied",) if own else ())
 
@@ -141,13 +133,13 @@ class Repairs:
         at = moment(run.scheduled_at_ms)
         return await ticks_gates(self._catalog, bundle, at, strict=not scheduled, scheduled=scheduled)
 
-    async def _retry_later(self, later: Sequence[str], caller: Caller, why: str) -> str:
+    async def _retry_later(self, later: Sequence[str], caller: Caller) -> str:
         """Retry later runs that could not start because of the ended run. Return a note about them."""
         try:
-            runs = [await self._queries.run(run_id) for run_id in later]
-            await self._actions.retry_all([(run, with_companions(run, to_retry(run))) for run in runs], caller, why=why)
+            chosen = [for_retry(await self._queries.run(run_id)) for run_id in later]
+            await run_again(self._context, self._queries, chosen, caller.stating(caller.why, assume_stopped=False))
         except Refusal as refusal:
             return (
                 f"later runs that waited for it do not run again: {refusal.message}; use `prime run retry {later[0]}`"
             )
-        return f"runs again too, as they waited for it: {listed(later, LATER_SHOWN)}"
+        return later_note(later)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Final
+from typing import Final, NamedTuple
 
 from agent.errors import Refusal
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
@@ -24,6 +24,23 @@ from agent.util.text import listed
 
 LATER_MAX: Final = 200  # runs that one retry brings back besides its own (P12)
 NAMES_SHOWN: Final = 20  # instances in one message
+
+
+class Chosen(NamedTuple):
+    """A run, and the names of its instances that run again."""
+
+    run: Run
+    names: tuple[str, ...]
+
+
+def choose(run: Run, selected: Collection[str]) -> Chosen:
+    """Return these instances with their companions, none if none is selected."""
+    return Chosen(run, with_companions(run, selected) if selected else ())
+
+
+def for_retry(run: Run, *, only_failed: bool = True) -> Chosen:
+    """Return what a retry of a run repeats."""
+    return choose(run, to_retry(run, only_failed=only_failed))
 
 
 def to_retry(run: Run, *, only_failed: bool = True) -> list[str]:

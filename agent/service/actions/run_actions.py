@@ -3,35 +3,37 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from agent.errors import Refusal
 from agent.runtable import commands as c
-from agent.runtable.handlers.operator_commands import successor
-from agent.runtable.rows.model import InstanceState, Origin, Run, RunState
-from agent.service.actions.retry_selection import held_up_by, nothing_to_retry, to_clear, to_retry, with_companions
-from agent.service.context import Accepted, Caller, Context, one_line, refuse_large
+from agent.runtable.rows.model import InstanceState, Run, RunState
+from agent.service.actions.retry_selection import (
+    Chosen,
+    choose,
+    for_retry,
+    held_up_by,
+    to_clear,
+)
+from agent.service.actions.run_again import (
+    refuse_unchangeable,
+    refuse_unproven,
+    run_again,
+)
+from agent.service.context import Accepted, Caller, Context, one_line
 from agent.service.queries import Queries
 from agent.util.text import listed
 
 LATER_SHOWN: Final = 5  # run ids in one message
-Names: TypeAlias = tuple[str, ...]
-"""Names of instances."""
 
 
 class RunActions:
-    """The use cases of operators.
-
-    assume_stopped, in all methods: the caller confirms that work on lost agents has ended, which prime cannot check.
-    why, in all methods: the caller's reason, for the audit log.
-    """
+    """The use cases of operators."""
 
     def __init__(self, context: Context, queries: Queries) -> None:
         self._context, self._queries = context, queries
 
-    async def cancel(
-        self, run_id: str, caller: Caller, *, assume_stopped: bool = False, teardown: bool = False, why: str = ""
-    ) -> Accepted:
+    async def cancel(self, run_id: str, caller: Caller, *, teardown: bool = False) -> Accepted:
         """Cancel a run. It becomes final when its running work has stopped.
 
         teardown: also cancel the teardown hooks, which otherwise still run.
@@ -45,10 +47,10 @@ class RunActions:
             run.id,
             caller.name,
             context.agent,
-            assume_stopped,
+            caller.assume_stopped,
             teardown,
             caller.address,
-            context.reason(why),
+            context.reason(caller.why),
         )
         applied = await context.propose(command)
         return Accepted(applied.index, await self._queries.accepted(run.id))
@@ -64,69 +66,35 @@ class RunActions:
         applied = await context.propose(command)
         return Accepted(applied.index, await self._queries.accepted(run.id))
 
-    async def retry(
-        self, run_id: str, caller: Caller, *, only_failed: bool = True, assume_stopped: bool = False, why: str = ""
-    ) -> Accepted:
-        """Run the instances again that did not succeed, or all. Earlier attempts are kept (P4).
+    async def retry(self, run_id: str, caller: Caller, *, only_failed: bool = True) -> Accepted:
+        """Run the instances again that did not succeed, or all. Raises Refusal.
 
         Later runs of the job that depend on their past, and ended only because of this one, run again too.
         """
         run = await self._queries.run(run_id)
-        if not run.final:
-            raise Refusal("run_not_final", f"run {run_id} has not ended: {run.state}; cancel it first, or wait", 409)
-        refuse_external(run)
-        refuse_replaced(self._context, run)
-        selected = to_retry(run, only_failed=only_failed)
-        if not selected:
-            raise nothing_to_retry(f"run {run_id}")
-        later = [await self._queries.run(later_id) for later_id in held_up_by(self._context.replica.table, run)]
-        if later:
-            names = with_companions(run, selected)
-            chosen = [(run, names), *((other, with_companions(other, to_retry(other))) for other in later)]
-            index = await self.retry_all(chosen, caller, assume_stopped=assume_stopped, why=why)
-            note = f"runs again too, as they waited for it: {listed([other.id for other in later], LATER_SHOWN)}"
-            return Accepted(index, await self._queries.accepted(run.id), names=names, notes=(note,))
-        return await self._clear(run, selected, caller, "retry", assume_stopped=assume_stopped, why=why)
-
-    async def retry_all(
-        self, chosen: Sequence[tuple[Run, Names]], caller: Caller, *, assume_stopped: bool = False, why: str = ""
-    ) -> int:
-        """Run these instances of ended runs again, in one command. Returns its log index."""
-        context = self._context
-        cleared = [c.ClearedRun(run.id, names, *await self._queries.record(run.id)) for run, names in chosen]
-        command = c.ClearRuns(
-            context.now_ms(),
-            tuple(cleared),
-            caller.name,
-            context.agent,
-            "retry",
-            assume_stopped,
-            caller.address,
-            await self._queries.forgotten_before([run for run, _names in chosen]),
-            context.reason(why),
-        )
-        refuse_large(command, "retry fewer runs at a time")
-        return (await context.propose(command)).index
+        chosen = await self._with_later([for_retry(run, only_failed=only_failed)])
+        later = [each.run.id for each in chosen[1:]]
+        index = await run_again(self._context, self._queries, chosen, caller, alone=not later)
+        notes = (later_note(later),) if later else ()
+        return Accepted(index, await self._queries.accepted(run.id), names=chosen[0].names, notes=notes)
 
     async def retry_several(self, project: str, job: str, run_ids: Sequence[str], caller: Caller) -> Accepted:
         """Retry ended runs of a job, all or none. Raises Refusal like `retry`."""
-        chosen: dict[str, Run] = {}
-        for run_id in run_ids:
-            run = await self._queries.run(run_id)
+        runs = [await self._queries.run(run_id) for run_id in run_ids]
+        for run in runs:
             if (run.project, run.job) != (project, job):
                 raise Refusal("unknown_run", f"run {run.id} is of the job {run.project}/{run.job}", 404)
-            if not run.final:
-                raise Refusal("run_not_final", f"run {run.id} has not ended: {run.state}", 409)
-            refuse_external(run)
-            refuse_replaced(self._context, run)
-            if not to_retry(run):
-                raise nothing_to_retry(f"run {run.id}")
-            chosen[run.id] = run
-        for run in tuple(chosen.values()):
-            for later_id in held_up_by(self._context.replica.table, run):
-                chosen.setdefault(later_id, await self._queries.run(later_id))
-        all_names = [(run, with_companions(run, to_retry(run))) for run in chosen.values()]
-        return Accepted(await self.retry_all(all_names, caller), names=tuple(chosen))
+        chosen = await self._with_later([for_retry(run) for run in runs])
+        index = await run_again(self._context, self._queries, chosen, caller)
+        return Accepted(index, names=tuple(each.run.id for each in chosen))
+
+    async def _with_later(self, chosen: Sequence[Chosen]) -> list[Chosen]:
+        """Return these runs, each once, and then the later runs that ended only because of them."""
+        found = {each.run.id: each for each in chosen}
+        for each in chosen:
+            for run_id in held_up_by(self._context.replica.table, each.run):
+                found.setdefault(run_id, for_retry(await self._queries.run(run_id)))
+        return list(found.values())
 
     async def clear(
         self,
@@ -136,59 +104,16 @@ class RunActions:
         instances: Collection[str] = (),
         downstream: bool = False,
         only_failed: bool = False,
-        assume_stopped: bool = False,
-        why: str = "",
     ) -> Accepted:
-        """Run instances again.
-
-        Args:
-            run_id: the run.
-            caller: the sender of the request.
-            instances, downstream, only_failed: see `to_clear`.
-            assume_stopped, why: see above.
-        """
+        """Run instances again, also of an unfinished run. instances, downstream, only_failed: see `to_clear`."""
         run = await self._queries.run(run_id)
-        selected = to_clear(run, instances, downstream=downstream, only_failed=only_failed)
-        if only_failed and not selected:
+        chosen = choose(run, to_clear(run, instances, downstream=downstream, only_failed=only_failed))
+        if only_failed and not chosen.names:
             raise Refusal("nothing_to_clear", f"none of these instances of run {run_id} has failed", 409)
-        return await self._clear(run, selected, caller, "clear", assume_stopped=assume_stopped, why=why)
+        index = await run_again(self._context, self._queries, [chosen], caller, "clear", alone=True)
+        return Accepted(index, await self._queries.accepted(run.id), names=chosen.names)
 
-    async def _clear(
-        self, run: Run, selected: Collection[str], caller: Caller, action: str, *, assume_stopped: bool, why: str
-    ) -> Accepted:
-        """Clear these instances and the hooks that belong to them."""
-        refuse_external(run)
-        refuse_replaced(self._context, run)
-        names = with_companions(run, selected)
-        record, index = await self._queries.record(run.id)
-        context = self._context
-        command = c.ClearRun(
-            context.now_ms(),
-            run.id,
-            names,
-            record,
-            index,
-            caller.name,
-            context.agent,
-            action,
-            assume_stopped,
-            caller.address,
-            await self._queries.forgotten_before([run]),
-            context.reason(why),
-        )
-        applied = await context.propose(command)
-        return Accepted(applied.index, await self._queries.accepted(run.id), names=names)
-
-    async def mark(
-        self,
-        run_id: str,
-        instance: str | None,
-        state: str,
-        caller: Caller,
-        *,
-        why: str = "",
-        assume_stopped: bool = False,
-    ) -> Accepted:
+    async def mark(self, run_id: str, instance: str | None, state: str, caller: Caller) -> Accepted:
         """Set the result of an unfinished instance or run, or make an ended run successful. Raises Refusal.
 
         Running work of an unfinished instance is stopped first.
@@ -197,16 +122,15 @@ class RunActions:
             run_id: the run.
             instance: None = all unfinished instances, including hooks. An ended run is marked as a whole.
             state: "success" or "failed".
-            caller: the operator.
-            assume_stopped, why: see above. An ended run needs a reason.
+            caller: the operator, who must give a reason for an ended run.
         """
         if state not in ("success", "failed"):
             raise Refusal("invalid", f"expected the state success or failed, got {state!r}", 422)
-        run, why = await self._queries.run(run_id), one_line(why)
+        run, why = await self._queries.run(run_id), one_line(caller.why)
         if run.final:
             self._refuse_mark(run, instance, state, why)
-            refuse_unproven(run, assume_stopped=assume_stopped)
-            return await self._mark_ended(run, caller, assume_stopped=assume_stopped, why=why)
+            refuse_unproven(run, caller)
+            return await self._mark_ended(run, caller, why)
         if instance is not None:
             self._queries.find_attempt(run, instance, None)  # whether there is such an instance
         context = self._context
@@ -217,19 +141,27 @@ class RunActions:
             InstanceState(state),
             caller.name,
             context.agent,
-            assume_stopped,
+            caller.assume_stopped,
             caller.address,
-            context.reason(why),
+            context.reason(caller.why),
         )
         applied = await context.propose(command)
         return Accepted(applied.index, await self._queries.accepted(run.id))
 
-    async def _mark_ended(self, run: Run, caller: Caller, *, assume_stopped: bool, why: str) -> Accepted:
+    async def _mark_ended(self, run: Run, caller: Caller, why: str) -> Accepted:
         context = self._context
         later = held_up_by(context.replica.table, run)
         record, index = await self._queries.record(run.id)
         command = c.MarkRun(
-            context.now_ms(), run.id, record, index, why, caller.name, context.agent, assume_stopped, caller.address
+            context.now_ms(),
+            run.id,
+            record,
+            index,
+            why,
+            caller.name,
+            context.agent,
+            caller.assume_stopped,
+            caller.address,
         )
         applied = await context.propose(command)
         notes = []
@@ -255,25 +187,9 @@ class RunActions:
         if not why:
             text = f"{ended}; to mark it successful give a reason (--reason), or clear it to run it again"
             raise Refusal("run_final", text, 409)
-        refuse_external(run)
-        refuse_replaced(self._context, run)
+        refuse_unchangeable(self._context, run)
 
 
-def refuse_external(run: Run) -> None:
-    if run.origin is Origin.EXTERNAL:
-        text = f"run {run.id} was imported from another scheduler: run it again there, and import the new result"
-        raise Refusal("external", text, 409)
-
-
-def refuse_replaced(context: Context, run: Run) -> None:
-    """Raise Refusal("run_replaced") with the name of the run that has taken the place of this one."""
-    newest = successor(context.replica.table, run)
-    if newest is not None:
-        text = f"run {newest} has taken the place of run {run.id}, whose spec may be older: use that run, or a replay"
-        raise Refusal("run_replaced", text, 409)
-
-
-def refuse_unproven(run: Run, *, assume_stopped: bool) -> None:
-    if not assume_stopped and any(instance.unproven for instance in run.instances):
-        text = f"the work of run {run.id} may still run on a lost agent; if it has ended, confirm it"
-        raise Refusal("not_proven_stopped", f"{text} with `--assume-stopped`", 409)
+def later_note(run_ids: Sequence[str]) -> str:
+    """Return the note about later runs that run again with the requested one."""
+    return f"runs again too, as they waited for it: {listed(run_ids, LATER_SHOWN)}"

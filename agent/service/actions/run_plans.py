@@ -19,6 +19,9 @@ from agent.runtable.apply import REFUSALS, apply
 from agent.runtable.rows.model import INSTANCE_FINAL, Instance, InstanceState, Run, TableImage
 from agent.runtable.table import Table, pack_run, unpack_run
 from agent.service.actions.run_actions import RunActions
+from agent.service.actions.run_again import (
+    part_of,
+)
 from agent.service.context import Accepted, Context
 from agent.service.queries import Queries
 
@@ -93,7 +96,7 @@ class RunPlans:
         later: tuple[str, ...] = ()
         if isinstance(command, c.ClearRuns):
             later = tuple(cleared.run_id for cleared in command.runs if cleared.run_id != run.id)
-            command = _alone(command, run)
+            command = part_of(command, run)
         scratch = _scratch(table, before)
         if isinstance(command, c.ClearRun | c.MarkRun) and command.record:
             command = replace(command, record=pack_run(before))
@@ -107,22 +110,6 @@ class RunPlans:
         table = self._context.replica.table
         waiting = (table.rows.runs.get(run_id) for run_id in table.awaiting.waiters(run))
         return tuple(dict.fromkeys(each.job for each in waiting if each is not None))[:DEPENDENTS_MAX]
-
-
-def _alone(command: c.ClearRuns, run: Run) -> c.ClearRun:
-    """Return the part of a command that is about this run."""
-    cleared = next(each for each in command.runs if each.run_id == run.id)
-    return c.ClearRun(
-        command.time_ms,
-        run.id,
-        cleared.instances,
-        cleared.record,
-        cleared.ended_index,
-        command.who,
-        command.via,
-        command.what,
-        command.assume_stopped,
-    )
 
 
 def _scratch(table: Table, run: Run) -> Table:

@@ -1,0 +1,104 @@
+"""The one way to run instances of runs again. Each use case selects them (`retry_selection.py`), and calls `run_again`.
+
+`retry --latest` creates a new run instead (`repairs.py`), after the same checks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Literal
+
+from agent.errors import Refusal
+from agent.runtable import commands as c
+from agent.runtable.handlers.operator_commands import successor
+from agent.runtable.rows.model import Origin, Run
+from agent.service.actions.retry_selection import Chosen, nothing_to_retry
+from agent.service.context import Caller, Context, refuse_large
+from agent.service.queries import Queries
+
+Verb = Literal["retry", "clear"]
+"""The operator's verb, for the audit log. A retry needs runs that have ended."""
+
+
+async def run_again(
+    context: Context,
+    queries: Queries,
+    chosen: Sequence[Chosen],
+    caller: Caller,
+    verb: Verb = "retry",
+    *,
+    alone: bool = False,
+) -> int:
+    """Run the chosen instances again, all or none, and return the log index. Earlier attempts are kept (P4).
+
+    alone: the request is about one run, which may be unfinished. Raises Refusal.
+    """
+    for each in chosen:
+        check(context, each, verb)
+    command = c.ClearRuns(
+        runs=tuple([c.ClearedRun(run.id, names, *await queries.record(run.id)) for run, names in chosen]),
+        time_ms=context.now_ms(),
+        who=caller.name,
+        via=context.agent,
+        what=verb,
+        assume_stopped=caller.assume_stopped,
+        address=caller.address,
+        known=await queries.forgotten_before(each.run for each in chosen),
+        why=context.reason(caller.why),
+    )
+    if alone:
+        return (await context.propose(part_of(command, chosen[0].run))).index
+    refuse_large(command, "retry fewer runs at a time" if verb == "retry" else "choose a shorter period")
+    return (await context.propose(command)).index
+
+
+def part_of(command: c.ClearRuns, run: Run) -> c.ClearRun:
+    """Return the part of a command that is about this run."""
+    cleared = next(each for each in command.runs if each.run_id == run.id)
+    return c.ClearRun(
+        command.time_ms,
+        run.id,
+        cleared.instances,
+        cleared.record,
+        cleared.ended_index,
+        command.who,
+        command.via,
+        command.what,
+        command.assume_stopped,
+        command.address,
+        command.known,
+        command.why,
+    )
+
+
+def check(context: Context, chosen: Chosen, verb: Verb = "retry") -> None:
+    """Raise Refusal if these instances cannot run again. The run table checks the rest, when it applies the command."""
+    if verb == "retry":
+        refuse_unfinished(chosen.run)
+    refuse_unchangeable(context, chosen.run)
+    if not chosen.names:
+        raise nothing_to_retry(f"run {chosen.run.id}")
+
+
+def refuse_unfinished(run: Run) -> None:
+    """Raise Refusal("run_not_final") for a run that has not ended."""
+    if not run.final:
+        raise Refusal("run_not_final", f"run {run.id} has not ended: {run.state}; cancel it first, or wait", 409)
+
+
+def refuse_unchangeable(context: Context, run: Run) -> None:
+    """Raise Refusal("external", "run_replaced") for a run that no operator may change."""
+    if run.origin is Origin.EXTERNAL:
+        text = f"run {run.id} was imported from another scheduler: run it again there, and import the new result"
+        raise Refusal("external", text, 409)
+    newest = successor(context.replica.table, run)
+    if newest is not None:
+        text = f"run {newest} has taken the place of run {run.id}, whose spec may be older: use that run, or a replay"
+        raise Refusal("run_replaced", text, 409)
+
+
+def refuse_unproven(run: Run, caller: Caller) -> None:
+    """Raise Refusal("not_proven_stopped") if work of a run may continue, unless the caller says that it has ended."""
+    if not caller.assume_stopped and any(instance.unproven for instance in run.instances):
+        text = f"the work of run {run.id} may still run on a lost agent; if it has ended, confirm it"
+        raise Refusal("not_proven_stopped", f"{text} with `--assume-stopped`", 409)
