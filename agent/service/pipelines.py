@@ -17,19 +17,9 @@ from agent.runtable.apply import REFUSALS
 from agent.runtable.handlers.submission import PIPELINE_RUNS_MAX
 from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.gate_rows import GateKind
-from agent.runtable.rows.model import (
-    RUN_FAILED,
-    RUN_FINAL,
-    RUN_SUCCESSFUL,
-    Origin,
-    Run,
-    RunState,
-)
+from agent.runtable.rows.model import RUN_FAILED, RUN_FINAL, RUN_SUCCESSFUL, Origin, Run, RunState
 from agent.service.actions.retry_selection import Chosen, nothing_to_retry, to_retry, with_companions
-from agent.service.actions.run_again import (
-    refuse_unfinished,
-    run_again,
-)
+from agent.service.actions.run_again import refuse_unfinished, run_again
 from agent.service.context import Caller, Context, RunRequest, naming_job, new_id, refuse_large
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import relative_name

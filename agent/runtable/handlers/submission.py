@@ -13,14 +13,7 @@ from agent.runtable.handlers.effect import Effect
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.notify import notifications, tick_notifications
 from agent.runtable.rows.audit import because
-from agent.runtable.rows.model import (
-    RUN_UNSUCCESSFUL,
-    Audit,
-    Instance,
-    Origin,
-    Run,
-    tick_key,
-)
+from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Audit, Instance, Origin, Run, tick_key
 from agent.runtable.rows.schedule_rows import Missed, MissedReason
 from agent.runtable.runs import concurrency, gates, past, replays, requests
 from agent.runtable.runs.plan_validation import well_formed

@@ -9,15 +9,7 @@ import json
 from collections.abc import Iterable
 from typing import Final
 
-from agent.runtable.rows.model import (
-    INSTANCE_SUCCESSFUL,
-    Attempt,
-    Instance,
-    InstanceKind,
-    InstanceState,
-    Reason,
-    Run,
-)
+from agent.runtable.rows.model import INSTANCE_SUCCESSFUL, Attempt, Instance, InstanceKind, InstanceState, Reason, Run
 
 ITEM_MAX: Final = 200  # characters of an item's value
 _LOST: Final = frozenset({Reason.AGENT_LOST, Reason.FENCED})  # repeated at once, without a notification

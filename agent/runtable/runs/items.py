@@ -16,14 +16,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from agent.runtable.rows.model import (
-    INSTANCE_UNSUCCESSFUL,
-    Instance,
-    InstanceKind,
-    InstanceState,
-    Reason,
-    Run,
-)
+from agent.runtable.rows.model import INSTANCE_UNSUCCESSFUL, Instance, InstanceKind, InstanceState, Reason, Run
 from agent.util.text import listed
 
 SHOWN = 5  # names of items in one message

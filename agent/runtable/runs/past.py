@@ -15,13 +15,7 @@ from collections.abc import Collection
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, GateState
-from agent.runtable.rows.model import (
-    RUN_SUCCESSFUL,
-    FinishedRow,
-    Origin,
-    Past,
-    Run,
-)
+from agent.runtable.rows.model import RUN_SUCCESSFUL, FinishedRow, Origin, Past, Run
 from agent.runtable.runs import concurrency, gates
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_runs import counting_run

@@ -16,13 +16,7 @@ from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.notify import notifications, tick_notifications
 from agent.runtable.rows.audit import Audit, added, because
-from agent.runtable.rows.model import (
-    RUN_UNSUCCESSFUL,
-    FinishedRow,
-    Origin,
-    Run,
-    RunState,
-)
+from agent.runtable.rows.model import RUN_UNSUCCESSFUL, FinishedRow, Origin, Run, RunState
 from agent.runtable.rows.replay_rows import (
     JOBS_BYTES_MAX,
     JOBS_MAX,

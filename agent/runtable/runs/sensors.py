@@ -9,13 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from agent.runtable.rows.model import (
-    INSTANCE_UNSUCCESSFUL,
-    Instance,
-    InstanceState,
-    Reason,
-    Run,
-)
+from agent.runtable.rows.model import INSTANCE_UNSUCCESSFUL, Instance, InstanceState, Reason, Run
 from agent.runtable.table import Table
 
 TRY_MS: Final = 600_000  # a try that takes longer is stopped and counts as not met: a command may hang

@@ -11,14 +11,7 @@ from typing import Final
 
 from agent.runtable import levels
 from agent.runtable.rows.gate_rows import GatePlan
-from agent.runtable.rows.model import (
-    RUN_FINAL,
-    RUN_SUCCESSFUL,
-    RUN_UNSUCCESSFUL,
-    Past,
-    RunState,
-    tick_key,
-)
+from agent.runtable.rows.model import RUN_FINAL, RUN_SUCCESSFUL, RUN_UNSUCCESSFUL, Past, RunState, tick_key
 from agent.runtable.rows.replay_rows import Replay, ReplayPlan, Reprocess
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_runs import run_state, tick_run

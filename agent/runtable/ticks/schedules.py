@@ -15,14 +15,7 @@ from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.catalog_rows import Job
-from agent.runtable.rows.model import (
-    NEVER,
-    RUN_FAILED,
-    Origin,
-    Run,
-    RunState,
-    tick_key,
-)
+from agent.runtable.rows.model import NEVER, RUN_FAILED, Origin, Run, RunState, tick_key
 from agent.runtable.rows.schedule_rows import (
     Missed,
     MissedReason,

@@ -9,11 +9,7 @@ from types import MappingProxyType
 from typing import Final
 
 from agent.runtable.rows.gate_rows import Gate, GateKind, GateState, OnFailure, TriggerRule
-from agent.runtable.rows.model import (
-    RUN_UNSUCCESSFUL,
-    Run,
-    RunState,
-)
+from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Run, RunState
 from agent.runtable.runs.past import past_run
 from agent.runtable.table import Table
 from agent.runtable.ticks.awaited_ticks import NoRun, is_met, no_run

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from agent.runtable.rows.model import (
-    RUN_UNSUCCESSFUL,
-    Run,
-)
+from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Run
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.runs.replays import unfinished
 from agent.runtable.table import Table

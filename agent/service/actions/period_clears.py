@@ -11,9 +11,7 @@ from agent.jobspec.jobspec import ScheduleSpec
 from agent.runtable.rows.model import InstanceKind, Origin, Run, RunState
 from agent.runtable.ticks.tick_runs import runs_of_ticks
 from agent.service.actions.retry_selection import Chosen, choose, to_clear
-from agent.service.actions.run_again import (
-    run_again,
-)
+from agent.service.actions.run_again import run_again
 from agent.service.context import Caller, Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries

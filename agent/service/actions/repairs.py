@@ -13,16 +13,9 @@ from agent.jobspec.jobspec import JobSpec
 from agent.runtable import commands as c
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import Origin, Run
-from agent.service.actions.retry_selection import (
-    for_retry,
-    held_up_by,
-)
+from agent.service.actions.retry_selection import for_retry, held_up_by
 from agent.service.actions.run_actions import later_note
-from agent.service.actions.run_again import (
-    check,
-    refuse_unproven,
-    run_again,
-)
+from agent.service.actions.run_again import check, refuse_unproven, run_again
 from agent.service.context import Accepted, Caller, Context, RunRequest, new_id
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries

@@ -8,18 +8,8 @@ from typing import Final
 from agent.errors import Refusal
 from agent.runtable import commands as c
 from agent.runtable.rows.model import InstanceState, Run, RunState
-from agent.service.actions.retry_selection import (
-    Chosen,
-    choose,
-    for_retry,
-    held_up_by,
-    to_clear,
-)
-from agent.service.actions.run_again import (
-    refuse_unchangeable,
-    refuse_unproven,
-    run_again,
-)
+from agent.service.actions.retry_selection import Chosen, choose, for_retry, held_up_by, to_clear
+from agent.service.actions.run_again import refuse_unchangeable, refuse_unproven, run_again
 from agent.service.context import Accepted, Caller, Context, one_line
 from agent.service.queries import Queries
 from agent.util.text import listed

@@ -19,9 +19,7 @@ from agent.runtable.apply import REFUSALS, apply
 from agent.runtable.rows.model import INSTANCE_FINAL, Instance, InstanceState, Run, TableImage
 from agent.runtable.table import Table, pack_run, unpack_run
 from agent.service.actions.run_actions import RunActions
-from agent.service.actions.run_again import (
-    part_of,
-)
+from agent.service.actions.run_again import part_of
 from agent.service.context import Accepted, Context
 from agent.service.queries import Queries
 

@@ -21,11 +21,7 @@ from agent.jobspec.ticks import affected_ticks
 from agent.leader.replay_scheduler import ticks_after
 from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.gate_rows import GatePlan
-from agent.runtable.rows.model import (
-    RUN_SUCCESSFUL,
-    FinishedRow,
-    Origin,
-)
+from agent.runtable.rows.model import RUN_SUCCESSFUL, FinishedRow, Origin
 from agent.runtable.rows.replay_rows import JOBS_MAX, PARALLEL_MAX, STRETCHES_MAX, TICKS_MAX, ReplayJob, ReplayPlan
 from agent.runtable.runs.past import has_done_its_work, run_before
 from agent.runtable.table import Table
