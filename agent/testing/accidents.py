@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Final
 
 from agent.jobspec.given import item_number
 from agent.jobspec.yaml_document import MappingNode, Node, Scalar, Sequence, is_null
-from agent.runtable.rows.model import RunState
+from agent.runtable.rows.model import RUN_UNSUCCESSFUL
 from agent.runtable.rows.notification_rows import EventKind
 from agent.testing.case import HTTP, Case, Expectation
 from agent.testing.comparison import Comparison, Difference
 from agent.testing.job_index import JobIndex
 from agent.testing.sandbox import given_for, jobs_of
-
-FAILURES: Final = frozenset({RunState.FAILED, RunState.UPSTREAM_FAILED, RunState.CANCELLED})  # also of instances
 
 
 def out_of_scope(index: JobIndex, case: Case) -> list[Difference]:
@@ -70,7 +67,7 @@ def not_compared(expectation: Expectation, why: str) -> Difference:
 def unexpected_failure(case: Case, state: str) -> list[Difference]:
     """Return a difference if the runs of a test have failed, and the test expects no failure anywhere."""
     names_state = any(one.address is None and one.key == "state" for one in case.expect)  # which has been compared
-    if state not in FAILURES or names_state or any(map(_is_failure, case.expect)):
+    if state not in RUN_UNSUCCESSFUL or names_state or any(map(_is_failure, case.expect)):
         return []
     message = f'got "{state}", and the test expects no failure; if it should, add `state: {state}`'
     return [Difference(case.position, "state", message)]
@@ -83,7 +80,7 @@ def _is_failure(expectation: Expectation) -> bool:
         return False
     match expectation.key:
         case "state":
-            return isinstance(value, Scalar) and value.text in FAILURES
+            return isinstance(value, Scalar) and value.text in RUN_UNSUCCESSFUL
         case "exit_code":
             return not Comparison().matches(value, 0)
         case "notifications":

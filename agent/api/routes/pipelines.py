@@ -73,10 +73,8 @@ async def _cancel(request: web.Request) -> web.Response:
     sent = await body(request, p.PipelineCancelBody, optional=True)
     done = await context_of(request).service.pipelines.cancel(
         request.match_info["pipeline"],
-        caller(request),
-        assume_stopped=sent.assume_stopped,
+        caller(request).stating(sent.reason, assume_stopped=sent.assume_stopped),
         teardown=sent.teardown,
-        why=sent.reason,
     )
     return _accepted(done, request)
 
@@ -85,10 +83,8 @@ async def _retry(request: web.Request) -> web.Response:
     sent = await body(request, RetryBody, optional=True)
     done = await context_of(request).service.pipelines.retry(
         request.match_info["pipeline"],
-        caller(request),
+        caller(request).stating(sent.reason, assume_stopped=sent.assume_stopped),
         only_failed=sent.only_failed,
-        assume_stopped=sent.assume_stopped,
-        why=sent.reason,
     )
     return _accepted(done, request)
 

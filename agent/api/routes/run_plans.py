@@ -70,7 +70,7 @@ async def _plan(request: web.Request) -> web.Response:
             return await actions.clear(run_id, who, instances=sent.instances, downstream=sent.downstream)
         if sent.action == "cancel":
             return await actions.cancel(run_id, who, teardown=sent.teardown)
-        return await actions.mark(run_id, sent.instance, sent.state, who, why="a plan")
+        return await actions.mark(run_id, sent.instance, sent.state, who.stating("a plan"))
 
     plan = await context_of(request).service.run_plans.plan(run_id, act)
     return json_response(

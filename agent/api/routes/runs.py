@@ -32,6 +32,7 @@ from agent.runtable.notify.notifications import is_forgotten
 from agent.runtable.rows.model import InstanceKind, Run
 from agent.service import RunRequest
 from agent.service.actions.period_clears import PeriodClear
+from agent.service.context import Caller
 from agent.store.errors import HistoryError
 from agent.store.history import RunFilter, decode_cursor
 from agent.util.shares import Shares
@@ -235,7 +236,7 @@ async def _cancel(request: web.Request) -> web.Response:
     sent = await body(request, r.CancelBody, optional=True)
     run = await _find(request)
     done = await context_of(request).service.run_actions.cancel(
-        run.id, caller(request), assume_stopped=sent.assume_stopped, teardown=sent.teardown, why=sent.reason
+        run.id, caller(request).stating(sent.reason, assume_stopped=sent.assume_stopped), teardown=sent.teardown
     )
     return json_response(views.accepted(done))
 
@@ -243,24 +244,23 @@ async def _cancel(request: web.Request) -> web.Response:
 async def _retry(request: web.Request) -> web.Response:
     sent = await body(request, r.RetryBody, optional=True)
     run = await _find(request)
+    who = caller(request).stating(sent.reason, assume_stopped=sent.assume_stopped)
     if sent.latest:
-        return await _repeat(request, sent, run)
+        return await _repeat(request, sent, run, who)
     if sent.params or sent.config:
         raise Refusal(
             "invalid", "params and config can only be changed with latest: a retry uses those of the run", 422
         )
     if sent.downstream:
         retried = await context_of(request).service.pipelines.retry_downstream(
-            run.id, caller(request), only_failed=sent.only_failed, assume_stopped=sent.assume_stopped, why=sent.reason
+            run.id, who, only_failed=sent.only_failed
         )
         return json_response(r.AcceptedAnswer(run=views.run(await _find(request)), index=retried.index))
-    done = await context_of(request).service.run_actions.retry(
-        run.id, caller(request), only_failed=sent.only_failed, assume_stopped=sent.assume_stopped, why=sent.reason
-    )
+    done = await context_of(request).service.run_actions.retry(run.id, who, only_failed=sent.only_failed)
     return json_response(views.accepted(done))
 
 
-async def _repeat(request: web.Request, sent: r.RetryBody, run: Run) -> web.Response:
+async def _repeat(request: web.Request, sent: r.RetryBody, run: Run, who: Caller) -> web.Response:
     if sent.downstream:
         raise Refusal("invalid", "latest and downstream cannot be combined", 422)
     submission = RunRequest(
@@ -268,18 +268,18 @@ async def _repeat(request: web.Request, sent: r.RetryBody, run: Run) -> web.Resp
         key=idempotency_key(request),
         body_hash=body_hash(request.path, sent),
         params=sent.params,
-        why=sent.reason,
     )
-    done = await context_of(request).service.repairs.repeat(
-        run.id, submission, caller(request), only_failed=sent.only_failed, assume_stopped=sent.assume_stopped
-    )
+    done = await context_of(request).service.repairs.repeat(run.id, submission, who, only_failed=sent.only_failed)
     return json_response(views.accepted(done))
 
 
 async def _retry_several(request: web.Request) -> web.Response:
     sent, info = await body(request, r.RetryRunsBody), request.match_info
     done = await context_of(request).service.run_actions.retry_several(
-        info["project"], info["job"], sent.runs, caller(request)
+        info["project"],
+        info["job"],
+        sent.runs,
+        caller(request).stating(sent.reason, assume_stopped=sent.assume_stopped),
     )
     return json_response(views.applied(done))
 
@@ -290,12 +290,10 @@ async def _clear(request: web.Request) -> web.Response:
     task = [instance.plan.name for instance in run.instances if sent.task and instance.plan.kind is InstanceKind.TASK]
     done = await context_of(request).service.run_actions.clear(
         run.id,
-        caller(request),
+        caller(request).stating(sent.reason, assume_stopped=sent.assume_stopped),
         instances=[*sent.instances, *task],
         downstream=sent.downstream,
         only_failed=sent.only_failed,
-        assume_stopped=sent.assume_stopped,
-        why=sent.reason,
     )
     return json_response(views.accepted(done))
 
@@ -311,14 +309,14 @@ async def _clear_period(request: web.Request) -> web.Response:
         task=sent.task,
         downstream=sent.downstream,
         only_failed=sent.only_failed,
-        assume_stopped=sent.assume_stopped,
-        why=sent.reason,
     )
     clears, index = context_of(request).service.period_clears, None
     if sent.dry_run:
         done = await clears.plan(wanted)
     else:
-        index, done = await clears.clear(wanted, caller(request))
+        index, done = await clears.clear(
+            wanted, caller(request).stating(sent.reason, assume_stopped=sent.assume_stopped)
+        )
     runs = [
         r.TickClearView(
             run=each.run_id,
@@ -344,7 +342,7 @@ async def _mark(request: web.Request) -> web.Response:
     sent = await body(request, r.MarkBody)
     run = await _find(request)
     done = await context_of(request).service.run_actions.mark(
-        run.id, sent.instance, sent.state, caller(request), why=sent.reason, assume_stopped=sent.assume_stopped
+        run.id, sent.instance, sent.state, caller(request).stating(sent.reason, assume_stopped=sent.assume_stopped)
     )
     return json_response(views.accepted(done))
 

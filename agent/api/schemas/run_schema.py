@@ -128,9 +128,14 @@ class RetryBody(Request, frozen=True):
 
 
 class RetryRunsBody(Request, frozen=True):
-    """The ids of runs of one job to retry, all or none."""
+    """The ids of runs of one job to retry, all or none.
+
+    - `assume_stopped`, `reason`: as in `CancelBody`.
+    """
 
     runs: Annotated[list[str], msgspec.Meta(min_length=1, max_length=200)]
+    assume_stopped: bool = False
+    reason: Words = ""
 
 
 class ClearBody(Request, frozen=True):

@@ -17,7 +17,7 @@ from typing import Final
 from weakref import ref
 
 from agent.runtable.rows.catalog_rows import Job
-from agent.runtable.rows.model import Origin, Run, RunState
+from agent.runtable.rows.model import RUN_FAILED, Origin, Run, RunState
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_runs import tick_run
@@ -52,7 +52,6 @@ class JobState(StrEnum):
 
 
 ATTENTION: Final = frozenset({JobState.FAILED, JobState.UPSTREAM_FAILED, JobState.LATE})
-FAILURES: Final = frozenset({RunState.FAILED.value, RunState.UPSTREAM_FAILED.value})
 URGENCY: Final = {state: number for number, state in enumerate(JobState)}
 OFF: Final = frozenset({OffReason.OPERATOR.value, OffReason.NOT_TAKEN_OVER.value})
 
@@ -252,7 +251,7 @@ class JobBoard:
             for run in ended
             if run.state == RunState.SUCCESS and run.finished_at_ms is not None and run.started_at_ms is not None
         ]
-        counted = [run for run in ended if run.state not in FAILURES or not _is_repaired(table, project, name, run)]
+        counted = [run for run in ended if run.state not in RUN_FAILED or not _is_repaired(table, project, name, run)]
         runs = tuple([*ended, *(_recent(run, progress) for run, progress in going)][-RECENT:])
         times = [late_from_ms(run) for run in open_runs]
         if status is not None:
@@ -267,7 +266,7 @@ class JobBoard:
             _failures(counted),
             round(statistics.median(took)) if took else None,
             min((at_ms for at_ms in times if at_ms is not None and at_ms > now_ms), default=None),
-            any(run.state in FAILURES for run in runs),
+            any(run.state in RUN_FAILED for run in runs),
         )
 
 
@@ -312,7 +311,7 @@ def _failures(ended: list[RecentRun]) -> int:
     for run in reversed(ended):
         if run.state == RunState.SUCCESS:
             break
-        count += run.state in FAILURES
+        count += run.state in RUN_FAILED
     return count
 
 
@@ -320,7 +319,7 @@ def _state(ended: list[RecentRun], going: list[Progress], status: ScheduleStatus
     last = ended[-1].state if ended else JobState.NONE.value
     if status is not None and status.reason in OFF and not going:
         return JobState.DISABLED
-    if last in FAILURES:
+    if last in RUN_FAILED:
         return JobState(last)
     if status is not None and status.reason == INVALID:
         return JobState.FAILED

@@ -7,7 +7,7 @@ from typing import Final
 
 from agent.errors import Refusal
 from agent.runtable.indexes.listing import key_of
-from agent.runtable.rows.model import InstanceKind, Run
+from agent.runtable.rows.model import RUN_FAILED, InstanceKind, Run
 from agent.runtable.views.run_progress import progress_of
 from agent.service.board.overview import cause
 from agent.service.context import Context
@@ -82,7 +82,7 @@ class JobGrids:
 
     def _column(self, run: Run, *, items: bool) -> Column:
         state = run.state.value if run.final else progress_of(run, self._context.now_ms()).value
-        failed = run.final and state in {"failed", "upstream_failed"}
+        failed = run.final and state in RUN_FAILED
         attempts: dict[str, int] = {}
         for instance in run.instances:
             row = instance.plan.name if items else instance.plan.item_of or instance.plan.name

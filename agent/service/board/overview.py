@@ -15,12 +15,12 @@ import msgspec
 
 from agent.errors import Refusal
 from agent.jobspec.timing.schedules import schedule_of
-from agent.runtable.rows.model import INSTANCE_FINAL, Instance, InstanceState, Run, RunState
+from agent.runtable.rows.model import INSTANCE_FINAL, RUN_FAILED, Instance, InstanceState, Run, RunState
 from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.views.explain import explain
 from agent.runtable.views.explain_gates import explain_gates
 from agent.runtable.views.run_progress import Progress
-from agent.service.board.job_board import ATTENTION, FAILURES, URGENCY, Board, JobBoard, JobRow, JobState, RecentRun
+from agent.service.board.job_board import ATTENTION, URGENCY, Board, JobBoard, JobRow, JobState, RecentRun
 from agent.service.context import Context
 from agent.service.queries import Queries
 from agent.store.history import RunFilter
@@ -172,7 +172,7 @@ class Overviews:
     async def _trouble(self, row: JobRow) -> Trouble:
         if row.state is JobState.LATE:
             return self._late(row)
-        failed = [run for run in row.runs if run.state in FAILURES]
+        failed = [run for run in row.runs if run.state in RUN_FAILED]
         if not row.failures or not failed:
             status = row.schedule
             assert status is not None  # no run can be made of the job
@@ -219,7 +219,7 @@ class Overviews:
             if run is None or waiting.state != Progress.WAITING:
                 continue
             for gate in explain_gates(table, run):
-                if gate.state == "waiting" and any(awaited.state in FAILURES for awaited in gate.awaited):
+                if gate.state == "waiting" and any(awaited.state in RUN_FAILED for awaited in gate.awaited):
                     why = f"{gate.what} {gate.why}"
                     return Trouble(row, row.state, run, "", why, run.scheduled_at_ms, gate.until_ms)
         return None

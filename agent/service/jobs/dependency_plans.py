@@ -71,7 +71,7 @@ async def plan_dependencies(
     """Return what applying and deleting jobs of a project would change. Raises Refusal("invalid") for a wrong draft."""
     jobs = {name: dict(some) for name, some in rows.jobs.items()}  # copies, because the table changes meanwhile
     resources = {name: dict(some) for name, some in rows.resources.items()}
-    alone = {name for name, row in rows.projects.items() if row.until_ms}
+    alone = {name for name, row in rows.projects.items() if row.for_tests}
     level = rows.level
 
     def compare() -> DependencyPlan:

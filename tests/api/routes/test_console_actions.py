@@ -71,9 +71,11 @@ async def test_several_runs_are_retried_all_or_none(tmp_path: Path) -> None:
             409,
             "nothing_to_retry",
         )
-        assert sorted((await agent.ok("POST", path, {"runs": failed}))["names"]) == sorted(failed)
+        sent = {"runs": failed, "reason": "the warehouse is back", "assume_stopped": True}
+        assert sorted((await agent.ok("POST", path, sent))["names"]) == sorted(failed)
         for run_id in failed:
             run = await agent.ended(run_id)
+            assert sent["reason"] in run["audit"][-1]["what"]
             assert [attempt["number"] for attempt in run["instances"][0]["attempts"]] == [1, 2]
 
 
