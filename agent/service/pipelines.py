@@ -17,9 +17,9 @@ from agent.runtable.apply import REFUSALS
 from agent.runtable.handlers.submission import PIPELINE_RUNS_MAX
 from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.gate_rows import GateKind
-from agent.runtable.rows.model import RUN_FINAL, Run, RunState
-from agent.service.actions.retry_selection import nothing_to_retry, to_retry, with_companions
-from agent.service.actions.run_actions import RunActions
+from agent.runtable.rows.model import RUN_FAILED, RUN_FINAL, RUN_SUCCESSFUL, Origin, Run, RunState
+from agent.service.actions.retry_selection import Chosen, nothing_to_retry, to_retry, with_companions
+from agent.service.actions.run_again import refuse_unfinished, run_again
 from agent.service.context import Caller, Context, RunRequest, naming_job, new_id, refuse_large
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import relative_name
@@ -31,7 +31,6 @@ from agent.util.ids import PIPELINE
 from agent.util.timestamps import milliseconds
 
 PREFIX_MIN: Final = 6  # shortest beginning of an id that is accepted, `p-` included
-SUCCESSFUL: Final = frozenset({RunState.SUCCESS, RunState.SKIPPED})
 
 
 class Scope(StrEnum):
@@ -56,7 +55,7 @@ class Pipeline:
         states = {run.state for run in self.runs}
         if not states <= RUN_FINAL:
             return RunState.QUEUED if states == {RunState.QUEUED} else RunState.RUNNING
-        if states & {RunState.FAILED, RunState.UPSTREAM_FAILED}:
+        if states & RUN_FAILED:
             return RunState.FAILED
         if RunState.CANCELLED in states:
             return RunState.CANCELLED
@@ -76,9 +75,8 @@ class AcceptedPipeline:
 class Pipelines:
     """The use cases for pipelines."""
 
-    def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs, actions: RunActions) -> None:
-        self._context, self._catalog, self._queries = context, catalog, queries
-        self._runs, self._actions = runs, actions
+    def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs) -> None:
+        self._context, self._catalog, self._queries, self._runs = context, catalog, queries, runs
 
     # -- submit ----------------------------------------------------------------------------------------------------
 
@@ -103,7 +101,7 @@ class Pipelines:
         requests = {key: _without_values(request) for key in keys} | {(project, job): request}  # `given` is for all
         prepared = [await self._prepare(key, requests[key], at, namespace_scope) for key in keys]
         ids = {key: new_id() for key in keys}
-        runs = tuple(self._run(key, run, ids) for key, run in zip(keys, prepared, strict=True))
+        runs = tuple(self._run(key, run, ids, caller) for key, run in zip(keys, prepared, strict=True))
         key, keep_ms = request_key(context, request, project, caller)
         scheduled_at_ms, pipeline = milliseconds(at), f"{PIPELINE}{new_id()}"
         command = c.SubmitPipeline(
@@ -130,8 +128,7 @@ class Pipelines:
     def scope_of(self, requested: JobKey, scope: Scope, depth: int | None = None) -> list[JobKey]:
         """Return the jobs of a pipeline, each after those that it depends on. Raises Refusal."""
         table, keys = self._context.replica.table, dict[JobKey, None]()
-        graph, row = table.graph, table.rows.projects.get(requested[0])
-        is_test = row is not None and row.until_ms > 0
+        graph, is_test = table.graph, table.is_test(requested[0])
 
         def in_reach(found: Sequence[JobKey]) -> Sequence[JobKey]:
             """Leave out other projects in a test, which must not run their jobs."""
@@ -172,21 +169,10 @@ class Pipelines:
             scope = namespace_scope(project, row.namespace)
             return await self._runs.prepare(project, row.namespace, blob, request, at, scope)
 
-    def _run(self, key: JobKey, prepared: Prepared, ids: dict[JobKey, str]) -> c.PipelineRun:
-        return c.PipelineRun(
-            ids[key],
-            key[0],
-            prepared.bundle.namespace,
-            key[1],
-            prepared.digest,
-            prepared.timeout_ms,
-            prepared.queue_timeout_ms,
-            prepared.plans,
-            run_gates(self._catalog, prepared.bundle, ids),
-            prepared.max_active,
-            prepared.overlap,
-            prepared.notifications,
-        )
+    def _run(self, key: JobKey, prepared: Prepared, ids: dict[JobKey, str], caller: Caller) -> c.PipelineRun:
+        gates = run_gates(self._catalog, prepared.bundle, ids)
+        run = prepared.command(self._context, caller, Origin.PIPELINE, run_id=ids[key], gates=gates)
+        return c.PipelineRun(**{name: getattr(run, name) for name in c.PipelineRun.__struct_fields__})
 
     async def _accepted(self, pipeline: str) -> Pipeline:
         """Return an accepted pipeline. Raises Refusal("outcome_unknown") if it cannot be read (P2)."""
@@ -248,9 +234,7 @@ class Pipelines:
 
     # -- operators -------------------------------------------------------------------------------------------------
 
-    async def cancel(
-        self, pipeline: str, caller: Caller, *, assume_stopped: bool = False, teardown: bool = False, why: str = ""
-    ) -> AcceptedPipeline:
+    async def cancel(self, pipeline: str, caller: Caller, *, teardown: bool = False) -> AcceptedPipeline:
         """Cancel all runs in one command. Raises Refusal("pipeline_final", "not_proven_stopped")."""
         context, pipeline = self._context, await self.resolve(pipeline)
         if pipeline not in context.replica.table.pipelines:  # it is only in the history
@@ -260,60 +244,53 @@ class Pipelines:
             pipeline,
             caller.name,
             context.agent,
-            assume_stopped,
+            caller.assume_stopped,
             teardown,
             caller.address,
-            context.reason(why),
+            context.reason(caller.why),
         )
         applied = await context.propose(command)
         return AcceptedPipeline(applied.index, await self._accepted(pipeline))
 
-    async def retry(
-        self, pipeline: str, caller: Caller, *, only_failed: bool = True, assume_stopped: bool = False, why: str = ""
-    ) -> AcceptedPipeline:
+    async def retry(self, pipeline: str, caller: Caller, *, only_failed: bool = True) -> AcceptedPipeline:
         """Run failed runs again, and those downstream of them that did not succeed, in one command."""
         current = await self.show(pipeline)
-        to_repeat = {run.id for run in current.runs if run.final and (run.state not in SUCCESSFUL or not only_failed)}
+        to_repeat = {
+            run.id for run in current.runs if run.final and (run.state not in RUN_SUCCESSFUL or not only_failed)
+        }
         selected = [
             run
             for run in _with_dependents(current.runs, to_repeat)
             if run.id in to_repeat or run.state is not RunState.SUCCESS
         ]
-        return await self._clear(
-            current.id, selected, caller, only_failed=only_failed, assume_stopped=assume_stopped, why=why
-        )
+        return await self._retry(current.id, selected, caller, only_failed=only_failed)
 
-    async def retry_downstream(
-        self, run_id: str, caller: Caller, *, only_failed: bool = True, assume_stopped: bool = False, why: str = ""
-    ) -> AcceptedPipeline:
+    async def retry_downstream(self, run_id: str, caller: Caller, *, only_failed: bool = True) -> AcceptedPipeline:
         """Run a run of a pipeline again, with the runs downstream of it that did not succeed. Raises Refusal."""
         run = await self._queries.run(run_id)
         if not run.pipeline:
             text = f"run {run.id} does not belong to a pipeline, so no runs are downstream of it; retry it alone"
             raise Refusal("no_pipeline", text, 409)
-        if not run.final:
-            raise Refusal("run_not_final", f"run {run.id} has not ended: {run.state}; cancel it first, or wait", 409)
+        refuse_unfinished(run)
         current = await self.show(run.pipeline)
         selected = [
             member
             for member in _with_dependents(current.runs, {run.id})
             if member.id == run.id or member.state is not RunState.SUCCESS or not only_failed
         ]
-        return await self._clear(
-            current.id, selected, caller, only_failed=only_failed, assume_stopped=assume_stopped, why=why
-        )
+        return await self._retry(current.id, selected, caller, only_failed=only_failed)
 
-    async def _clear(
-        self, pipeline: str, runs: Sequence[Run], caller: Caller, *, only_failed: bool, assume_stopped: bool, why: str
+    async def _retry(
+        self, pipeline: str, runs: Sequence[Run], caller: Caller, *, only_failed: bool
     ) -> AcceptedPipeline:
         chosen = [
-            (run, names)
+            Chosen(run, names)
             for run in runs
             if run.final and (names := with_companions(run, to_retry(run, only_failed=only_failed)))
         ]
         if not chosen:
             raise nothing_to_retry(f"pipeline {pipeline} that has ended")
-        index = await self._actions.retry_all(chosen, caller, assume_stopped=assume_stopped, why=why)
+        index = await run_again(self._context, self._queries, chosen, caller)
         return AcceptedPipeline(index, await self._accepted(pipeline))
 
 

@@ -70,10 +70,8 @@ async def _wait(request: web.Request, parameters: p.PipelineWaitQuery) -> p.Pipe
 async def _cancel(request: web.Request, sent: p.PipelineCancelBody) -> p.AcceptedPipelineAnswer:
     done = await context_of(request).service.pipelines.cancel(
         request.match_info["pipeline"],
-        caller(request),
-        assume_stopped=sent.assume_stopped,
+        caller(request).stating(sent.reason, assume_stopped=sent.assume_stopped),
         teardown=sent.teardown,
-        why=sent.reason,
     )
     return _accepted(done, request)
 
@@ -81,10 +79,8 @@ async def _cancel(request: web.Request, sent: p.PipelineCancelBody) -> p.Accepte
 async def _retry(request: web.Request, sent: RetryBody) -> p.AcceptedPipelineAnswer:
     done = await context_of(request).service.pipelines.retry(
         request.match_info["pipeline"],
-        caller(request),
+        caller(request).stating(sent.reason, assume_stopped=sent.assume_stopped),
         only_failed=sent.only_failed,
-        assume_stopped=sent.assume_stopped,
-        why=sent.reason,
     )
     return _accepted(done, request)
 

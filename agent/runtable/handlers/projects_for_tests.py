@@ -12,6 +12,7 @@ from typing import Final
 
 from agent.runtable import commands as c
 from agent.runtable.handlers.catalog import record_change
+from agent.runtable.handlers.effect import Effect
 from agent.runtable.rows.audit import Audit
 from agent.runtable.rows.catalog_rows import Project
 from agent.runtable.rows.model import Reason
@@ -35,7 +36,7 @@ def create(table: Table, cmd: c.PutTestProject) -> str:
         return "exists"
     if cmd.until_ms <= table.rows.time_ms:
         return "invalid"
-    if sum(bool(project.until_ms) for project in projects.values()) >= PROJECTS_MAX:
+    if sum(project.for_tests for project in projects.values()) >= PROJECTS_MAX:
         return "too_many_tests"
     if table.bytes_used >= table.rows.limits.bytes_max:
         return "table_full"
@@ -45,15 +46,15 @@ def create(table: Table, cmd: c.PutTestProject) -> str:
     return "ok"
 
 
-def delete(table: Table, cmd: c.DeleteTestProject) -> tuple[str, tuple[str, ...]]:
-    """Delete a project for tests. Return a code and the runs that are being stopped."""
+def delete(table: Table, cmd: c.DeleteTestProject) -> Effect:
+    """Delete a project for tests, and stop its runs."""
     project = table.rows.projects.get(cmd.project)
     if project is None:
-        return "unknown_project", ()
-    if not project.until_ms:
-        return "invalid", ()
+        return Effect("unknown_project")
+    if not project.for_tests:
+        return Effect("invalid")
     record_change(table, cmd.by, f"delete project/{cmd.project}")
-    return "ok", remove(table, cmd.project, cmd.by.who or "its end")
+    return Effect("ok", remove(table, cmd.project, cmd.by.who or "its end"))
 
 
 def remove(table: Table, name: str, who: str) -> tuple[str, ...]:

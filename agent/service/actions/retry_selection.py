@@ -3,11 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Final
+from typing import Final, NamedTuple
 
 from agent.errors import Refusal
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
-from agent.runtable.rows.model import SIDE_KINDS, FinishedRow, Instance, InstanceKind, InstanceState, Past, Run
+from agent.runtable.rows.model import (
+    INSTANCE_UNSUCCESSFUL,
+    SIDE_KINDS,
+    FinishedRow,
+    Instance,
+    InstanceKind,
+    InstanceState,
+    Past,
+    Run,
+)
 from agent.runtable.runs import sensors
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_runs import counting_run
@@ -15,7 +24,23 @@ from agent.util.text import listed
 
 LATER_MAX: Final = 200  # runs that one retry brings back besides its own (P12)
 NAMES_SHOWN: Final = 20  # instances in one message
-UNSUCCESSFUL: Final = frozenset({InstanceState.FAILED, InstanceState.UPSTREAM_FAILED, InstanceState.CANCELLED})
+
+
+class Chosen(NamedTuple):
+    """A run, and the names of its instances that run again."""
+
+    run: Run
+    names: tuple[str, ...]
+
+
+def choose(run: Run, selected: Collection[str]) -> Chosen:
+    """Return these instances with their companions, none if none is selected."""
+    return Chosen(run, with_companions(run, selected) if selected else ())
+
+
+def for_retry(run: Run, *, only_failed: bool = True) -> Chosen:
+    """Return what a retry of a run repeats."""
+    return choose(run, to_retry(run, only_failed=only_failed))
 
 
 def to_retry(run: Run, *, only_failed: bool = True) -> list[str]:
@@ -23,7 +48,7 @@ def to_retry(run: Run, *, only_failed: bool = True) -> list[str]:
 
     They include instances that were skipped because of a failed one.
     """
-    selected = [i.plan.name for i in _current(run) if not only_failed or i.state in UNSUCCESSFUL]
+    selected = [i.plan.name for i in _current(run) if not only_failed or i.state in INSTANCE_UNSUCCESSFUL]
     skipped = {i.plan.name for i in _current(run) if i.state is InstanceState.SKIPPED}
     unmet = sensors.verdict(run) is not InstanceState.SUCCESS
     if run.shut_by is not None or unmet:  # a dependency skipped them all, not their own trigger rules
@@ -49,7 +74,7 @@ def to_clear(run: Run, names: Collection[str], *, downstream: bool, only_failed:
     if downstream:
         selected = with_downstream(run, selected)
     if only_failed:
-        failed = {instance.plan.name for instance in run.instances if instance.state in UNSUCCESSFUL}
+        failed = {instance.plan.name for instance in run.instances if instance.state in INSTANCE_UNSUCCESSFUL}
         selected = [name for name in existing if name in failed.intersection(selected)]
     return selected
 
