@@ -228,6 +228,9 @@ def clear_runs(table: Table, cmd: c.ClearRuns) -> Effect:
 def _recorded(table: Table, cleared: c.ClearedRun, cmd: c.ClearRuns) -> Run | str:
     """Return the finished run in a record, or why it cannot be cleared."""
     run = _ended_run(table, cleared.run_id, cleared.record, cleared.ended_index)
+    row = table.rows.finished.get(cleared.run_id)
+    if row is not None and row.replaced:
+        return "run_replaced"
     return run if isinstance(run, str) else _refuse_clear(run, cleared.instances, cmd) or run
 
 
@@ -252,17 +255,14 @@ def _run_in(table: Table, run_id: str, record: bytes, ended_index: int) -> Run |
 
 
 def successor(table: Table, run: Run) -> str | None:
-    """Return the run that has taken the place of an ended run, or None.
+    """Return the run that has taken the tick of an ended run, or None.
 
     The earlier run cannot be changed any more: it would write the results of its old spec over those of the newer one.
     """
-    if table.rows.level >= levels.NEVER_TWICE and run.final:
-        row, tick = table.rows.finished.get(run.id), (run.project, run.job, run.scheduled_at_ms)
-        newer = newer_run(table, run.id, *tick) if run.origin in TICK_ORIGINS else None
+    if table.rows.level >= levels.NEVER_TWICE and run.final and run.origin in TICK_ORIGINS:
+        newer = newer_run(table, run.id, run.project, run.job, run.scheduled_at_ms)
         if newer is not None:
             return newer
-        if row is not None and row.replaced_by:
-            return row.replaced_by
     if run.origin is not Origin.SCHEDULE:
         return None
     newest = table.rows.ticks.get(tick_key(run.project, run.job, run.scheduled_at_ms, run.origin), run.id)

@@ -56,7 +56,7 @@ def repeat(table: Table, cmd: c.RepeatRun) -> Effect:
     if row is not None:
         replays.run_replaced(table, cmd.repeats, row)
         if rows.level >= levels.NEVER_TWICE:
-            rows.finished[cmd.repeats] = replace(row, replaced_by=run.run_id)
+            rows.finished[cmd.repeats] = replace(row, replaced=True)
     if run.origin is Origin.SCHEDULE or (run.origin is Origin.REPLAY and row is not None):
         rows.ticks[_tick_of(run)] = run.run_id  # a replay still counts a run that the table has forgotten
     new.repeats, new.alarms = cmd.repeats, cmd.alarms[-ALARMS_MAX:]

@@ -534,7 +534,7 @@ class FinishedRow(FrozenRow, frozen=True):
         index: the log index of its last record.
         past: always BY_STATE in clusters with agents of releases that know no schedules.
         ended_index: the log index at which it ended, if a note has made a later record; else 0.
-        replaced_by: the run that `retry --latest` has created in its place; "" = none.
+        replaced: `retry --latest` has created a run in its place, so its old spec must not run again.
     """
 
     project: str
@@ -548,7 +548,7 @@ class FinishedRow(FrozenRow, frozen=True):
     replay: str = ""
     past: Past = Past.BY_STATE
     ended_index: Count = 0
-    replaced_by: str = ""
+    replaced: bool = False
 
 
 class Request(FrozenRow, frozen=True):

@@ -270,4 +270,5 @@ def test_a_manual_run_stays_replaced_after_the_run_in_its_place_has_ended(driver
     driver.go("bq2bq", FAILED)
     assert repeat(driver, "r1", "r2").ok
     driver.go("bq2bq", run_id="r2")
-    assert (driver.retry("r1").code, mark(driver, "r1")) == ("run_replaced", "run_replaced")
+    assert driver.retry("r1").code == "run_replaced"
+    assert repeat(driver, "r1", "r3").ok
