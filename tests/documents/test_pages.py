@@ -19,9 +19,10 @@ from tests.reference.keys import JOB, PROJECT, Key
 
 ROOT = Path(__file__).parents[2]
 SPEC = (ROOT / "docs" / "spec.md").read_text()
+TEMPLATES = (ROOT / "docs" / "templates.md").read_text()
 CONTEXT = {"DSTART": "2026-03-01T00:00:00Z"}
 
-_FUNCTIONS = SPEC[SPEC.index("### Functions") :]
+_FUNCTIONS = TEMPLATES[TEMPLATES.index("## Functions") :]
 _ROW = re.compile(r"^\| `(?P<name>\w+)[^`]*` \|[^|]*\| `(?P<source>\{\{.*?\}\})` \| `(?P<text>.*)` \|$", re.MULTILINE)
 _METRIC = re.compile(r"\bprime_[a-z_]+[a-z]\b")
 
