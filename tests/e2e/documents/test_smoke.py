@@ -17,7 +17,9 @@ README_USE = "Use them in another one"
 
 
 def test_the_readme_uses_agents_that_run(beside_examples: Shell, agents: Agents) -> None:
-    text = section(document("README.md"), "Install it").partition(README_USE)[2]
+    readme = document("README.md")
+    job = readme.partition("```console")[0]
+    text = job + section(readme, "Install it").partition(README_USE)[2]
     assert "localhost:9100" in text
     follow(text.replace("localhost:9100", agents.address), beside_examples)
 
