@@ -30,10 +30,10 @@ cover: setup ## how much of all code the tests run; coverage cannot measure the 
 demo:    ## the README's first command
 	scripts/demo
 bench: setup ## first figures of one agent
-	.venv/bin/python -m scripts.bench_runs --runs 100 --alone 10 --rounds 1 --agents 1 --peers --ticks 0 --finished 0
+	.venv/bin/python -m tests.bench_runs --runs 100 --alone 10 --rounds 1 --agents 1 --peers --ticks 0 --finished 0
 bench-runs: setup ## short runs on one agent and three, beside Celery and procrastinate: ARGS="--runs 500"
 	$(INSTALL) bench
-	.venv/bin/python -m scripts.bench_runs $(ARGS)
+	.venv/bin/python -m tests.bench_runs $(ARGS)
 bench-consensus: setup ## the consensus core beside PySyncObj and etcd (apt-get install etcd-server): ARGS="--help"
 	$(INSTALL) bench,fast
 	.venv/bin/python -m scripts.bench_consensus $(ARGS)

@@ -16,6 +16,7 @@ from consensus.disk.filesystem import RealFileSystem
 from consensus.disk.wal_identity import Identity
 from consensus.messages import ConfState, Entry, EntryKind, HardState, SnapshotMeta
 from consensus.ready import Role
+from tests.waiting import async_until
 from transport.frames import Envelope
 from transport.memory import Network, Transport
 
@@ -129,8 +130,7 @@ class Member:
 
     async def until(self, condition: Callable[[], object]) -> None:
         """Wait until something applied has made the condition true."""
-        while not condition():
-            await asyncio.wait_for(self.book.changed.wait(), 20)
+        await async_until(condition, lambda: asyncio.wait_for(self.book.changed.wait(), 20), timeout_s=None)
 
 
 class Cluster:

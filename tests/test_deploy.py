@@ -18,7 +18,7 @@ import yaml
 
 from agent.config.settings import AgentConfig
 from agent.config.sources import gather
-from tests.executors.pods.test_kubernetes import restricted
+from tests.executors.pods.rules import restricted
 
 ROOT = Path(__file__).parent.parent
 DEPLOY = ROOT / "deploy"

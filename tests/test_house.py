@@ -49,6 +49,27 @@ def test_no_files_import_each_other_in_a_circle() -> None:
     TopologicalSorter(imports).prepare()  # a CycleError names the files
 
 
+def test_no_file_imports_from_a_file_of_tests() -> None:
+    """What tests share is in a harness beside them."""
+    assert importers("tests", r"tests\.(\w+\.)*test_") == []
+
+
+def test_scripts_import_nothing_from_the_tests() -> None:
+    """A program that needs their harnesses lives among them, as `tests/bench_runs` does."""
+    assert importers("scripts", r"tests\b") == []
+
+
+def importers(folder: str, pattern: str) -> list[str]:
+    """The Python files of a folder that import a name that begins so. Scripts have no suffix."""
+    return [
+        f"{path.relative_to(ROOT)}: {name}"
+        for path in sorted((ROOT / folder).rglob("*"))
+        if path.suffix == ".py" or (path.is_file() and re.match(rb"#!.*python", path.read_bytes()))
+        for name in imported(path)
+        if re.match(pattern, name)
+    ]
+
+
 def imported(path: Path) -> Iterator[str]:
     """The names that a file imports, each with its module."""
     for node in ast.walk(ast.parse(path.read_text())):

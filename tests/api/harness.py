@@ -53,6 +53,7 @@ from executors.given import GivenExecutor
 from executors.mock import MockEngine, MockExecutor
 from executors.procfs import boottime_s
 from tests.leases.fakes import NoLease
+from tests.waiting import async_until
 from transport.gossip import Metadata
 
 TEST_TIMEOUT_S = 150
@@ -141,11 +142,7 @@ class Prime:
 
     async def until(self, condition: Callable[[], object]) -> None:
         """Wait until something applied has made the condition true."""
-        while True:
-            changed = self.replica.changed()
-            if condition():
-                return
-            await asyncio.shield(changed)
+        await async_until(condition, lambda: asyncio.shield(self.replica.changed()), timeout_s=None)
 
     async def running(self, run_id: str, instance: str = "container") -> str:
         """Wait until the instance runs; returns its attempt's name."""

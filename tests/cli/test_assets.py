@@ -7,7 +7,7 @@ from pathlib import Path
 from agent.cli.apply import post_jobs
 from agent.client import Client
 from tests.cli.project import Prime
-from tests.cli.test_client import says, serving
+from tests.cli.server import says, serving
 
 SCRIPT = """\
 set -e

@@ -12,8 +12,8 @@ import pytest
 
 from agent.cli import context_file
 from agent.cli.context_file import Context
+from tests.cli.server import Server, says, serving
 from tests.cli.terminal import UNUSED_URL, Answer, prime
-from tests.cli.test_client import Server, says, serving
 
 MINE, OTHER = "m" * 40, "o" * 40
 RUNS = {"runs": [], "next_cursor": None}

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.cli.examples import EXAMPLES
 from tests.cli.terminal import prime
-
-EXAMPLES = Path(__file__).parents[2] / "examples"
 
 
 def told(*words: str) -> Any:

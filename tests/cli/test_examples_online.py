@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
+from tests.cli.examples import EXAMPLES
 from tests.cli.terminal import Answer, prime
-from tests.cli.test_examples import EXAMPLES
 from tests.e2e.agents import PROGRAM, AgentProcess
 
 pytestmark = pytest.mark.e2e

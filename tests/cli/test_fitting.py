@@ -13,8 +13,8 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from agent.cli import fitting
+from tests.cli.server import says, serving
 from tests.cli.terminal import prime
-from tests.cli.test_client import says, serving
 
 NOW = datetime(2026, 3, 8, 7, 30, tzinfo=UTC)
 RUN = {

@@ -15,7 +15,7 @@ import pytest
 from agent.cli.follow import LINE_MAX, follow_instance, follow_logs, follow_run, wait_for_run
 from agent.cli.replay import until_ended
 from agent.client import Client, Refused
-from tests.cli.test_client import Request, problem, says, serving, stream
+from tests.cli.server import Request, problem, says, serving, stream
 
 TIME = "2026-03-08T07:30:00Z"
 

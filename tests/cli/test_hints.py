@@ -17,8 +17,8 @@ from agent.cli.run import ORIGINS, STATES
 from agent.client import Client
 from agent.runtable.rows.model import Origin, RunState
 from tests.cli.project import SHELL, Prime, shell_job
+from tests.cli.server import problem, says, serving
 from tests.cli.terminal import SHOP, UNUSED_URL, prime
-from tests.cli.test_client import problem, says, serving
 from tests.e2e.agents import PROGRAM, AgentProcess
 
 pytestmark = pytest.mark.slow  # it starts real agents

@@ -9,7 +9,7 @@ import pytest
 
 from agent.cli.known_agents import KnownAgents
 from agent.client import Client, Unreachable
-from tests.cli.test_client import Answer, Request, Server, drops, says, serving
+from tests.cli.server import Answer, Request, Server, drops, says, serving
 
 
 def names(value: object, *others: str, cluster: str = "c1") -> Answer:

@@ -8,8 +8,8 @@ import pytest
 from agent.cli.main import cli
 from agent.cli.other_tools import SAME, SIMILAR
 from tests.cli.project import Prime
+from tests.cli.server import problem, says, serving
 from tests.cli.terminal import prime
-from tests.cli.test_client import problem, says, serving
 
 NO_RUNS = {"runs": [], "notes": []}
 

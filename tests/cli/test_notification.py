@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from tests.cli.project import Prime
-from tests.e2e.cluster import until
 from tests.leader.addresses import closed_port
+from tests.waiting import until
 
 TOLD = """
 version: 2

@@ -7,8 +7,6 @@ import signal
 import socket
 import subprocess
 import threading
-import time
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -21,6 +19,7 @@ from tests import certificates
 from tests.cli.project import SHELL, Prime, shell_job
 from tests.cli.terminal import SHOP, UNUSED_URL, Answer, prime
 from tests.e2e.agents import PROGRAM, AgentProcess
+from tests.waiting import until
 
 pytestmark = pytest.mark.e2e
 
@@ -368,7 +367,7 @@ def test_interrupting_who_follows_leaves_the_run_alone(applied: Prime, folder: P
             if words[1] == "logs":
                 assert watcher.stdout.readline() == "begun\n"
             else:
-                _wait_until(lambda: _is_waiting(watcher.pid))
+                until(lambda: _is_waiting(watcher.pid), every_s=0.01)
             watcher.send_signal(signal.SIGINT)
             _out, err = watcher.communicate(timeout=30)
         assert watcher.returncode == 130, err
@@ -386,13 +385,6 @@ def _is_waiting(pid: int) -> bool:
     except FileNotFoundError:
         return False
     return any(f"socket:[{row[9]}]" in links and row[3] == ESTABLISHED for row in rows)
-
-
-def _wait_until(is_so: Callable[[], bool]) -> None:
-    until_s = time.monotonic() + 30
-    while not is_so():
-        assert time.monotonic() < until_s
-        time.sleep(0.01)
 
 
 def test_a_spec_that_was_never_applied_is_run_from_its_file(

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.cli.server import problem, says, serving
 from tests.cli.terminal import SHOP, Answer, prime
-from tests.cli.test_client import problem, says, serving
 from tests.e2e.agents import AgentProcess
 
 

@@ -2,40 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from agent.jobspec.render.resources import Resources
 from agent.project.folder import load_folder
 from agent.project.offline_checks import check, validate
-from tests.cli.test_examples import EXAMPLES
+from tests.cli.examples import INFERRED, MANUAL, WAREHOUSE, WRITTEN
 
-WAREHOUSE: Final = EXAMPLES / "warehouse"
-MANUAL: Final = "core.order-facts-again"
 """It writes the same table as `core.order-facts` and has no schedule: it is drawn, and no run waits for it."""
-INFERRED: Final = {
-    "core.customer-lifetime": "core.order-facts",  # and its own table, which it adds to
-    "core.customers": "ingestion.customers",
-    "core.delivery-times": "core.order-facts core.shipments",
-    "core.funnel": "core.order-facts core.sessions",
-    "core.order-facts": "core.order-items core.orders core.payments core.refunds",
-    "core.order-facts-again": "core.orders",
-    "core.order-items": "core.products ingestion.order-items",
-    "core.orders": "core.customers ingestion.orders",
-    "core.payments": "ingestion.payments ingestion.rates",
-    "core.product-sales": "core.order-items core.products",
-    "core.products": "ingestion.products",
-    "core.refunds": "ingestion.rates ingestion.refunds",
-    "core.sessions": "ingestion.sessions",  # which writes a table for each day
-    "core.shipments": "core.orders ingestion.shipments",
-    "finance.closing": "finance.revenue finance.taxes",
-    "finance.order-facts": "core.order-facts",
-    "finance.revenue": "finance.order-facts",
-    "finance.taxes": "finance.revenue",
-    "reports.customers": "core.customer-lifetime core.customers ingestion.campaigns",
-    "reports.products": "core.product-sales",
-    "reports.sales": "core.funnel core.order-facts",
-}
-WRITTEN: Final = {"finance.closing": "core.delivery-times", "reports.products": "core.delivery-times"}
 
 
 def test_each_job_depends_on_the_writers_of_what_it_reads() -> None:

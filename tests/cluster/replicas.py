@@ -23,6 +23,7 @@ from consensus.disk.durable_log import DurableLog
 from consensus.disk.wal_identity import Identity
 from tests.members import UnsyncedFiles
 from tests.runtable.builders import START_MS, Driver, task
+from tests.waiting import async_until
 from transport.frames import Envelope
 from transport.memory import Network, Transport
 
@@ -96,10 +97,12 @@ class Member:
 
     async def until(self, condition: Callable[[], object]) -> None:
         """Wait until something written or applied here has made the condition true."""
-        async with asyncio.timeout(20):
-            while not condition():
-                waits = (self.replica.changed(), self.replica.history_writer.written())
-                await asyncio.wait(waits, timeout=0.1, return_when=asyncio.FIRST_COMPLETED)
+
+        async def news() -> None:
+            waits = (self.replica.changed(), self.replica.history_writer.written())
+            await asyncio.wait(waits, timeout=0.1, return_when=asyncio.FIRST_COMPLETED)
+
+        await async_until(condition, news, 20)
 
 
 class Cluster:

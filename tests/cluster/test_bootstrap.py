@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,6 +22,7 @@ from agent.errors import AgentStopped, ConfigError, Refusal
 from agent.replication.peers import Peers
 from consensus.disk.filesystem import RealFileSystem
 from tests.api.harness import in_loop
+from tests.waiting import async_until
 from transport.frames import Envelope
 from transport.memory import Network, Transport
 
@@ -101,13 +102,6 @@ async def world(root: Path) -> AsyncIterator[World]:
 def warned_of(caplog: pytest.LogCaptureFixture, address: str) -> int:
     """The number of warnings about an address."""
     return sum(vars(record).get("address") == address for record in caplog.records if record.levelno >= logging.WARNING)
-
-
-async def until(condition: Callable[[], object]) -> None:
-    while True:
-        if condition():
-            return
-        await asyncio.sleep(0.01)
 
 
 @in_loop
@@ -221,9 +215,9 @@ async def test_addresses_that_a_name_stands_for_no_more_are_let_go_p12(
     async with world(tmp_path) as one:
         joining = asyncio.create_task(one.start(9, ["agents:1"], 0).join_or_found())
         founding = one.agents[9].founding
-        await until(lambda: set(founding._peers) == {"127.0.0.1:11", "127.0.0.1:12"})
+        await async_until(lambda: set(founding._peers) == {"127.0.0.1:11", "127.0.0.1:12"})
         found[:] = ["127.0.0.1:13"]
-        await until(lambda: set(founding._peers) == {"127.0.0.1:13"})
+        await async_until(lambda: set(founding._peers) == {"127.0.0.1:13"})
         assert set(one.agents[9].transport._peers.values()) == {"127.0.0.1:13"}
         founding.disconnect()
         assert not one.agents[9].transport._peers
@@ -242,7 +236,7 @@ async def test_who_does_not_answer_is_told_of_once(
         one.start(1, ADDRESSES[:1], 1, Membership("c", 1, ()))
         joining = asyncio.create_task(one.start(9, ADDRESSES[:2], 0).join_or_found())
         with caplog.at_level(logging.WARNING):
-            await until(lambda: warned_of(caplog, ADDRESSES[1]))
+            await async_until(lambda: warned_of(caplog, ADDRESSES[1]))
             await asyncio.sleep(0.2)
         assert warned_of(caplog, ADDRESSES[1]) == 1
         joining.cancel()
@@ -280,6 +274,6 @@ async def test_a_name_that_still_stands_for_another_agent_is_given_time_p7(
     async with world(tmp_path) as one:
         one.start(1, membership=membership)
         checked = asyncio.ensure_future(one.start(2, membership=membership, advertise="127.0.0.1:1").check_address())
-        await until(lambda: "127.0.0.1:1: agent a1 " in caplog.text)
+        await async_until(lambda: "127.0.0.1:1: agent a1 " in caplog.text)
         await one.stop(1)
         await checked

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
@@ -13,7 +11,8 @@ from agent.store.mirror import Mirror
 from agent.store.run_records import mirrored as decode
 from tests.api.harness import in_loop
 from tests.cluster.replicas import Cluster, Member, cluster, drop_log, finish
-from tests.store.test_mirror import query, url
+from tests.store.mirrors import query, url
+from tests.waiting import async_until
 
 __all__ = ["url"]  # a fixture: each test runs against SQLite and PostgreSQL
 
@@ -33,12 +32,6 @@ def is_at(mirror: Mirroring, position: tuple[int, int]) -> bool:
     return mirror.mirrored() == position
 
 
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(30):
-        while not condition():  # noqa: ASYNC110  the database tells nobody
-            await asyncio.sleep(0.01)
-
-
 def in_database(url: str) -> list[tuple[int, int, str]]:
     rows = query(url, "SELECT log_index, ordinal, run_id FROM prime_runs ORDER BY log_index, ordinal")
     return [(int(index), int(ordinal), str(run)) for index, ordinal, run in rows]
@@ -52,7 +45,7 @@ async def test_p5_leaders_in_turn_write_every_run_once(tmp_path: Path, url: str)
             leader = await one.leader()
             leader = await finish(leader, *(f"t{turn}n{n}" for n in range(5)))
             last = leader.history.last()
-            await until(partial(is_at, mirrors[leader.node], last))
+            await async_until(partial(is_at, mirrors[leader.node], last))
             to = next(member.node for member in one.up if member is not leader)
             leader.replica.driver.transfer(to)
             await one.leader([to])
@@ -69,12 +62,12 @@ async def test_p5_followers_know_how_far_the_database_is_and_keep_the_rest(tmp_p
         looking = watch(follower, url)
         await finish(leader, "a", "b")
         await follower.until(lambda: len(follower.ended()) == 2)
-        await until(lambda: looking.status().watermark == START)
-        await until(lambda: looking.status().behind == 2)
+        await async_until(lambda: looking.status().watermark == START)
+        await async_until(lambda: looking.status().behind == 2)
         assert follower.history.prune(2**60, 1, mirrored=looking.mirrored()) == 0
         watch(leader, url)
-        await until(lambda: looking.mirrored() == leader.history.last())
-        await until(lambda: looking.status().behind == 0)
+        await async_until(lambda: looking.mirrored() == leader.history.last())
+        await async_until(lambda: looking.status().behind == 0)
         assert follower.history.prune(2**60, 1, mirrored=looking.mirrored()) == 2
 
 
@@ -85,7 +78,7 @@ async def test_p5_what_ends_after_a_followers_look_is_not_told_as_missing(tmp_pa
         follower = next(member for member in one.up if member is not leader)
         looking = Mirroring(follower.replica, Mirror(url, decode), check_s=3600)
         follower.go(looking.run_forever())
-        await until(lambda: looking.status().behind == 0)
+        await async_until(lambda: looking.status().behind == 0)
         await finish(leader, "a")
         await follower.until(lambda: len(follower.ended()) == 1)
         assert looking.status().behind == 0
@@ -107,11 +100,11 @@ async def test_p5_a_leader_fetches_what_it_misses_before_it_mirrors_past_it(tmp_
         leader.replica.driver.transfer(away.node)
         assert await one.leader([away.node]) is away
         await finish(away, "new")
-        await until(lambda: (mirror.status().last_error or "").startswith("waits for finished runs"))
+        await async_until(lambda: (mirror.status().last_error or "").startswith("waits for finished runs"))
         assert in_database(url) == []
         await leader.stop()  # the third one has it as well
         away.go(away.backfill.run_forever())
-        await until(lambda: mirror.mirrored() == away.history.last())
+        await async_until(lambda: mirror.mirrored() == away.history.last())
         await third.until(lambda: len(third.ended()) == 9)
         assert in_database(url) == third.ended()
         assert query(url, "SELECT gaps FROM prime_fence") == [(0,)]
@@ -123,12 +116,12 @@ async def test_p5_a_leader_that_was_cut_off_writes_nothing_after_the_next_one(tm
         mirrors = mirroring(one, url)
         old = await one.leader()
         await finish(old, "before")
-        await until(lambda: mirrors[old.node].mirrored() == old.history.last())
+        await async_until(lambda: mirrors[old.node].mirrored() == old.history.last())
         others = [member.node for member in one.up if member is not old]
         one.cut([old.node], others)
         new = await one.leader(others)
         await finish(new, "after")
-        await until(lambda: mirrors[new.node].mirrored() == new.history.last())
+        await async_until(lambda: mirrors[new.node].mirrored() == new.history.last())
         one.cut()
         await old.until(lambda: old.ended() == new.ended())
         assert in_database(url) == new.ended()
@@ -142,9 +135,9 @@ async def test_p5_a_database_in_use_by_a_later_writer_is_left_alone_and_tried_ag
         Mirror(url, decode).step(leader.history, generation=9, term=9)
         mirror = watch(leader, url)
         await finish(leader, "r")
-        await until(lambda: "was written by generation 9" in (mirror.status().last_error or ""))
+        await async_until(lambda: "was written by generation 9" in (mirror.status().last_error or ""))
         query(url, "UPDATE prime_fence SET generation = 0")
-        await until(lambda: in_database(url) == leader.ended())
+        await async_until(lambda: in_database(url) == leader.ended())
 
 
 @in_loop
@@ -153,4 +146,4 @@ async def test_p5_a_mirror_ends_with_its_agent_whatever_the_database_does(tmp_pa
         (leader,) = one.up
         mirror = watch(leader, f"sqlite:///{tmp_path}/none/mirror.db")
         await finish(leader, "r")
-        await until(lambda: mirror.status().last_error)
+        await async_until(lambda: mirror.status().last_error)

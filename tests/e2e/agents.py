@@ -184,3 +184,10 @@ def try_submit(agent: AgentProcess, name: str, key: str) -> str | None:
         return agent.submit(name, key)
     except (Unreachable, FileNotFoundError, KeyError):
         return None
+
+
+def submit_file(agent: AgentProcess, text: str) -> str:
+    """A run of a spec that was never applied."""
+    body = {"spec": {"path": "job.yaml", "yaml": text}}
+    run_id: str = agent.client().post("/api/v1/projects/p/namespaces/n/runs", body)["run"]["id"]
+    return run_id

@@ -12,8 +12,9 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from tests.e2e.cluster import free_ports, until
+from tests.e2e.cluster import free_ports
 from tests.e2e.documents.reader import Shell, follow
+from tests.waiting import until
 
 START_S: Final = 600.0  # for what takes Airflow ten seconds of a core, which a busy machine gives late
 PARTS: Final = {2: ("scheduler", "triggerer"), 3: ("api-server", "scheduler", "dag-processor", "triggerer")}

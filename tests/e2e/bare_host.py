@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from tests.e2e.agents import JOB, READY_S
-from tests.e2e.cluster import until
+from tests.waiting import until
 
 ROOT = Path(__file__).parents[2]
 # Of its mounts nothing is left once the last process has ended.

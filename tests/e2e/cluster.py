@@ -6,23 +6,19 @@ import os
 import secrets
 import signal
 import socket
-import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import urllib3
 
-from agent.client import Client, ClientError, path
+from agent.client import Client, path
 from agent.security.cluster_keys import Keys, create, new_key
 from tests.e2e.agents import AgentProcess
+from tests.waiting import WAIT_S, until
 
-T = TypeVar("T")
-
-WAIT_S: Final = 90.0  # for what takes a second or ten on a machine that has nothing else to do
-POLL_S: Final = 0.05
 ASK_S: Final = 5.0
 PORTS: Final = range(12_000, 32_000)  # below those that Linux gives to connections
 
@@ -39,21 +35,6 @@ def free_ports(count: int) -> list[int]:
                 port = PORTS.start + secrets.randbelow(len(PORTS))
                 sockets.append(held.enter_context(socket.create_server(("127.0.0.1", port))))
         return [one.getsockname()[1] for one in sockets]
-
-
-def until(look: Callable[[], T | None], what: str, timeout_s: float = WAIT_S) -> T:
-    """The first thing that `look` gives that is neither None nor false. Agents that do not answer are asked again."""
-    end_s = time.monotonic() + timeout_s
-    last: object = None
-    while time.monotonic() < end_s:
-        try:
-            found = last = look()
-        except (ClientError, FileNotFoundError) as error:
-            found, last = None, error
-        if found:
-            return found
-        time.sleep(POLL_S)
-    raise AssertionError(f"{what}: not within {timeout_s:g} s; at last {last!r}")
 
 
 class Member(AgentProcess):

@@ -16,7 +16,8 @@ import pytest
 
 from agent.client import Client, path
 from tests.e2e.agents import JOB, AgentProcess
-from tests.e2e.cluster import free_ports, until
+from tests.e2e.cluster import free_ports
+from tests.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(120)]
 

@@ -16,9 +16,9 @@ import urllib3
 from agent.client import Refused, path
 from consensus.disk import vote_file
 from tests.e2e.agents import JOB, AgentProcess
-from tests.e2e.cluster import until
 from tests.e2e.conftest import Start
 from tests.small_disk import fill
+from tests.waiting import until
 
 MIB = 2**20
 

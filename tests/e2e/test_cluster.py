@@ -14,17 +14,8 @@ from pathlib import Path
 import pytest
 
 from agent.client import ClientError, path
-from tests.e2e.cluster import (
-    Cluster,
-    Member,
-    ask,
-    cluster,
-    run_list,
-    submit,
-    until,
-    view,
-    wait_final,
-)
+from tests.e2e.cluster import Cluster, Member, ask, cluster, run_list, submit, view, wait_final
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(240)
 

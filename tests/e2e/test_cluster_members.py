@@ -13,8 +13,9 @@ import pytest
 from agent.cli.common import REFUSED
 from agent.client import Refused, path
 from agent.security.cluster_keys import Keys, create, new_key
-from tests.e2e.cluster import Cluster, Member, cluster, free_ports, submit, until, view, wait_final
+from tests.e2e.cluster import Cluster, Member, cluster, free_ports, submit, view, wait_final
 from tests.small_disk import fill, small_disk
+from tests.waiting import until
 
 PRIME = [sys.executable, "-m", "agent.cli.main"]
 

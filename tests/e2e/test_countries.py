@@ -7,7 +7,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from tests.cli.terminal import prime
-from tests.e2e.cluster import Cluster, cluster, until
+from tests.e2e.cluster import Cluster, cluster
+from tests.waiting import until
 
 EXAMPLE: Final = Path(__file__).parents[2] / "examples" / "countries"
 TICK: Final = "2026-03-02T02:15:00Z"

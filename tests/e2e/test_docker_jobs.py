@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.agents import PROGRAM, AgentProcess
-from tests.e2e.cluster import until
+from tests.e2e.agents import PROGRAM, AgentProcess, submit_file
 from tests.e2e.conftest import Start
+from tests.waiting import until
 
 pytestmark = pytest.mark.docker
 EXAMPLES = Path(__file__).parents[2] / "examples"
@@ -99,13 +99,6 @@ def _wait_for_rows(database: Path, expected: set[tuple[str, str]], agent: AgentP
     with sqlite3.connect(database) as sql:
         assert set(sql.execute("SELECT job, state FROM prime_runs")) == expected
     sql.close()
-
-
-def submit_file(agent: AgentProcess, text: str) -> str:
-    """A run of a spec that was never applied."""
-    body = {"spec": {"path": "job.yaml", "yaml": text}}
-    run_id: str = agent.client().post("/api/v1/projects/p/namespaces/n/runs", body)["run"]["id"]
-    return run_id
 
 
 def test_a_container_outlives_its_agent_and_ran_once_with_all_its_output_p3(

@@ -11,8 +11,9 @@ from typing import Any
 import pytest
 
 from agent.client import path
-from tests.e2e.cluster import cluster, until
-from tests.e2e.test_pipeline import Asked, copied, serving
+from tests.e2e.cluster import cluster
+from tests.e2e.pipeline import Asked, copied, serving
+from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(300)]
 

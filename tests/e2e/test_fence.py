@@ -22,8 +22,9 @@ from executors.procfs import boottime_s
 from executors.watchdog_state import FILE
 from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.e2e.chaos.site import engines, parent
-from tests.e2e.cluster import Cluster, Member, cluster, submit, until, wait_final
+from tests.e2e.cluster import Cluster, Member, cluster, submit, wait_final
 from tests.e2e.conftest import Start
+from tests.waiting import until
 
 TERMS = {"ttl": 4, "stop": 1, "kill": 2, "rho": 0.01}
 SCRIPT = """

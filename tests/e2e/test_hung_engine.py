@@ -16,7 +16,8 @@ import pytest
 
 from agent.client import path
 from tests.docker_engine import IMAGE, OwnEngine
-from tests.e2e.cluster import Cluster, submit, until, wait_final
+from tests.e2e.cluster import Cluster, submit, wait_final
+from tests.waiting import until
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
 

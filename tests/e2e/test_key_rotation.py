@@ -10,7 +10,8 @@ import pytest
 from agent.security.cluster_keys import KeyRing, replace
 from agent.security.keyring import Keyring
 from tests.cli.terminal import prime
-from tests.e2e.cluster import Cluster, Member, cluster, submit, until, wait_final
+from tests.e2e.cluster import Cluster, Member, cluster, submit, wait_final
+from tests.waiting import until
 
 SCRIPT = """
 test "$(printf %s '{{.secret.PASSWORD}}' | md5sum | cut -c1-8)" = e8636ea0 && sleep 0.5

@@ -14,8 +14,9 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.agents import AgentProcess, try_submit
-from tests.e2e.cluster import Cluster, Member, cluster, submit, until, wait_final
+from tests.e2e.cluster import Cluster, Member, cluster, submit, wait_final
 from tests.e2e.conftest import Start
+from tests.waiting import until
 
 KILLS = int(os.environ.get("KILLS", "12"))
 ROUNDS = max(2, KILLS // 5)  # of several seconds each

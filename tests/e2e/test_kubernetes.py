@@ -46,8 +46,9 @@ from tests.executors.contract import (
     until_seen,
 )
 from tests.executors.kubernetes_api import SETTINGS, Cluster
-from tests.executors.pods.test_kubernetes import RIGHTS, until
+from tests.executors.pods.rules import RIGHTS
 from tests.kubernetes_cluster import NoCluster, RunningCluster, real_cluster, without_cluster
+from tests.waiting import async_until
 
 pytestmark = pytest.mark.docker
 TEMPLATE = RIGHTS.with_name("pod-template.yaml")
@@ -200,8 +201,8 @@ async def test_what_a_node_says_has_its_reason(under_test: RealCluster, monkeypa
         assert (two.exit_code, two.reason) == (3, "exit_code")
         assert {line.data for line in await lines_of(executor, failed)} == {b"out", b"err"}
         assert isinstance(executor, KubernetesExecutor)
-        await until(lambda: all("cannot be used" in under_test.ended_by_agent(spec.name) for spec in (absent, invalid)))
-        await until(lambda: "Insufficient cpu" in executor.waits_for(full.name))
+        await async_until(lambda: all("cannot be used" in under_test.ended_by_agent(s.name) for s in (absent, invalid)))
+        await async_until(lambda: "Insufficient cpu" in executor.waits_for(full.name))
         await executor.stop(full.name, full.directory, 0)
         assert (await executor.wait(full.name, full.directory)).exit_code is None
         for start in starts:

@@ -9,7 +9,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from socketserver import BaseRequestHandler, ThreadingTCPServer
 
-from tests.e2e.cluster import cluster, submit, until, wait_final
+from tests.e2e.cluster import cluster, submit, wait_final
+from tests.waiting import until
 from transport.frames import Lane
 
 

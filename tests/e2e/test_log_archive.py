@@ -9,8 +9,9 @@ import pytest
 
 from agent.client import path
 from tests.e2e.agents import JOB, PROGRAM
-from tests.e2e.cluster import Cluster, Member, free_ports, until
+from tests.e2e.cluster import Cluster, Member, free_ports
 from tests.s3 import s3
+from tests.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(240)]
 

@@ -13,7 +13,8 @@ from typing import Any
 import pytest
 
 from agent.client import path
-from tests.e2e.cluster import Cluster, cluster, submit, until, wait_final
+from tests.e2e.cluster import Cluster, cluster, submit, wait_final
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(240)
 

@@ -7,10 +7,9 @@ from pathlib import Path
 import pytest
 
 from agent.client import path
-from tests.e2e.agents import AgentProcess
+from tests.e2e.agents import AgentProcess, submit_file
 from tests.e2e.cluster import cluster, submit, wait_final
 from tests.e2e.conftest import Start
-from tests.e2e.test_docker_jobs import submit_file
 
 pytestmark = pytest.mark.timeout(120)
 

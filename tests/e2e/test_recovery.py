@@ -17,7 +17,8 @@ from agent.client import Refused, path
 from agent.security.cluster_keys import Keys, create, new_key
 from tests.cli.terminal import Answer, prime
 from tests.e2e.agents import AgentProcess
-from tests.e2e.cluster import Cluster, Member, submit, until, wait_final
+from tests.e2e.cluster import Cluster, Member, submit, wait_final
+from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 

@@ -9,7 +9,8 @@ import pytest
 
 from agent.client import path
 from tests.cli.terminal import prime
-from tests.e2e.cluster import cluster, until
+from tests.e2e.cluster import cluster
+from tests.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(240)]
 

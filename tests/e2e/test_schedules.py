@@ -17,7 +17,8 @@ from typing import Any
 import pytest
 
 from agent.client import path
-from tests.e2e.cluster import Cluster, cluster, until
+from tests.e2e.cluster import Cluster, cluster
+from tests.waiting import until
 
 SECONDS = int(os.environ.get("SOAK", "40"))
 JOBS = 200 if "SOAK" in os.environ else 12

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from agent.client import Refused, path
-from tests.e2e.cluster import ask, cluster, submit, until, wait_final
+from tests.e2e.cluster import ask, cluster, submit, wait_final
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(240)
 

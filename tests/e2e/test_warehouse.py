@@ -6,8 +6,8 @@ import shutil
 from pathlib import Path
 from typing import Any
 
+from tests.cli.examples import INFERRED, MANUAL, WAREHOUSE, WRITTEN
 from tests.cli.terminal import prime
-from tests.cli.test_warehouse_example import INFERRED, MANUAL, WAREHOUSE, WRITTEN
 from tests.e2e.cluster import cluster
 
 AT = "2026-03-02T02:00:00Z"

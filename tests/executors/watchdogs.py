@@ -12,7 +12,6 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Self
@@ -21,6 +20,7 @@ from executors import procfs, watchdog
 from executors.base import AttemptSpec
 from executors.process import ProcessExecutor
 from executors.procfs import boottime_s
+from tests.waiting import until
 
 WAIT_S = 20.0
 PROGRAM = Path(watchdog.__file__)
@@ -43,10 +43,7 @@ def wait_gone(pid: int) -> None:
 
 def wait_until(holds: Any) -> None:
     """Look again and again; fails after `WAIT_S`."""
-    until_s = time.monotonic() + WAIT_S
-    while not holds():
-        assert time.monotonic() < until_s, holds
-        time.sleep(0.01)
+    until(holds, repr(holds), WAIT_S, every_s=0.01)
 
 
 def end_of(executor: ProcessExecutor, spec: AttemptSpec) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle, plan
 from agent.jobspec.errors import Problem
 from agent.jobspec.job_checks import check_job
-from tests.jobspec.render.test_compile import job
+from tests.jobspec.specs import job
 
 JOB = """
 version: 3

@@ -12,7 +12,7 @@ from agent.jobspec.errors import Problem, SpecError
 from agent.jobspec.render.compile import Compiled, compile_instance
 from agent.jobspec.render.dry_run import try_bundle
 from agent.jobspec.template_lookups import Masked, TaskOutputs
-from tests.jobspec.render.test_compile import AT, STARTED, job, plugin
+from tests.jobspec.specs import AT, STARTED, job, plugin
 
 HOOKS = {"make": "setup", "check": "pre", "tell": "post", "alarm": "fail", "drop": "teardown"}
 JOB = """

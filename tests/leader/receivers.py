@@ -14,6 +14,7 @@ from aiohttp import web
 
 from agent.leader.notifier import Notifier
 from tests.api.harness import Prime
+from tests.waiting import async_until, set_again
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -40,9 +41,7 @@ class Receiver:
         return [headers["Idempotency-Key"] for headers, _body in self.got[path]]
 
     async def until(self, condition: Callable[[], object]) -> None:
-        while not condition():
-            self.news.clear()
-            await self.news.wait()
+        await async_until(condition, lambda: set_again(self.news))
 
 
 def taken(server: Receiver, path: str, count: int) -> bool:

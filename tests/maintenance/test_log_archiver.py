@@ -13,7 +13,7 @@ from agent.store.archive import Archive, ArchivedLog
 from agent.store.errors import ArchiveAway
 from agent.util.ids import AttemptKey
 from tests.api.harness import in_loop
-from tests.store.test_archive import write
+from tests.store.archives import write
 
 KEYS: list[AttemptKey] = [(f"r{number}", "shell", 1) for number in range(8)]
 

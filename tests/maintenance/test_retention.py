@@ -11,23 +11,13 @@ from typing import Any
 import pytest
 
 from agent.maintenance import retention
-from agent.maintenance.retention import Fetch, Housekeeper, Keep
 from agent.runtable import commands as c
 from agent.store import finished_blobs
 from agent.store.blobs import YOUNG_MS
-from agent.store.errors import BlobMissing, StoreError
+from agent.store.errors import StoreError
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.log_records import logged
-
-FOREVER = Keep(log_ms=2**50, log_bytes=2**50, history_ms=2**50, history_bytes=2**50)
-
-
-async def nobody_has_it(_kind: str, digest: str) -> None:
-    raise BlobMissing(f"blob {digest} is on no agent")
-
-
-def housekeeper(agent: Prime, keep: Keep = FOREVER, fetch: Fetch = nobody_has_it) -> Housekeeper:
-    return Housekeeper(agent.replica, agent.worker, agent.service.context.blobs, agent.logs, keep, fetch)
+from tests.maintenance.housekeeping import FOREVER, housekeeper
 
 
 def blobs(root: Path) -> set[str]:

@@ -12,7 +12,7 @@ from agent.runtable.runs import items
 from agent.service import RunRequest
 from agent.service.notifications import LEARN_MIN_MS, threshold_ms
 from tests.api.harness import Prime, in_loop, prime
-from tests.service.test_service import CALLER, file, refused
+from tests.service.calls import CALLER, file, refused
 
 JOB = """version: 2
 name: told

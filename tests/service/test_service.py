@@ -6,7 +6,6 @@ import json
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta, timezone
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -15,29 +14,13 @@ from agent.jobspec import limits
 from agent.jobspec.jobspec import BehaviorSpec, Overlap
 from agent.runtable import commands as c
 from agent.runtable.rows.model import Limits
-from agent.service import Caller, JobFile, RunRequest
+from agent.service import RunRequest
 from agent.service.jobs.schedule_terms import limits_of
 from agent.store.history import RunFilter
 from tests.api.harness import Prime, in_loop, job_yaml, prime
+from tests.service.calls import CALLER, code, file, refused
 
-CALLER = Caller(name="anna")
 PRE_HOOK = "hooks:\n  - name: container\n    executor: mock\n    hooktype: pre\n    config: {IMAGE: none}\n"
-
-
-async def refused(work: Any) -> Refusal:
-    """What a use case was refused with."""
-    with pytest.raises(Refusal) as found:
-        await work
-    assert found.value.message
-    return found.value
-
-
-async def code(work: Any) -> str:
-    return (await refused(work)).code
-
-
-def file(name: str = "hello", text: str | None = None, **config: str) -> JobFile:
-    return JobFile(f"{name}/job.yaml", text if text is not None else job_yaml(name, **config))
 
 
 async def with_hooks(agent: Prime, **config: str) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
 import tempfile
 from collections.abc import Iterator
@@ -16,30 +15,8 @@ from hypothesis import strategies as st
 
 from agent.store.archive import MANIFEST, Archive, check_url
 from agent.store.errors import ArchiveAway, ArchiveDamaged, LogsError
-from executors.base import Stream
 from executors.log_segments import read
-from executors.log_writer import SegmentWriter
-
-KEY = ("r1", "shell", 1)
-
-
-def write(directory: Path, text: str = "hello\n", segment_bytes: int = 1 << 20) -> Path:
-    with SegmentWriter(directory, limit_bytes=1 << 30, segment_bytes=segment_bytes) as writer:
-        writer.write(Stream.STDOUT, text.encode(), 1)
-    return directory
-
-
-def contents(directory: Path) -> dict[str, str]:
-    return {path.name: hashlib.sha256(path.read_bytes()).hexdigest() for path in directory.glob("*.log")}
-
-
-def fetched(archive: Archive, into: Path, key: tuple[str, str, int] = KEY) -> Path | None:
-    found = archive.find(key)
-    if found is None:
-        return None
-    into.mkdir()
-    archive.fetch(found, into)
-    return into
+from tests.store.archives import KEY, contents, fetched, write
 
 
 @pytest.fixture(params=["file", "memory"])

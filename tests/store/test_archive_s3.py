@@ -16,7 +16,7 @@ from agent.store.archive import MANIFEST, Archive
 from agent.store.errors import ArchiveAway, ArchiveDamaged
 from tests.e2e.cluster import free_ports
 from tests.s3 import S3, s3
-from tests.store.test_archive import KEY, contents, fetched, write
+from tests.store.archives import KEY, contents, fetched, write
 
 pytestmark = pytest.mark.e2e
 

@@ -13,7 +13,7 @@ import pytest
 from agent.store.errors import MirrorError
 from agent.store.history import START, History, HistoryGap, HistoryRow, end_of
 from agent.store.mirror import FencedOut, Mirror, MirroredRun, Progress, open_database
-from tests.store.test_mirror import TABLES, decode, ended, mirrored, query, step_all, url
+from tests.store.mirrors import TABLES, decode, ended, mirrored, query, step_all, url
 
 __all__ = ["url"]  # a fixture: each test runs against SQLite and PostgreSQL
 

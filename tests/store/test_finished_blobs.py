@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from agent.store import finished_blobs
 from agent.store.finished_blobs import FinishedBlobs, Root
 from agent.store.history import START, History, HistoryRow
-from tests.store.test_history import ended
+from tests.store.history_rows import ended
 
 LAST = 40  # of the log
 Names = set[str]

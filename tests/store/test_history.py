@@ -10,7 +10,6 @@ import sys
 import threading
 from collections.abc import Iterator
 from contextlib import closing
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -19,36 +18,12 @@ from agent.store.errors import HistoryError, HistoryFull
 from agent.store.history import (
     START,
     History,
-    HistoryRow,
     RunFilter,
     decode_cursor,
     encode_cursor,
 )
 from agent.store.history_file import used_bytes
-
-DAY_MS = 24 * 3600 * 1000
-
-
-def ended(index: int, ordinal: int = 0, **fields: object) -> HistoryRow:
-    """A run that ended at (index, ordinal), created at `index` milliseconds."""
-    run = HistoryRow(
-        index=index,
-        ordinal=ordinal,
-        run_id=f"RUN{index:06d}X{ordinal}",
-        project="shop",
-        namespace="dwh",
-        job="orders",
-        origin="schedule",
-        state="success",
-        reason=None,
-        requested_by="alice",
-        scheduled_at_ms=index - 10,
-        created_at_ms=index,
-        started_at_ms=index + 1,
-        finished_at_ms=index + 2,
-        record=b"packed run " * 20,
-    )
-    return replace(run, **fields)  # type: ignore[arg-type]  # a test helper: fields are checked by the dataclass' users
+from tests.store.history_rows import DAY_MS, ended, ids
 
 
 @pytest.fixture
@@ -61,10 +36,6 @@ def history(path: Path) -> Iterator[History]:
     history = History.open(path)
     yield history
     history.close()
-
-
-def ids(runs: list[HistoryRow]) -> list[str]:
-    return [run.run_id for run in runs]
 
 
 def test_a_run_is_read_back_as_it_was_appended(history: History) -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from agent.store.errors import HistoryError
 from agent.store.history import START, History, HistoryBatch, HistoryGap, end_of, pack
-from tests.store.test_history import DAY_MS, ended, ids
+from tests.store.history_rows import DAY_MS, ended, ids
 
 BIG = 2**20
 

@@ -17,11 +17,8 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
-import msgspec
 import pytest
 
 from agent.store.errors import HistoryError, MirrorError
@@ -29,8 +26,6 @@ from agent.store.history import START, History, HistoryRow
 from agent.store.mirror import (
     FencedOut,
     Mirror,
-    MirroredAttempt,
-    MirroredInstance,
     MirroredRun,
     Progress,
     open_database,
@@ -38,45 +33,10 @@ from agent.store.mirror import (
 )
 from tests.pgbouncer import pgbouncer
 from tests.postgresql import NoDatabase, without_database
+from tests.store.mirrors import NOON_MS, TABLES, decode, ended, mirrored, query, step_all, url
+from tests.waiting import async_until, set_again
 
-TABLES = ("prime_runs", "prime_instances", "prime_attempts", "prime_fence", "prime_gaps", "prime_schema")
-NOON_MS = 1_656_936_610_010  # 2022-07-04T12:10:10.010Z
-
-
-def decode(finished: HistoryRow) -> MirroredRun:
-    return msgspec.msgpack.decode(finished.record, type=MirroredRun)
-
-
-def ended(index: int, ordinal: int = 0, tries: int = 1, **fields: Any) -> HistoryRow:
-    """A run of two instances whose task was tried `tries` times."""
-    attempts = tuple(
-        MirroredAttempt(n, "agent-1", "failed", "exit_code", n, NOON_MS + n, NOON_MS + n + 1)
-        for n in range(1, tries + 1)
-    )
-    held = MirroredRun(
-        (
-            MirroredInstance("bq2bq", "task", "success", None, attempts),
-            MirroredInstance("notify", "fail", "skipped", None, ()),
-        )
-    )
-    finished = HistoryRow(
-        index=index,
-        ordinal=ordinal,
-        run_id=f"RUN{index}-{ordinal}",
-        project="shop",
-        namespace="dwh",
-        job="orders",
-        origin="schedule",
-        state="success",
-        reason=None,
-        requested_by="alice",
-        scheduled_at_ms=NOON_MS,
-        created_at_ms=NOON_MS + index,
-        started_at_ms=None,
-        finished_at_ms=NOON_MS + index + 1,
-        record=msgspec.msgpack.encode(held),
-    )
-    return replace(finished, **fields)
+__all__ = ["url"]  # a fixture: each test runs against SQLite and PostgreSQL
 
 
 @pytest.fixture
@@ -86,39 +46,9 @@ def history(tmp_path: Path) -> Iterator[History]:
     history.close()
 
 
-@pytest.fixture(params=["sqlite", "postgresql"])
-def url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
-    if request.param == "sqlite":
-        return f"sqlite:///{tmp_path}/mirror.db"
-    postgresql: str = request.getfixturevalue("postgresql_url")
-    for table in TABLES:
-        query(postgresql, f"DROP TABLE IF EXISTS {table}")
-    return postgresql
-
-
 @pytest.fixture
 def mirror(url: str) -> Mirror:
     return Mirror(url, decode)
-
-
-def query(url: str, sql: str) -> list[tuple[Any, ...]]:
-    """Ask the database as a reader of reports would."""
-    database = open_database(url)
-    with database.connection_context():
-        cursor = database.execute_sql(sql)  # type: ignore[no-untyped-call]  # peewee's stubs leave it untyped
-        return list(cursor.fetchall()) if cursor.description else []
-
-
-def mirrored(url: str) -> list[tuple[Any, ...]]:
-    return query(url, "SELECT log_index, ordinal, run_id FROM prime_runs ORDER BY log_index, ordinal")
-
-
-def step_all(mirror: Mirror, history: History, *, generation: int = 1, term: int = 1, batch: int = 200) -> int:
-    steps = 0
-    while True:
-        steps += 1
-        if not mirror.step(history, generation=generation, term=term, batch=batch).behind:
-            return steps
 
 
 def test_a_finished_run_lands_with_its_instances_and_attempts(mirror: Mirror, history: History, url: str) -> None:
@@ -514,10 +444,7 @@ class Watched(logging.Handler):
         self.loop.call_soon_threadsafe(self.logged.set)
 
     async def until(self, level: str) -> None:
-        async with asyncio.timeout(20):
-            while level not in self.levels:
-                self.logged.clear()
-                await self.logged.wait()
+        await async_until(lambda: level in self.levels, lambda: set_again(self.logged), 20)
 
 
 @pytest.fixture

@@ -22,6 +22,7 @@ from agent.testing.sandbox import NotPossible, Sandbox
 from tests.cli.terminal import prime
 from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.testing.project import make_project, with_items
+from tests.waiting import until
 
 pytestmark = pytest.mark.e2e
 SECRET = "with: {secrets: {PASSWORD: open sesame}}"
@@ -475,10 +476,3 @@ def test_a_failed_test_can_be_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     finally:
         os.kill(pid, signal.SIGTERM)
     until(lambda: not Path(f"/proc/{pid}").exists())
-
-
-def until(condition: Any) -> None:
-    limit_s = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < limit_s
-        time.sleep(0.05)

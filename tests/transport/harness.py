@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
+from tests.waiting import async_until, set_again
 from transport.frames import Envelope, Frame
 
 WAIT_S: Final = 20.0
@@ -32,10 +33,7 @@ class Inbox:
 
     async def until(self, condition: Callable[[], bool]) -> None:
         """Until what was told makes it true."""
-        async with asyncio.timeout(WAIT_S):
-            while not condition():
-                self._changed.clear()
-                await self._changed.wait()
+        await async_until(condition, lambda: set_again(self._changed), WAIT_S)
 
     async def until_frames(self, count: int) -> list[Frame]:
         """The frames, as soon as there are so many."""

@@ -18,7 +18,7 @@ from agent.worker import reporter
 from agent.worker.attempt_runner import AttemptRunner
 from agent.worker.output_collector import collect
 from tests.api.harness import Prime, in_loop, job_yaml, prime
-from tests.maintenance.test_retention import housekeeper
+from tests.maintenance.housekeeping import housekeeper
 from tests.worker.fixtures import GATE, OtherAgents, attempts, cleaned, kill, shown, start
 
 READS = """hooks:

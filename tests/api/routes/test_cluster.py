@@ -9,7 +9,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from prometheus_client.parser import text_string_to_metric_families
 
 from agent.api import exposition
 from agent.api.routes.cluster import silent_ms
@@ -22,7 +21,8 @@ from agent.store.mirror import MirrorStatus
 from agent.worker.engine_retry import retry_until_answered
 from executors.errors import EngineUnreachable, ExecutorError
 from tests import certificates
-from tests.api.harness import AGENT, TEST_TIMEOUT_S, Prime, in_loop, job_yaml, prime
+from tests.api.asking import metrics, of
+from tests.api.harness import AGENT, TEST_TIMEOUT_S, in_loop, job_yaml, prime
 
 ALERTS = Path(__file__).parents[3] / "deploy" / "prometheus" / "alerts.yaml"
 COUNTED = re.compile(r'(?:increase|rate)\((prime_\w+_total)(?:\{(\w+)=~?"([^"]*)"\})?\[')
@@ -116,19 +116,6 @@ def _no_answer_then_an_error() -> Callable[[], Awaitable[None]]:
         raise errors.pop(0)
 
     return call
-
-
-async def metrics(agent: Prime) -> dict[tuple[str, frozenset[tuple[str, str]]], float]:
-    async with agent.client.get("/metrics") as response:
-        assert response.status == 200
-        families = list(text_string_to_metric_families(await response.text()))
-    names = [family.name for family in families]
-    assert len(names) == len(set(names))
-    return {(one.name, frozenset(one.labels.items())): one.value for family in families for one in family.samples}
-
-
-def of(**labels: str) -> frozenset[tuple[str, str]]:
-    return frozenset(labels.items())
 
 
 @in_loop

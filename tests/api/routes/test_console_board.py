@@ -12,8 +12,8 @@ import pytest
 from agent.leader.scheduler import run_schedules
 from agent.runtable.views import run_progress
 from agent.service.board import job_board, overview
+from tests.api.asking import event
 from tests.api.harness import AGENT, Prime, in_loop, job_yaml, prime
-from tests.api.routes.test_logs import event
 
 P = "/api/v1/projects/p"
 OVERVIEW = "/api/v1/overview?project=p&consistent=true"

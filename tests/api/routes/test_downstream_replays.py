@@ -10,7 +10,7 @@ import pytest
 
 from agent.service.submit import replay_plans, replays
 from tests.api.harness import Prime, in_loop, job_yaml, prime
-from tests.api.routes.test_replays import PLANS, REPLAYS, ended, runs
+from tests.api.replays import PLANS, REPLAYS, ran
 
 DAILY = "0 2 * * *"
 
@@ -36,14 +36,6 @@ async def planned(agent: Prime, sent: dict[str, Any]) -> tuple[Any, list[str]]:
     """A dry run, and what it would run, as `job day`."""
     plan = await agent.ok("POST", PLANS, sent)
     return plan, [f"{one['job']} {one['scheduled_at'][5:10]}" for one in plan["ticks"] if one["run"]]
-
-
-async def ran(agent: Prime, sent: dict[str, Any]) -> tuple[Any, list[str]]:
-    """A replay that has ended, and what it has run, the first first."""
-    made = (await agent.ok("POST", REPLAYS, sent))["replay"]
-    done = await ended(agent, made["id"])
-    found = sorted(await runs(agent, made["id"]), key=lambda run: run["finished_at"])
-    return done, [f"{run['job']} {run['scheduled_at'][5:10]}" for run in found]
 
 
 @in_loop

@@ -19,9 +19,9 @@ from agent.api import app as server
 from agent.api.access_policy import RateLimiter
 from agent.api.server import routing, sse
 from agent.store.history import History, RunFilter
+from tests.api.asking import JOBS, MIB
 from tests.api.harness import Prime, in_loop, job_yaml, prime, refusal
-from tests.api.server.test_auth import BOOTSTRAP, RUNS, TOKENS, bearer, make, wanted
-from tests.api.server.test_refusals import JOBS, MIB
+from tests.api.tokens import BOOTSTRAP, RUNS, TOKENS, bearer, make, wanted
 
 JOB = {"path": "hello/job.yaml", "yaml": job_yaml(MOCK_DURATION_MS="gate")}
 

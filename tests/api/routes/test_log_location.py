@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import shutil
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -20,7 +19,8 @@ from agent.store.archive import Archive
 from executors.base import Stream
 from tests.api.harness import AGENT, Prime, in_loop, job_yaml, prime
 from tests.logs import writing
-from tests.maintenance.test_retention import FOREVER, nobody_has_it
+from tests.maintenance.housekeeping import FOREVER, nobody_has_it
+from tests.waiting import async_until
 
 DAY_MS = 86_400_000
 
@@ -32,15 +32,6 @@ def housekeeper(agent: Prime, **keep: int) -> Housekeeper:
     return Housekeeper(agent.replica, agent.worker, context.blobs, agent.logs, kept, nobody_has_it, output)
 
 
-async def until(condition: Callable[[], object]) -> None:
-    """Look again and again, as nothing tells of what is awaited; for a minute at most."""
-    for _ in range(6000):
-        if condition():
-            return
-        await asyncio.sleep(0.01)
-    raise AssertionError("it did not come")
-
-
 def make_archive(root: Path) -> str:
     (root / "archive").mkdir(exist_ok=True)
     return f"file://{root}/archive"
@@ -50,7 +41,7 @@ async def archived(agent: Prime, count: int) -> None:
     """Run the archiver until so many outputs have been sent and none waits."""
     task = asyncio.create_task(agent.context.archiver.run_forever())
     try:
-        await until(lambda: agent.context.archiver.sent_bytes and not agent.context.archiver.backlog)
+        await async_until(lambda: agent.context.archiver.sent_bytes and not agent.context.archiver.backlog)
         assert (await agent.context.archiver.state()).backlog == 0
     finally:
         task.cancel()
@@ -117,7 +108,7 @@ async def test_output_stays_on_the_disk_until_the_archive_has_it(
         run_id = await finished(agent, "precious")
         archiver = agent.context.archiver
         task = asyncio.create_task(archiver.run_forever())
-        await until(lambda: archiver.failures)
+        await async_until(lambda: archiver.failures)
         await housekeeper(agent, log_ms=-DAY_MS, log_bytes=0).sweep(None)
         assert (await text(agent, run_id)).endswith("precious\n")
         assert "output is kept beyond its retention period, because it is not archived" in caplog.text
@@ -125,7 +116,7 @@ async def test_output_stays_on_the_disk_until_the_archive_has_it(
         assert answer["backlog"] == 1
         assert f"{tmp_path}/archive" in answer["error"]
         make_archive(tmp_path)
-        await until(lambda: not archiver.backlog)  # it is tried again by itself
+        await async_until(lambda: not archiver.backlog)  # it is tried again by itself
         task.cancel()
         await asyncio.wait([task])
         await housekeeper(agent, log_ms=-DAY_MS).sweep(None)
@@ -261,7 +252,7 @@ async def test_an_attempt_that_never_began_is_no_backlog(tmp_path: Path) -> None
         archiver.ended(("r1", "container", 1))
         archiver._closed = lambda *_key: True
         task = asyncio.create_task(archiver.run_forever())
-        await until(lambda: not archiver.backlog)
+        await async_until(lambda: not archiver.backlog)
         task.cancel()
         await asyncio.wait([task])
         assert archiver.failures == 0

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import json
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 import pytest
-from aiohttp import ClientResponse
 
 from agent.api.log_tail import LogCursor, Looks
 from agent.runtable import commands as c
@@ -17,27 +15,9 @@ from agent.runtable import levels
 from agent.runtable.rows.agent_rows import Agent
 from executors.base import Stream
 from executors.log_segments import Position
+from tests.api.asking import event, rest
 from tests.api.harness import Prime, in_loop, prime, refusal
 from tests.logs import writing
-
-
-async def event(response: ClientResponse) -> tuple[str, str, Any]:
-    """(event, id, data) of the next event."""
-    while True:
-        fields: dict[str, str] = {}
-        while (line := (await response.content.readuntil(b"\n")).decode().rstrip("\n")) != "":
-            name, _colon, value = line.partition(":")
-            fields[name] = value.removeprefix(" ")
-        if "event" in fields:
-            return fields["event"], fields.get("id", ""), json.loads(fields["data"])
-
-
-async def rest(response: ClientResponse) -> list[tuple[str, str, Any]]:
-    """All events up to `end`."""
-    found: list[tuple[str, str, Any]] = []
-    while not found or found[-1][0] != "end":
-        found.append(await event(response))
-    return found
 
 
 async def text(agent: Prime, path: str, **headers: str) -> bytes:

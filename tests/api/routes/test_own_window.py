@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import hashlib
 from pathlib import Path
 from typing import Any
@@ -12,20 +11,11 @@ import pytest
 
 from agent.api.routes.runs import body_hash
 from agent.api.schemas.run_schema import JobRunBody
+from tests.api.asking import JOBS
 from tests.api.harness import in_loop, job_yaml, prime
+from tests.api.periods import WINDOW, encoded, spec
 
-JOBS = "/api/v1/projects/p/namespaces/n/jobs"
 RUNS = "/api/v1/projects/p/jobs/hello/runs"
-WINDOW = {"start": "2026-01-01T00:00:00Z", "end": "2026-02-01T00:00:00Z"}
-
-
-def encoded(text: str) -> str:
-    return base64.b64encode(text.encode()).decode()
-
-
-def spec(query: str = "select 1") -> dict[str, Any]:
-    text = job_yaml("hello", FROM="{{ .DSTART }}", TO="{{ .DEND }}")
-    return {"path": "hello/job.yaml", "yaml": text, "assets": {"query.sql": encoded(query)}}
 
 
 @in_loop

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
-from typing import Any
 
 from agent.leader.scheduler import run_schedules
 from tests.api.harness import Prime, in_loop, job_yaml, prime
+from tests.api.periods import DAYS, PAST, SECONDS, asked, runs
 
-DAYS = 'schedule: {start_date: "2023-12-31", end_date: "2024-02-29", interval: "0 2 * * *"}\n'
-SECONDS = 'schedule: {start_date: "2024-01-01", interval: "@every 1s"}\n'
-PAST = "behavior: {depends_on_past: true, max_active_runs: 1}\n"
 RETRY = "/api/v1/runs/{}/retry"
 
 
@@ -23,15 +20,6 @@ async def apply(agent: Prime, schedule: str, more: str = PAST) -> None:
 
 async def exit_with(agent: Prime, code: int) -> None:
     await agent.ok("PUT", "/api/v1/projects/p/secrets/CODE", {"value": str(code)})
-
-
-async def runs(agent: Prime) -> list[Any]:
-    """All runs, oldest first."""
-    return list(reversed((await agent.ok("GET", "/api/v1/runs?limit=100"))["runs"]))
-
-
-def asked(**more: object) -> dict[str, Any]:
-    return {"project": "p", "job": "chain", "start": "2024-01-01", "end": "2024-01-03", **more}
 
 
 @in_loop

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.api.harness import Prime, in_loop, job_yaml, prime
-from tests.service.test_service import code
+from tests.service.calls import code
 
 IMPORTED = "/api/v1/projects/p/jobs/elsewhere/imported"
 TICK = "2026-03-02T00:00:00Z"

@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 
 from agent.leader.scheduler import run_schedules
+from tests.api.asking import JOBS
 from tests.api.harness import Prime, in_loop, job_yaml, prime
-from tests.api.routes.test_own_window import JOBS, WINDOW, encoded, spec
-from tests.api.routes.test_past import DAYS, PAST, SECONDS, asked, runs
+from tests.api.periods import DAYS, PAST, SECONDS, WINDOW, asked, encoded, runs, spec
 
 LATEST = {"latest": True}
 PARAMS = "params:\n  country: {type: string, default: ID}\n  day: {type: string, default: monday}\n"

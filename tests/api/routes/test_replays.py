@@ -17,9 +17,8 @@ from agent.runtable import commands as c
 from agent.runtable.rows.model import Limits
 from agent.runtable.rows.replay_rows import ReplayJob, ReplayPlan
 from tests.api.harness import Prime, in_loop, job_yaml, prime
+from tests.api.replays import PLANS, REPLAYS, ended, runs
 
-REPLAYS = "/api/v1/replays"
-PLANS = "/api/v1/replay-plans"
 DAILY = "schedule: {start_date: 2023-12-31, end_date: 2024-02-29, interval: '0 2 * * *'}\n"
 
 
@@ -36,15 +35,6 @@ def asked(start: str = "2024-01-01", end: str | None = "2024-01-03", **more: obj
 async def create(agent: Prime, sent: dict[str, Any] | None = None, **headers: str) -> Any:
     named = {key.replace("_", "-"): value for key, value in headers.items()}
     return (await agent.ok("POST", REPLAYS, sent or asked(), headers=named))["replay"]
-
-
-async def ended(agent: Prime, replay_id: str) -> Any:
-    return (await agent.ok("GET", f"{REPLAYS}/{replay_id}/wait?timeout=30"))["replay"]
-
-
-async def runs(agent: Prime, replay_id: str) -> list[Any]:
-    found: list[Any] = (await agent.ok("GET", f"/api/v1/runs?replay={replay_id}&limit=1000"))["runs"]
-    return found
 
 
 @in_loop

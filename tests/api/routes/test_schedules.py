@@ -13,8 +13,8 @@ from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.schedule_rows import Missed, MissedReason, ScheduleTerms, Timetable
 from agent.runtable.ticks import schedule_ticks
 from agent.service.jobs.schedule_statistics import Group
+from tests.api.asking import metrics, of
 from tests.api.harness import Prime, in_loop, job_yaml, prime
-from tests.api.routes.test_cluster import metrics, of
 
 P = "/api/v1/projects/p"
 SCHEDULES = f"{P}/schedules"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import pytest
 from hypothesis import given
@@ -13,30 +12,12 @@ from hypothesis import strategies as st
 from agent.api.access_policy import ASKERS_MAX, TRIES, TRY_EVERY_S, Access, RateLimiter, host_of
 from agent.api.app import ROUTES
 from agent.api.server.routing import READS
-from agent.service.tokens import digest_of, new_token
-from tests.api.harness import Prime, in_loop, prime, refusal
-from tests.api.server.test_refusals import answered
+from agent.service.tokens import new_token
+from tests.api.asking import answered
+from tests.api.harness import in_loop, prime, refusal
+from tests.api.tokens import BOOTSTRAP, RUNS, TOKENS, bearer, make, wanted
 
-TOKENS = "/api/v1/tokens"
-RUNS = "/api/v1/runs"
-BOOTSTRAP = new_token()
 UNKNOWN_TOKEN = {"Authorization": f"Bearer {new_token()}"}
-
-
-def wanted(bootstrap: str = BOOTSTRAP, *, metrics_open: bool = False) -> Access:
-    """Of an agent that wants a token of everyone."""
-    return Access(tokens_required=True, bootstrap=digest_of(bootstrap), metrics_open=metrics_open)
-
-
-def bearer(token: str) -> dict[str, str]:
-    return {"Authorization": f"Bearer {token}"}
-
-
-async def make(agent: Prime, name: str, role: str, *, by: str = BOOTSTRAP, **more: Any) -> str:
-    """A new token."""
-    answer = await agent.ok("POST", TOKENS, {"name": name, "role": role, **more}, headers=bearer(by))
-    token: str = answer["token"]
-    return token
 
 
 @in_loop

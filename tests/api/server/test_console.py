@@ -9,7 +9,7 @@ from agent.api.server.console import FOLDER
 from agent.runtable import commands as c
 from agent.runtable.rows.agent_rows import Agent
 from tests.api.harness import Prime, in_loop, prime
-from tests.api.server.test_auth import BOOTSTRAP, bearer, make, wanted
+from tests.api.tokens import BOOTSTRAP, bearer, make, wanted
 
 OTHER = "http://127.0.0.1:9200"
 BYTES_MAX = 255_000

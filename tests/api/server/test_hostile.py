@@ -14,8 +14,8 @@ import pytest
 
 from agent.api import app
 from agent.jobspec.template import budget
+from tests.api.asking import JOBS, MIB, send
 from tests.api.harness import Prime, in_loop, job_yaml, prime
-from tests.api.server.test_refusals import JOBS, MIB, send
 
 CANARY = "canary-5b1f"
 PLUGINS = "/api/v1/projects/p/plugins"

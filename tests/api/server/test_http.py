@@ -12,9 +12,8 @@ from typing import Any
 import pytest
 
 from agent.api.app import ROUTES
+from tests.api.asking import JOBS, rest
 from tests.api.harness import Prime, in_loop, job_yaml, prime, refusal
-from tests.api.routes.test_logs import rest
-from tests.api.server.test_refusals import JOBS
 
 PLUGINS = "/api/v1/projects/p/plugins"
 

@@ -23,17 +23,8 @@ from agent.api.server import routing
 from agent.api.server.http_server import Runner
 from agent.api.server.problems import response as problem
 from agent.errors import Refusal
-from tests.api.harness import Prime, in_loop, job_yaml, prime, refusal
-
-JOBS = "/api/v1/projects/p/namespaces/n/jobs"
-MIB = 1024 * 1024
-
-
-async def send(agent: Prime, method: str, path: str, data: bytes, **headers: str) -> tuple[int, str]:
-    """(status, code) of a body of raw bytes."""
-    named = {"Content-Type": "application/json", **{key.replace("_", "-"): value for key, value in headers.items()}}
-    async with agent.client.request(method, path, data=io.BytesIO(data), headers=named) as response:
-        return await refusal(response)
+from tests.api.asking import JOBS, MIB, answered, send
+from tests.api.harness import in_loop, job_yaml, prime, refusal
 
 
 @in_loop
@@ -140,20 +131,6 @@ NO_REQUESTS = {
     "BadHttpMessage": b"GET / HTTP/1.1\r\nHost: localhost\r\nno header\r\n\r\n",
     "InvalidURLError": b"GET http://[::1 HTTP/1.1\r\nHost: localhost\r\n\r\n",
 }
-
-
-async def answered(agent: Prime, sent: bytes) -> tuple[int, Any]:
-    """(status, JSON) of the answer to raw bytes."""
-    url = agent.client.make_url("")
-    reader, writer = await asyncio.open_connection(url.host, url.port)
-    writer.write(sent)
-    head = (await reader.readuntil(b"\r\n\r\n")).decode().lower()
-    length = int(head.partition("content-length: ")[2].partition("\r")[0])
-    data = await reader.readexactly(length)
-    writer.close()
-    await writer.wait_closed()
-    assert "content-type: application/problem+json" in head
-    return int(head.split()[1]), json.loads(data)
 
 
 @pytest.mark.parametrize("error", NO_REQUESTS)

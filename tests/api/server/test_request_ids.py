@@ -12,7 +12,7 @@ import pytest
 from agent.util import logging as log_lines
 from agent.util.request_id import HEADER
 from tests.api.harness import in_loop, prime
-from tests.api.server.test_auth import BOOTSTRAP, bearer, make, wanted
+from tests.api.tokens import BOOTSTRAP, bearer, make, wanted
 
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
 MADE = re.compile("[0-9a-f]{32}")

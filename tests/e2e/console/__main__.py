@@ -14,9 +14,10 @@ from typing import Any, Final
 from playwright.sync_api import Page, expect
 
 from agent.cli.main import cli
-from tests.e2e.cluster import Cluster, until
+from tests.e2e.cluster import Cluster
 from tests.e2e.console import past
 from tests.e2e.console.browser import chromium, clean_page
+from tests.waiting import until
 
 ROOT: Final = Path(__file__).parents[3]
 PICTURES: Final = ROOT / "docs" / "pictures"

@@ -10,9 +10,10 @@ from playwright.sync_api import Browser, Page, expect
 from agent.security import token_file
 from agent.service.tokens import new_token
 from tests.e2e.agents import AgentProcess
-from tests.e2e.cluster import Cluster, until
+from tests.e2e.cluster import Cluster
 from tests.e2e.console.browser import clean_page
 from tests.e2e.console.node_packages import node_packages
+from tests.waiting import until
 
 LOST = ("net::ERR_", "ERR_CONNECTION", "ERR_INCOMPLETE")  # what a browser says of an agent that was killed
 SERIOUS = {"serious", "critical"}

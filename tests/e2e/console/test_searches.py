@@ -8,8 +8,8 @@ import pytest
 from playwright.sync_api import Browser, Locator, Page, Route, expect
 
 from tests.e2e.agents import AgentProcess
-from tests.e2e.cluster import until
 from tests.e2e.console.browser import clean_page, redraw
+from tests.waiting import until
 
 LINES = 7_000
 SCRIPT = f"echo first needle; seq {LINES}; printf 'last \\033[31mnee\\033[0mdle\\nold (50%%)\\rnew\\n'"

@@ -18,9 +18,10 @@ import pytest
 
 from agent.client import Client
 from tests.e2e.agents import PROGRAM
-from tests.e2e.cluster import free_ports, until
+from tests.e2e.cluster import free_ports
 from tests.e2e.documents.machine import Machine, impossible, without_machines
 from tests.e2e.documents.reader import Shell
+from tests.waiting import until
 
 ROOT: Final = Path(__file__).parents[3]
 AGENTS: Final = 3

@@ -11,14 +11,14 @@ import secrets
 import signal
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final, NoReturn
 
 import pytest
 
-from tests.e2e.cluster import until
+from tests.waiting import until
 
 ROOT: Final = Path(__file__).parents[3]
 HOME: Final = "/home/admin"
@@ -193,3 +193,16 @@ def without_machines(reason: str) -> NoReturn:
     if os.environ.get("CI") == "true":
         pytest.fail(f"CI=true promises namespaces: {reason}")
     pytest.skip(f"no machines of its own: {reason}")
+
+
+Start = Callable[[], Machine]
+
+
+def hosts(count: int, start_machine: Start) -> list[Machine]:
+    """With prime as a service that has no settings yet; from the first one reaches the others."""
+    machines = [start_machine() for _ in range(count)]
+    network(machines)
+    let_in(machines)
+    for one in machines:
+        one.prepare_service()
+    return machines

@@ -8,11 +8,9 @@ import pytest
 
 from tests.e2e.cluster import free_ports
 from tests.e2e.documents.conftest import Agents
-from tests.e2e.documents.reader import Shell, document, follow
+from tests.e2e.documents.reader import IN_CLONE, Shell, document, follow
 
 pytestmark = [pytest.mark.timeout(600)]
-
-IN_CLONE = "Then in an empty folder"  # where a page leaves it
 
 
 def placed(text: str, root: Path, port: int) -> str:

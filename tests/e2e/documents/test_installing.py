@@ -11,8 +11,7 @@ import pytest
 
 from tests.e2e.agents import JOB
 from tests.e2e.documents.machine import ROOT, Machine
-from tests.e2e.documents.reader import Shell, document, follow, section
-from tests.e2e.documents.test_first_steps import IN_CLONE
+from tests.e2e.documents.reader import IN_CLONE, Shell, document, follow, section
 
 pytestmark = [pytest.mark.walk, pytest.mark.timeout(900)]  # packages are fetched, and images made
 

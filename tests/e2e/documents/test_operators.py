@@ -9,25 +9,14 @@ from typing import Final
 
 import pytest
 
-from tests.e2e.cluster import until
-from tests.e2e.documents.machine import Machine, let_in, network
+from tests.e2e.documents.machine import Machine, Start, hosts
 from tests.e2e.documents.reader import Shell, document, follow, section
+from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(1200)]
 
 TARGETS: Final = "localhost:9090/api/v1/targets"
-Start = Callable[[], Machine]
 Open = Callable[..., Shell]
-
-
-def hosts(count: int, start_machine: Start) -> list[Machine]:
-    """With prime as a service that has no settings yet; from the first one reaches the others."""
-    machines = [start_machine() for _ in range(count)]
-    network(machines)
-    let_in(machines)
-    for one in machines:
-        one.prepare_service()
-    return machines
 
 
 @pytest.mark.walk

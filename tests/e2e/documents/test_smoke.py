@@ -7,9 +7,8 @@ from collections.abc import Callable
 import pytest
 
 from tests.e2e.documents.conftest import Agents
-from tests.e2e.documents.machine import Machine
+from tests.e2e.documents.machine import Machine, hosts
 from tests.e2e.documents.reader import Shell, document, follow, section
-from tests.e2e.documents.test_operators import hosts
 
 pytestmark = [pytest.mark.timeout(600)]
 

@@ -6,7 +6,7 @@ import asyncio
 import secrets
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -46,6 +46,8 @@ from tests.executors.contract import (
     until_seen,
 )
 from tests.executors.kubernetes_api import IMAGE, SETTINGS, Cluster, now
+from tests.executors.pods.rules import RIGHTS, restricted, right
+from tests.waiting import async_until
 
 
 class KubernetesUnderTest:
@@ -73,12 +75,6 @@ class KubernetesUnderTest:
 OPTIONS = PodOptions(
     "other", "runner", {"disk": "ssd"}, ({"key": "gpu", "operator": "Exists"},), image_pull_secrets=("registry",)
 )
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    """Return once it is true."""
-    while not condition():  # noqa: ASYNC110 - of a server in another thread
-        await asyncio.sleep(0.01)
 
 
 @pytest.fixture
@@ -310,7 +306,7 @@ async def test_a_watch_goes_on_where_it_was_and_begins_anew_where_that_is_forgot
         await until_seen(executor, spec, b"before")
         looked = sum("limit=1" in path for _, path in cluster.asked)
         cluster.forgotten = 10**9
-        await until(lambda: sum("limit=1" in path for _, path in cluster.asked) > looked)
+        await async_until(lambda: sum("limit=1" in path for _, path in cluster.asked) > looked)
         cluster.forgotten = 0
         await under_test.release(spec)
         assert (await asyncio.wait_for(waiting, 20)).succeeded
@@ -351,7 +347,7 @@ async def test_a_pod_that_its_node_refuses_uses_up_no_retry(
         assert (await executor.wait(late.name, late.directory)).reason == Reason.AGENT_LOST
         spec = under_test.spec(SUCCESS)
         start = asyncio.create_task(executor.start(spec))
-        await until(lambda: cluster.find(spec.name) is not None)
+        await async_until(lambda: cluster.find(spec.name) is not None)
         cluster.say(spec.name, **refusal)
         with pytest.raises(NoRoom, match=refusal["reason"]) as refused:
             await start
@@ -389,14 +385,14 @@ async def test_a_registry_that_throttles_is_given_time_and_not_for_ever(
     cluster.node_works = False
     async with opened(under_test) as executor:
         start = asyncio.create_task(executor.start(spec))
-        await until(lambda: cluster.find(spec.name) is not None)
+        await async_until(lambda: cluster.find(spec.name) is not None)
         waiting = {"reason": "ErrImagePull", "message": "429 Too Many Requests"}
         cluster.say(spec.name, node="n", containerStatuses=[{"name": "task", "state": {"waiting": waiting}}])
         assert isinstance(executor, Queueing)
-        await until(lambda: "429" in executor.waits_for(spec.name))
+        await async_until(lambda: "429" in executor.waits_for(spec.name))
         assert "deletionTimestamp" not in (cluster.find(spec.name) or {})["metadata"]
         monkeypatch.setattr(kubernetes, "PULL_S", 0.0)
-        await until(lambda: "deletionTimestamp" in (cluster.find(spec.name) or {})["metadata"])
+        await async_until(lambda: "deletionTimestamp" in (cluster.find(spec.name) or {})["metadata"])
         cluster.delete(spec.name, 0)
         with pytest.raises(ImageError, match="429"):
             await start
@@ -428,7 +424,7 @@ async def test_a_pod_is_deleted_when_that_was_first_asked_for(
     cluster.node_works = False
     async with opened(under_test) as executor:
         start = asyncio.create_task(executor.start(spec))
-        await until(lambda: cluster.find(spec.name) is not None)
+        await async_until(lambda: cluster.find(spec.name) is not None)
         cluster.say(
             spec.name, node="n", phase="Running", containerStatuses=[{"name": "task", "state": {"running": {}}}]
         )
@@ -436,7 +432,7 @@ async def test_a_pod_is_deleted_when_that_was_first_asked_for(
         waiting = asyncio.create_task(executor.wait(spec.name, spec.directory))
         cluster.delete(spec.name)
         asked = len(cluster.asked)
-        await until(lambda: len([one for one in cluster.asked[asked:] if spec.name in one[1]]) > 1)
+        await async_until(lambda: len([one for one in cluster.asked[asked:] if spec.name in one[1]]) > 1)
         pod = cluster.find(spec.name)
         assert pod is not None
         pod["metadata"] |= {"deletionTimestamp": now(60), "deletionGracePeriodSeconds": 0}
@@ -469,7 +465,7 @@ async def test_work_on_a_silent_node_has_not_ended_before_the_node_is_given_up(
     cluster.node_works = False
     async with opened(under_test) as executor:
         start = asyncio.create_task(executor.start(spec))
-        await until(lambda: cluster.find(spec.name) is not None)
+        await async_until(lambda: cluster.find(spec.name) is not None)
         running = {"name": "task", "state": {"running": {}}}
         cluster.say(spec.name, node="n", phase="Running", containerStatuses=[running])
         started = await start
@@ -484,23 +480,6 @@ async def test_work_on_a_silent_node_has_not_ended_before_the_node_is_given_up(
 # ---- what a cluster's administrators forbid
 
 TEMPLATE = Path(__file__).parents[3] / "deploy" / "kubernetes" / "pod-template.yaml"
-
-
-def restricted(pod: dict[str, Any]) -> str:
-    """Kubernetes' Pod Security Standards, the policy `restricted`, as far as pods have any of it."""
-    spec = pod["spec"]
-    for one in [*spec.get("initContainers", ()), *spec["containers"]]:
-        has = {**spec.get("securityContext", {}), **one.get("securityContext", {})}
-        right = (
-            has.get("allowPrivilegeEscalation") is False,
-            has.get("capabilities", {}).get("drop") == ["ALL"],
-            has.get("runAsNonRoot") is True,
-            has.get("runAsUser") != 0,
-            has.get("seccompProfile", {}).get("type") == "RuntimeDefault",
-        )
-        if not all(right):
-            return f'violates PodSecurity "restricted:latest": container {one["name"]!r}'
-    return ""
 
 
 @in_loop
@@ -521,7 +500,7 @@ async def test_with_the_template_pods_of_all_kinds_are_admitted_where_little_is(
         large = replace(under_test.spec(SUCCESS), files_url="http://a")
         (large.directory / "in" / "a:b").touch()
         start = asyncio.create_task(templated.start(large))
-        await until(lambda: under_test.cluster.find(large.name) is not None)
+        await async_until(lambda: under_test.cluster.find(large.name) is not None)
         start.cancel()
     finally:
         await asyncio.gather(plain.close(), templated.close())
@@ -662,17 +641,6 @@ def test_a_setting_that_is_not_known_is_refused() -> None:
 
 # ---- rights
 
-RIGHTS = Path(__file__).parents[3] / "deploy" / "kubernetes" / "executor-rbac.yaml"
-
-
-def right(method: str, path: str) -> tuple[str, str]:
-    """(resource, verb) as the API server judges a request."""
-    parts = path.partition("?")[0].removeprefix("/api/v1/namespaces/").split("/")
-    resource, named = ("namespaces", True) if len(parts) == 1 else (parts[1], len(parts) > 2)
-    resource += f"/{parts[3]}" if len(parts) > 3 else ""
-    reading = "watch" if "watch=1" in path else "get" if named else "list"
-    return resource, {"GET": reading, "POST": "create", "PATCH": "patch", "DELETE": "delete"}[method]
-
 
 @in_loop
 async def test_the_manifest_gives_the_rights_that_are_used_and_no_more(under_test: KubernetesUnderTest) -> None:
@@ -680,7 +648,7 @@ async def test_the_manifest_gives_the_rights_that_are_used_and_no_more(under_tes
         spec = under_test.spec(GATED)
         await executor.start(spec)
         await until_seen(executor, spec, b"before")
-        await until(lambda: any("watch=1" in path for _, path in under_test.cluster.asked))
+        await async_until(lambda: any("watch=1" in path for _, path in under_test.cluster.asked))
         await executor.stop(spec.name, spec.directory, 0)
         await executor.list_names({})
         await executor.remove(spec.name, spec.directory)

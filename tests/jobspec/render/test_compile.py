@@ -27,11 +27,10 @@ from agent.jobspec.bundle import (
     with_window_rules,
 )
 from agent.jobspec.errors import PluginError, Severity, SpecError
-from agent.jobspec.files.job import parse_job
-from agent.jobspec.files.plugin import BUILTIN, DEFAULT, Plugin, PluginVersion, parse_plugin
+from agent.jobspec.files.plugin import BUILTIN, DEFAULT, PluginVersion
 from agent.jobspec.intervals import interval_of, schedule_of
 from agent.jobspec.job_checks import encoding_problems
-from agent.jobspec.jobspec import JobSpec, TriggerRule, WindowSpec
+from agent.jobspec.jobspec import TriggerRule, WindowSpec
 from agent.jobspec.quantity import cores, size_bytes
 from agent.jobspec.render import compile as compiling
 from agent.jobspec.render.compile import BREAK_MARKER, Compiled, compile_instance, with_secrets_apart
@@ -39,9 +38,7 @@ from agent.jobspec.render.dry_run import try_bundle
 from agent.jobspec.render.launch import OWN_VARIABLES, instance_environment, job_labels, launch
 from agent.jobspec.template_lookups import Masked
 from agent.jobspec.timing.window import Interval
-
-AT = datetime(2022, 7, 5, 2, 10, 10, tzinfo=UTC)
-STARTED = datetime(2022, 7, 6, 1, 2, 3, tzinfo=UTC)
+from tests.jobspec.specs import AT, STARTED, job, plugin
 
 BQ2BQ = """
 name: bq2bq
@@ -84,18 +81,6 @@ hooks:
     config: {SOURCE: "{{ .TASK__DEST }}", PASS: "{{ .TASK__KEY }}", ALSO: "{{ .task.KEY }}"}
   - name: predator
 """
-
-
-def plugin(text: str) -> Plugin:
-    made, problems = parse_plugin(text, "plugin.yaml")
-    assert made is not None, problems
-    return made
-
-
-def job(text: str) -> JobSpec:
-    parsed = parse_job(text, "job.yaml")
-    assert parsed.job is not None, parsed.problems
-    return parsed.job
 
 
 def bundle(text: str = JOB, **changes: object) -> Bundle:

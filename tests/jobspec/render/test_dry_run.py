@@ -12,7 +12,7 @@ from agent.jobspec.job_checks import relocate
 from agent.jobspec.render import dry_run
 from agent.jobspec.render.dry_run import Trial, can_be_tried, trial_time, try_bundle, unrelated, without_reported
 from agent.jobspec.template_lookups import Masked, Secrets
-from tests.jobspec.render.test_compile import AT, job, plugin
+from tests.jobspec.specs import AT, job, plugin
 
 SHELL = "version: 2\nname: sample\nowner: me\ntask:\n  name: {task}\n  config:\n{config}{more}"
 PLUGIN = "name: mine\nplugintype: task\nimage: none\nentrypoint: go\n"

@@ -10,7 +10,7 @@ import pytest
 
 from agent.runtable import levels
 from tests.api.harness import Prime, in_loop, prime
-from tests.api.routes.test_downstream_replays import ran
+from tests.api.replays import ran
 
 PLUGIN = """
 version: 1

@@ -18,7 +18,7 @@ from agent.service.submit import scheduled_runs
 from agent.service.submit.runs import Runs
 from agent.util.timestamps import milliseconds
 from tests.api.harness import Prime, in_loop, prime
-from tests.service.test_service import CALLER, file
+from tests.service.calls import CALLER, file
 
 JOB = """version: 3
 name: told

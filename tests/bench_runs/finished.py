@@ -19,9 +19,9 @@ from agent.store.run_records import run_of
 from consensus.disk.durable_log import DurableLog
 from consensus.disk.wal_identity import Identity as NodeIdentity
 from consensus.messages import Entry, EntryKind, HardState, SnapshotMeta
-from scripts.bench_runs.measure import SETTLE_S
-from scripts.bench_runs.prime import Prime
-from scripts.bench_runs.system import SHORT, memory_mib
+from tests.bench_runs.measure import SETTLE_S
+from tests.bench_runs.prime import Prime
+from tests.bench_runs.system import SHORT, memory_mib
 
 BATCH: Final = 1000
 

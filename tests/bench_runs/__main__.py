@@ -13,11 +13,11 @@ from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
 from pathlib import Path
 
-from scripts.bench_runs.finished import with_finished
-from scripts.bench_runs.measure import Figures
-from scripts.bench_runs.prime import Prime, failover_ms, ticks_per_s
-from scripts.bench_runs.system import Missing
-from scripts.bench_runs.turn import PEERS, PRIME, take_turn
+from tests.bench_runs.finished import with_finished
+from tests.bench_runs.measure import Figures
+from tests.bench_runs.prime import Prime, failover_ms, ticks_per_s
+from tests.bench_runs.system import Missing
+from tests.bench_runs.turn import PEERS, PRIME, take_turn
 
 
 def arguments() -> argparse.Namespace:

@@ -11,12 +11,12 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
-from scripts.bench_runs.system import Missing, System
+from tests.bench_runs.system import Missing, System
 from tests.postgresql import NoDatabase, own_server
 
 ROOT: Final = Path(__file__).parents[2]
 POLL_S: Final = 0.02
-APP: Final = "scripts.bench_runs.procrastinate_tasks.app"
+APP: Final = "tests.bench_runs.procrastinate_tasks.app"
 
 
 class Jobs:

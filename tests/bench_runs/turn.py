@@ -7,11 +7,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from scripts.bench_runs.celery_peer import Celery
-from scripts.bench_runs.measure import Figures, measure
-from scripts.bench_runs.prime import Prime
-from scripts.bench_runs.procrastinate_peer import Procrastinate
-from scripts.bench_runs.system import System
+from tests.bench_runs.celery_peer import Celery
+from tests.bench_runs.measure import Figures, measure
+from tests.bench_runs.prime import Prime
+from tests.bench_runs.procrastinate_peer import Procrastinate
+from tests.bench_runs.system import System
 
 PRIME: Final = "prime-"  # then the number of agents
 PEERS: Final[dict[str, Callable[[Path], System]]] = {"celery": Celery, "procrastinate": Procrastinate}

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Final
 
-from scripts.bench_runs.system import SHORT, STAMP, System, cpu_s, memory_mib
+from tests.bench_runs.system import SHORT, STAMP, System, cpu_s, memory_mib
 
 WARM_UP: Final = (40, 4)  # runs, clients
 SETTLE_S: Final = 2.0  # until work that was left for later is done

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from agent.client import Client as ApiClient
 from agent.client import path
-from scripts.bench_runs.system import SHORT, STAMP, System
+from tests.bench_runs.system import SHORT, STAMP, System
 from tests.e2e.cluster import Cluster, Member
 
 JOB: Final = """\

@@ -11,7 +11,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
-from scripts.bench_runs.system import Missing, System
+from tests.bench_runs.system import Missing, System
 from tests.e2e.cluster import free_ports
 from tests.packages import install
 
@@ -54,11 +54,11 @@ class Celery(System):
         stored = ["--dir", str(self.folder), "--appendonly", "yes", "--appendfsync", "always"]
         self._spawn(["redis-server", "--bind", "127.0.0.1", "--port", str(port), *stored])
         os.environ["BENCH_REDIS"] = f"redis://127.0.0.1:{port}/0"
-        from scripts.bench_runs.celery_tasks import app, run_command
+        from tests.bench_runs.celery_tasks import app, run_command
 
         app.connection().ensure_connection(max_retries=10, interval_start=0.1)
         options = ["--loglevel", "WARNING", "--concurrency", str(os.cpu_count())]
-        self._spawn([sys.executable, "-m", "celery", "-A", "scripts.bench_runs.celery_tasks", "worker", *options])
+        self._spawn([sys.executable, "-m", "celery", "-A", "tests.bench_runs.celery_tasks", "worker", *options])
         until_s = time.monotonic() + READY_S
         while not app.control.ping(timeout=0.5):
             if time.monotonic() > until_s:

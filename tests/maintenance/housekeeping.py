@@ -1,0 +1,17 @@
+"""A housekeeper for an agent in one event loop."""
+
+from __future__ import annotations
+
+from agent.maintenance.retention import Fetch, Housekeeper, Keep
+from agent.store.errors import BlobMissing
+from tests.api.harness import Prime
+
+FOREVER = Keep(log_ms=2**50, log_bytes=2**50, history_ms=2**50, history_bytes=2**50)
+
+
+async def nobody_has_it(_kind: str, digest: str) -> None:
+    raise BlobMissing(f"blob {digest} is on no agent")
+
+
+def housekeeper(agent: Prime, keep: Keep = FOREVER, fetch: Fetch = nobody_has_it) -> Housekeeper:
+    return Housekeeper(agent.replica, agent.worker, agent.service.context.blobs, agent.logs, keep, fetch)

@@ -1,0 +1,88 @@
+"""Databases to mirror the history into, and runs for them."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from agent.store.history import History, HistoryRow
+from agent.store.mirror import (
+    Mirror,
+    MirroredAttempt,
+    MirroredInstance,
+    MirroredRun,
+    open_database,
+)
+
+TABLES = ("prime_runs", "prime_instances", "prime_attempts", "prime_fence", "prime_gaps", "prime_schema")
+NOON_MS = 1_656_936_610_010  # 2022-07-04T12:10:10.010Z
+
+
+def decode(finished: HistoryRow) -> MirroredRun:
+    return msgspec.msgpack.decode(finished.record, type=MirroredRun)
+
+
+def ended(index: int, ordinal: int = 0, tries: int = 1, **fields: Any) -> HistoryRow:
+    """A run of two instances whose task was tried `tries` times."""
+    attempts = tuple(
+        MirroredAttempt(n, "agent-1", "failed", "exit_code", n, NOON_MS + n, NOON_MS + n + 1)
+        for n in range(1, tries + 1)
+    )
+    held = MirroredRun(
+        (
+            MirroredInstance("bq2bq", "task", "success", None, attempts),
+            MirroredInstance("notify", "fail", "skipped", None, ()),
+        )
+    )
+    finished = HistoryRow(
+        index=index,
+        ordinal=ordinal,
+        run_id=f"RUN{index}-{ordinal}",
+        project="shop",
+        namespace="dwh",
+        job="orders",
+        origin="schedule",
+        state="success",
+        reason=None,
+        requested_by="alice",
+        scheduled_at_ms=NOON_MS,
+        created_at_ms=NOON_MS + index,
+        started_at_ms=None,
+        finished_at_ms=NOON_MS + index + 1,
+        record=msgspec.msgpack.encode(held),
+    )
+    return replace(finished, **fields)
+
+
+@pytest.fixture(params=["sqlite", "postgresql"])
+def url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
+    if request.param == "sqlite":
+        return f"sqlite:///{tmp_path}/mirror.db"
+    postgresql: str = request.getfixturevalue("postgresql_url")
+    for table in TABLES:
+        query(postgresql, f"DROP TABLE IF EXISTS {table}")
+    return postgresql
+
+
+def query(url: str, sql: str) -> list[tuple[Any, ...]]:
+    """Ask the database as a reader of reports would."""
+    database = open_database(url)
+    with database.connection_context():
+        cursor = database.execute_sql(sql)  # type: ignore[no-untyped-call]  # peewee's stubs leave it untyped
+        return list(cursor.fetchall()) if cursor.description else []
+
+
+def mirrored(url: str) -> list[tuple[Any, ...]]:
+    return query(url, "SELECT log_index, ordinal, run_id FROM prime_runs ORDER BY log_index, ordinal")
+
+
+def step_all(mirror: Mirror, history: History, *, generation: int = 1, term: int = 1, batch: int = 200) -> int:
+    steps = 0
+    while True:
+        steps += 1
+        if not mirror.step(history, generation=generation, term=term, batch=batch).behind:
+            return steps

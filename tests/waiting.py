@@ -1,0 +1,48 @@
+"""Waiting until something is so: in a thread, and in an event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeVar
+
+from agent.client import ClientError
+
+T = TypeVar("T")
+
+WAIT_S: Final = 90.0  # for what takes a second or ten on a machine that has nothing else to do
+
+
+def until(
+    look: Callable[[], T | None], what: str = "the condition", timeout_s: float = WAIT_S, *, every_s: float = 0.05
+) -> T:
+    """The first thing that `look` gives that is neither None nor false. Agents that do not answer are asked again."""
+    end_s = time.monotonic() + timeout_s
+    last: object = None
+    while time.monotonic() < end_s:
+        try:
+            found = last = look()
+        except (ClientError, FileNotFoundError) as error:
+            found, last = None, error
+        if found:
+            return found
+        time.sleep(every_s)
+    raise AssertionError(f"{what}: not within {timeout_s:g} s; at last {last!r}")
+
+
+async def async_until(
+    condition: Callable[[], object],
+    news: Callable[[], Awaitable[object]] = lambda: asyncio.sleep(0.01),
+    timeout_s: float | None = WAIT_S,
+) -> None:
+    """Return once the condition is true. It is looked at again each time that `news` has returned."""
+    async with asyncio.timeout(timeout_s):
+        while not condition():
+            await news()
+
+
+async def set_again(event: asyncio.Event) -> None:
+    """Return when the event is set the next time: `news` for `async_until`."""
+    event.clear()
+    await event.wait()
