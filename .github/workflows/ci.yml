@@ -18,10 +18,14 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
+      - name: Get micromamba, which installs Kubernetes for the tests
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: ${{ runner.temp }}/micromamba
       # The tests install Debian's packages and start Docker, Kubernetes and network namespaces of their own. So they
       # run as root in a privileged container of Debian. Its /tmp is a volume: a Docker engine cannot run on overlayfs.
       - name: Run .ci/run
         run: >-
           docker run --rm --init --privileged --env CI=true --volume /tmp --volume "$PWD:/src" --workdir /src
-          python:3.11-bookworm
+          --volume "$RUNNER_TEMP/micromamba:/usr/local/bin/micromamba" python:3.11-bookworm
           bash -c 'git config --global --add safe.directory /src && exec .ci/run'
