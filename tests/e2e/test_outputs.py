@@ -83,3 +83,26 @@ def test_what_an_airflow_image_returns_is_found_by_the_next_container(start_agen
     run = agent.wait_final(submit_file(agent, AIRFLOW))
     assert run["state"] == "success", run
     assert agent.output(run["id"], "container-hook") == b"found orders\n"
+
+
+INTERPRETED = """
+version: 3
+name: interpreted
+owner: tests
+task:
+  name: container
+  for_each: {values: "[1234567890123456789]"}
+  config:
+    IMAGE: busybox:1.36
+    COMMAND: |
+      #!/bin/awk -f
+      BEGIN { print "awk loads {{ .item }} as " ENVIRON["PRIME_INSTANCE"] }
+"""
+
+
+@pytest.mark.docker
+def test_an_item_in_a_container_has_its_digits_and_its_interpreter(start_agent: Start, docker_host: str) -> None:
+    agent: AgentProcess = start_agent("a", "--executors", "docker,process", DOCKER_HOST=docker_host)
+    run = agent.wait_final(submit_file(agent, INTERPRETED))
+    assert run["state"] == "success", run
+    assert agent.output(run["id"], "container.0") == b"awk loads 1234567890123456789 as container.0\n"
