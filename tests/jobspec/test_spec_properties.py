@@ -8,6 +8,7 @@ from datetime import date, timedelta
 from typing import Any, TypeVar
 
 import msgspec
+import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
@@ -325,6 +326,7 @@ def jobs(draw: st.DrawFn) -> JobSpec:
     )
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(jobs())
 def test_a_dumped_job_reads_back_as_the_same_job(job: JobSpec) -> None:
     text = dump_job(job)
@@ -334,11 +336,13 @@ def test_a_dumped_job_reads_back_as_the_same_job(job: JobSpec) -> None:
     assert dump_job(job) == text
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(jobs())
 def test_every_job_survives_json(job: JobSpec) -> None:
     assert msgspec.json.decode(msgspec.json.encode(job), type=JobSpec) == job
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(jobs())
 def test_a_job_below_itself_is_itself(job: JobSpec) -> None:
     text = dump_job(job)
@@ -347,6 +351,7 @@ def test_a_job_below_itself_is_itself(job: JobSpec) -> None:
     assert parsed.job == job
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(documents(), documents(), documents())
 def test_merging_in_steps_is_merging_at_once(own: str, near: str, far: str) -> None:
     at_once, in_steps = Problems(), Problems()

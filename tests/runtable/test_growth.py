@@ -46,6 +46,7 @@ class Fast:
         return apply(self.table, self.index, codec.encode(command))
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 def test_after_ten_thousand_runs_there_is_no_more_than_what_is_remembered_of_them() -> None:
     fast = Fast(Limits(finished_max=500))
     for number in range(MANY):

@@ -154,6 +154,7 @@ def test_dates_are_replaced_for_each_value_and_in_the_values() -> None:
     assert read(each("select 1 from a.b.t_{{ .item }}", [f"x{DAY}", "y"])) == ["t_x*", "t_y"]
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 def test_a_thousand_values_all_count() -> None:
     values = [f"v{number:03}" for number in range(1000)]
     one = each("select 1 from a.b.{{ .item }}", values, "{{ .item }}")

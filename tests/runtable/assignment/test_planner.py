@@ -150,6 +150,7 @@ def test_a_retry_goes_to_an_agent_that_has_not_failed_the_instance(driver: Drive
     assert agents[3] == agents[0], "then the one that failed longest ago"
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 def test_a_job_with_a_thousand_instances_does_not_hold_up_the_first_of_another() -> None:
     driver = Driver().found(slots=4)
     plans = tuple(hook(f"h{number}", InstanceKind.PRE) for number in range(1000))

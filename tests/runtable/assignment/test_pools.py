@@ -126,6 +126,7 @@ def test_one_slot_is_enough_for_a_replay_to_go_on_p1() -> None:
     assert given_out(driver) == ["r1"]
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 def test_the_heavier_goes_first_and_starves_nobody() -> None:
     driver = Driver().found(slots=1)
     for number in range(60):

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied
-from agent.runtable.levels import NEWEST
+from agent.runtable.levels import NEVER_TWICE, NEWEST
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, OnFailure, TriggerRule
 from agent.runtable.rows.model import (
     InstanceKind,
@@ -167,6 +167,14 @@ def test_a_repeated_run_stands_for_the_tick_of_the_failed_one(driver: Scheduling
     driver.go("bq2bq", run_id="again")
     assert (driver.run("s2").begun, driver.run("tick").begun) == (True, True)
     assert driver.run("s1").state is RunState.FAILED
+
+
+def test_a_cluster_with_older_agents_repeats_a_run_and_does_not_store_which_one_replaced_it() -> None:
+    driver = Scheduling(level=NEVER_TWICE - 1).found()
+    driver.give(1)
+    driver.go("bq2bq", FAILED, "s1")
+    assert repeat(driver, "s1", "again").ok
+    assert not driver.table.rows.finished["s1"].replaced_by
 
 
 def test_only_one_run_can_take_the_place_and_the_earlier_one_stays_as_it_was(driver: Scheduling) -> None:

@@ -523,6 +523,7 @@ def happens(driver: Driver, event: str, *, failure: bool) -> str:
     return driver.say(commands[event]).code
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 @pytest.mark.parametrize("fenceable", [True, False])
 @pytest.mark.parametrize("failure", [False, True])
 @pytest.mark.parametrize("choice", OnAgentLost)
