@@ -56,7 +56,7 @@ def test_a_threshold_is_learned_from_what_it_took(durations_ms: tuple[int, ...],
 
 def test_a_task_with_items_takes_as_long_as_all_of_them() -> None:
     run = _run(1)  # to find the list
-    items.add(run, run.instances[0], ["1", "2", "3"], 0)
+    items.put(run, run.instances[0], ["1", "2", "3"], 0)
     for item, at_ms in zip(run.instances[1:], (2_000, 102_000), strict=False):
         item.attempts = [Attempt(1, "a", 1, 0, started_at_ms=at_ms, finished_at_ms=at_ms + 100_000)]
     assert threshold_ms([run] * 5, "t") == 400_000
