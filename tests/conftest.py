@@ -16,7 +16,8 @@ from tests.postgresql import NoDatabase, postgresql, without_database
 pytest.register_assert_rewrite("tests.executors.contract")
 
 # How long a machine takes says nothing about a property: pytest's own limit is for what hangs.
-settings.register_profile("any machine", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+# Where CI=true, Hypothesis would choose its own fixed examples and ignore the seed of scripts/check.
+settings.register_profile("any machine", deadline=None, derandomize=False, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("any machine")
 
 

@@ -169,7 +169,7 @@ def test_a_repeated_run_stands_for_the_tick_of_the_failed_one(driver: Scheduling
     assert driver.run("s1").state is RunState.FAILED
 
 
-def test_a_cluster_with_older_agents_repeats_a_run_and_does_not_store_which_one_replaced_it() -> None:
+def test_a_cluster_with_older_agents_repeats_a_run_and_does_not_store_that_it_was_replaced() -> None:
     driver = Scheduling(level=NEVER_TWICE - 1).found()
     driver.give(1)
     driver.go("bq2bq", FAILED, "s1")
