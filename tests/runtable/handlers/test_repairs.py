@@ -174,7 +174,7 @@ def test_a_cluster_with_older_agents_repeats_a_run_and_does_not_store_that_it_wa
     driver.give(1)
     driver.go("bq2bq", FAILED, "s1")
     assert repeat(driver, "s1", "again").ok
-    assert not driver.table.rows.finished["s1"].replaced_by
+    assert not driver.table.rows.finished["s1"].replaced
 
 
 def test_only_one_run_can_take_the_place_and_the_earlier_one_stays_as_it_was(driver: Scheduling) -> None:
