@@ -9,6 +9,7 @@ import json
 import os
 import subprocess
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -52,9 +53,11 @@ def files_telling(root: Path) -> list[str]:
     return [str(one.relative_to(root)) for one in found if told_in(one.read_bytes())]
 
 
-def processes_of(agent: AgentProcess) -> list[int]:
-    """The agent, and all that it has started."""
-    return [agent.pid, *procfs.descendants(agent.pid)]
+def arguments_of(agent: AgentProcess) -> Iterator[bytes]:
+    """Those of the agent, and of all that it has started."""
+    for pid in (agent.pid, *procfs.descendants(agent.pid)):
+        with suppress(FileNotFoundError, ProcessLookupError):  # the task's `sleep` has ended meanwhile
+            yield Path(f"/proc/{pid}/cmdline").read_bytes()
 
 
 @pytest.fixture(scope="module")
@@ -99,7 +102,8 @@ def test_a_secret_is_told_to_its_task_and_to_nobody_else(agent: AgentProcess) ->
     agent.wait_state(run_id, "shell", ["running", "failed"])
     while not (attempt / "out" / "used").exists():
         assert agent.run(run_id)["state"] in ("queued", "running"), agent.output(run_id)
-    told = [Path(f"/proc/{one}/cmdline").read_bytes() for one in processes_of(agent)]
+    told = list(arguments_of(agent))
+    assert len(told) > 2, "the agent, the supervisor and the task at least"
     assert not any(map(told_in, told)), "arguments, which every user of the host can read"
     own = {f"attempts/{run_id}/shell/1/in/{name}" for name in (".secret", "query.sql")}
     assert set(files_telling(agent.data_dir)) == own, "what the task itself is to read"
