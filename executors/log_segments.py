@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import os
 import re
+import threading
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
@@ -128,6 +129,7 @@ class Cursor:
         self._file: BinaryIO | None = None
         self._number, self._offset = (after.segment, after.offset) if after else (0, 0)
         self._sealed = False  # a later segment exists, so this one is complete
+        self._polling, self._ended = threading.Lock(), False  # a thread may poll while a cancelled reader leaves
 
     @property
     def position(self) -> Position:
@@ -135,7 +137,11 @@ class Cursor:
         return Position(self._number, self._offset)
 
     def poll(self, limit: int = BATCH_RECORDS) -> list[LogLine | Gap]:
-        """Return at most `limit` next records; empty if there are none yet."""
+        """Return at most `limit` next records; empty if there are none yet, and after the end of `with`."""
+        with self._polling:
+            return [] if self._ended else self._next(limit)
+
+    def _next(self, limit: int) -> list[LogLine | Gap]:
         out: list[LogLine | Gap] = []
         while len(out) < limit:
             if self._file is None and not self._open(out):
@@ -221,7 +227,9 @@ class Cursor:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.close()
+        with self._polling:
+            self._ended = True
+            self.close()
 
 
 def read(

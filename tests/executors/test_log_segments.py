@@ -392,3 +392,10 @@ class TestReading:
             ):
                 writer.write_line(line)
         assert resume_points(tmp_path) == {OUT: ResumePoint(T0_NS + 1, 3), ERR: ResumePoint(T0_NS + 9, 1)}
+
+
+def test_a_poll_that_comes_after_its_reader_has_left_opens_no_file(tmp_path: Path) -> None:
+    write_numbers(tmp_path, 3)
+    with Cursor(tmp_path) as cursor:
+        pass
+    assert cursor.poll() == []
