@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from collections import Counter
 from collections.abc import Mapping
+from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -228,7 +229,8 @@ def show_gates(gates: list[dict[str, Any]]) -> None:
             missing.setdefault(awaited["job"], []).append(awaited["scheduled_at"])
     for job, times in missing.items():
         project, _slash, name = job.partition("/")
-        between = " ".join(dict.fromkeys((min(times), max(times))))
+        times.sort(key=datetime.fromisoformat)
+        between = " ".join(dict.fromkeys((times[0], times[-1])))
         run, report = f"prime replay create --project {project} {name} {between}", "`prime run import`"
         formatting.note(f"to run the missing ticks of {name}: {run}; if another scheduler runs them, use {report}")
 

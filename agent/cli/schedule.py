@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -60,7 +61,7 @@ def list_schedules(client: Client, due: str | None, limit: int, **selection: str
         found += response["schedules"]
         cursor = response["next_cursor"]
     if due is not None:
-        found.sort(key=lambda one: one["due_tick"] or one["next_tick"])
+        found.sort(key=lambda one: datetime.fromisoformat(one["due_tick"] or one["next_tick"]))
     filtered = bool(due or any(selection.values()))
     formatting.output(
         {"schedules": found[:limit]},

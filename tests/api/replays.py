@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from tests.api.harness import Prime
+from tests.times import time_at
 
 REPLAYS = "/api/v1/replays"
 PLANS = "/api/v1/replay-plans"
@@ -23,5 +24,5 @@ async def ran(agent: Prime, sent: dict[str, Any]) -> tuple[Any, list[str]]:
     """A replay that has ended, and what it has run, the first first."""
     made = (await agent.ok("POST", REPLAYS, sent))["replay"]
     done = await ended(agent, made["id"])
-    found = sorted(await runs(agent, made["id"]), key=lambda run: run["finished_at"])
+    found = sorted(await runs(agent, made["id"]), key=lambda run: time_at(run, "finished_at"))
     return done, [f"{run['job']} {run['scheduled_at'][5:10]}" for run in found]

@@ -17,6 +17,7 @@ from agent.client import Client as ApiClient
 from agent.client import path
 from tests.bench_runs.system import SHORT, STAMP, System
 from tests.e2e.cluster import Cluster, Member
+from tests.times import time_at
 
 JOB: Final = """\
 version: 2
@@ -110,11 +111,11 @@ def ticks_per_s(prime: Prime, jobs: int) -> float:
     at = at.replace(second=0, microsecond=0)
     apply(client, *_due(at, jobs))
     time.sleep(max(0.0, (at - datetime.now(UTC)).total_seconds()))
-    accepted: list[str] = []
+    accepted: list[datetime] = []
     while len(accepted) < jobs:
         time.sleep(1)  # each look at the list costs the agents time
         accepted = _accepted(client, at)
-    return jobs / (datetime.fromisoformat(max(accepted)) - at).total_seconds()
+    return jobs / (max(accepted) - at).total_seconds()
 
 
 def _due(at: datetime, jobs: int) -> list[str]:
@@ -123,12 +124,12 @@ def _due(at: datetime, jobs: int) -> list[str]:
     return [JOB.format(name=f"due-{number}", **values) for number in range(jobs)]
 
 
-def _accepted(client: ApiClient, since: datetime) -> list[str]:
+def _accepted(client: ApiClient, since: datetime) -> list[datetime]:
     """Return when each scheduled run was accepted."""
-    found, cursor = list[str](), None
+    found, cursor = list[datetime](), None
     while True:
         page = client.get("/api/v1/runs", origin="schedule", since=since.isoformat(), limit=PAGE, cursor=cursor)
-        found += [run["created_at"] for run in page["runs"]]
+        found += [time_at(run, "created_at") for run in page["runs"]]
         cursor = page.get("next_cursor")
         if not cursor:
             return found

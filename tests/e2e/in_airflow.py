@@ -21,6 +21,7 @@ from tests.e2e.agents import JOB
 from tests.e2e.airflow_home import START_S, AirflowHome
 from tests.e2e.cluster import Member, free_ports
 from tests.e2e.documents.reader import document
+from tests.times import time_at
 from tests.waiting import until
 
 DAG_FILE = Path(__file__).parents[2] / "examples" / "airflow" / "prime_dag.py"
@@ -223,7 +224,7 @@ def test_a_task_that_is_cleared_while_nobody_waits_ends_its_run_before_it_starts
     airflow.wait("again", "it", "deferred", tries=2)
     first, second = agent.runs_of("again")
     assert (first["state"], second["state"]) == ("cancelled", "running")
-    assert first["finished_at"] <= second["created_at"]
+    assert time_at(first, "finished_at") <= time_at(second, "created_at")
     gate.touch()
     airflow.wait("again", "it", "success")
 

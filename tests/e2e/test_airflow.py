@@ -17,6 +17,7 @@ import pytest
 from agent.client import Client, path
 from tests.e2e.agents import JOB, AgentProcess
 from tests.e2e.cluster import free_ports
+from tests.times import time_at
 from tests.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(120)]
@@ -213,7 +214,7 @@ def test_a_task_that_is_cleared_ends_its_earlier_run_before_it_asks_for_another(
             task.execute(context(client, "cleared", max_tries=max_tries))
     first, second = runs(client, job="cleared")
     assert (first["state"], second["finished_at"]) == ("cancelled", None)
-    assert first["finished_at"] <= second["created_at"]
+    assert time_at(first, "finished_at") <= time_at(second, "created_at")
     (tmp_path / "gate").touch()
 
 

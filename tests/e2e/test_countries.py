@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from tests.cli.terminal import prime
 from tests.e2e.cluster import Cluster, cluster
+from tests.times import time_at
 from tests.waiting import until
 
 EXAMPLE: Final = Path(__file__).parents[2] / "examples" / "countries"
@@ -73,7 +74,7 @@ def test_each_capability_does_what_the_example_says(tmp_path: Path) -> None:
 
         report, forecast = team.run_of("report"), team.run_of("forecast")
         assert report["scheduled_at"] == forecast["scheduled_at"] == TICK
-        assert report["started_at"] >= forecast["finished_at"]
+        assert time_at(report, "started_at") >= time_at(forecast, "finished_at")
         assert [each["exit_code"] for each in forecast["instances"][0]["attempts"]] == [75, 0]
 
         month = ("--from", "2026-02-01T00:00:00Z", "--to", "2026-03-01T00:00:00Z", "--wait")

@@ -9,6 +9,7 @@ from typing import Any
 from tests.cli.examples import INFERRED, MANUAL, WAREHOUSE, WRITTEN
 from tests.cli.terminal import prime
 from tests.e2e.cluster import cluster
+from tests.times import time_at
 
 AT = "2026-03-02T02:00:00Z"
 
@@ -38,4 +39,5 @@ def test_a_project_without_written_dependencies_runs_in_the_order_of_its_tables(
         assert (pipeline["state"], len(runs)) == ("success", 24)
         for job, run in runs.items():
             before = upstreams.get(job, set()) | set(WRITTEN.get(job, "").split())
-            assert all(runs[name]["finished_at"] <= run["started_at"] for name in before & runs.keys())
+            for name in before & runs.keys():
+                assert time_at(runs[name], "finished_at") <= time_at(run, "started_at"), f"{job} after {name}"

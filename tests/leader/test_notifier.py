@@ -43,6 +43,7 @@ from tests.leader.receivers import (
     taken,
     waiting,
 )
+from tests.times import time_at
 
 ROUTING_KEY = "0" * 32
 WEBHOOK = """  webhook:
@@ -365,7 +366,7 @@ async def test_a_run_and_its_explanation_say_who_was_told_who_waits_and_who_neve
             one for one in (await agent.ok("GET", f"/api/v1/runs/{second}"))["events"] if one["state"] == "waiting"
         ]
         assert (behind["tries"], behind["error"]) == (0, told["waiting"]["error"]), "it waits for its endpoint"
-        assert behind["next"] >= told["waiting"]["next"][:19]
+        assert time_at(behind, "next") >= time_at(told["waiting"], "next").replace(microsecond=0)
 
 
 @in_loop

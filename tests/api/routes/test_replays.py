@@ -18,6 +18,7 @@ from agent.runtable.rows.model import Limits
 from agent.runtable.rows.replay_rows import ReplayJob, ReplayPlan
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.api.replays import PLANS, REPLAYS, ended, runs
+from tests.times import time_at
 
 DAILY = "schedule: {start_date: 2023-12-31, end_date: 2024-02-29, interval: '0 2 * * *'}\n"
 
@@ -52,7 +53,7 @@ async def test_each_tick_has_its_run_one_after_the_other(tmp_path: Path) -> None
         assert {(one["origin"], one["replay"], one["requested_by"]) for one in found} == {
             ("replay", made["id"], "anna")
         }
-        times = [(one["created_at"], one["finished_at"]) for one in reversed(found)]
+        times = [(time_at(one, "created_at"), time_at(one, "finished_at")) for one in reversed(found)]
         assert all(before[1] <= after[0] for before, after in pairwise(times))
         listed = await agent.ok("GET", f"{REPLAYS}?project=p&job=daily&state=success")
         assert [one["id"] for one in listed["replays"]] == [made["id"]]

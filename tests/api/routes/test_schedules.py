@@ -15,6 +15,7 @@ from agent.runtable.ticks import schedule_ticks
 from agent.service.jobs.schedule_statistics import Group
 from tests.api.asking import metrics, of
 from tests.api.harness import Prime, in_loop, job_yaml, prime
+from tests.times import time_at
 
 P = "/api/v1/projects/p"
 SCHEDULES = f"{P}/schedules"
@@ -224,7 +225,8 @@ async def test_ticks_have_their_runs_in_the_list_and_on_the_page_of_their_job(tm
         await agent.ok("POST", f"{SCHEDULES}/disable", {"jobs": ["quick"], "reason": "enough"})
         ticks = await agent.ok("GET", f"{P}/jobs/quick/ticks?limit=2")
         newest, before = ticks["past"]
-        assert (newest["first"] > before["first"], before["state"], newest["count"]) == (True, "success", 1)
+        assert time_at(newest, "first") > time_at(before, "first")
+        assert (before["state"], newest["count"]) == ("success", 1)
         schedule = ticks["schedule"]
         assert (schedule["last_tick"], schedule["last_run"]) == (newest["first"], newest["run"])
         assert ticks["next"] == []
