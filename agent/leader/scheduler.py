@@ -22,6 +22,7 @@ from msgspec.structs import replace
 from agent.errors import Refusal
 from agent.leader.agenda import Agenda
 from agent.leader.due_ticks import Decision, decide
+from agent.leader.timelines import previous_ms
 from agent.replication.replica import Replica
 from agent.runtable import levels
 from agent.runtable.assignment.pools import replays_max
@@ -315,6 +316,7 @@ class Scheduler:
             step.row.terms.start_within_ms,
             decision.follows,
             decision.behind,
+            previous_ms(self._replica.table, tick.project, tick.job, tick.at_ms),
         )
 
     async def _propose(self, command: ScheduleTicks | None, term: int) -> str:
@@ -348,6 +350,7 @@ def _can_begin(table: Table, step: _Step) -> bool:
     """Return whether the run of a tick that is caught up could begin now, so that it waits in no queue."""
     terms, tick = step.row.terms, step.tick
     own = [table.rows.runs[run_id] for run_id in table.schedule_changes.catching_up.get(step.key, ())]
+    own = [run for run in own if not (run.behind and run.scheduled_at_ms > tick.at_ms)]  # they may wait for this one
     waiting = [run for run in own if not run.begun]
     if own and (terms.depends_on_past or len(waiting) >= STUCK_MAX):
         return False

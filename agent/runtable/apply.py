@@ -7,6 +7,7 @@ returns a code.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final, get_args
@@ -22,6 +23,7 @@ from agent.runtable.handlers import (
     new_generation,
     operator_commands,
     projects_for_tests,
+    renames,
     submission,
 )
 from agent.runtable.handlers.effect import Effect, waiters
@@ -103,6 +105,8 @@ REFUSALS: Final = {
     "early": "the cluster's clock has not reached this tick yet",
     "schedule_behind": "earlier ticks of a job wait for their runs, and its schedule has changed too often since; "
     "try again later, or disable the schedule first",
+    "name_in_use": "runs of a deleted job with the new name have not ended; wait for them, or cancel them",
+    "job_in_replay": "an unfinished replay includes the job; wait for it, or cancel it",
     "run_final": "the run has ended",
     "run_replaced": "a later run has taken the place of this one; use that run",
     "too_many_notes": "the run's audit log has no room for more notes",
@@ -162,8 +166,12 @@ def _touch(table: Table, *run_ids: str) -> tuple[FinishedRun, ...]:
     loop is bounded: no run ends twice in one command.
     """
     finished: list[FinishedRun] = []
-    todo = list(run_ids)
-    for run_id in todo:  # grows in the loop
+    todo = deque(run_ids)
+    while todo or table.woken:
+        if not todo:
+            todo.extend(dict.fromkeys(table.woken))
+            table.woken.clear()
+        run_id = todo.popleft()
         run = table.rows.runs.get(run_id)
         if run is None:
             continue
@@ -347,7 +355,7 @@ HANDLERS: Final[dict[type[codec.AnyCommand], Handler]] = {
     c.PutScheduledJobs: catalog.put_jobs,
     c.EnableSchedules: catalog.enable_schedules,
     c.DisableSchedules: catalog.disable_schedules,
-    c.RenameJob: catalog.rename_job,
+    c.RenameJob: renames.rename_job,
     c.DeleteJob: catalog.delete_job,
     c.DeleteSecret: catalog.delete_secret,
     c.PutToken: catalog.put_token,

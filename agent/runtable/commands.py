@@ -237,7 +237,7 @@ class DisableSchedules(Command, frozen=True):
 
 
 class RenameJob(Command, frozen=True):
-    """Give a job another name. Its schedule continues; its earlier runs keep the old name.
+    """Give a job another name. Its schedule continues. Runs that have ended keep the old name in the history.
 
     Attributes:
         row, resources, schedule: of the job under its new name.
@@ -321,6 +321,7 @@ class SubmitRun(Command, frozen=True):
         wants: the notifications it sends.
         depends_on_past: it waits for the run of the tick before. Only runs of schedules and replays do.
         why: the words of its requester. Only for clusters of feature level 3, as in all other commands of level 1.
+        previous_ms: the job's tick before that of the run. None = the run's time is no tick, or the job has none.
     """
 
     run_id: str
@@ -345,6 +346,7 @@ class SubmitRun(Command, frozen=True):
     wants: tuple[NotificationRule, ...] = ()
     depends_on_past: bool = False
     why: str = ""
+    previous_ms: Count | None = None
 
 
 class RepeatRun(Command, frozen=True):
@@ -654,6 +656,7 @@ class ImportRun(Command, frozen=True):
 
     Attributes:
         run_id: the id of the record. It is unused if the tick already has a record with the same result.
+        previous_ms: as in `SubmitRun`.
     """
 
     run_id: str
@@ -665,6 +668,7 @@ class ImportRun(Command, frozen=True):
     who: str
     via: str
     address: str = ""
+    previous_ms: Count | None = None
 
 
 class CreateReplay(Command, frozen=True):
@@ -691,6 +695,7 @@ class ReplayTicks(Command, frozen=True):
         round, cursor: where the replay was with this job; otherwise the command is stale.
         done: no tick follows these.
         gates: the gates of each tick's run; () = there are none.
+        previous: for each tick, `SubmitRun.previous_ms`; () = None for all.
     """
 
     replay_id: str
@@ -700,6 +705,7 @@ class ReplayTicks(Command, frozen=True):
     ticks: tuple[Count, ...]
     done: bool
     gates: tuple[tuple[GatePlan, ...], ...] = ()
+    previous: tuple[Count | None, ...] = ()
 
 
 class ScheduleTicks(Command, frozen=True):
@@ -715,6 +721,7 @@ class ScheduleTicks(Command, frozen=True):
         catching_up, start_within_ms: of the run.
         behind: a later tick is due as well.
         follows: the tick is one of `Schedule.pending`. The mark does not matter then.
+        previous_ms: the job's tick before `through_ms`, as in `SubmitRun`. It is that of the run too.
     """
 
     project: str
@@ -730,6 +737,7 @@ class ScheduleTicks(Command, frozen=True):
     start_within_ms: Count | None = None
     follows: bool = False
     behind: bool = False
+    previous_ms: Count | None = None
 
 
 class TickOverdue(Command, frozen=True):

@@ -32,4 +32,7 @@ ALERT_DETAILS: Final = 4  # notifications have exit code and item, and none is a
 LONG_INTEGERS: Final = 4  # the default of an `integer` param may exceed 64 bits
 GIVEN_RESULTS: Final = 4  # tests give results to single items, and limit the tries of a command
 
-NEWEST: Final = 4  # the highest level that this program understands
+# 0.6.0
+TICK_RECORDS: Final = 5  # each job has a record of its ticks, and keeps it and its runs through a rename
+
+NEWEST: Final = 5  # the highest level that this program understands

@@ -6,7 +6,8 @@ loaded. Only `apply.py` and the modules it calls use the methods that change any
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain
 from typing import Any, Final
 
 import msgspec
@@ -40,6 +41,7 @@ from agent.runtable.rows.model import (
 from agent.runtable.rows.notification_rows import Endpoint, Event
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.schedule_rows import Schedule, shared
+from agent.runtable.rows.tick_rows import TickRecord
 from agent.runtable.snapshot import Image, ImageReader
 
 _encoder: Final = msgspec.msgpack.Encoder()
@@ -63,14 +65,16 @@ class Table:
         concurrency: by job, its active and its held runs.
         awaiting: which gates wait for which runs and ticks.
         past: the ticks whose runs count for later ones.
+        renamed: by a former key of jobs, the present keys of their tick records.
+        woken: runs whose gates or past a change of a tick record may have decided. `apply` empties it.
         pipelines: the runs of each pipeline, with finished ones.
         replaying: the replays that can continue, and their unfinished runs.
         job_changes: how many jobs were changed or deleted since the rows were loaded.
         run_changes: the ids of runs and replays that were changed, or have left the table.
         schedule_changes: which schedules have changed, and the runs that catch up.
         outbox: by endpoint, the notifications that wait for it, oldest first.
-        bytes_used: encoded size of all runs, replays, jobs with their resources and schedules, plugins, projects,
-            secrets, tokens and events (P12).
+        bytes_used: encoded size of all runs, replays, jobs with their resources, schedules and tick records, plugins,
+            projects, secrets, tokens and events (P12).
         encoded: the current encoding of rows that are changed in place; `size` updates it. A snapshot uses these bytes.
             It shares the other rows, which are replaced and never changed.
     """
@@ -213,6 +217,32 @@ class Table:
         self.size(f"run/{run.id}", None)
         self.replaying.remove_run(run)
 
+    def rename_runs(self, runs: Sequence[Run], finished: Sequence[str], job: str) -> None:
+        """Give the unfinished and the finished runs of a job another name. Rows and queues keep their order."""
+        rows = self.rows
+        ended = {run_id: rows.finished[run_id] for run_id in finished}
+        for run_id, row in chain[tuple[str, Run | FinishedRow]](((run.id, run) for run in runs), ended.items()):
+            self.awaiting.forget_run(run_id, row)
+            self.past.ticks.pop((row.project, row.job), None)
+            source = row.replay or row.origin
+            tick = tick_key(row.project, row.job, row.scheduled_at_ms, source)
+            if rows.ticks.get(tick) == run_id:
+                rows.ticks[tick_key(row.project, job, row.scheduled_at_ms, source)] = rows.ticks.pop(tick)
+        for run_id, row in ended.items():
+            rows.finished[run_id] = replace(row, job=job)
+            self._index_family(run_id, rows.finished[run_id])
+        for run in runs:
+            ready = [instance for instance in run.instances if (run.id, instance.plan.name) in self.ready]
+            for instance in ready:
+                self.waiting.remove(run, instance, served=False)
+            self.listing.remove(run)
+            self.schedule_changes.remove_run(run)
+            self.concurrency.remove(run)
+            run.job = job
+            self._index_run(run)
+            for instance in ready:
+                self.waiting.add(run, instance)
+
     def put_replay(self, replay: Replay) -> None:
         """Add or replace a replay."""
         self.rows.replays[replay.id] = replay
@@ -314,9 +344,29 @@ class Table:
             self.schedule_changes.add(key)
 
     def forget_schedule(self, key: str) -> None:
-        """Remove the schedule of a job and its mark."""
+        """Remove the schedule of a job, its mark and its tick record."""
         self.drop_schedule(key)
+        self.put_record(key, None)
         del self.rows.high_water[key]
+
+    def put_record(self, key: str, row: TickRecord | None) -> None:
+        """Set the tick record of a job; None removes it."""
+        records = self.rows.records
+        self._index_record(key, records.get(key), row)
+        if row is not None:
+            records[key] = row
+        else:
+            records.pop(key, None)
+
+    def _index_record(self, key: str, old: TickRecord | None, new: TickRecord | None) -> None:
+        self.size(f"record/{key}", new)
+        project = key.partition("/")[0]
+        for name in {former.name for former in old.names} if old is not None else ():
+            self.renamed[f"{project}/{name}"].remove(key)
+            if not self.renamed[f"{project}/{name}"]:
+                del self.renamed[f"{project}/{name}"]
+        for former in new.names if new is not None else ():
+            self.renamed.setdefault(f"{project}/{former.name}", set()).add(key)
 
     def put_endpoint(self, name: str, row: Endpoint | None) -> None:
         """Set how long an endpoint gets no request; None removes the row."""
@@ -342,6 +392,8 @@ class Table:
         self.deadlines = Deadlines(self.rows)
         self.awaiting = Awaiting(self.rows)
         self.past = PastTicks(self.rows, self.awaiting)
+        self.renamed: dict[str, set[str]] = {}
+        self.woken: list[str] = []
         self.pipelines: dict[str, set[str]] = {}
         self.sizes: dict[str, int] = {}
         self._schedule_sizes: dict[str, int] = {}
@@ -387,6 +439,8 @@ class Table:
         for key, schedule in rows.schedules.items():
             rows.schedules[key] = schedule = replace(schedule, terms=shared(schedule.terms))
             self._index_schedule(key, schedule)
+        for key, record in rows.records.items():
+            self._index_record(key, None, record)
         for name, token in rows.tokens.items():
             self.size(f"token/{name}", token)
 
@@ -422,7 +476,7 @@ def parts_of(table: Table) -> Iterator[None]:
     rows = table.rows
     by_project: tuple[dict[str, Any], ...] = (*rows.plugins.values(), *rows.jobs.values(), *rows.resources.values())
     fields = (*by_project, rows.projects, rows.secrets, rows.runs, rows.finished, rows.requests, rows.ticks)
-    fields = (*fields, rows.high_water, rows.schedules, rows.replays, rows.events, rows.delivered)
+    fields = (*fields, rows.high_water, rows.schedules, rows.records, rows.replays, rows.events, rows.delivered)
     left: list[object] = [part for field in fields for row in field.items() for part in row]
     left += table.deadlines.parts()
     left += table.encoded.values()

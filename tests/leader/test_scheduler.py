@@ -12,8 +12,9 @@ from agent.runtable.rows.catalog_rows import JobResources
 from agent.runtable.rows.model import InstanceKind, InstanceState, Limits, Origin, Overlap, Reason, RunState
 from agent.runtable.rows.replay_rows import ReplayPlan, Reprocess
 from agent.runtable.rows.schedule_rows import MissedReason, OffReason
+from agent.runtable.rows.tick_rows import TickRecord
 from agent.runtable.table import Table
-from agent.runtable.ticks import schedules
+from agent.runtable.ticks import followers
 from agent.runtable.ticks.schedules import STRETCHES_MAX
 from agent.service.jobs.schedule_status import TickFinder
 from agent.util.timestamps import milliseconds
@@ -339,7 +340,7 @@ def test_a_deleted_job_continues_as_after_being_enabled_and_a_renamed_one_where_
     line.apply("j", "0 2 * * *")
     line.until("03-04 12:00")
     assert line.given() == [DAYS[0], DAYS[2]]
-    assert line.given("new") == DAYS[1:]
+    assert line.given("new") == DAYS
 
 
 def test_edits_of_a_schedule_that_is_behind_have_a_limit() -> None:
@@ -395,6 +396,7 @@ def test_a_replay_that_has_the_job_too_runs_it_itself() -> None:
     jobs = tuple(replace(job_of(1, job=job), stretches=((tick_ms, tick_ms),)) for job in ("j", "next"))
     plan = ReplayPlan(jobs, reverse=False, parallel=1, stop_on_failure=False, reprocess=Reprocess.COMPLETED)
     line.driver.table.rows.ticks.clear()  # as if the job had not followed before
+    line.driver.table.put_record("p/next", TickRecord())
     assert line.say(c.CreateReplay(line.driver.now_ms, "R", plan, "me", "a1", "", "", HOUR_MS)).ok
     line.driver.submit(run_id="again", origin=Origin.REPLAY, scheduled_at_ms=tick_ms)
     line.finish("again")
@@ -463,7 +465,7 @@ def test_a_job_that_another_scheduler_runs_follows_nothing_and_a_deleted_one_nei
 
 
 def test_ticks_that_wait_for_their_runs_have_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(schedules, "PENDING_MAX", 1)
+    monkeypatch.setattr(followers, "PENDING_MAX", 1)
     line = followed(catch_up=True)
     line.disable("next")
     line.until("03-03 12:00")

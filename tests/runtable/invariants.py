@@ -231,7 +231,8 @@ def _check_indexes(table: Table, fresh: Table) -> None:
     _check_concurrency(table, fresh)
     assert vars(table.listing) == vars(fresh.listing), "runs by time of creation"
     assert table.awaiting.of_runs == fresh.awaiting.of_runs, "awaited runs"
-    assert table.awaiting.of_ticks == fresh.awaiting.of_ticks, "awaited ticks"
+    assert table.renamed == fresh.renamed, "former names"
+    assert not table.woken, "runs that were woken and not looked at"
     assert table.awaiting.of_jobs == fresh.awaiting.of_jobs, "jobs with awaited ticks"
     assert table.awaiting.next_poll_ms() == fresh.awaiting.next_poll_ms(), "http gates without a next request"
     assert table.awaiting.beside == fresh.awaiting.beside, "runs of ticks"
@@ -360,9 +361,9 @@ def _check_past(table: Table, run: Run) -> None:
     assert not run.held, f"{run.id}: waits for its place before its past allows it"
     assert run.gates[0].due_ms is not None, f"{run.id}: waits for its past without a deadline (P1)"
     assert past.verdict(table, run) is GateState.WAITING, f"{run.id}: its past is decided, and it waits (P1)"
-    found = past.past_run(table, run)
+    found = past.past_of(table, run)
     assert found is not None, f"{run.id}: waits for a past that it has not"
-    assert found[1].scheduled_at_ms < run.scheduled_at_ms, f"{run.id}: waits for a later tick"
+    assert found.tick_ms < run.scheduled_at_ms, f"{run.id}: waits for a later tick"
     assert all(gate.due_ms is None for gate in run.gates[1:]), f"{run.id}: the time of a later gate runs already"
 
 

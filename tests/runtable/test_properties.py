@@ -602,7 +602,7 @@ class RunTableMachine(RuleBasedStateMachine):
                         driver.end(instance.plan.name, Reason.EXIT_CODE, run.id)
         assert driver.table.rows.runs == {}
         assert not driver.table.awaiting.of_runs
-        assert not driver.table.awaiting.of_ticks
+        assert not driver.table.awaiting.of_jobs
         assert all(replay.final for replay in driver.table.rows.replays.values())
         driver.pass_time(24 * HOUR_MS)
         assert driver.table.rows.events == {}

@@ -19,7 +19,7 @@ from agent.runtable.rows.catalog_rows import Namespace, PoolSize, Project, secre
 from agent.runtable.rows.model import Limits
 from agent.runtable.runs import lifecycle
 from agent.runtable.table import Table
-from agent.runtable.ticks import schedules
+from agent.runtable.ticks import followers, schedules
 from agent.util.text import listed
 
 LIMITS: Final = "limits: "  # prefix of the audit entries about limits
@@ -120,18 +120,22 @@ def put_jobs(table: Table, cmd: c.PutJobs | c.ApplyJobs | c.PutScheduledJobs) ->
         refusal = schedules.refuse_terms(table, cmd.project, scheduled.schedules)
         if refusal is not None:
             return refusal
-    code = _put(table, f"job/{cmd.project}", jobs, cmd.jobs, cmd.by)
-    if code == "ok":
-        for job in cmd.jobs.values():
-            project.namespaces.setdefault(job.namespace, Namespace())
-        table.size(f"project/{cmd.project}", project)
-        resources = {} if isinstance(cmd, c.PutJobs) else cmd.resources
-        for name in cmd.jobs:
-            table.put_resources(cmd.project, name, resources.get(name))
-            if scheduled is not None and not project.for_tests:
-                terms = scheduled.schedules[name]
-                schedules.apply_terms(table, cmd.project, name, before[name], terms, external=scheduled.external)
-    return code
+    if table.bytes_used >= table.rows.limits.bytes_max:
+        return "table_full"
+    unsettled = [key for name in cmd.jobs for key in followers.name_taken(table, f"{cmd.project}/{name}")]
+    _store(table, f"job/{cmd.project}", jobs, cmd.jobs, cmd.by)
+    for job in cmd.jobs.values():
+        project.namespaces.setdefault(job.namespace, Namespace())
+    table.size(f"project/{cmd.project}", project)
+    resources = {} if isinstance(cmd, c.PutJobs) else cmd.resources
+    for name in cmd.jobs:
+        table.put_resources(cmd.project, name, resources.get(name))
+        if scheduled is not None and not project.for_tests:
+            terms = scheduled.schedules[name]
+            schedules.apply_terms(table, cmd.project, name, before[name], terms, external=scheduled.external)
+    for key in unsettled:
+        followers.follow_anew(table, key)
+    return "ok"
 
 
 RowT = TypeVar("RowT", bound=Row | FrozenRow)
@@ -141,11 +145,15 @@ def _put(table: Table, prefix: str, rows: dict[str, RowT], new: dict[str, RowT],
     """Put all rows or none: a full table refuses them (P12)."""
     if table.bytes_used >= table.rows.limits.bytes_max:
         return "table_full"
+    _store(table, prefix, rows, new, by)
+    return "ok"
+
+
+def _store(table: Table, prefix: str, rows: dict[str, RowT], new: dict[str, RowT], by: By) -> None:
     for name, row in new.items():
         rows[name] = row
         table.size(f"{prefix}/{name}", row)
     record_change(table, by, f"put {prefix}/{listed(new)}")
-    return "ok"
 
 
 def delete_job(table: Table, cmd: c.DeleteJob) -> str:
@@ -159,24 +167,6 @@ def delete_job(table: Table, cmd: c.DeleteJob) -> str:
     table.size(f"job/{cmd.project}/{cmd.job}", None)
     table.put_resources(cmd.project, cmd.job, None)
     record_change(table, cmd.by, f"delete job/{cmd.project}/{cmd.job}")
-    return "ok"
-
-
-def rename_job(table: Table, cmd: c.RenameJob) -> str:
-    """Give a job another name, with its schedule. Jobs that depend on the old name must be applied again."""
-    jobs = table.rows.jobs.get(cmd.project, {})
-    if cmd.job not in jobs:
-        return "unknown_job"
-    if cmd.name in jobs:
-        return "exists"
-    del jobs[cmd.job]
-    table.size(f"job/{cmd.project}/{cmd.job}", None)
-    table.put_resources(cmd.project, cmd.job, None)
-    jobs[cmd.name] = cmd.row
-    table.size(f"job/{cmd.project}/{cmd.name}", cmd.row)
-    table.put_resources(cmd.project, cmd.name, cmd.resources)
-    schedules.renamed(table, cmd)
-    record_change(table, cmd.by, f"rename job/{cmd.project}/{cmd.job} to {cmd.name}")
     return "ok"
 
 

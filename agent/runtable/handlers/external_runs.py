@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from agent.runtable import commands as c
+from agent.runtable import levels
 from agent.runtable.handlers.effect import Effect, recorded
 from agent.runtable.rows.model import Audit, Origin, Run, RunState, tick_key
 from agent.runtable.runs.lifecycle import record
@@ -32,7 +33,7 @@ def import_run(table: Table, cmd: c.ImportRun) -> Effect:
     if cmd.run_id in rows.runs or cmd.run_id in rows.finished:
         return Effect("exists")
     rows.ticks[tick] = cmd.run_id
-    return recorded(table, record(table, _run(rows.time_ms, cmd)))
+    return recorded(table, record(table, _run(table, cmd)))
 
 
 def _refuse(table: Table, cmd: c.ImportRun) -> str | None:
@@ -41,7 +42,8 @@ def _refuse(table: Table, cmd: c.ImportRun) -> str | None:
     return "invalid" if cmd.state not in REPORTED or not cmd.run_id or table.is_test(cmd.project) else None
 
 
-def _run(now_ms: int, cmd: c.ImportRun) -> Run:
+def _run(table: Table, cmd: c.ImportRun) -> Run:
+    now_ms = table.rows.time_ms
     return Run(
         id=cmd.run_id,
         project=cmd.project,
@@ -60,4 +62,5 @@ def _run(now_ms: int, cmd: c.ImportRun) -> Run:
         state=cmd.state,
         finished_at_ms=now_ms,
         audit=[Audit(now_ms, cmd.who, cmd.via, f"import {cmd.state}", cmd.address)],
+        previous_ms=cmd.previous_ms if table.rows.level >= levels.TICK_RECORDS else None,
     )

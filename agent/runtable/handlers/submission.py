@@ -149,7 +149,7 @@ def _decide_ticks(table: Table, cmd: c.ScheduleTicks) -> Effect:
         return Effect("ok")
     if room_for_schedules(table) <= 0:
         return Effect("table_full", id=run.run_id)
-    effect = _run(table, run, cmd)
+    effect = _run(table, replace(run, previous_ms=cmd.previous_ms), cmd)
     if effect.code == "ok":
         schedules.settle(table, cmd, cmd.missed)
     return effect
@@ -169,8 +169,8 @@ def _done_elsewhere(table: Table, cmd: c.ScheduleTicks) -> Missed | None:
     if last is None or last[1] in RUN_UNSUCCESSFUL:
         return None
     run_id, _state = last
-    row = table.rows.runs.get(run_id) or table.rows.finished[run_id]
-    reason = MissedReason.IMPORTED if row.origin is Origin.EXTERNAL else MissedReason.REPLAYED
+    row = table.rows.runs.get(run_id) or table.rows.finished.get(run_id)
+    reason = MissedReason.IMPORTED if row is not None and row.origin is Origin.EXTERNAL else MissedReason.REPLAYED
     return Missed(cmd.through_ms, cmd.through_ms, 1, reason, run_id)
 
 
@@ -254,5 +254,7 @@ def _new_run(
         wants=planned.wants,
         audit=[Audit(now_ms, cmd.requested_by, cmd.via, because("run", cmd.why))] if cmd.why else [],
     )
+    if isinstance(cmd, c.SubmitRun) and table.rows.level >= levels.TICK_RECORDS:
+        run.previous_ms = cmd.previous_ms
     gates.put(run, past.gates_of(table, cmd) if isinstance(cmd, c.SubmitRun) else planned.gates, now_ms)
     return run

@@ -1,12 +1,14 @@
 """Which gates wait for which runs and ticks, and which HTTP requests are due: an index of `Table`.
 
-The index leads from a run to the runs that wait for it, so the end of a run costs as much as there are such runs.
+The index leads from a run to the runs that wait for it, so the end of a run costs as much as there are runs that wait
+for its job, however many ticks each of them waits for.
 """
 
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Collection, Iterable
+from bisect import bisect_right
+from collections.abc import Callable, Collection, Iterable, Sequence, Sized
 from typing import Final, TypeVar
 
 from agent.runtable.rows.gate_rows import Gate, GateKind
@@ -24,6 +26,7 @@ TICK_ORIGINS: Final = frozenset({Origin.SCHEDULE, Origin.REPLAY, Origin.EXTERNAL
 `TableImage.ticks` has only that of the schedule; a tick can have several.
 """
 Key = TypeVar("Key")
+Gates = TypeVar("Gates", bound=Sized)
 
 
 def _never(_key: GateKey) -> bool:
@@ -34,8 +37,8 @@ class Awaiting:
     """The waiting gates.
 
     Attributes:
-        of_runs, of_ticks: the gates by what they wait for.
-        of_jobs: those of `of_ticks` by job.
+        of_runs: the gates by the run that they wait for.
+        of_jobs: by job, the gates that wait for ticks of it, each with these ticks in order.
         beside: by tick, the runs that stand for it besides the schedule's, with finished ones.
     """
 
@@ -43,8 +46,7 @@ class Awaiting:
         """Create an empty index. rows: the table's rows, which are only read here."""
         self._rows = rows
         self.of_runs: dict[str, set[GateKey]] = {}
-        self.of_ticks: dict[Tick, set[GateKey]] = {}
-        self.of_jobs: dict[JobKey, set[GateKey]] = {}
+        self.of_jobs: dict[JobKey, dict[GateKey, Sequence[int]]] = {}
         self.beside: dict[Tick, tuple[str, ...]] = {}
         self._polls: list[Poll] = []  # a heap; outdated entries are removed as in `deadlines.py`
         self._aside: list[Poll] = []  # a heap of gates that were found to be slow
@@ -67,10 +69,8 @@ class Awaiting:
         plan, key = gate.plan, (run_id, number)
         if plan.kind is GateKind.RUN:
             self.of_runs.setdefault(plan.run_id, set()).add(key)
-        for tick_ms in plan.ticks_ms:
-            self.of_ticks.setdefault((plan.project, plan.job, tick_ms), set()).add(key)
         if plan.ticks_ms:
-            self.of_jobs.setdefault((plan.project, plan.job), set()).add(key)
+            self.of_jobs.setdefault((plan.project, plan.job), {})[key] = sorted(plan.ticks_ms)
         if plan.kind is GateKind.HTTP:
             heapq.heappush(self._polls, (gate.next_ms, run_id, number))
             if len(self._polls) + len(self._aside) > self._polls_max:
@@ -82,10 +82,10 @@ class Awaiting:
     def _remove(self, run_id: str, number: int, gate: Gate) -> None:
         plan, key = gate.plan, (run_id, number)
         if plan.kind is GateKind.RUN:
-            _discard(self.of_runs, plan.run_id, key)
-        for tick_ms in plan.ticks_ms:
-            _discard(self.of_ticks, (plan.project, plan.job, tick_ms), key)
-        _discard(self.of_jobs, (plan.project, plan.job), key)
+            self.of_runs.get(plan.run_id, set()).discard(key)
+            _drop_if_empty(self.of_runs, plan.run_id)
+        self.of_jobs.get((plan.project, plan.job), {}).pop(key, None)
+        _drop_if_empty(self.of_jobs, (plan.project, plan.job))
 
     def add_run(self, run_id: str, row: Run | FinishedRow) -> None:
         """Add a run, or the small row of a finished one."""
@@ -93,8 +93,8 @@ class Awaiting:
             tick = (row.project, row.job, row.scheduled_at_ms)
             self.beside[tick] = tuple(sorted({*self.beside.get(tick, ()), run_id}))
 
-    def forget_run(self, run_id: str, row: FinishedRow) -> None:
-        """Remove a run whose small row is deleted."""
+    def forget_run(self, run_id: str, row: Run | FinishedRow) -> None:
+        """Remove a run whose small row is deleted, or that gets another name."""
         tick = (row.project, row.job, row.scheduled_at_ms)
         left = tuple(other for other in self.beside.get(tick, ()) if other != run_id)
         if left:
@@ -110,10 +110,17 @@ class Awaiting:
 
     def waiters(self, run: Run) -> list[str]:
         """Return the runs that wait for this run or its tick, in the same order on every replica."""
-        keys = self.of_runs.get(run.id, set())
+        found = {run_id for run_id, _number in self.of_runs.get(run.id, ())}
         if run.origin in TICK_ORIGINS:
-            keys = keys | self.of_ticks.get((run.project, run.job, run.scheduled_at_ms), set())
-        return sorted({run_id for run_id, _number in keys})
+            found.update(self.waiters_within((run.project, run.job), run.scheduled_at_ms - 1, run.scheduled_at_ms))
+        return sorted(found)
+
+    def waiters_within(self, job: JobKey, after_ms: int, through_ms: int) -> list[str]:
+        """Return the runs that wait for a tick of a job after one time and up to another, in order."""
+        gates = self.of_jobs.get(job, {}).items()
+        return sorted(
+            {key[0] for key, ticks in gates if bisect_right(ticks, after_ms) < bisect_right(ticks, through_ms)}
+        )
 
     def waiters_of_jobs(self, jobs: Iterable[JobKey]) -> list[str]:
         """Return the runs that wait for ticks of these jobs, in the same order on every replica."""
@@ -182,9 +189,6 @@ class Awaiting:
         return gate.waits and gate.plan.kind is GateKind.HTTP and gate.next_ms == next_ms
 
 
-def _discard(index: dict[Key, set[GateKey]], awaited: Key, key: GateKey) -> None:
-    keys = index.get(awaited)
-    if keys is not None:
-        keys.discard(key)
-        if not keys:
-            del index[awaited]
+def _drop_if_empty(index: dict[Key, Gates], awaited: Key) -> None:
+    if awaited in index and not len(index[awaited]):
+        del index[awaited]

@@ -71,6 +71,13 @@ class PastTicks:
         """Return the runs that wait for their past, which this run may be or have been."""
         return [run.id for run in self.next_runs(row) if run.behind]
 
+    def waiters_after(self, job: JobKey, after_ms: int, through_ms: int) -> list[str]:
+        """Return the runs that wait for their past, which a tick after one time and up to another may be."""
+        ticks, runs = self.ticks.get(job, _NONE), self._rows.runs
+        later = ticks[bisect_right(ticks, after_ms) : bisect_right(ticks, through_ms) + 1]
+        run_ids = (run_id for tick_ms in later for run_id in self._awaiting.runs_of(*job, tick_ms))
+        return [run_id for run_id in run_ids if run_id in runs and runs[run_id].behind]
+
     def next_runs(self, row: Run | FinishedRow) -> list[Run]:
         """Return the unfinished runs of the tick after that of a run."""
         following = self.after((row.project, row.job), row.scheduled_at_ms) if row.origin in TICK_ORIGINS else None

@@ -28,6 +28,7 @@ from agent.runtable.rows.gate_rows import TriggerRule as TriggerRule
 from agent.runtable.rows.notification_rows import Endpoint, Event, NotificationRule, Unsent
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.schedule_rows import MissedReason, Schedule
+from agent.runtable.rows.tick_rows import TickRecord
 
 
 class RunState(StrEnum):
@@ -416,6 +417,7 @@ class Run(Row):
         repeats: the ended run whose place it has taken, with the job as it was applied then; "" = none.
         unsent: of a test: the notifications that would have been sent.
         alarms: the runs before it in the same place whose failure was notified, and no success since.
+        previous_ms: as in `SubmitRun`.
     """
 
     id: str
@@ -457,6 +459,7 @@ class Run(Row):
     unsent: tuple[Unsent, ...] = ()
     lends: bool = False
     retried: bool = False
+    previous_ms: Count | None = None
 
     def instance(self, name: str) -> Instance | None:
         """Return the instance with this name."""
@@ -600,6 +603,7 @@ class TableImage(Row):
         high_water, high_water_dropped: how far schedules have come, see `schedule_ticks.py`.
         resources: by project and job.
         schedules: by `project/job`, as the marks in `high_water`.
+        records: the tick record of each schedule, by the same key.
         ticks_missed: how many ticks got no run, by reason.
         generation_ms: when this cluster generation began. What was done shortly before it is unknown. NEVER = it is the
             first.
@@ -637,6 +641,7 @@ class TableImage(Row):
     resources: dict[str, dict[str, JobResources]] = {}
     schedules: dict[str, Schedule] = {}
     ticks_missed: dict[MissedReason, Count] = {}
+    records: dict[str, TickRecord] = {}
 
 
 def tick_key(project: str, job: str, scheduled_at_ms: int, source: str) -> str:

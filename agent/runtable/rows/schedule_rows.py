@@ -12,6 +12,8 @@ from typing import Final
 
 from agent.runtable.rows.base_row import NEVER, Count, FrozenRow
 
+MISSED_MAX: Final = 20  # rows of missed ticks of one schedule (P12)
+
 
 class Timetable(FrozenRow, frozen=True):
     """When a job is due, as in its file.
@@ -121,6 +123,11 @@ class Missed(FrozenRow, frozen=True):
     message: str = ""
 
 
+def with_range(missed: tuple[Missed, ...], new: Missed) -> tuple[Missed, ...]:
+    """Return the newest rows of missed ticks, with a new one."""
+    return (*missed, new)[-MISSED_MAX:]
+
+
 class Schedule(FrozenRow, frozen=True):
     """The schedule of a job. It stays when the job is deleted.
 
@@ -131,7 +138,7 @@ class Schedule(FrozenRow, frozen=True):
         off: None = it is enabled.
         earlier: timetables that were replaced while ticks of them may be due, oldest first.
         missed: the newest ticks without a run, oldest first.
-        since_ms: earlier ticks are not this cluster's: the job was new, renamed, or ran elsewhere.
+        since_ms: earlier ticks are not this cluster's: the job was new or ran elsewhere.
         skip_ms, skip_reason: ticks up to this time that are later than the mark get no run, for this reason.
         failures: how many runs in a row have failed, if `disable_after` counts them.
         pending: ticks of the job in `terms.after` that have succeeded and are not decided yet, in the order of success.

@@ -32,9 +32,11 @@ from typing import Final
 from agent.runtable import levels
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import Audit, InstanceState, Overlap, Reason, Run, RunState
+from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs import gates, lifecycle, sensors
 from agent.runtable.runs.places import Places
 from agent.runtable.table import Table
+from agent.runtable.ticks import tick_record
 from agent.util.text import listed
 
 RUN_IDS_MAX: Final = 3  # run ids in one message
@@ -73,6 +75,7 @@ def accept(table: Table, run: Run) -> list[str]:
 
     A run that waits for its past gets no place yet. It is accepted again when it has one to take.
     """
+    tick_record.of_run(table, run, TickState.RUNNING)
     if run.behind:
         table.add_run(run)
         return [run.id]
@@ -89,6 +92,7 @@ def accept(table: Table, run: Run) -> list[str]:
 
 def bring_back(table: Table, run: Run) -> None:
     """Put a run that had ended back into the table. Gates that were not open wait again."""
+    tick_record.of_run(table, run, TickState.RUNNING)
     run.held, run.lends, run.retried = False, False, table.rows.level >= levels.SENSORS_YIELD
     if run.behind or may_start(table, run):
         _start(table, run)

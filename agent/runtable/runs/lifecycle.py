@@ -41,7 +41,7 @@ from agent.runtable.runs.backoff import retry_delay_ms
 from agent.runtable.runs.transitions import allowed
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table, pack_run
-from agent.runtable.ticks import schedules
+from agent.runtable.ticks import followers, schedules, tick_record, tick_results
 
 BY_HAND = frozenset({Reason.CANCELLED, Reason.MARKED})
 LOST = frozenset({Reason.AGENT_LOST, Reason.FENCED})
@@ -488,8 +488,9 @@ def record(table: Table, run: Run) -> FinishedRun:
     )
     if run.project in rows.projects or run.origin is not Origin.TEST:  # else its test has ended
         table.add_finished(run.id, row)
+    tick_record.of_run(table, run, tick_results.result_of(table, run, row))
     replays.run_ended(table, run)
-    schedules.succeeded(table, run)
+    followers.succeeded(table, run)
     freed: list[str] = []
     while len(rows.finished) > rows.limits.finished_max:
         oldest = table.deadlines.oldest_finished()

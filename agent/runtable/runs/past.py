@@ -1,7 +1,8 @@
 """Runs that depend on their past: each waits until the run of the tick before has done its work.
 
 The newest earlier tick with a run decides, also if a replay or another scheduler created that run. Runs that
-`start_within` or `overlap` has ended do not count. Without an earlier run nothing is waited for.
+`start_within` or `overlap` has ended do not count. For a job with `after`, a tick without a run counts as the
+tick that it follows. Without an earlier run nothing is waited for.
 
 The wait is the first gate of the run. Until it is open, the run has no place among the active runs of its job and its
 other gates are not judged. So an earlier run that is brought back always finds a place. Then the run takes its place as
@@ -11,14 +12,47 @@ a new one does (`concurrency.py`).
 from __future__ import annotations
 
 from collections.abc import Collection
+from typing import Final, NamedTuple
 
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, GateState
-from agent.runtable.rows.model import RUN_SUCCESSFUL, FinishedRow, Origin, Past, Run
+from agent.runtable.rows.model import FinishedRow, Origin, Run
+from agent.runtable.rows.tick_rows import MISSED, TickState
 from agent.runtable.runs import concurrency, gates
 from agent.runtable.table import Table
-from agent.runtable.ticks.tick_runs import counting_run
+from agent.runtable.ticks.tick_results import state_of_row
+from agent.runtable.ticks.tick_runs import counting_run, tick_run
+
+_PASSED_OVER: Final = MISSED | {
+    TickState.NONE,
+    TickState.STARTED_LATE,
+    TickState.OVERLAP_SKIPPED,
+    TickState.OVERLAP_CANCELLED,
+}
+_DONE: Final = frozenset(
+    {
+        TickState.SUCCESS,
+        TickState.SKIPPED,
+        TickState.FOLLOWED_SKIPPED,
+        TickState.FAILED_AFTER_TASK,
+        TickState.CANCELLED_AFTER_TASK,
+    }
+)
+
+
+class Before(NamedTuple):
+    """The earlier tick that decides about a run. run_id, row: of its run; "" and None if the table knows none."""
+
+    tick_ms: int
+    state: TickState
+    run_id: str
+    row: Run | FinishedRow | None
+
+    @property
+    def done(self) -> bool:
+        """Whether it allows the runs of later ticks to start."""
+        return self.state in _DONE
 
 
 def gates_of(table: Table, cmd: c.SubmitRun) -> tuple[GatePlan, ...]:
@@ -33,20 +67,30 @@ def gates_of(table: Table, cmd: c.SubmitRun) -> tuple[GatePlan, ...]:
     return (plan, *cmd.gates)
 
 
-def past_run(table: Table, run: Run | FinishedRow) -> tuple[str, Run | FinishedRow] | None:
-    """Return the run that this one waits for, or None if there is no earlier one."""
-    return run_before(table, run.project, run.job, run.scheduled_at_ms)
+def past_of(table: Table, run: Run) -> Before | None:
+    """Return the tick that a run waits for, or None if there is no earlier one."""
+    return tick_before(table, run.project, run.job, run.scheduled_at_ms, run.previous_ms)
 
 
-def run_before(table: Table, project: str, job: str, tick_ms: int) -> tuple[str, Run | FinishedRow] | None:
-    """Return the run that one of this tick would wait for, or None."""
-    before_ms = table.past.before((project, job), tick_ms)
-    return None if before_ms is None else counting_run(table, project, job, before_ms)
+def tick_before(table: Table, project: str, job: str, tick_ms: int, previous_ms: int | None) -> Before | None:
+    """Return the tick that a run of this one would wait for, or None. previous_ms: as in `SubmitRun`.
 
-
-def has_done_its_work(past: Run | FinishedRow) -> bool:
-    """Return whether a run allows those of later ticks to start."""
-    return isinstance(past, FinishedRow) and (past.state in RUN_SUCCESSFUL or past.past is Past.DONE)
+    Without that, or without a complete record, only the runs that the table still knows count.
+    """
+    record = table.rows.records.get(f"{project}/{job}")
+    if record is None or not record.filled or previous_ms is None:
+        before_ms = table.past.before((project, job), tick_ms)
+        found = None if before_ms is None else counting_run(table, project, job, before_ms)
+        return None if found is None else Before(found[1].scheduled_at_ms, state_of_row(found[1]), *found)
+    spans = record.states.back_from(min(previous_ms, tick_ms - 1))
+    span = next((span for span in spans if span.state not in _PASSED_OVER), None)
+    if span is None:
+        return None
+    run_id, _state = tick_run(table, project, job, span.through_ms) or ("", None)
+    row = table.rows.runs.get(run_id) or table.rows.finished.get(run_id)
+    if span.state is TickState.FORGOTTEN and row is not None:  # the table still knows its run
+        return Before(span.through_ms, state_of_row(row), run_id, row)
+    return Before(span.through_ms, span.state, run_id, row)
 
 
 def verdict(table: Table, run: Run) -> GateState:
@@ -54,11 +98,11 @@ def verdict(table: Table, run: Run) -> GateState:
 
     A failed run can be repeated, so the gate waits. A run of the same replay cannot, before the replay is over.
     """
-    found = past_run(table, run)
-    if found is None or has_done_its_work(found[1]):
+    before = past_of(table, run)
+    if before is None or before.done:
         return GateState.OPEN
-    ended = isinstance(found[1], FinishedRow)
-    return GateState.FAILED if ended and run.replay and found[1].replay == run.replay else GateState.WAITING
+    ended = isinstance(before.row, FinishedRow) and run.replay and before.row.replay == run.replay
+    return GateState.FAILED if ended else GateState.WAITING
 
 
 def close_again(table: Table, returned: Collection[Run]) -> list[str]:

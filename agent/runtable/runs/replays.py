@@ -32,6 +32,7 @@ from agent.runtable.rows.replay_rows import (
 from agent.runtable.runs import requests
 from agent.runtable.runs.plan_validation import well_formed
 from agent.runtable.table import Table
+from agent.runtable.ticks import followers
 from agent.runtable.ticks.replay_ticks import Gates, TickDecision, decide_tick, key_of, run_id_of
 
 ACTIVE_MAX: Final = 100  # unfinished replays (P12)
@@ -154,10 +155,10 @@ def _create_runs(table: Table, cmd: c.ReplayTicks, execute: Execute) -> str:
     progress = replay.progress[cmd.job]
     if not replay.goes_on or progress.exhausted or (cmd.round, cmd.cursor) != (replay.round, progress.cursor):
         return "stale"
-    if not _in_order(replay, cmd) or len(cmd.gates) not in {0, len(cmd.ticks)}:
+    if not _in_order(replay, cmd) or not {len(cmd.gates), len(cmd.previous)} <= {0, len(cmd.ticks)}:
         return "invalid"
-    gates = cmd.gates or ((),) * len(cmd.ticks)
-    code = _decide_ticks(table, replay, cmd.job, zip(cmd.ticks, gates, strict=True), execute)
+    gates, previous = cmd.gates or ((),) * len(cmd.ticks), cmd.previous or (None,) * len(cmd.ticks)
+    code = _decide_ticks(table, replay, cmd.job, zip(cmd.ticks, gates, previous, strict=True), execute)
     replay = table.rows.replays[cmd.replay_id]
     if code == "ok" and cmd.done and replay.goes_on:
         replay = _changed(replay, cmd.job, replace(replay.progress[cmd.job], exhausted=True))
@@ -169,10 +170,10 @@ def _create_runs(table: Table, cmd: c.ReplayTicks, execute: Execute) -> str:
 
 
 def _decide_ticks(
-    table: Table, replay: Replay, position: int, ticks: Iterable[tuple[int, Gates]], execute: Execute
+    table: Table, replay: Replay, position: int, ticks: Iterable[tuple[int, Gates, int | None]], execute: Execute
 ) -> str:
     """Decide about ticks in order. Return "ok" after all of them, else the reason to stop."""
-    for tick_ms, gates in ticks:
+    for tick_ms, gates, previous_ms in ticks:
         replay = table.rows.replays[replay.id]
         decision = decide_tick(table, replay, position, tick_ms, gates)
         if not isinstance(decision, TickDecision):
@@ -180,7 +181,8 @@ def _decide_ticks(
         if decision.run:
             if not replay.goes_on or len(table.replaying.runs(replay.id)) >= replay.plan.parallel:
                 return "stale"  # a run that failed as soon as it was created stops the replay
-            code = _make_run(table, replay, position, tick_ms, gates, execute)
+            run = replace(codec.run_of(replay.plan.jobs[position]), gates=gates, previous_ms=previous_ms)
+            code = _make_run(table, replay, position, tick_ms, run, execute)
             if code != "ok":
                 return code
         _pass(table, table.rows.replays[replay.id], position, tick_ms, decision)
@@ -196,13 +198,12 @@ def _in_order(replay: Replay, cmd: c.ReplayTicks) -> bool:
     return True
 
 
-def _make_run(table: Table, replay: Replay, position: int, tick_ms: int, gates: Gates, execute: Execute) -> str:
+def _make_run(table: Table, replay: Replay, position: int, tick_ms: int, run: c.SubmitRun, execute: Execute) -> str:
     """Submit the run of a tick. An earlier run that it replaces stays, but no longer stands for the tick."""
-    run = codec.run_of(replay.plan.jobs[position])
     key, ticks = key_of(replay, position, tick_ms), table.rows.ticks
     old = ticks.pop(key, None)
     run_id = run_id_of(replay, position, tick_ms)
-    code = execute(replace(run, run_id=run_id, scheduled_at_ms=tick_ms, gates=gates, replay=replay.id))
+    code = execute(replace(run, run_id=run_id, scheduled_at_ms=tick_ms, replay=replay.id))
     if old is not None:
         ticks.setdefault(key, old)  # if no run was created
     return code
@@ -290,6 +291,7 @@ def _end(table: Table, replay: Replay, state: ReplayState) -> None:
     replay = replace(replay, state=state, finished_at_ms=table.rows.time_ms)
     table.put_replay(replay)
     notifications.replayed(table, replay)
+    followers.replay_ended(table, replay)
     if state is ReplayState.SUCCESS:
         tick_notifications.filled(table, replay)
     _forget_old(table)

@@ -7,17 +7,21 @@ be about to create it.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator
 from enum import StrEnum
 from typing import Final
 
 from agent.runtable import commands as c
+from agent.runtable import levels
 from agent.runtable.rows.gate_rows import GatePlan, WhenDisabled
 from agent.runtable.rows.model import RunState
 from agent.runtable.rows.schedule_rows import Missed, MissedReason, OffReason
+from agent.runtable.rows.tick_rows import FOLLOWED, MISSED, TickRecord, TickState
 from agent.runtable.table import Table
-from agent.runtable.ticks import schedule_ticks
-from agent.runtable.ticks.tick_runs import tick_run
+from agent.runtable.ticks import job_names, schedule_ticks
+from agent.runtable.ticks.tick_record import state_of
+from agent.runtable.ticks.tick_runs import ENDED_AS, tick_run
 
 
 class NoRun(StrEnum):
@@ -27,6 +31,7 @@ class NoRun(StrEnum):
     EARLIER = "earlier"  # it is from before the schedule began here, so it counts as met
     DISABLED = "disabled"  # the schedule is disabled or was; it counts as met, unless the dependency says `wait`
     MISSED = "missed"  # it was due, and only a replay gives it a run now; it counts as failed
+    FORGOTTEN = "forgotten"  # the job's tick record has reached a limit; it counts as failed
 
 
 _MISSED: Final = {
@@ -34,17 +39,30 @@ _MISSED: Final = {
     MissedReason.REPLAYED: NoRun.MISSING,  # its run was forgotten
     MissedReason.IMPORTED: NoRun.MISSING,
 }  # for all other reasons it is MISSED
+_WITH_RUN: Final = {**ENDED_AS, TickState.RUNNING: RunState.RUNNING}
+_FOLLOWED: Final = {TickState.FOLLOWED_FAILED: RunState.UPSTREAM_FAILED, TickState.FOLLOWED_SKIPPED: RunState.SKIPPED}
+_AS_FAILED: Final = frozenset({NoRun.MISSED, NoRun.FORGOTTEN})
 
 
 def awaited_tick_states(table: Table, plan: GatePlan) -> list[str]:
-    """Return the states of the ticks that a gate waits for, without those that count as met."""
+    """Return the states that occur among the ticks that a gate waits for, without those that count as met.
+
+    Ticks with a run cost as much as the record has ranges among them.
+    """
+    record, ticks = table.rows.records.get(f"{plan.project}/{plan.job}", TickRecord()), sorted(plan.ticks_ms)
     states: list[str] = []
-    for tick_ms in plan.ticks_ms:
-        run = tick_run(table, plan.project, plan.job, tick_ms)
-        state = run[1] if run is not None else no_run(table, plan, tick_ms)
-        if not is_met(plan, state):
-            states.append(RunState.FAILED if state is NoRun.MISSED else state)
-    return states
+    for after_ms, through_ms, recorded in record.states.within(ticks[0] - 1, ticks[-1]) if ticks else ():
+        within = ticks[bisect_right(ticks, after_ms) : bisect_right(ticks, through_ms)]
+        if recorded not in _WITH_RUN:
+            states += (awaited_tick(table, plan, tick_ms)[1] for tick_ms in within)
+        elif within:
+            states.append(_WITH_RUN[recorded])
+    return [RunState.FAILED if state in _AS_FAILED else state for state in states if not is_met(plan, state)]
+
+
+def awaited_tick(table: Table, plan: GatePlan, tick_ms: int) -> tuple[str, str]:
+    """Return the id of the run of an awaited tick, "" if none is known, and the state that counts for the gate."""
+    return tick_run(table, plan.project, plan.job, tick_ms) or ("", no_run(table, plan, tick_ms))
 
 
 def is_met(plan: GatePlan, state: str) -> bool:
@@ -52,21 +70,51 @@ def is_met(plan: GatePlan, state: str) -> bool:
     return state is NoRun.EARLIER or (state is NoRun.DISABLED and plan.disabled is WhenDisabled.MET)
 
 
-def no_run(table: Table, plan: GatePlan, tick_ms: int) -> NoRun:
-    """Return what it means that an awaited tick has no run."""
+def no_run(table: Table, plan: GatePlan, tick_ms: int) -> NoRun | RunState:
+    """Return what it means that an awaited tick has no run. That of a job with `after` is as the tick it follows."""
+    key = f"{plan.project}/{plan.job}"
+    recorded = state_of(table, plan.project, plan.job, tick_ms)
+    if recorded is TickState.FORGOTTEN:
+        return NoRun.FORGOTTEN
+    if plan.disabled is None:
+        return NoRun.MISSING
+    found = _by_schedule(table, key, tick_ms, recorded)
+    if found is NoRun.MISSING and recorded is TickState.NONE:
+        reasons = (_by_schedule(table, other, tick_ms, recorded) for other in _followed(table, key, tick_ms))
+        return next((reason for reason in reasons if reason is not NoRun.MISSING), found)
+    return _FOLLOWED.get(recorded, found) if found is NoRun.MISSING else found
+
+
+def _followed(table: Table, key: str, tick_ms: int) -> Iterator[str]:
+    """Yield the jobs that a job runs after, directly and through others, as long as they have not decided a tick."""
+    records, seen = table.rows.records, {key}
+    while key in records and tick_ms > records[key].begun_ms:
+        key = job_names.meant(table, table.rows.schedules[key].terms.after)
+        if key in seen or key not in records or records[key].states.at(tick_ms) is not TickState.NONE:
+            return
+        seen.add(key)
+        yield key
+
+
+def _by_schedule(table: Table, key: str, tick_ms: int, recorded: TickState) -> NoRun:
+    """Return what a job's own schedule says about a tick without a run. recorded: its state in the tick record."""
     rows = table.rows
-    row = rows.schedules.get(f"{plan.project}/{plan.job}") if plan.disabled is not None else None
+    row = rows.schedules.get(key)
     if row is None or (row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER):
         return NoRun.MISSING  # another scheduler runs the job, and its run can be imported
-    if tick_ms <= row.since_ms:
+    if tick_ms <= row.since_ms and recorded not in {TickState.FOLLOWING, TickState.DUE}:
         return NoRun.EARLIER
-    missed = missed_range(row.missed, tick_ms)
-    if missed is None:
-        undecided = tick_ms > schedule_ticks.mark_ms(rows, plan.project, plan.job)
-        if undecided and row.off is not None and row.off.reason is OffReason.FAILURES:
-            return NoRun.MISSED  # the schedule disabled itself, so the tick is still needed
-        return NoRun.DISABLED if undecided and (row.off or row.terms.obstacle) else NoRun.MISSING
-    return _MISSED.get(missed.reason, NoRun.MISSED)
+    if recorded in MISSED:
+        return _MISSED.get(MissedReason(recorded), NoRun.MISSED)
+    if recorded is TickState.NONE and (missed := missed_range(row.missed, tick_ms)) is not None:
+        return _MISSED.get(missed.reason, NoRun.MISSED)
+    undecided = recorded in FOLLOWED or tick_ms > schedule_ticks.mark_ms(rows, *key.split("/", 1))
+    record = rows.records.get(key)
+    if not undecided and record is not None and record.filled and tick_ms <= record.begun_ms:
+        return NoRun.MISSED  # an earlier start_date has added it
+    if undecided and row.off is not None and row.off.reason is OffReason.FAILURES:
+        return NoRun.MISSED  # the schedule disabled itself, so the tick is still needed
+    return NoRun.DISABLED if undecided and (row.off or row.terms.obstacle) else NoRun.MISSING
 
 
 def missed_range(missed: Iterable[Missed], tick_ms: int) -> Missed | None:
@@ -77,7 +125,7 @@ def missed_range(missed: Iterable[Missed], tick_ms: int) -> Missed | None:
 def waiting_runs(table: Table, command: object) -> list[str]:
     """Return the runs whose gates a command about schedules may have decided.
 
-    Cost: proportional to the gates that wait for these jobs.
+    Cost: proportional to the gates that wait for these jobs, and for those that run after them.
     """
     match command:
         case c.ScheduleTicks():
@@ -88,4 +136,10 @@ def waiting_runs(table: Table, command: object) -> list[str]:
             jobs = (command.name,)
         case _:
             return []
-    return table.awaiting.waiters_of_jobs((command.project, job) for job in jobs)
+    keys = dict.fromkeys(f"{command.project}/{job}" for job in jobs)
+    todo = list(keys) if table.rows.level >= levels.TICK_RECORDS else []
+    for key in todo:  # grows in the loop
+        new = [follower for follower in job_names.all_followers(table, key) if follower not in keys]
+        keys.update(dict.fromkeys(new))
+        todo += new
+    return table.awaiting.waiters_of_jobs((project, job) for project, _, job in (key.partition("/") for key in keys))

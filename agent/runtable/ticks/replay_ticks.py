@@ -68,7 +68,7 @@ def decide_new_tick(
     run_id, state = last
     if state not in RUN_FINAL:
         return TickDecision(run=False, why=f"its run {run_id} has not ended")
-    why = f"its last run {run_id} ended {state}"
+    why = f"its last run {run_id} ended {state}" if run_id else f"its last run ended {state}"
     if plan.reprocess is Reprocess.COMPLETED or (plan.reprocess is Reprocess.FAILED and state not in RUN_SUCCESSFUL):
         return TickDecision(run=True, why=why)
     if upstream_rerun:
@@ -126,7 +126,7 @@ def _is_repaired(table: Table, replay: Replay, position: int, tick_ms: int) -> b
     """Return whether a later replay has run a tick with success. A resumed replay must not write over that."""
     job, rows = replay.plan.jobs[position], table.rows
     last = tick_run(table, job.project, job.job, tick_ms) if rows.level >= levels.NEVER_TWICE else None
-    if last is None or last[1] is not RunState.SUCCESS:
+    if last is None or last[1] is not RunState.SUCCESS or not last[0]:
         return False
     other = rows.replays.get(rows.finished[last[0]].replay)
     return other is not None and other.created_at_ms > replay.created_at_ms

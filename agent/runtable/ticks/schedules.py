@@ -6,7 +6,7 @@ the leader made about an older one has no effect.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -15,8 +15,9 @@ from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.catalog_rows import Job
-from agent.runtable.rows.model import NEVER, RUN_FAILED, Origin, Run, RunState, tick_key
+from agent.runtable.rows.model import NEVER, RUN_FAILED, Origin, Run, RunState
 from agent.runtable.rows.schedule_rows import (
+    MISSED_MAX,
     Missed,
     MissedReason,
     Off,
@@ -26,16 +27,16 @@ from agent.runtable.rows.schedule_rows import (
     Stretch,
     Timetable,
     shared,
+    with_range,
 )
+from agent.runtable.rows.tick_rows import FOR_EVER, PERIODS_MAX, Span, TickState
 from agent.runtable.table import Table
-from agent.runtable.ticks import schedule_ticks
+from agent.runtable.ticks import followers, schedule_ticks, tick_record
 
 RUNS_MAX: Final = (
     50_000  # unfinished runs, unless an operator has set another limit: thousands of jobs are due at midnight
 )
 STRETCHES_MAX: Final = 20  # replaced timetables with ticks that are due (P12)
-PENDING_MAX: Final = 1000  # ticks of an upstream that wait for their runs; later ones are missed (P12)
-MISSED_MAX: Final = 20  # rows of missed ticks of one schedule (P12)
 
 
 def key_of(project: str, job: str) -> str:
@@ -67,22 +68,40 @@ def apply_terms(
     key, now_ms, terms = key_of(project, name), table.rows.time_ms, shared(terms)
     old = table.rows.schedules.get(key)
     if old is not None:
-        row = _edited(old, terms, now_ms)
+        row = _edited(table, old, terms)
         if row.off is None and (before is None or (old.terms.obstacle and not terms.obstacle)):
-            row = _resumed(row, now_ms)
+            row = _resumed(table, key, row)
         if before is None or _deadline_terms(old.terms) != _deadline_terms(terms):
             row = _with_new_deadlines(table, row)
         if row != old:
             table.put_schedule(key, replace(row, revision=old.revision + 1))
+            _record_change(table, key, old.terms, terms)
         return
     ran_elsewhere = before is not None and bool(before.interval)  # a release without schedules has stored it
     if not (terms.scheduled or ran_elsewhere):
         return
     off = Off(OffReason.NOT_TAKEN_OVER, now_ms) if ran_elsewhere or external else None
     from_start = off is None and terms.timetable.catch_up and bool(terms.timetable.start_date)
+    from_start = from_start and not (terms.after and table.rows.level >= levels.TICK_RECORDS)  # it has no past ticks
     schedule_ticks.move(table, key, now_ms if off is None and not from_start else NEVER)
-    row = Schedule(terms, off=off, since_ms=NEVER if from_start else now_ms)
-    table.put_schedule(key, _with_new_deadlines(table, row))
+    _begin(table, key, _with_new_deadlines(table, Schedule(terms, off=off, since_ms=NEVER if from_start else now_ms)))
+
+
+def _begin(table: Table, key: str, row: Schedule) -> None:
+    """Store a schedule that is new, or begins anew in this cluster."""
+    table.put_schedule(key, row)
+    if table.rows.level >= levels.TICK_RECORDS:
+        tick_record.create(table, key)
+        tick_record.put(table, key, Span(NEVER, FOR_EVER, TickState.OUTAGE), {TickState.DUE})
+        followers.follow_anew(table, key)
+
+
+def _record_change(table: Table, key: str, old: ScheduleTerms, new: ScheduleTerms) -> None:
+    """End the period of old terms in the job's tick record, if the new ones give it other ticks."""
+    period = tick_record.period_of(table, old)
+    if key in table.rows.records and period != tick_record.period_of(table, new):
+        tick_record.end_period(table, key, period)
+        followers.follow_anew(table, key)
 
 
 def _deadline_terms(terms: ScheduleTerms) -> tuple[object, ...]:
@@ -97,32 +116,29 @@ def _with_new_deadlines(table: Table, row: Schedule) -> Schedule:
     return replace(row, overdue_ms=table.rows.time_ms)
 
 
-def _edited(old: Schedule, terms: ScheduleTerms, now_ms: int) -> Schedule:
+def _edited(table: Table, old: Schedule, terms: ScheduleTerms) -> Schedule:
     """Return the schedule with new terms. Ticks of the old timetable that were due stay due."""
-    earlier = old.earlier
-    if old.terms.timetable != terms.timetable and (old.runs or not earlier):
-        earlier = (*earlier, Stretch(old.terms.timetable, now_ms))
+    earlier, always = old.earlier, table.rows.level >= levels.TICK_RECORDS  # so that it agrees with the tick record
+    if old.terms.timetable != terms.timetable and (old.runs or not earlier or always):
+        earlier = (*earlier, Stretch(old.terms.timetable, table.rows.time_ms))[-PERIODS_MAX:]
     return replace(old, terms=terms, earlier=earlier)
 
 
-def _resumed(row: Schedule, now_ms: int) -> Schedule:
+def _resumed(table: Table, key: str, row: Schedule) -> Schedule:
     """Return a schedule that runs again: what was due meanwhile gets its run only if the job catches up."""
     row = replace(row, failures=0)
-    return row if row.terms.timetable.catch_up else _skip(row, now_ms, MissedReason.DISABLED)
+    return row if row.terms.timetable.catch_up else _skip(table, key, row, table.rows.time_ms, MissedReason.DISABLED)
 
 
-def _skip(row: Schedule, until_ms: int, reason: MissedReason) -> Schedule:
+def _skip(table: Table, key: str, row: Schedule, until_ms: int, reason: MissedReason) -> Schedule:
     """Return a schedule that gives no run to ticks up to a time, nor to those of an upstream that are pending."""
-    missed = _with_range(row.missed, _pending_range(row, reason)) if row.pending else row.missed
+    tick_record.put(table, key, Span(NEVER, FOR_EVER, TickState(reason)), {TickState.DUE})
+    missed = with_range(row.missed, _pending_range(row, reason)) if row.pending else row.missed
     return replace(row, skip_ms=until_ms, skip_reason=reason, pending=(), missed=missed)
 
 
 def _pending_range(row: Schedule, reason: MissedReason) -> Missed:
     return Missed(min(row.pending), max(row.pending), len(row.pending), reason)
-
-
-def _with_range(missed: tuple[Missed, ...], new: Missed) -> tuple[Missed, ...]:
-    return (*missed, new)[-MISSED_MAX:]
 
 
 def deleted(table: Table, project: str, name: str, job: Job) -> None:
@@ -131,7 +147,7 @@ def deleted(table: Table, project: str, name: str, job: Job) -> None:
     if job.interval and key not in table.rows.schedules and table.rows.level >= levels.SCHEDULES:
         off = Off(OffReason.NOT_TAKEN_OVER, table.rows.time_ms)
         schedule_ticks.move(table, key, NEVER)
-        table.put_schedule(key, Schedule(ScheduleTerms(Timetable(job.interval)), off=off))
+        _begin(table, key, Schedule(ScheduleTerms(Timetable(job.interval)), off=off))
 
 
 def renamed(table: Table, cmd: c.RenameJob) -> None:
@@ -142,7 +158,8 @@ def renamed(table: Table, cmd: c.RenameJob) -> None:
     table.drop_schedule(old_key)
     if row is not None:
         schedule_ticks.move(table, key, at_ms)
-        since_ms = max(row.since_ms, at_ms)  # the runs of earlier ticks have the old name
+        keeps_runs = rows.level >= levels.TICK_RECORDS  # before, the runs of earlier ticks kept the old name
+        since_ms = row.since_ms if keeps_runs else max(row.since_ms, at_ms)
         table.put_schedule(key, replace(row, terms=cmd.schedule, since_ms=since_ms, revision=row.revision + 1))
 
 
@@ -163,10 +180,9 @@ def enable(table: Table, cmd: c.EnableSchedules) -> str:
             schedule_ticks.move(table, key, now_ms)
             revision = old.revision + 1 if old is not None else 0
             row = Schedule(old.terms if old is not None else terms, revision, since_ms=now_ms)
-            row = _with_new_deadlines(table, row)
+            _begin(table, key, _with_new_deadlines(table, row))
         else:
-            row = replace(_resumed(old, now_ms), off=None, revision=old.revision + 1)
-        table.put_schedule(key, row)
+            table.put_schedule(key, replace(_resumed(table, key, old), off=None, revision=old.revision + 1))
     return "ok"
 
 
@@ -190,7 +206,7 @@ def disable(table: Table, cmd: c.DisableSchedules) -> str:
 def restored(table: Table) -> None:
     """Give no run to ticks that are older than the new generation: the cluster may have run them before."""
     for key, row in list(table.rows.schedules.items()):
-        row = _skip(row, table.rows.time_ms, MissedReason.RESTORED)
+        row = _skip(table, key, row, table.rows.time_ms, MissedReason.RESTORED)
         table.put_schedule(key, replace(row, revision=row.revision + 1))
 
 
@@ -222,40 +238,12 @@ def is_overtaken(table: Table, run: Run) -> bool:
     return run.origin in TICK_ORIGINS and (run.overtaken or run.scheduled_at_ms < latest_ms)
 
 
-def succeeded(table: Table, run: Run) -> None:
-    """Make a tick that has succeeded a tick of the jobs that run after it, once.
-
-    A replay that still has such a job with this tick to run does that itself.
-    """
-    if run.origin not in TICK_ORIGINS or run.state is not RunState.SUCCESS:
-        return
-    rows, tick_ms = table.rows, run.scheduled_at_ms
-    for key in sorted(table.schedule_changes.followers.get(key_of(run.project, run.job), ())):
-        row = rows.schedules[key]
-        project, _, job = key.partition("/")
-        elsewhere = row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER
-        known = tick_ms in row.pending or tick_key(project, job, tick_ms, Origin.SCHEDULE) in rows.ticks
-        if known or elsewhere or job not in rows.jobs.get(project, {}) or _is_replayed(table, project, job, tick_ms):
-            continue
-        if len(row.pending) < PENDING_MAX:
-            table.put_schedule(key, replace(row, pending=(*row.pending, tick_ms)))
-        else:
-            missed = Missed(tick_ms, tick_ms, 1, MissedReason.OUTAGE, "too many ticks wait for their runs")
-            rows.ticks_missed[missed.reason] = rows.ticks_missed.get(missed.reason, 0) + 1
-            table.put_schedule(key, replace(row, missed=_with_range(row.missed, missed)))
-
-
-def _is_replayed(table: Table, project: str, job: str, tick_ms: int) -> bool:
-    jobs = (each for replay in table.rows.replays.values() if replay.goes_on for each in replay.plan.jobs)
-    return any((each.project, each.job) == (project, job) and each.has(tick_ms) for each in jobs)
-
-
 def skip_uncertain(table: Table, key: str) -> None:
     """Give no run to ticks from before the newest generation.
 
     The job was applied later, but may have been applied before as well.
     """
-    row = _skip(table.rows.schedules[key], table.rows.generation_ms, MissedReason.RESTORED)
+    row = _skip(table, key, table.rows.schedules[key], table.rows.generation_ms, MissedReason.RESTORED)
     table.put_schedule(key, replace(row, revision=row.revision + 1))
 
 
@@ -280,7 +268,7 @@ def refuse(table: Table, cmd: c.ScheduleTicks) -> str | None:
     return "early" if cmd.through_ms > rows.time_ms else None
 
 
-def settle(table: Table, cmd: c.ScheduleTicks, missed: Iterable[Missed]) -> None:
+def settle(table: Table, cmd: c.ScheduleTicks, missed: Sequence[Missed]) -> None:
     """Move the mark of a schedule, and record the ticks that got no run."""
     key = key_of(cmd.project, cmd.job)
     row, counts = table.rows.schedules[key], table.rows.ticks_missed
@@ -301,6 +289,7 @@ def settle(table: Table, cmd: c.ScheduleTicks, missed: Iterable[Missed]) -> None
     if new_row != row:
         table.put_schedule(key, new_row)
     schedule_ticks.move(table, key, cmd.through_ms)
+    tick_record.missed(table, key, cmd.previous_ms if cmd.follows else cmd.mark_ms, missed)
 
 
 def _alike(last: Missed, new: Missed) -> bool:

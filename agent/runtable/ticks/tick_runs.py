@@ -1,13 +1,35 @@
-"""The run that stands for a tick: the newest that the schedule or a replay created, or that was imported."""
+"""The run that stands for a tick: the newest that the schedule or a replay created, or that was imported.
+
+The table forgets finished runs. The job's tick record still has their states.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from itertools import chain
+from typing import Final
 
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import FinishedRow, Run, RunState, tick_key
+from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
+from agent.runtable.ticks.tick_record import state_of
+
+ENDED_AS: Final = {
+    TickState.SUCCESS: RunState.SUCCESS,
+    TickState.SKIPPED: RunState.SKIPPED,
+    TickState.OVERLAP_SKIPPED: RunState.SKIPPED,
+    TickState.FAILED: RunState.FAILED,
+    TickState.FAILED_AFTER_TASK: RunState.FAILED,
+    TickState.FAILED_ELSEWHERE: RunState.FAILED,
+    TickState.LOST: RunState.FAILED,
+    TickState.STARTED_LATE: RunState.FAILED,
+    TickState.CANCELLED: RunState.CANCELLED,
+    TickState.CANCELLED_AFTER_TASK: RunState.CANCELLED,
+    TickState.OVERLAP_CANCELLED: RunState.CANCELLED,
+    TickState.UPSTREAM_FAILED: RunState.UPSTREAM_FAILED,
+}
+"""The final state of the newest run of a tick, by the tick's state."""
 
 
 def run_state(table: Table, run_id: str) -> RunState | None:
@@ -25,10 +47,13 @@ def replayed_state(table: Table, plan: GatePlan, tick_ms: int) -> RunState | Non
 def tick_run(table: Table, project: str, job: str, tick_ms: int) -> tuple[str, RunState] | None:
     """Return the newest run that stands for a tick, and its state; None = there is none yet.
 
-    Manual runs and runs of pipelines never count, whatever their time.
+    The id is "" if the table has forgotten the run. Manual runs and runs of pipelines never count, whatever their time.
     """
     newest = _newest(table, table.awaiting.runs_of(project, job, tick_ms))
-    return None if newest is None else (newest[0], newest[1].state)
+    recorded = ENDED_AS.get(state_of(table, project, job, tick_ms))
+    if newest is not None and (isinstance(newest[1], Run) or recorded in {None, newest[1].state}):
+        return newest[0], newest[1].state
+    return None if recorded is None else ("", recorded)
 
 
 def runs_of_ticks(table: Table, project: str, job: str, first_ms: int, last_ms: int) -> list[tuple[str, int, RunState]]:
@@ -43,7 +68,7 @@ def runs_of_ticks(table: Table, project: str, job: str, first_ms: int, last_ms: 
         if row.job == job and row.project == project and first_ms <= row.scheduled_at_ms <= last_ms
     }
     found = ((tick_run(table, project, job, tick_ms), tick_ms) for tick_ms in sorted(ticks))
-    return [(run[0], tick_ms, run[1]) for run, tick_ms in found if run is not None]
+    return [(run[0], tick_ms, run[1]) for run, tick_ms in found if run is not None and run[0]]
 
 
 def counting_run(table: Table, project: str, job: str, tick_ms: int) -> tuple[str, Run | FinishedRow] | None:

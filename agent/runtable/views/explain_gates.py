@@ -10,10 +10,10 @@ from typing import Final
 
 from agent.runtable.rows.gate_rows import Gate, GateKind, GateState, OnFailure, TriggerRule
 from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Run, RunState
-from agent.runtable.runs.past import past_run
+from agent.runtable.runs.past import past_of
 from agent.runtable.table import Table
-from agent.runtable.ticks.awaited_ticks import NoRun, is_met, no_run
-from agent.runtable.ticks.tick_runs import run_state, tick_run
+from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick, is_met
+from agent.runtable.ticks.tick_runs import ENDED_AS, run_state
 from agent.runtable.views.explain_past import TICK_BEFORE, describe_past, why_behind
 from agent.util.timestamps import timestamp
 
@@ -21,16 +21,16 @@ AWAITED_MAX: Final = 1000  # shown per gate, those that keep it closed first (P1
 FORGOTTEN: Final = "forgotten"
 _NONE: Final[Mapping[str, str]] = MappingProxyType({})
 _GOOD: Final = frozenset({RunState.SUCCESS.value})
-_BAD: Final = RUN_UNSUCCESSFUL | {NoRun.MISSED}
+_BAD: Final = RUN_UNSUCCESSFUL | {NoRun.MISSED, NoRun.FORGOTTEN}
 _NO_RUN: Final = {
     NoRun.MISSING: "no run yet",
     NoRun.EARLIER: "no run, because its schedule began later here",
     NoRun.DISABLED: "no run, because its schedule is disabled or was",
     NoRun.MISSED: "no run, because it was missed",
+    NoRun.FORGOTTEN: "no known result: it is forgotten, because the job's tick record has reached its limit",
 }
 
-
-_NEVER_GIVEN: Final = frozenset({NoRun.DISABLED, NoRun.MISSED})
+_NEVER_GIVEN: Final = frozenset({NoRun.DISABLED, NoRun.MISSED, NoRun.FORGOTTEN})
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,12 +99,12 @@ def _explanation(table: Table, run: Run, gate: Gate, final_states: Mapping[str, 
 
 def _past(table: Table, run: Run, gate: Gate) -> GateExplanation:
     """Explain the gate of a run that depends on its past."""
-    found = past_run(table, run)
-    why = why_behind(table, run) if gate.waits else f"{_ended(gate)}; {describe_past(table, found)}"
+    before = past_of(table, run)
+    why = why_behind(table, run) if gate.waits else f"{_ended(gate)}; {describe_past(table, run, before)}"
     awaited: tuple[Awaited, ...] = ()
-    if found is not None:
-        run_id, past = found
-        awaited = (Awaited(f"{past.project}/{past.job}", run_id, past.scheduled_at_ms, past.state),)
+    if before is not None:
+        state = before.row.state if before.row is not None else ENDED_AS.get(before.state, before.state)
+        awaited = (Awaited(f"{run.project}/{run.job}", before.run_id, before.tick_ms, state),)
     return GateExplanation(
         gate.plan.kind, what_of(gate), gate.state, why, gate.since_ms, gate.due_ms, len(awaited), awaited
     )
@@ -118,7 +118,7 @@ def _awaited(table: Table, gate: Gate, final_states: Mapping[str, str]) -> list[
         return [Awaited(job, plan.run_id, None, state)]
     found = []
     for tick_ms in plan.ticks_ms:
-        run_id, state = tick_run(table, plan.project, plan.job, tick_ms) or ("", no_run(table, plan, tick_ms))
+        run_id, state = awaited_tick(table, plan, tick_ms)
         if state is NoRun.MISSING and gate.state is GateState.OPEN:  # so the run existed
             state = FORGOTTEN
         found.append(Awaited(job, run_id, tick_ms, state))
@@ -169,17 +169,23 @@ def _progress(gate: Gate, awaited: list[Awaited]) -> str:
     else:
         counts = Counter(run.state for run in awaited)
         progress = f"{sum(counts[state] for state in _GOOD)} of {len(awaited)} succeeded"
-        progress += f", {counts[FORGOTTEN]} are forgotten" if counts[FORGOTTEN] > 1 else ""
+        lost = sum(run.state is FORGOTTEN for run in awaited)  # equal to NoRun.FORGOTTEN, but their gate is open
+        progress += f", {lost} are forgotten" if lost > 1 else ""
+        counts[FORGOTTEN] -= lost
         progress += "".join(
             f", {counts[state]} with {text}"
             for state, text in _NO_RUN.items()
             if state is not NoRun.MISSING and counts[state]
         )
-    lacking = (run for run in awaited if run.state in _NEVER_GIVEN and not is_met(gate.plan, run.state))
+    lacking = (run for run in awaited if _is_lacking(gate, run))
     missed = [run.scheduled_at_ms or 0 for run in lacking]
     if missed:
         progress += f"; `{replay_command(awaited[0].job, min(missed), max(missed))}` runs what was missed"
     return progress
+
+
+def _is_lacking(gate: Gate, run: Awaited) -> bool:
+    return isinstance(run.state, NoRun) and run.state in _NEVER_GIVEN and not is_met(gate.plan, run.state)
 
 
 def replay_command(job: str, first_ms: int, last_ms: int) -> str:

@@ -1,49 +1,65 @@
-"""Explanations of runs that depend on their past (P11): which run decides, and what an operator can do."""
+"""Explanations of runs that depend on their past (P11): which tick decides, and what an operator can do."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from agent.runtable.rows.model import FinishedRow, Past, Run
-from agent.runtable.runs.past import has_done_its_work, past_run
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.runs.past import Before, past_of, tick_before
 from agent.runtable.table import Table
+from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.util.timestamps import timestamp
 
 TICK_BEFORE: Final = "the run of the tick before"
+_COMING: Final = {
+    TickState.FOLLOWING: "waits for the job that this one runs after",
+    TickState.DUE: "is about to get its run",
+}
+_WITHOUT_RUN: Final = {
+    TickState.FOLLOWED_FAILED: "has no run, because the job that this one runs after has failed then",
+    TickState.FORGOTTEN: "is forgotten, because the job's tick record has reached its limit",
+}
 
 
 def why_behind(table: Table, run: Run) -> str:
     """Explain a run that waits for its past."""
-    found, between = past_run(table, run), 0
-    while found is not None and isinstance(found[1], Run) and found[1].behind:
-        found, between = past_run(table, found[1]), between + 1
+    before, between = past_of(table, run), 0
+    while before is not None and isinstance(before.row, Run) and before.row.behind:
+        before, between = past_of(table, before.row), between + 1
     others = f", as {between} earlier run{'s do' if between > 1 else ' does'}" if between else ""
-    return f"waits for its past{others} (behavior.depends_on_past): {describe_past(table, found)}"
+    return f"waits for its past{others} (behavior.depends_on_past): {describe_past(table, run, before)}"
 
 
-def describe_past(table: Table, found: tuple[str, Run | FinishedRow] | None) -> str:
-    """Describe a result of `past_run`, and what to do if it keeps later runs from starting."""
-    if found is None:
+def describe_past(table: Table, run: Run, before: Before | None) -> str:
+    """Describe a tick before a run, and what to do if it keeps later runs from starting."""
+    if before is None:
         return "there is no earlier run"
-    run_id, past = found
-    at = timestamp(past.scheduled_at_ms)
-    if has_done_its_work(past):
-        return f"run {run_id} of {at} has done its work"
-    if not isinstance(past, FinishedRow):
-        return f"run {run_id} of {at} is {past.state}"
-    first_id, first = _first_cause(table, run_id, past)
+    at = timestamp(before.tick_ms)
+    subject = f"run {before.run_id} of {at}" if before.row is not None else f"the tick {at}"
+    if before.done:
+        return f"{subject} has done its work"
+    if isinstance(before.row, Run):
+        return f"{subject} is {before.row.state}"
+    if before.state in _COMING:
+        return f"{subject} {_COMING[before.state]}"
+    job = f"{run.job} --project {run.project}"
+    without = f"To go on without it: `prime run import {job} --at {at} --state success`"
+    if before.row is None:
+        what = _WITHOUT_RUN.get(before.state) or f"ended as {ENDED_AS.get(before.state, before.state)}"
+        return f"{subject} {what}. `prime replay create {job} {at}` runs it. {without}"
+    first_id, first = _first_cause(table, before.run_id, before.row)
     return (
         f"run {first_id} of {timestamp(first.scheduled_at_ms)} ended as {first.state}. `prime run retry {first_id}` "
-        "repeats it, and later runs follow. To go on without it: "
-        f"`prime run import {past.job} --project {past.project} --at {at} --state success`"
+        f"repeats it, and later runs follow. {without}"
     )
 
 
 def _first_cause(table: Table, run_id: str, past: FinishedRow) -> tuple[str, FinishedRow]:
     """Return the run because of which a run has ended, or the run itself if it ended for a reason of its own."""
     while past.past is Past.WAITED:
-        found = past_run(table, past)
-        if found is None or not isinstance(found[1], FinishedRow) or has_done_its_work(found[1]):
+        before = tick_before(table, past.project, past.job, past.scheduled_at_ms, None)
+        if before is None or not isinstance(before.row, FinishedRow) or before.done:
             break
-        run_id, past = found[0], found[1]
+        run_id, past = before.run_id, before.row
     return run_id, past

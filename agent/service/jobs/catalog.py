@@ -32,6 +32,7 @@ from agent.jobspec.render.dry_run import can_be_tried, trial_time, unrelated, wi
 from agent.jobspec.render.notifications import unresolved
 from agent.jobspec.render.resources import lasting_resources
 from agent.jobspec.timing.window import NO_TRUNCATION
+from agent.leader.timelines import FOLLOWED_MAX
 from agent.project.resource_rows import resource_row
 from agent.runtable import codec, levels
 from agent.runtable import commands as c
@@ -51,7 +52,7 @@ from agent.runtable.rows.catalog_rows import (
 from agent.runtable.table import Table
 from agent.service.context import ANONYMOUS, Accepted, Caller, Context, JobFile, not_found
 from agent.service.jobs.dependencies import broken_circles, dependency_rows, missing_jobs, refuse_circle, relative_name
-from agent.service.jobs.followed_jobs import FOLLOWED_MAX, follower_notes, follower_warnings
+from agent.service.jobs.followed_jobs import follower_notes, follower_warnings
 from agent.service.jobs.job_validation import Scope, invalid, kept_positions, refuse_newer_features, scope_of
 from agent.service.jobs.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
 from agent.service.jobs.schedule_status import TickFinder

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from typing import Final
 
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.job_checks import without_schedule
 from agent.jobspec.render.compile import spec_file
+from agent.leader.timelines import FOLLOWED_MAX
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.table import Table
@@ -19,8 +19,6 @@ from agent.service.jobs.schedule_notes import NAMED_MAX
 from agent.service.jobs.schedule_status import INVALID, TickFinder
 from agent.service.jobs.schedule_terms import followed_key
 from agent.util.text import listed
-
-FOLLOWED_MAX: Final = 100  # jobs that run after each other (P12)
 
 
 def follower_warnings(

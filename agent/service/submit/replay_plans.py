@@ -21,12 +21,12 @@ from agent.jobspec.ticks import affected_ticks
 from agent.leader.replay_scheduler import ticks_after
 from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.gate_rows import GatePlan
-from agent.runtable.rows.model import RUN_SUCCESSFUL, FinishedRow, Origin
+from agent.runtable.rows.model import RUN_SUCCESSFUL, Origin
 from agent.runtable.rows.replay_rows import JOBS_MAX, PARALLEL_MAX, STRETCHES_MAX, TICKS_MAX, ReplayJob, ReplayPlan
-from agent.runtable.runs.past import has_done_its_work, run_before
+from agent.runtable.runs.past import tick_before
 from agent.runtable.table import Table
 from agent.runtable.ticks.replay_ticks import decide_new_tick, own_ticks
-from agent.runtable.ticks.tick_runs import tick_run
+from agent.runtable.ticks.tick_runs import ENDED_AS, tick_run
 from agent.service.context import Context, RunRequest, naming_job
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import job_key, relative_name
@@ -125,13 +125,11 @@ class ReplayPlans:
     def _notes_on_past(self, prepared: Prepared, at: datetime) -> Iterator[str]:
         """Yield a hint if the run of the replay's first tick would wait for a run that has failed."""
         table, bundle = self._context.replica.table, prepared.bundle
-        found = (
-            run_before(table, bundle.project, bundle.job.name, milliseconds(at)) if _depends_on_past(prepared) else None
-        )
-        if found is not None and isinstance(found[1], FinishedRow) and not has_done_its_work(found[1]):
-            run_id, past = found
-            tick = text_of(moment(past.scheduled_at_ms))
-            yield f"its first run waits for run {run_id} of {tick}, which ended as {past.state}; begin with that tick"
+        before = tick_before(table, bundle.project, bundle.job.name, milliseconds(at), None)
+        if _depends_on_past(prepared) and before is not None and before.state in ENDED_AS and not before.done:
+            run = f"run {before.run_id}" if before.run_id else "the run"
+            tick, state = text_of(moment(before.tick_ms)), ENDED_AS[before.state]
+            yield f"its first run waits for {run} of {tick}, which ended as {state}; begin with that tick"
 
     async def _check_gates(self, draft: ReplayDraft, at: datetime) -> None:
         """Check that the gates of the last job's runs are within their limits. Raises Refusal."""

@@ -19,6 +19,7 @@ from agent.jobspec.bundle import Bundle
 from agent.jobspec.job_blob import JobBlob
 from agent.leader.scheduler import Tick, Unrunnable
 from agent.leader.tick_deadlines import without_superseded
+from agent.leader.timelines import FOLLOWED_MAX
 from agent.runtable import commands as c
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Job, Plugin, Project
@@ -26,7 +27,6 @@ from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import InstancePlan, Origin, Overlap
 from agent.service.context import Caller, Context, new_id
 from agent.service.jobs.catalog import Catalog
-from agent.service.jobs.followed_jobs import FOLLOWED_MAX
 from agent.service.jobs.job_validation import Scope
 from agent.service.notifications import with_deadlines
 from agent.service.submit.gates import ticks_gates

@@ -499,7 +499,7 @@ def test_a_run_that_waits_may_be_marked_by_hand(driver: Driver) -> None:
     assert mentions(driver.why(), "1 of 1")
     driver.mark("bq2bq", InstanceState.SUCCESS)
     assert driver.run().state is RunState.SUCCESS
-    assert driver.table.awaiting.of_ticks == {}
+    assert driver.table.awaiting.of_jobs == {}
 
 
 def test_what_was_marked_before_stays_when_a_gate_ends_the_run(driver: Driver) -> None:

@@ -1,0 +1,107 @@
+"""The ticks of a job over all the timetables that it has had. Times are milliseconds since the epoch."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+from typing import Final
+
+from agent.jobspec.jobspec import ScheduleSpec
+from agent.jobspec.ticks import latest_tick, next_tick
+from agent.jobspec.timing import schedules
+from agent.jobspec.timing.cron import Schedule
+from agent.util.timestamps import milliseconds, moment
+
+BEGINNING_MS: Final = -1  # before all ticks
+END_MS: Final = 253_339_228_800_000  # the year 9998, after all ticks
+_ANCHORED: Final = ("@every", "@once")  # their ticks depend on the start_date
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """A timetable with an interval, which is in force after one time and up to another."""
+
+    spec: ScheduleSpec
+    after_ms: int = BEGINNING_MS
+    through_ms: int = END_MS
+
+    @property
+    def schedule(self) -> Schedule:
+        """Its interval, without any bounds."""
+        return schedules.schedule_of(self.spec.interval, self.spec.location, self.spec.start_date)
+
+    def first_ms(self, after_ms: int) -> int | None:
+        """Return its first tick later than a time, or None."""
+        found = next_tick(self.spec, moment(max(after_ms, self.after_ms))) if after_ms < self.through_ms else None
+        return None if found is None or milliseconds(found) > self.through_ms else milliseconds(found)
+
+    def last_ms(self, at_ms: int) -> int | None:
+        """Return its latest tick at or before a time, or None."""
+        found = latest_tick(self.spec, moment(min(at_ms, self.through_ms))) if at_ms > self.after_ms else None
+        return None if found is None or milliseconds(found) <= self.after_ms else milliseconds(found)
+
+    def bounds(self, after_ms: int, through_ms: int) -> tuple[int, int] | None:
+        """Return the first and the last of its ticks after one time and up to another, or None."""
+        first_ms = self.first_ms(after_ms) if through_ms > self.after_ms else None
+        last_ms = self.last_ms(through_ms) if first_ms is not None and first_ms <= through_ms else None
+        return None if first_ms is None or last_ms is None else (first_ms, last_ms)
+
+    def before_ms(self, tick_ms: int) -> int:
+        """Return where the data interval of a tick begins by this timetable alone."""
+        return tick_ms - 1 if self.schedule.is_once else max(0, milliseconds(self.schedule.prev(moment(tick_ms))))
+
+
+@dataclass(frozen=True, slots=True)
+class Timeline:
+    """The timetables of a job, oldest first and without overlap. Its methods raise ValueError if one is not valid."""
+
+    parts: tuple[Part, ...] = ()
+
+    def next_ms(self, after_ms: int) -> int | None:
+        """Return the first tick later than a time, or None."""
+        return next((found for part in self.parts if (found := part.first_ms(after_ms)) is not None), None)
+
+    def latest_ms(self, at_ms: int) -> int | None:
+        """Return the latest tick at or before a time, or None."""
+        return next((found for part in reversed(self.parts) if (found := part.last_ms(at_ms)) is not None), None)
+
+    def previous_ms(self, tick_ms: int) -> int | None:
+        """Return the tick before a tick, or where the first one's data interval begins. None: the time is no tick."""
+        part = next((part for part in self.parts if part.last_ms(tick_ms) == tick_ms), None)
+        if part is None:
+            return None
+        found = self.latest_ms(tick_ms - 1)
+        return part.before_ms(tick_ms) if found is None else found
+
+    def within(self, after_ms: int, through_ms: int, *, reverse: bool = False) -> Iterator[int]:
+        """Yield the ticks after one time and up to another, in order. reverse: the last one first."""
+        for part in reversed(self.parts) if reverse else self.parts:
+            if (bounds := part.bounds(after_ms, through_ms)) is not None:
+                yield from map(milliseconds, schedules.within(part.schedule, *map(moment, bounds), reverse=reverse))
+
+    def count(self, after_ms: int, through_ms: int) -> int:
+        """Return the number of ticks after one time and up to another, without visiting each."""
+        found = ((part, part.bounds(after_ms, through_ms)) for part in self.parts)
+        return sum(part.schedule.count(*map(moment, bounds)) for part, bounds in found if bounds is not None)
+
+    def cut(self, after_ms: int, through_ms: int) -> Iterator[Part]:
+        """Yield its parts as far as they are in force after one time and up to another."""
+        for part in self.parts:
+            if max(after_ms, part.after_ms) < min(through_ms, part.through_ms):
+                yield Part(part.spec, max(after_ms, part.after_ms), min(through_ms, part.through_ms))
+
+
+def reaching_back(parts: Iterable[Part]) -> Timeline:
+    """Return the timeline of some parts, in which the first one reaches back to the earliest start_date of any."""
+    found = list(parts)
+    for later in found[1:] if found and found[0].after_ms == BEGINNING_MS else ():
+        first = found[0]
+        if not later.spec.start_date or later.spec.start_date >= first.spec.start_date:
+            continue
+        if not any(anchored in first.spec.interval for anchored in _ANCHORED):
+            found[0] = replace(first, spec=replace(first.spec, start_date=later.spec.start_date))
+            continue
+        tick_ms = first.first_ms(BEGINNING_MS)
+        begins_ms = first.through_ms if tick_ms is None else first.before_ms(tick_ms)
+        found[:1] = [Part(later.spec, BEGINNING_MS, begins_ms), replace(first, after_ms=begins_ms)]
+    return Timeline(tuple(found))

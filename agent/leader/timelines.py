@@ -1,0 +1,48 @@
+"""The timeline of a job, from its tick record and its schedule. Any agent can compute it; `apply` never does."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from agent.jobspec.timeline import BEGINNING_MS, END_MS, Part, Timeline, reaching_back
+from agent.leader.due_ticks import spec_of
+from agent.runtable.rows.tick_rows import Period, TickRecord
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
+
+FOLLOWED_MAX: Final = 100  # jobs that run after each other (P12)
+
+
+def timeline_of(table: Table, project: str, job: str) -> Timeline:
+    """Return the timetables that a job has had and has. One with `after` has those of the job that it follows.
+
+    It is empty for a job without a schedule in the table. Raises ValueError if a timetable is not valid.
+    """
+    return _timeline(table, f"{project}/{job}", BEGINNING_MS, END_MS, ())
+
+
+def _timeline(table: Table, key: str, after_ms: int, through_ms: int, followers: tuple[str, ...]) -> Timeline:
+    """Return a timeline that is right after one time and up to another. followers: the jobs that led to this one."""
+    row = table.rows.schedules.get(key)
+    if row is None or len(followers) >= FOLLOWED_MAX or key in followers:
+        return Timeline()
+    ended = table.rows.records.get(key, TickRecord()).periods
+    parts: list[Part] = []
+    begun_ms = BEGINNING_MS
+    for period in (*ended, Period(row.terms.timetable, job_names.meant(table, row.terms.after), END_MS)):
+        first_ms, last_ms = max(after_ms, begun_ms), min(through_ms, period.until_ms)
+        if period.timetable.interval:
+            parts.append(Part(spec_of(period.timetable), begun_ms, period.until_ms))
+        elif period.after and first_ms < last_ms:
+            followed = job_names.known_as(table, period.after, period.until_ms)
+            parts += _timeline(table, followed, first_ms, last_ms, (*followers, key)).cut(first_ms, last_ms)
+        begun_ms = period.until_ms
+    return reaching_back(parts)
+
+
+def previous_ms(table: Table, project: str, job: str, tick_ms: int) -> int | None:
+    """Return `SubmitRun.previous_ms` for a run of a job at a time."""
+    try:
+        return timeline_of(table, project, job).previous_ms(tick_ms) if table.rows.records else None
+    except ValueError:  # such as a former time zone that this host does not know; the run is recorded by its own time
+        return None

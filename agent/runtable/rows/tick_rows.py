@@ -1,0 +1,168 @@
+"""The rows of tick records: the timetables that a job has had, and the state of each tick (docs/design/ticks.md).
+
+A tick stands for its *span*: the time after the tick before it, up to itself. Spans of successive ticks meet, so those
+with the same state merge into one range, and no tick has to be computed for that.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator
+from enum import StrEnum
+from typing import Final, NamedTuple
+
+from agent.runtable.rows.base_row import NEVER, FrozenRow
+from agent.runtable.rows.schedule_rows import Timetable
+
+RANGES_MAX: Final = 2000  # of one job; older ticks are forgotten (P12)
+PERIODS_MAX: Final = 100  # replaced timetables of one job; older ticks are forgotten (P12)
+NAMES_MAX: Final = 10  # former names of one job (P12)
+FOR_EVER: Final = 2**62  # a time after all times
+
+
+class TickState(StrEnum):
+    """What is known of a tick."""
+
+    NONE = "none"  # it is not decided yet, or nothing is known of it
+    FORGOTTEN = "forgotten"  # the record has reached a limit
+
+    # The newest run of the tick.
+    RUNNING = "running"  # has not ended; it may still wait
+    SUCCESS = "success"
+    SKIPPED = "skipped"
+    FAILED = "failed"
+    CANCELLED = "cancelled"
+    UPSTREAM_FAILED = "upstream_failed"  # could not start because of a dependency or its past
+    FAILED_AFTER_TASK = "failed_after_task"  # its task has done its work
+    CANCELLED_AFTER_TASK = "cancelled_after_task"
+    FAILED_ELSEWHERE = "failed_elsewhere"  # another scheduler has reported it
+    LOST = "lost"  # failed with work of unknown result, which its job forbids to repeat automatically
+    STARTED_LATE = "started_late"  # `start_within` ended it
+    OVERLAP_SKIPPED = "overlap_skipped"
+    OVERLAP_CANCELLED = "overlap_cancelled"
+
+    # It got no run, for the `MissedReason` of the same name.
+    OUTAGE = "outage"
+    LATE = "late"
+    DISABLED = "disabled"
+    RESTORED = "restored"
+    INVALID = "invalid"
+
+    # Of a job with `schedule.after`, by the tick that it follows.
+    FOLLOWING = "following"  # that one is unfinished
+    DUE = "due"  # that one has succeeded, and the run is about to be created
+    FOLLOWED_FAILED = "followed_failed"
+    FOLLOWED_SKIPPED = "followed_skipped"
+
+    # Only in the ranges of the same name.
+    DISMISSED = "dismissed"
+    STALE = "stale"
+
+
+MISSED: Final = frozenset({TickState.OUTAGE, TickState.LATE, TickState.DISABLED, TickState.RESTORED, TickState.INVALID})
+FOLLOWED: Final = frozenset({TickState.FOLLOWING, TickState.DUE, TickState.FOLLOWED_FAILED, TickState.FOLLOWED_SKIPPED})
+WITHOUT_RUN: Final = MISSED | FOLLOWED | {TickState.NONE}
+
+
+class Span(NamedTuple):
+    """The ticks after one time and up to another, which all have one state."""
+
+    after_ms: int
+    through_ms: int
+    state: TickState
+
+
+class Ranges(FrozenRow, frozen=True):
+    """A state for every time. Range n has the times after `ends[n - 1]` and up to `ends[n]`; later ones are NONE.
+
+    Neighbours differ in their state, and the last one is not NONE. So equal content has equal rows.
+    """
+
+    ends: tuple[int, ...] = ()
+    states: tuple[TickState, ...] = ()
+
+    def at(self, at_ms: int) -> TickState:
+        """Return the state of a time."""
+        place = bisect_left(self.ends, at_ms)
+        return self.states[place] if place < len(self.ends) else TickState.NONE
+
+    def within(self, after_ms: int = NEVER, through_ms: int = FOR_EVER) -> Iterator[Span]:
+        """Yield the ranges after one time and up to another, oldest first, cut to these times and without gaps."""
+        place = bisect_right(self.ends, after_ms)
+        while after_ms < through_ms:
+            known = place < len(self.ends)
+            end_ms = min(self.ends[place], through_ms) if known else through_ms
+            yield Span(after_ms, end_ms, self.states[place] if known else TickState.NONE)
+            after_ms, place = end_ms, place + 1
+
+    def back_from(self, through_ms: int) -> Iterator[Span]:
+        """Yield the ranges up to a time, newest first, cut to that time."""
+        for place in range(min(bisect_left(self.ends, through_ms), len(self.ends) - 1), -1, -1):
+            yield Span(self.ends[place - 1] if place else NEVER, min(self.ends[place], through_ms), self.states[place])
+
+    def put(self, span: Span) -> Ranges:
+        """Return the ranges with a new state for the times of a span, which must not be empty."""
+        first = max(0, bisect_left(self.ends, span.after_ms) - 1)  # a neighbour on each side, to merge with
+        last = bisect_right(self.ends, span.through_ms) + 1
+        start_ms = self.ends[first - 1] if first else NEVER
+        end_ms = self.ends[last - 1] if last <= len(self.ends) else span.through_ms
+        ends: list[int] = []
+        states: list[TickState] = []
+        for _after_ms, through_ms, state in (
+            *self.within(start_ms, span.after_ms),
+            span,
+            *self.within(span.through_ms, end_ms),
+        ):
+            if states and states[-1] is state:
+                del ends[-1], states[-1]
+            ends.append(through_ms)
+            states.append(state)
+        if last >= len(self.ends) and states[-1] is TickState.NONE:
+            del ends[-1], states[-1]
+        return Ranges(
+            (*self.ends[:first], *ends, *self.ends[last:]), (*self.states[:first], *states, *self.states[last:])
+        )
+
+
+class Period(FrozenRow, frozen=True):
+    """What gave a job its ticks up to `until_ms`, since the period before. The first one has no beginning.
+
+    Attributes:
+        timetable: its `catch_up` is always False.
+        after: the job (`project/job`) whose ticks it had, by its name at `until_ms`; "" = it had the timetable.
+    """
+
+    timetable: Timetable
+    after: str
+    until_ms: int
+
+
+class FormerName(FrozenRow, frozen=True):
+    """A name that a job had up to a time."""
+
+    name: str
+    until_ms: int
+
+
+class TickRecord(FrozenRow, frozen=True):
+    """The record of a job that has a schedule or had one. It moves with a rename, and stays as long as the schedule.
+
+    Attributes:
+        periods: oldest first. The terms of the job's schedule are in force since the last one.
+        names: oldest first.
+        filled: False = the job may have runs that are older than the record, and the leader has yet to enter them.
+        dismissed: ticks that need no repair, whatever their state, until it changes.
+        stale: ticks that have read data which has changed since.
+    """
+
+    states: Ranges = Ranges()
+    periods: tuple[Period, ...] = ()
+    names: tuple[FormerName, ...] = ()
+    filled: bool = True
+    dismissed: Ranges = Ranges()
+    stale: Ranges = Ranges()
+
+    @property
+    def begun_ms(self) -> int:
+        """The time after which the present terms are in force."""
+        return self.periods[-1].until_ms if self.periods else NEVER

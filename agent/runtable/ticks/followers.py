@@ -1,0 +1,102 @@
+"""The ticks of jobs with `schedule.after`: which are due, and what becomes of those that wait for nothing any more."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
+from agent.runtable.rows.model import NEVER, Origin, Run, RunState, tick_key
+from agent.runtable.rows.replay_rows import Replay
+from agent.runtable.rows.schedule_rows import Missed, MissedReason, with_range
+from agent.runtable.rows.tick_rows import FOLLOWED, FOR_EVER, WITHOUT_RUN, Span, TickState
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names, tick_record
+from agent.runtable.ticks.tick_runs import tick_run
+
+PENDING_MAX: Final = 1000  # ticks of an upstream that wait for their runs; later ones are missed (P12)
+_UNFINISHED: Final = frozenset({TickState.RUNNING, TickState.FOLLOWING, TickState.DUE})
+
+
+def succeeded(table: Table, run: Run) -> None:
+    """Make a tick that has succeeded a tick of the jobs that run after it, once.
+
+    A replay that still has such a job with this tick to run does that itself.
+    """
+    if run.origin not in TICK_ORIGINS or run.state is not RunState.SUCCESS:
+        return
+    for key in job_names.followers_of(table, f"{run.project}/{run.job}"):
+        state = _make_due(table, key, run.scheduled_at_ms)
+        record = table.rows.records.get(key)
+        if state is not None and record is not None:
+            after_ms, tick_ms, _state = tick_record.span_of(table, run, state)
+            tick_record.put(table, key, Span(max(after_ms, record.begun_ms), tick_ms, state), WITHOUT_RUN)
+
+
+def _make_due(table: Table, key: str, tick_ms: int) -> TickState | None:
+    """Add a tick to the pending ones of a schedule, if it needs a run. Return its new state; None = it has none."""
+    rows, (project, _, job) = table.rows, key.partition("/")
+    row, record = rows.schedules[key], rows.records.get(key)
+    if record is not None and tick_ms <= record.begun_ms:  # the job had other ticks then
+        return None
+    last = tick_run(table, project, job, tick_ms)
+    known = tick_key(project, job, tick_ms, Origin.SCHEDULE) in rows.ticks or (last is not None and not last[0])
+    if known or tick_ms in row.pending:
+        return None
+    if job not in rows.jobs.get(project, {}):
+        return TickState.DISABLED
+    if _is_replayed(table, project, job, tick_ms):
+        return None
+    if len(row.pending) < PENDING_MAX:
+        table.put_schedule(key, replace(row, pending=(*row.pending, tick_ms)))
+        return TickState.DUE
+    missed = Missed(tick_ms, tick_ms, 1, MissedReason.OUTAGE, "too many ticks wait for their runs")
+    rows.ticks_missed[missed.reason] = rows.ticks_missed.get(missed.reason, 0) + 1
+    table.put_schedule(key, replace(row, missed=with_range(row.missed, missed)))
+    return TickState.OUTAGE
+
+
+def _is_replayed(table: Table, project: str, job: str, tick_ms: int) -> bool:
+    jobs = (each for replay in table.rows.replays.values() if replay.goes_on for each in replay.plan.jobs)
+    return any((each.project, each.job) == (project, job) and each.has(tick_ms) for each in jobs)
+
+
+def follow_anew(table: Table, key: str) -> None:
+    """Let the record of a job follow the job that its schedule names now, or none.
+
+    Ticks that waited for another job are missed. Unfinished ticks of the new one are ticks of this job too.
+    """
+    tick_record.put(table, key, Span(NEVER, FOR_EVER, TickState.OUTAGE), {TickState.FOLLOWING})
+    followed = job_names.meant(table, table.rows.schedules[key].terms.after)
+    if followed in table.rows.records and key in job_names.followers_of(table, followed):
+        for after_ms, through_ms, state in table.rows.records[followed].states.within(table.rows.records[key].begun_ms):
+            if state in _UNFINISHED:
+                tick_record.put(table, key, Span(after_ms, through_ms, TickState.FOLLOWING), WITHOUT_RUN - FOLLOWED)
+
+
+def name_taken(table: Table, key: str) -> list[str]:
+    """End the period of the jobs that follow a renamed job by this former key, which another job is about to get.
+
+    Returns these jobs. The caller lets them `follow_anew` afterwards.
+    """
+    if job_names.meant(table, key) == key:
+        return []
+    followers = sorted(table.schedule_changes.followers.get(key, ()))
+    for follower in followers:
+        tick_record.end_period(table, follower, tick_record.period_of(table, table.rows.schedules[follower].terms))
+    return followers
+
+
+def replay_ended(table: Table, replay: Replay) -> None:
+    """Record as missed the ticks whose runs were left to a replay that has ended before it created them."""
+    records = table.rows.records
+    for job in replay.plan.jobs:
+        key = f"{job.project}/{job.job}"
+        followed = (
+            records.get(job_names.meant(table, table.rows.schedules[key].terms.after)) if key in records else None
+        )
+        spans = followed.states.within(NEVER, job.stretches[-1][1]) if followed is not None else ()
+        for after_ms, through_ms, state in spans:
+            if state is TickState.SUCCESS and through_ms >= job.first_ms:
+                tick_record.put(table, key, Span(after_ms, through_ms, TickState.OUTAGE), {TickState.FOLLOWING})

@@ -1,0 +1,48 @@
+"""The job that a name stands for, although jobs are renamed. A job is given by its key, `project/job`."""
+
+from __future__ import annotations
+
+from agent.runtable.rows.schedule_rows import OffReason
+from agent.runtable.table import Table
+
+
+def known_as(table: Table, key: str, at_ms: int) -> str:
+    """Return the present key of the job that had this key at a time."""
+    later = (rename for rename in _renames(table, key) if rename[0] >= at_ms)
+    return min(later, default=(at_ms, key))[1]
+
+
+def meant(table: Table, key: str) -> str:
+    """Return the job that a file means by a key: the one that has it, or else the last one that had it."""
+    if key not in table.renamed:
+        return key
+    project, _, name = key.partition("/")
+    taken = key in table.rows.schedules or name in table.rows.jobs.get(project, ())
+    return key if taken else max(_renames(table, key))[1]
+
+
+def _renames(table: Table, key: str) -> list[tuple[int, str]]:
+    """Return each time at which a job gave up this key, with its present key."""
+    name, records = key.partition("/")[2], table.rows.records
+    return [
+        (former.until_ms, present)
+        for present in table.renamed.get(key, ())
+        for former in records[present].names
+        if former.name == name
+    ]
+
+
+def all_followers(table: Table, key: str) -> list[str]:
+    """Return the schedules that run after a job, also if their files still have a former name of it."""
+    followers, record = table.schedule_changes.followers, table.rows.records.get(key)
+    found = set(followers.get(key, ()))
+    for former in record.names if record is not None else ():
+        old_key = f"{key.partition('/')[0]}/{former.name}"
+        found.update(followers.get(old_key, ()) if meant(table, old_key) == key else ())
+    return sorted(found)
+
+
+def followers_of(table: Table, key: str) -> list[str]:
+    """Return those of `all_followers` that no other scheduler runs."""
+    offs = ((follower, table.rows.schedules[follower].off) for follower in all_followers(table, key))
+    return [follower for follower, off in offs if off is None or off.reason is not OffReason.NOT_TAKEN_OVER]

@@ -1,0 +1,164 @@
+"""The writes to the tick record of a job: from runs, from missed ticks, and from the job that it runs after.
+
+Each write adds the runs that it may have decided to `Table.woken`. Below `levels.TICK_RECORDS` no job has a record, and
+nothing here has an effect.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable
+from typing import Final
+
+from msgspec.structs import replace
+
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
+from agent.runtable.rows.model import NEVER, Run
+from agent.runtable.rows.schedule_rows import SETTLED_ELSEWHERE, Missed, Schedule, ScheduleTerms, Timetable
+from agent.runtable.rows.tick_rows import (
+    FOLLOWED,
+    MISSED,
+    PERIODS_MAX,
+    RANGES_MAX,
+    WITHOUT_RUN,
+    Period,
+    Span,
+    TickRecord,
+    TickState,
+)
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
+
+_FORGOTTEN: Final = TickState.FORGOTTEN
+_UNDECIDED: Final = FOLLOWED | {TickState.NONE}
+_FOLLOWS: Final = WITHOUT_RUN - {TickState.DUE}  # a tick that is due gets its run, whatever happens to the other one
+_OF_FOLLOWER: Final = {
+    **dict.fromkeys(TickState, TickState.FOLLOWED_FAILED),
+    **{state: state for state in MISSED},
+    **dict.fromkeys((TickState.RUNNING, TickState.SUCCESS, TickState.FOLLOWING, TickState.DUE), TickState.FOLLOWING),
+    **dict.fromkeys((TickState.SKIPPED, TickState.OVERLAP_SKIPPED), TickState.FOLLOWED_SKIPPED),
+    TickState.FOLLOWED_SKIPPED: TickState.FOLLOWED_SKIPPED,
+    TickState.STARTED_LATE: TickState.LATE,
+    TickState.OVERLAP_CANCELLED: TickState.LATE,
+}
+"""The state of a tick without a run, by that of the tick which it follows. `followers.py` goes on after a success."""
+
+
+def state_of(table: Table, project: str, job: str, tick_ms: int) -> TickState:
+    """Return what the record of a job says about a tick."""
+    record = table.rows.records.get(f"{project}/{job}")
+    return TickState.NONE if record is None else record.states.at(tick_ms)
+
+
+# -- states ------------------------------------------------------------------------------------------------------------
+
+
+def put(table: Table, key: str, span: Span, over: Container[TickState] | None = None) -> None:
+    """Set the state of ticks of a job, and of those that follow them and have no run.
+
+    Args:
+        key: `project/job`. A job without a record stays without one.
+        over: change only ticks that have one of these states; None = all.
+    """
+    todo = [(key, span, over)]
+    for job, new, changing in todo:  # grows in the loop; it ends because only changes are passed on
+        for after_ms, through_ms, state in store(table, job, new, changing):
+            for follower in job_names.followers_of(table, job):
+                begun_ms = max(after_ms, table.rows.records[follower].begun_ms)
+                todo.append((follower, Span(begun_ms, through_ms, _OF_FOLLOWER[state]), _FOLLOWS))
+
+
+def store(table: Table, key: str, span: Span, over: Container[TickState] | None = None) -> list[Span]:
+    """Set the state of ticks of one job, as `put` does, without its followers. Return what has changed."""
+    record = table.rows.records.get(key)
+    if record is None:
+        return []
+    states, dismissed = record.states, record.dismissed
+    changed = [
+        Span(after_ms, through_ms, span.state)
+        for after_ms, through_ms, state in states.within(span.after_ms, span.through_ms)
+        if state is not span.state and (over is None or state in over)
+    ]
+    if not changed:
+        return []
+    for part in changed:
+        states, dismissed = states.put(part), dismissed.put(part._replace(state=TickState.NONE))
+    if len(states.ends) > RANGES_MAX:
+        wake(table, key, [old for old in states.within(NEVER, states.ends[-RANGES_MAX]) if old.state is not _FORGOTTEN])
+        states = states.put(Span(NEVER, states.ends[-RANGES_MAX], _FORGOTTEN))
+    table.put_record(key, replace(record, states=states, dismissed=dismissed))
+    if span.state is not TickState.RUNNING:  # an unfinished run decides nothing
+        wake(table, key, changed)
+    return changed
+
+
+def wake(table: Table, key: str, spans: Iterable[Span]) -> None:
+    """Let `apply` look at the runs that wait for these ticks: at a gate, or as their past."""
+    project, _, job = key.partition("/")
+    for after_ms, through_ms, _state in spans:
+        table.woken += table.awaiting.waiters_within((project, job), after_ms, through_ms)
+        table.woken += table.past.waiters_after((project, job), after_ms, through_ms)
+
+
+def span_of(table: Table, run: Run, state: TickState) -> Span:
+    """Return the span of a run's tick. Without a known tick before it, that is its own millisecond."""
+    tick_ms, previous_ms = run.scheduled_at_ms, run.previous_ms
+    if previous_ms is None or not previous_ms < tick_ms <= table.rows.time_ms:  # future ticks can still change
+        previous_ms = tick_ms - 1
+    return Span(previous_ms, tick_ms, state)
+
+
+def of_run(table: Table, run: Run, state: TickState) -> None:
+    """Record the state of a run that was accepted, was brought back or has ended. An unfinished run of a tick wins."""
+    key = f"{run.project}/{run.job}"
+    if run.origin in TICK_ORIGINS and key in table.rows.records:
+        others = table.awaiting.runs_of(run.project, run.job, run.scheduled_at_ms)
+        if state is TickState.RUNNING or not any(run_id in table.rows.runs for run_id in others):
+            put(table, key, span_of(table, run, state))
+
+
+def missed(table: Table, key: str, after_ms: int | None, ranges: Iterable[Missed]) -> None:
+    """Record successive ranges of ticks without a run. after_ms: no tick lies between it and the first of them."""
+    for ticks in ranges:
+        after_ms = after_ms if after_ms is not None and NEVER < after_ms < ticks.first_ms else ticks.first_ms - 1
+        if ticks.reason not in SETTLED_ELSEWHERE:
+            put(table, key, Span(after_ms, ticks.last_ms, TickState(ticks.reason)), _UNDECIDED)
+        after_ms = ticks.last_ms
+
+
+# -- timetables --------------------------------------------------------------------------------------------------------
+
+
+def create(table: Table, key: str) -> None:
+    """Give a job that has got its schedule an empty record."""
+    project, _, job = key.partition("/")
+    if key not in table.rows.records:
+        table.put_record(key, TickRecord(filled=(project, job) not in table.past.ticks))
+
+
+def create_all(table: Table) -> None:
+    """Give all schedules a record, when the cluster reaches the level. The leader then enters the earlier runs."""
+    for key, row in table.rows.schedules.items():
+        table.put_record(key, TickRecord(periods=_earlier_periods(row), filled=False))
+    for run in table.rows.runs.values():
+        of_run(table, run, TickState.RUNNING)
+
+
+def _earlier_periods(row: Schedule) -> tuple[Period, ...]:
+    """Return the replaced timetables that a schedule still knows. Those of other jobs that it followed are unknown."""
+    stretches = (stretch for stretch in row.earlier if stretch.timetable.interval)
+    return tuple(Period(replace(stretch.timetable, catch_up=False), "", stretch.until_ms) for stretch in stretches)
+
+
+def period_of(table: Table, terms: ScheduleTerms) -> Period:
+    """Return the period of some terms, as if it ended now."""
+    timetable = replace(terms.timetable, catch_up=False) if terms.timetable.interval else Timetable("")
+    return Period(timetable, job_names.meant(table, terms.after), table.rows.time_ms)
+
+
+def end_period(table: Table, key: str, period: Period) -> None:
+    """Add a period that has ended. Beyond the limit the oldest is dropped, and its ticks are forgotten."""
+    record = table.rows.records[key]
+    periods = (*record.periods, period) if period.until_ms > record.begun_ms else record.periods
+    table.put_record(key, replace(record, periods=periods[-PERIODS_MAX:]))
+    if len(periods) > PERIODS_MAX:
+        store(table, key, Span(NEVER, periods[0].until_ms, _FORGOTTEN))

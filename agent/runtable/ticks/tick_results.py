@@ -1,0 +1,51 @@
+"""The state that a run gives its tick."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from agent.runtable.rows.model import FinishedRow, Instance, InstanceState, Origin, Past, Reason, Run, RunState
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.table import Table
+from agent.runtable.ticks.tick_runs import counting_run
+
+_BY_PAST: Final = {
+    (Past.DONE, RunState.FAILED): TickState.FAILED_AFTER_TASK,
+    (Past.DONE, RunState.CANCELLED): TickState.CANCELLED_AFTER_TASK,
+    (Past.IGNORED, RunState.FAILED): TickState.STARTED_LATE,
+    (Past.IGNORED, RunState.SKIPPED): TickState.OVERLAP_SKIPPED,
+    (Past.IGNORED, RunState.CANCELLED): TickState.OVERLAP_CANCELLED,
+}
+
+
+def state_of_row(row: Run | FinishedRow) -> TickState:
+    """Return the state of a tick as far as the row of its run tells it."""
+    if isinstance(row, Run):
+        return TickState.RUNNING
+    if row.origin is Origin.EXTERNAL and row.state is RunState.FAILED:
+        return TickState.FAILED_ELSEWHERE
+    if row.past is Past.DONE and row.state is RunState.UPSTREAM_FAILED:  # it was brought back, and a gate ended it
+        return TickState.FAILED_AFTER_TASK
+    return _BY_PAST.get((row.past, row.state), TickState(row.state))
+
+
+def result_of(table: Table, run: Run, row: FinishedRow) -> TickState:
+    """Return the state of the tick of a run that has ended. row: its small row, which is in the table."""
+    state = state_of_row(row)
+    if state is TickState.FAILED and any(map(_was_lost, run.instances)):
+        return TickState.LOST
+    if row.past is not Past.IGNORED or run.state is RunState.SUCCESS:
+        return state
+    first = run.origin is Origin.SCHEDULE and not run.retried and not run.repeats
+    if first and counting_run(table, run.project, run.job, run.scheduled_at_ms) is None:
+        return state
+    return TickState.CANCELLED  # somebody wanted this tick, so later ones must not pass over it
+
+
+def _was_lost(instance: Instance) -> bool:
+    """Return whether an instance that must not be repeated automatically has failed with work of unknown result."""
+    if instance.plan.rerun or instance.state is not InstanceState.FAILED:
+        return False
+    last = instance.last
+    by_engine = instance.reason is Reason.EXECUTOR_ERROR and last is not None and last.started_at_ms is not None
+    return instance.unproven or by_engine or instance.reason in {Reason.AGENT_LOST, Reason.FENCED}
