@@ -15,6 +15,7 @@ from typing import Final
 
 from agent.errors import Refusal
 from agent.jobspec.timing import schedules
+from agent.leader.timelines import previous_ms
 from agent.replication.replica import Replica
 from agent.runtable.commands import ReplayTicks
 from agent.runtable.rows.gate_rows import Gate, GatePlan, GateState
@@ -138,7 +139,11 @@ class ReplayPlanner:
         if not (ticks or done):
             self._remember(cursor_key, obstacle)
             return None
-        return ReplayTicks(now_ms, replay.id, position, replay.round, cursor, tuple(ticks), done, tuple(ticks.values()))
+        job = replay.plan.jobs[position]
+        previous = tuple(previous_ms(table, job.project, job.job, tick_ms) for tick_ms in ticks if table.rows.records)
+        return ReplayTicks(
+            now_ms, replay.id, position, replay.round, cursor, tuple(ticks), done, tuple(ticks.values()), previous
+        )
 
     def _remember(self, cursor_key: Cursor, obstacle: Tick | GatePlan | None) -> None:
         if len(self._obstacles) >= OBSTACLES_MAX:

@@ -10,6 +10,7 @@ from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.files.params import defaults
 from agent.jobspec.jobspec import JobSpec
+from agent.leader.timelines import previous_ms
 from agent.runtable import commands as c
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import Origin, Run
@@ -72,6 +73,7 @@ class Repairs:
             instances=plans,
             gates=gates,
             replay=run.replay,
+            previous_ms=previous_ms(context.replica.table, run.project, run.job, run.scheduled_at_ms),
         )
         alarms = (*run.alarms, run.id) if run.alarmed else run.alarms
         command = c.RepeatRun(

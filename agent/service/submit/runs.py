@@ -25,6 +25,7 @@ from agent.jobspec.render.dry_run import Trial
 from agent.jobspec.ticks import latest_tick
 from agent.jobspec.timing import duration
 from agent.jobspec.timing.window import Interval
+from agent.leader.timelines import previous_ms
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import Namespace
@@ -372,6 +373,7 @@ class Runs:
             caller.name,
             context.agent,
             caller.address,
+            previous_ms(context.replica.table, project, job, at_ms),
         )
         applied = await context.propose(command)
         run = await self._queries.accepted(applied.run_id)
