@@ -44,7 +44,7 @@ from agent.cli.common import (
 from agent.cli.completion import applied_jobs, folder_jobs
 from agent.cli.lazy import LazyGroup
 from agent.cli.plan import confirm_deletions, delete_jobs, plan, told
-from agent.cli.schedule import disable, enable, next_of, reason_of, rename, show_ticks
+from agent.cli.schedule import disable, enable, next_of, reason_of, rename, show_ticks, tick_record
 from agent.cli.submission import (
     applied_names,
     assets_of,
@@ -79,6 +79,7 @@ def job() -> None:
 job.add_command(enable)
 job.add_command(disable)
 job.add_command(rename)
+job.add_command(tick_record)
 job.add_command(plan)
 
 

@@ -13,8 +13,10 @@ from agent.cli.common import (
     USAGE,
     count,
     fail,
+    format_option,
     list_format_option,
     listed,
+    moment,
     online,
     project_name,
     project_option,
@@ -148,6 +150,44 @@ def show_ticks(response: dict[str, Any]) -> None:
     else:
         following = response["next"] or [next_of(status) or "no more ticks"]
         click.echo(f"next: {', '.join(map(formatting.cell, following))}")
+
+
+@click.command("ticks", cls=Command)
+@click.argument("name", metavar="JOB", shell_complete=applied_jobs)
+@click.option("--since", help="Only ticks at or after this time: RFC 3339, a date, or an age (36h).", metavar="TIME")
+@click.option("--until", help="Only ticks before this time.", metavar="TIME")
+@click.option(
+    "-L", "--limit", default=20, show_default=True, type=click.IntRange(1, 1000), help="Number of ranges, at most."
+)
+@project_option
+@format_option
+@online
+def tick_record(client: Client, name: str, limit: int, project: str | None, **period: str | None) -> None:
+    """Show whether the data of each past tick of JOB is there, newest first.
+
+    Successive ticks with the same state are one line. The result of a tick is kept longer than its run.
+    """
+    times = {flag: moment(text, f"--{flag}") for flag, text in period.items() if text is not None}
+    response = client.get(["projects", project_name(project), "jobs", name, "record"], **times, limit=limit)
+    formatting.output(response, _show_record)
+
+
+def _show_record(response: dict[str, Any]) -> None:
+    rows = []
+    for each in response["ranges"]:
+        flags = [flag for flag in ("stale", "dismissed") if each[flag]]
+        rows.append((_ticks_of(each), ", ".join((each["state"], *flags)), each["run"], each["why"] or None))
+    formatting.table(["TICKS", "STATE", "RUN", "WHY"], rows)
+    if not rows:
+        formatting.note("the job has no past ticks in this period")
+    if response["more"]:
+        formatting.note("there are older ticks: use --until or --limit")
+    if not response["complete"]:
+        formatting.note("results from before the upgrade are still being entered")
+    for old in response["timetables"][-6:-1]:
+        when = f"after {old['after']}" if old["after"] else f"{old['interval']} ({old['location']})"
+        had = f"was {when}" if old["after"] or old["interval"] else "was off"
+        formatting.note(f"until {formatting.cell(old['until'])} the schedule {had}")
 
 
 def _ticks_of(tick: Mapping[str, Any]) -> str:

@@ -65,6 +65,20 @@ def test_the_ticks_of_a_job_are_shown_with_their_runs(applied: Prime, folder: Pa
     assert "no schedule.interval" in applied("job", "show", "plain", "--ticks").out
 
 
+def test_the_record_of_a_job_says_which_ticks_have_their_data(applied: Prime, folder: Path) -> None:
+    shell_job(folder, "daily", "true", DAILY)
+    assert applied("job", "apply").code == 0
+    for day in (2, 3):
+        assert applied("run", "import", "daily", "--at", f"2024-01-0{day}T00:00:00Z", "--state", "success").code == 0
+    shell_job(folder, "daily", "true", DAILY.replace("@daily", "@weekly"))
+    assert applied("job", "apply").code == 0
+    shown = applied("job", "ticks", "daily", "--until", "2024-01-05")
+    assert ["success" in line for line in shown.out.splitlines() if "(2)" in line] == [True]
+    assert ("2024-01-05" not in shown.out, "earlier" in shown.out, "@daily" in shown.err) == (True, True, True)
+    assert applied("job", "ticks", "daily", "--until", "2024-01-01", "-o", "json").json()["ranges"] == []
+    assert applied("job", "ticks", "daily", "--since", "Tuesday").code == 2
+
+
 def test_a_job_is_renamed_and_moved(applied: Prime, folder: Path) -> None:
     shell_job(folder, "old-name", "true", DAILY)
     assert applied("job", "apply").code == 0

@@ -186,4 +186,5 @@ class Timeline:
             most,
             Overlap.QUEUE if tick.catching_up and most else overlap,
             () if up is None else (GatePlan(GateKind.TICKS, "p", up, ticks_ms=(tick.at_ms,)),),
+            depends_on_past=self.row(tick.job).terms.depends_on_past,
         )

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from agent.runtable import levels
 from agent.runtable.indexes.deadlines import FINISHED, SPARE, Deadline
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.indexes.ready_queue import need_of
 from agent.runtable.indexes.replay_index import Replaying
 from agent.runtable.notify import notification_delivery
@@ -36,6 +38,8 @@ from agent.runtable.runs.replays import ACTIVE_MAX, KEPT_MAX
 from agent.runtable.table import Table
 from agent.runtable.ticks import schedule_ticks
 from agent.runtable.ticks.replay_ticks import key_of
+from agent.runtable.ticks.tick_record import state_of
+from agent.runtable.ticks.tick_runs import ENDED_AS
 
 OPEN_STATES = frozenset({InstanceState.SCHEDULED, InstanceState.RUNNING, InstanceState.UNKNOWN})
 
@@ -54,6 +58,7 @@ def check(table: Table) -> None:
         _check_mark(rows, run)
     for row in rows.finished.values():
         _check_mark(rows, row)
+    _check_records(table)
     _check_agents(rows)
     _check_tests(rows)
     check_replays(table)
@@ -67,6 +72,15 @@ def _check_mark(rows: TableImage, run: Run | FinishedRow) -> None:
     mark_ms = schedule_ticks.mark_ms(rows, run.project, run.job)
     passed = run.origin is not Origin.SCHEDULE or run.scheduled_at_ms <= mark_ms
     assert passed, f"{run.project}/{run.job}: the mark of its schedule is behind its run (P2)"
+
+
+def _check_records(table: Table) -> None:
+    """Check that each schedule has a tick record, in which no tick with an unfinished run has a result (P13)."""
+    rows = table.rows
+    assert rows.records.keys() == (rows.schedules.keys() if rows.level >= levels.TICK_RECORDS else set()), "records"
+    for run in rows.runs.values():
+        state = state_of(table, run.project, run.job, run.scheduled_at_ms)
+        assert run.origin not in TICK_ORIGINS or state not in ENDED_AS, f"{run.id}: unfinished, and its tick is {state}"
 
 
 def check_run(table: Table, run: Run) -> None:

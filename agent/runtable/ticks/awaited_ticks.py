@@ -110,8 +110,9 @@ def _by_schedule(table: Table, key: str, tick_ms: int, recorded: TickState) -> N
         return _MISSED.get(missed.reason, NoRun.MISSED)
     undecided = recorded in FOLLOWED or tick_ms > schedule_ticks.mark_ms(rows, *key.split("/", 1))
     record = rows.records.get(key)
-    if not undecided and record is not None and record.filled and tick_ms <= record.begun_ms:
-        return NoRun.MISSED  # an earlier start_date has added it
+    over = recorded is TickState.NONE and not (undecided and row.earlier)
+    if over and record is not None and record.filled and tick_ms <= record.begun_ms:
+        return NoRun.MISSED  # it was added to a period that had ended, as by an earlier start_date
     if undecided and row.off is not None and row.off.reason is OffReason.FAILURES:
         return NoRun.MISSED  # the schedule disabled itself, so the tick is still needed
     return NoRun.DISABLED if undecided and (row.off or row.terms.obstacle) else NoRun.MISSING

@@ -25,6 +25,7 @@ from agent.service.context import ANONYMOUS, Accepted, Caller, Context, one_line
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import refuse_circle, relative_name
 from agent.service.jobs.followed_jobs import follower_notes
+from agent.service.jobs.recorded_ticks import TickRange, newest_ranges, require_records
 from agent.service.jobs.schedule_notes import NAMED_MAX, first_ticks
 from agent.service.jobs.schedule_statistics import ScheduleStatistics
 from agent.service.jobs.schedule_status import ScheduleStatus, State, TickFinder, state_of, ticks_after
@@ -134,9 +135,9 @@ class Schedules:
         return jobs
 
     async def rename(self, project: str, name: str, new_name: str, caller: Caller = ANONYMOUS) -> Accepted:
-        """Give a job another name, with which its schedule continues. Its earlier runs keep the old name.
+        """Give a job another name, with which its schedule continues. Its ended runs keep the old name.
 
-        Raises Refusal("unknown_job", "invalid_name", "exists", "spec_invalid").
+        Raises Refusal("unknown_job", "invalid_name", "exists", "spec_invalid", "job_in_replay", "name_in_use").
         """
         row = self._catalog.job(project, name)
         if not JOB_NAME.fullmatch(new_name):
@@ -158,7 +159,8 @@ class Schedules:
         applied = await context.propose(command)
         notes = [f"change the name in its file too ({blob.path}), or `job apply` creates the job {name} again"]
         if dependents := [relative_name(project, key) for key in table.graph.downstreams((project, name))]:
-            text = "change these jobs too, because their runs wait for the old name"
+            known = key_of(project, new_name) in table.rows.records
+            text = f"change these jobs too, because {'they have' if known else 'their runs wait for'} the old name"
             notes.append(f"{text}: {listed(dependents, NAMED_MAX)}")
         return Accepted(applied.index, names=(new_name,), notes=tuple(notes))
 
@@ -229,6 +231,21 @@ class Schedules:
         if project not in self._sorted:
             self._sorted[project] = sorted(table.rows.jobs.get(project, {}))
         return self._sorted[project]
+
+    def record(
+        self, project: str, name: str, since_ms: int | None, until_ms: int | None, limit: int
+    ) -> tuple[list[TickRange], bool]:
+        """Return the newest ranges of a job's past ticks from one time and before another, and whether there are more.
+
+        Raises Refusal("unknown_job", "no_schedule", "feature_level").
+        """
+        table, now_ms = self._context.replica.table, self._context.now_ms()
+        self._catalog.job(project, name)
+        require_records(table)
+        after_ms = NEVER if since_ms is None else max(NEVER, since_ms - 1)
+        return newest_ranges(
+            table, project, name, after_ms, now_ms if until_ms is None else min(now_ms, until_ms - 1), limit
+        )
 
     async def ticks(self, project: str, name: str, limit: int, following: int) -> JobTicks:
         """Return the newest ticks of a job and the next ones.

@@ -1,0 +1,481 @@
+"""The tick record (docs/design/ticks.md), written by the real scheduler in a time of its own (P13)."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from agent.leader.timelines import previous_ms, timeline_of
+from agent.runtable import commands as c
+from agent.runtable import levels
+from agent.runtable.apply import Applied
+from agent.runtable.rows.catalog_rows import JobResources
+from agent.runtable.rows.gate_rows import GateKind, GatePlan, OnFailure, TriggerRule, WhenDisabled
+from agent.runtable.rows.model import InstanceKind, Limits, OnAgentLost, Origin, Overlap, Reason, RunState
+from agent.runtable.rows.replay_rows import ReplayPlan
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.table import Table
+from agent.runtable.ticks import tick_record
+from agent.runtable.ticks.awaited_ticks import awaited_tick_states
+from agent.runtable.views.explain_gates import explain_gates
+from agent.service.jobs.recorded_ticks import MEANING, newest_ranges
+from agent.util.timestamps import milliseconds, moment
+from tests.leader.scheduling import Timeline, at
+from tests.runtable.builders import HOUR_MS, Driver, hook, mentions, task
+from tests.runtable.replaying import job_of
+
+SUCCESS, FAILED = RunState.SUCCESS, RunState.FAILED
+
+
+def day(number: int, hour: int = 2) -> int:
+    return milliseconds(at(f"03-{number:02} {hour:02}:00"))
+
+
+def daily(**terms: object) -> Timeline:
+    """The job `j`, due at 02:00 from 2 March on."""
+    line = Timeline(at("03-01 12:00"))
+    assert line.apply("j", "0 2 * * *", start_date="2026-03-01", **terms).ok
+    return line
+
+
+def days(line: Timeline, *ends: RunState | None) -> None:
+    """Let a day pass for each result."""
+    for line.ends in ends:
+        line.until(f"03-{line.now.day + 1:02} 12:00")
+
+
+def shown(line: Timeline, job: str = "j") -> list[tuple[str, int, str]]:
+    """The record as users see it, oldest first: the first tick of each range, their number and their state."""
+    ranges, _more = newest_ranges(line.driver.table, "p", job, -1, line.driver.now_ms, 1000)
+    return [(f"{moment(each.first_ms):%m-%d %H}", each.count, each.state) for each in reversed(ranges)]
+
+
+def gate(*ticks: int, job: str = "j", **fields: object) -> GatePlan:
+    """A gate of a scheduled run."""
+    return replace(GatePlan(GateKind.TICKS, "p", job, ticks_ms=ticks, disabled=WhenDisabled.MET), **fields)
+
+
+def waits(line: Timeline, plan: GatePlan, run_id: str = "w") -> None:
+    assert line.driver.submit(run_id=run_id, job="other", gates=(plan,)).ok
+
+
+def run_of(line: Timeline, tick_ms: int, job: str = "j") -> str:
+    return line.driver.table.rows.ticks[f"p/{job}/{tick_ms}/schedule"]
+
+
+def report(line: Timeline, tick_ms: int, state: RunState = SUCCESS, job: str = "j") -> None:
+    driver = line.driver
+    before_ms = previous_ms(driver.table, "p", job, tick_ms)
+    command = c.ImportRun(driver.now_ms, f"x{driver.index}", "p", "n", job, tick_ms, state, "me", "a1", "", before_ms)
+    assert line.say(command).ok
+
+
+def retry(line: Timeline, run_id: str) -> Applied:
+    ended = next(one for one in reversed(line.driver.finished) if one.run.id == run_id)
+    row = line.driver.table.rows.finished.get(run_id)
+    names = tuple(instance.plan.name for instance in ended.run.instances)
+    index = row.index if row is not None else 0
+    return line.say(c.ClearRun(line.driver.now_ms, run_id, names, ended.record, index, "me", "a1", "retry"))
+
+
+def rename(line: Timeline, job: str, name: str) -> str:
+    row, terms = line.driver.table.rows.jobs["p"][job], line.row(job).terms
+    line.terms[name] = terms
+    return line.say(c.RenameJob(line.driver.now_ms, "p", job, name, row, JobResources(), terms)).code
+
+
+def forget_runs(line: Timeline) -> None:
+    """Let the table keep only its newest finished run, which is of another job."""
+    assert line.say(c.SetLimits(line.driver.now_ms, Limits(finished_max=1))).ok
+    run_id = f"other{line.driver.index}"
+    line.driver.submit(run_id=run_id, job="other")
+    line.finish(run_id)
+
+
+# -- results -----------------------------------------------------------------------------------------------------------
+
+
+def test_every_state_has_a_meaning() -> None:
+    assert MEANING.keys() >= set(TickState) - {TickState.STALE, TickState.DISMISSED}
+
+
+def test_a_record_grows_with_exceptions_and_not_with_ticks() -> None:
+    line = daily()
+    days(line, SUCCESS, SUCCESS, SUCCESS, FAILED, FAILED, SUCCESS)
+    assert shown(line) == [("03-02 02", 3, "success"), ("03-05 02", 2, "failed"), ("03-07 02", 1, "success")]
+    assert retry(line, run_of(line, day(5))).ok
+    assert shown(line)[1:3] == [("03-05 02", 1, "running"), ("03-06 02", 1, "failed")]
+    line.end_runs()
+    report(line, day(6))
+    assert shown(line) == [("03-02 02", 6, "success")]
+    assert len(line.driver.table.rows.records["p/j"].states.ends) == 2
+    assert Table.load([line.driver.table.dump()]).rows == line.driver.table.rows
+
+
+def test_results_count_when_their_runs_are_forgotten() -> None:
+    line = daily(depends_on_past=True)
+    days(line, SUCCESS, SUCCESS, FAILED)
+    forget_runs(line)
+    waits(line, gate(day(2), day(3)), "met")
+    waits(line, gate(day(3), day(4), on_failure=OnFailure.FAIL), "failed")
+    assert line.driver.run("met").begun
+    assert line.driver.table.rows.finished["failed"].state is RunState.UPSTREAM_FAILED
+    days(line, SUCCESS)
+    later = line.driver.run(run_of(line, day(5)))
+    (why,) = explain_gates(line.driver.table, later)
+    assert later.behind
+    assert [(each.scheduled_at_ms, each.state, each.run_id) for each in why.awaited] == [(day(4), "failed", "")]
+    assert mentions(why.why, "2026-03-04T02:00:00Z", "failed")
+    report(line, day(4))
+    assert later.begun
+
+
+def test_a_tick_that_a_forgotten_run_has_done_gets_no_second_one() -> None:
+    line = daily(catch_up=True)
+    line.disable("j")
+    days(line, SUCCESS, SUCCESS)
+    report(line, day(2))
+    forget_runs(line)
+    line.enable("j")
+    line.settle()
+    assert [one.run.scheduled_at_ms for one in line.driver.finished if one.run.origin is Origin.SCHEDULE] == [day(3)]
+
+
+def test_missed_ticks_have_their_reason_unless_they_got_a_run_otherwise() -> None:
+    line = daily()
+    line.sleep("03-04 12:00")
+    line.settle()
+    line.disable("j")
+    days(line, SUCCESS, SUCCESS, SUCCESS)
+    assert shown(line)[-1] == ("03-05 02", 3, "disabled")
+    report(line, day(6), FAILED)
+    line.enable("j")
+    line.settle()
+    assert [state for _first, _count, state in shown(line)] == [
+        *("outage", "success"),
+        *("disabled", "failed_elsewhere", "disabled"),
+    ]
+    assert awaited_tick_states(line.driver.table, gate(day(2), day(5))) == ["failed"]
+
+
+def test_a_report_does_not_hide_an_unfinished_run_and_a_future_one_covers_no_other_tick() -> None:
+    line = daily()
+    days(line, None)
+    report(line, day(2))
+    report(line, day(4))
+    assert shown(line) == [("03-02 02", 1, "running")]
+    line.finish(run_of(line, day(2)), FAILED)
+    line.apply("j", "0 20 * * *", start_date="2026-03-01")
+    days(line, FAILED, FAILED)
+    assert shown(line) == [("03-02 02", 3, "failed"), ("03-04 02", 1, "success")]
+
+
+def test_a_result_says_what_a_repair_must_know() -> None:
+    line = daily()
+    line.plans = (task(on_agent_lost=OnAgentLost.FAIL), hook("post", InstanceKind.POST, ("bq2bq",)))
+    days(line, None)
+    line.driver.go("bq2bq", run_id=run_of(line, day(2)))
+    line.driver.go("post", Reason.EXIT_CODE, run_of(line, day(2)), exit_code=1)
+    days(line, None)
+    line.driver.go("bq2bq", Reason.AGENT_LOST, run_of(line, day(3)))
+    line.limits["j"] = (1, Overlap.SKIP)
+    days(line, None, None)
+    line.limits["j"] = (1, Overlap.CANCEL_PREVIOUS)
+    days(line, None)
+    states = ["failed_after_task", "lost", "overlap_cancelled", "overlap_skipped", "running"]
+    assert [state for _first, _count, state in shown(line)] == states
+
+
+def test_later_ticks_do_not_pass_over_one_whose_retry_was_displaced() -> None:
+    line = daily()
+    line.limits["j"] = (1, Overlap.CANCEL_PREVIOUS)
+    days(line, FAILED)
+    assert retry(line, run_of(line, day(2))).ok
+    days(line, None)
+    assert shown(line)[0] == ("03-02 02", 1, "cancelled")
+
+
+# -- limits ------------------------------------------------------------------------------------------------------------
+
+
+def test_beyond_the_limit_old_ticks_are_forgotten_and_never_count_as_a_success_p12(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(tick_record, "RANGES_MAX", 3)
+    line = daily()
+    days(line, SUCCESS, FAILED, SUCCESS, FAILED)
+    assert shown(line) == [("03-02 02", 2, "forgotten"), ("03-04 02", 1, "success"), ("03-05 02", 1, "failed")]
+    assert awaited_tick_states(line.driver.table, gate(day(2))) == ["success"]  # the table still has its run
+    forget_runs(line)
+    waits(line, gate(day(2)))
+    waits(line, gate(day(2), day(3), day(4), disabled=None), "many")
+    for run_id in ("w", "many"):
+        (why,) = explain_gates(line.driver.table, line.driver.run(run_id))
+        assert (why.state, why.awaited[0].state) == ("waiting", "forgotten")
+        assert mentions(why.why, "forgotten", "replay")
+    report(line, day(2))
+    assert line.driver.run("w").begun
+
+
+def test_a_forgotten_past_holds_a_run_up_until_it_has_a_result_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tick_record, "PERIODS_MAX", 1)
+    line = daily(depends_on_past=True)
+    days(line, SUCCESS)
+    for hour in (3, 4):
+        line.apply("j", f"0 {hour} * * *", depends_on_past=True)
+        line.sleep(f"03-02 {hour + 10}:00")
+    forget_runs(line)
+    days(line, SUCCESS)
+    later = line.driver.run(run_of(line, day(3, 4)))
+    assert len(line.driver.table.rows.records["p/j"].periods) == 1
+    assert mentions(explain_gates(line.driver.table, later)[0].why, "forgotten")
+    report(line, day(2, 3))
+    assert later.begun
+
+
+# -- timetables --------------------------------------------------------------------------------------------------------
+
+
+def test_past_ticks_are_those_of_the_timetable_of_their_time() -> None:
+    line = daily()
+    days(line, SUCCESS)
+    line.apply("j", "0 2 * * *", start_date="2026-03-01", catch_up=True)  # the same ticks
+    line.apply("j", "0 1,13 * * *", start_date="2026-03-01")
+    line.disable("j")
+    line.sleep("03-03 12:00")
+    line.apply("j", "0 20 * * *", start_date="2026-03-01")
+    line.enable("j")
+    days(line, SUCCESS)
+    ticks = [day(2), day(2, 13), day(3, 1), day(3, 20)]
+    assert list(timeline_of(line.driver.table, "p", "j").within(0, line.driver.now_ms)) == ticks
+    assert shown(line) == [("03-02 02", 1, "success"), ("03-02 13", 2, "disabled"), ("03-03 20", 1, "success")]
+
+
+def test_ticks_that_an_earlier_start_date_adds_are_missed() -> None:
+    line = daily(catch_up=True)
+    days(line, SUCCESS)
+    line.apply("j", "0 2 * * *", start_date="2026-02-28", catch_up=True)
+    line.settle()
+    assert awaited_tick_states(line.driver.table, gate(day(1), day(2))) == ["failed", "success"]
+
+
+def test_a_schedule_that_begins_after_runs_of_its_job_is_filled_with_them() -> None:
+    line = daily()
+    report(line, day(1), FAILED, "k")
+    line.apply("k", "0 2 * * *", external=True)
+    records = line.driver.table.rows.records
+    assert (records["p/j"].filled, records["p/k"].filled) == (True, False)
+    assert shown(line, "k")[-1][2] == "elsewhere"
+
+
+def test_below_its_level_no_job_has_a_record_and_then_each_gets_one() -> None:
+    line = Timeline(at("03-01 12:00"), Driver(level=levels.TICK_RECORDS - 1))
+    line.apply("j", "0 2 * * *")
+    days(line, SUCCESS, None)
+    line.apply("j", "0 3 * * *")
+    assert (line.driver.table.rows.records, line.driver.run(run_of(line, day(3))).previous_ms) == ({}, None)
+    line.driver.level = levels.TICK_RECORDS
+    line.driver.up()
+    record = line.driver.table.rows.records["p/j"]
+    assert (record.filled, record.states.at(day(3)), len(record.periods)) == (False, TickState.RUNNING, 1)
+
+
+# -- after -------------------------------------------------------------------------------------------------------------
+
+
+def followed(**terms: object) -> Timeline:
+    """`j`, the job `k` after it, and `l` after that."""
+    line = daily()
+    line.apply("k", "", after="p/j", **terms)
+    line.apply("l", "", after="p/k")
+    return line
+
+
+def test_a_tick_without_a_run_takes_the_result_of_the_tick_that_it_follows() -> None:
+    line = followed()
+    days(line, FAILED, None)
+    waits(line, gate(day(2), job="l", on_failure=OnFailure.FAIL), "fails")
+    waits(line, gate(day(3), job="l", rule=TriggerRule.NONE_FAILED), "goes")
+    assert line.driver.table.rows.finished["fails"].state is RunState.UPSTREAM_FAILED
+    assert shown(line, "l") == [("03-02 02", 1, "followed_failed"), ("03-03 02", 1, "following")]
+    line.driver.cancel(run_of(line, day(3)))
+    assert not line.driver.run("goes").begun
+    report(line, day(3), RunState.SKIPPED)
+    assert line.driver.run("goes").begun
+    report(line, day(2))
+    assert (shown(line, "k")[0][2], shown(line, "l")[0][2]) == ("due", "following")
+    line.ends = SUCCESS
+    line.settle()
+    assert shown(line, "l") == [("03-02 02", 1, "success"), ("03-03 02", 1, "followed_skipped")]
+    forget_runs(line)
+    report(line, day(2))
+    assert line.row("k").pending == ()
+
+
+def test_dependents_of_a_follower_do_not_wait_for_a_disabled_job_before_it() -> None:
+    line = followed()
+    line.sleep("03-02 12:00")
+    waits(line, gate(day(2), job="l"))
+    assert not line.driver.run("w").begun
+    line.disable("j")
+    assert line.driver.run("w").begun
+    line.enable("j")
+    line.settle()
+    assert shown(line, "l") == [("03-02 02", 1, "disabled")]
+
+
+def test_a_follower_that_depends_on_its_past_runs_its_days_in_order() -> None:
+    line = followed(depends_on_past=True)
+    days(line, None, None, None, None)
+    for number in (2, 5, 4):
+        line.finish(run_of(line, day(number)))
+    line.settle()
+    line.finish(run_of(line, day(2), "k"))
+    line.settle()
+    later = line.driver.run(run_of(line, day(4), "k"))
+    assert mentions(explain_gates(line.driver.table, later)[0].why, "2026-03-03T02:00:00Z")
+    line.finish(run_of(line, day(3)), FAILED)
+    assert later.behind
+    report(line, day(3))
+    for _ in range(3):
+        days(line, SUCCESS)
+    order = [one.run.scheduled_at_ms for one in line.driver.finished if one.run.job == "k"]
+    assert order == [day(number) for number in range(2, 9)]
+
+
+def test_a_new_follower_waits_for_a_tick_that_is_under_way() -> None:
+    line = daily()
+    days(line, SUCCESS, None)
+    line.apply("k", "", after="p/j", catch_up=True, start_date="2026-03-01")
+    assert awaited_tick_states(line.driver.table, gate(day(2), day(3), job="k")) == ["missing"]
+    line.ends = SUCCESS
+    line.end_runs()
+    line.settle()
+    assert shown(line, "k") == [("03-02 02", 1, "earlier"), ("03-03 02", 1, "success")]
+
+
+def test_a_job_that_leaves_or_joins_another_has_each_tick_once() -> None:
+    line = followed()
+    line.apply("own", "0 5 * * *", start_date="2026-03-01")
+    days(line, None)
+    line.apply("k", "0 5 * * *")
+    line.apply("own", "", after="p/j")
+    line.ends = SUCCESS
+    line.end_runs()
+    days(line, SUCCESS)
+    assert shown(line, "k") == [("03-02 02", 1, "outage"), ("03-03 05", 1, "success")]
+    assert line.given("own") == ["03-02 05:00", "03-03 02:00"]
+    assert shown(line, "own") == [("03-02 05", 2, "success")]
+
+
+def test_ticks_of_a_follower_that_is_disabled_or_deleted_are_missed() -> None:
+    line = followed()
+    line.disable("k")
+    days(line, SUCCESS)
+    assert awaited_tick_states(line.driver.table, gate(day(2), job="k")) == []
+    line.enable("k")
+    line.say(c.DeleteJob(line.driver.now_ms, "p", "n", "k"))
+    days(line, SUCCESS)
+    assert shown(line, "k") == shown(line, "l") == [("03-02 02", 2, "disabled")]
+
+
+def test_a_tick_that_a_cancelled_replay_was_to_run_is_missed() -> None:
+    line = followed()
+    days(line, FAILED, FAILED, SUCCESS)
+    jobs = tuple(replace(job_of(1, job=job), stretches=((day(3), day(3)),)) for job in ("j", "k"))
+    assert line.say(c.CreateReplay(line.driver.now_ms, "R", ReplayPlan(jobs), "me", "a1", "", "", HOUR_MS)).ok
+    report(line, day(3))
+    assert shown(line, "k")[1] == ("03-03 02", 1, "following")
+    assert line.say(c.CancelReplay(line.driver.now_ms, "R", "me", "a1")).ok
+    assert [state for _first, _count, state in shown(line, "k")] == ["followed_failed", "outage", "success"]
+
+
+# -- renames -----------------------------------------------------------------------------------------------------------
+
+
+def test_a_renamed_job_keeps_its_past_its_runs_and_what_waits_for_it() -> None:
+    line = daily(depends_on_past=True)
+    days(line, SUCCESS, FAILED, None)
+    failed = run_of(line, day(3))
+    waits(line, gate(day(3)))
+    line.driver.submit(run_id="w2", job="other", gates=(gate(day(3), job="x"), gate(day(3), day(4))))
+    assert rename(line, "j", "new") == "ok"
+    days(line, SUCCESS)
+    assert [run.job for run in line.driver.table.rows.runs.values() if run.behind] == ["new", "new"]
+    assert not line.driver.run("w").begun
+    assert rename(line, "new", "newer") == "ok"
+    assert retry(line, failed).ok
+    line.finish(failed)
+    assert line.driver.run("w").begun
+    days(line, SUCCESS, SUCCESS)
+    assert shown(line, "newer") == [("03-02 02", 6, "success")]
+
+
+def test_a_renamed_job_keeps_its_limit_of_active_runs_and_its_queue() -> None:
+    line = daily()
+    line.limits = dict.fromkeys(("j", "new"), (1, Overlap.QUEUE))
+    days(line, None, None)
+    assert rename(line, "j", "new") == "ok"
+    days(line, None)
+    assert [run.held for run in line.driver.table.rows.runs.values()] == [False, True, True]
+    line.finish(run_of(line, day(2), "new"))
+    assert line.driver.run(run_of(line, day(3), "new")).begun
+
+
+def test_two_jobs_that_swap_their_names_keep_their_own_results() -> None:
+    line = followed()
+    line.apply("b", "0 5 * * *", start_date="2026-03-01")
+    days(line, FAILED, None)
+    of_j, of_b = run_of(line, day(2)), run_of(line, day(2, 5), "b")
+    assert rename(line, "j", "old") == "ok"
+    line.finish(run_of(line, day(3), "old"))  # the file of `k` still says `after: j`
+    line.sleep("03-03 13:00")
+    assert rename(line, "b", "j") == "ok"
+    assert (retry(line, of_j).ok, retry(line, of_b).ok) == (True, True)
+    assert (line.driver.run(of_j).job, line.driver.run(of_b).job) == ("old", "j")
+    line.finish(of_b, FAILED)
+    days(line, SUCCESS)
+    assert line.given("k") == ["03-03 02:00", "03-04 05:00"]
+    assert shown(line, "j") == [("03-02 05", 1, "failed"), ("03-03 05", 2, "success")]
+    assert shown(line, "k") == [("03-02 02", 1, "followed_failed"), ("03-03 02", 2, "success")]
+
+
+def test_a_new_job_with_a_former_name_has_no_past_and_takes_over_the_followers() -> None:
+    line = followed()
+    days(line, SUCCESS)
+    assert (rename(line, "j", "old"), rename(line, "old", "j"), rename(line, "j", "old")) == ("ok",) * 3
+    line.sleep("03-02 13:00")
+    line.apply("j", "0 20 * * *", start_date="2026-03-01")
+    assert shown(line) == []
+    days(line, SUCCESS)
+    assert line.given("k") == ["03-02 02:00", "03-02 20:00"]
+
+
+def test_a_job_does_not_inherit_the_results_of_a_deleted_one_with_its_new_name() -> None:
+    line = daily()
+    line.apply("gone", "0 2 * * *")
+    days(line, None)
+    line.finish(run_of(line, day(2)), FAILED)
+    line.say(c.DeleteJob(line.driver.now_ms, "p", "n", "gone"))
+    assert rename(line, "j", "gone") == "name_in_use"
+    line.finish(run_of(line, day(2), "gone"))
+    assert rename(line, "j", "gone") == "ok"
+    assert awaited_tick_states(line.driver.table, gate(day(2), job="gone")) == ["failed"]
+    assert line.given("gone") == ["03-02 02:00"]
+
+
+def test_a_job_is_renamed_after_its_replay_which_can_then_be_resumed() -> None:
+    line = daily()
+    for replay_id, jobs in (("R", ("x", "j")), ("S", ("y",))):
+        plan = ReplayPlan(tuple(job_of(1, job=job) for job in jobs))
+        assert line.say(c.CreateReplay(line.driver.now_ms, replay_id, plan, "me", "a1", "", "", HOUR_MS)).ok
+    assert rename(line, "j", "new") == "job_in_replay"
+    assert line.say(c.CancelReplay(line.driver.now_ms, "R", "me", "a1")).ok
+    assert rename(line, "j", "new") == "ok"
+    assert line.say(c.ResumeReplay(line.driver.now_ms, "R", "me", "a1")).ok
+    tick_ms = job_of(1).first_ms
+    own = GatePlan(GateKind.TICKS, "p", "x", ticks_ms=(tick_ms,), replay="R")
+    assert line.say(c.ReplayTicks(line.driver.now_ms, "R", 0, 2, None, (tick_ms,), done=True)).ok
+    line.end_runs()
+    assert line.say(c.ReplayTicks(line.driver.now_ms, "R", 1, 2, None, (tick_ms,), done=True, gates=((own,),))).ok
+    assert [run.job for run in line.driver.table.rows.runs.values()] == ["new"]
