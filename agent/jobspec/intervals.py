@@ -83,6 +83,22 @@ def _incremental(job: JobSpec, scheduled_at: datetime) -> Interval:
     return window.incremental(schedule_of(job), scheduled_at)
 
 
+def is_incremental(job: JobSpec, spec: WindowSpec | None) -> bool:
+    """Return whether each run of a job covers the time since the tick before. spec: its window, or its preset's."""
+    return _is_incremental(job, spec)
+
+
+def has_length(job: JobSpec, spec: WindowSpec | None) -> bool:
+    """Return whether the scheduled runs of a job cover any time. spec: its window, or its preset's."""
+    if _is_incremental(job, spec):
+        return True
+    try:
+        interval = _interval(job, spec, datetime(2020, 1, 15, tzinfo=UTC))
+    except ValueError:  # so long that it leaves the calendar
+        return True
+    return interval.start != interval.end
+
+
 def schedule_of(job: JobSpec) -> Schedule:
     """Return the job's schedule. Raises ValueError for a job without one."""
     if not job.schedule.interval:

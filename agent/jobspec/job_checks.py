@@ -17,6 +17,7 @@ from agent.jobspec.jobspec import (
     HookSpec,
     HookType,
     JobSpec,
+    NeedsTicks,
     Overlap,
     SchedulerSpec,
     TaskSpec,
@@ -92,6 +93,7 @@ def check_job(
     _check_order(job, known, report)
     _check_limits(job.behavior, report)
     _check_schedule(job, report)
+    _check_needs_ticks(job, presets, report)
     _check_scheduler(job.metadata.scheduler, pools, queues, report)
     for name, declared in job.params.items() if job.schedule.text else ():
         if declared.default is None:
@@ -150,6 +152,16 @@ def _check_schedule(job: JobSpec, report: _Report) -> None:
         report("behavior.start_within", message, Severity.WARNING)
     if job.behavior.disable_after is not None:
         report("behavior.disable_after", "has no effect: the job has no schedule", Severity.WARNING)
+
+
+def _check_needs_ticks(job: JobSpec, presets: Collection[str] | None, report: _Report) -> None:
+    """Warn about `latest` with the incremental window. A job without a schedule may inherit the key from its folder."""
+    if job.behavior.needs_ticks is not NeedsTicks.LATEST or job.task.window is None:
+        return
+    known = {INCREMENTAL: "built in", **dict.fromkeys(presets or (), "own")}
+    if find_preset(known, job.task.window.preset) == "built in":
+        message = "with the incremental window no later run covers a failed tick; use all, or another window"
+        report("behavior.needs_ticks", message, Severity.WARNING)
 
 
 def _check_preset(preset: str, presets: Collection[str], report: _Report) -> None:

@@ -11,6 +11,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
+from msgspec import UNSET, UnsetType
+
 from agent.enums import OnAgentLost as OnAgentLost
 from agent.enums import OnFailure as OnFailure
 from agent.enums import Overlap as Overlap
@@ -46,6 +48,13 @@ class RetryAction(StrEnum):
     RETRY = "retry"
     FAIL = "fail"
     WAIT = "wait"  # something is not ready yet: as retry, but without using one up
+
+
+class NeedsTicks(StrEnum):
+    """Which ticks of a job must succeed."""
+
+    ALL = "all"  # each run loads its own part of the data
+    LATEST = "latest"  # each run replaces everything
 
 
 class DependencyType(StrEnum):
@@ -141,6 +150,8 @@ class BehaviorSpec:
     Attributes:
         keep_logs_s: how long agents keep their output; None = as the project says.
         start_within_s: how long after its time a scheduled run may start; None = no limit.
+        needs_ticks: as written (`needed_ticks.py` has the default). UNSET is not encoded, so a job without the key
+            keeps its hash.
     """
 
     depends_on_past: bool = False
@@ -156,6 +167,7 @@ class BehaviorSpec:
     keep_logs_s: float | None = None
     start_within_s: float | None = None
     disable_after: int | None = None
+    needs_ticks: NeedsTicks | UnsetType = UNSET
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -13,6 +13,8 @@ from dataclasses import dataclass, field, replace
 from datetime import date, datetime
 from typing import Final
 
+from msgspec import UNSET
+
 from agent.jobspec.errors import Position, Problem, Severity
 from agent.jobspec.files import params
 from agent.jobspec.files.inherit import inherit
@@ -38,6 +40,7 @@ from agent.jobspec.jobspec import (
     JobSpec,
     KubernetesSpec,
     MetadataSpec,
+    NeedsTicks,
     NotifySpec,
     OnAgentLost,
     OnFailure,
@@ -91,6 +94,7 @@ _MOVED = {
     "end_date": "schedule.end_date",
     "executor": "task.executor",
     "interval": "schedule.interval",
+    "needs_ticks": "behavior.needs_ticks",
     "resource": "metadata.resource",
     "retry": "behavior.retry",
     "start_date": "schedule.start_date",
@@ -277,7 +281,14 @@ def _behavior(reader: Reader) -> BehaviorSpec:
         keep_logs_s=reader.duration("keep_logs", None),
         start_within_s=_start_within(reader, catch_up=catch_up),
         disable_after=reader.integer("disable_after", None, minimum=1),
+        needs_ticks=reader.choice("needs_ticks", NeedsTicks, None) or UNSET,
     )
+    if behavior.needs_ticks is NeedsTicks.LATEST and behavior.depends_on_past:
+        message = "latest contradicts depends_on_past: true, under which each run needs the one before; use one of them"
+        reader.problem("needs_ticks", message)
+    elif behavior.needs_ticks is NeedsTicks.LATEST and catch_up:
+        message = "latest contradicts catch_up: true, which can run an older tick after a newer one; use one of them"
+        reader.problem("needs_ticks", message)
     reader.close()
     return behavior
 

@@ -104,6 +104,7 @@ class Past(StrEnum):
     DONE = "done"  # they may start: its task succeeded or was skipped, although the run did not
     IGNORED = "ignored"  # it does not count: `start_within` or `overlap` ended it
     WAITED = "waited"  # it could not start because of its own past
+    REJECTED = "rejected"  # they may not start: it had succeeded, and an operator has marked it as failed
 
 
 class InstanceKind(StrEnum):

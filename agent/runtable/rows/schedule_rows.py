@@ -41,6 +41,7 @@ class ScheduleTerms(FrozenRow, frozen=True):
         disable_after: so many failed runs in a row disable the schedule; 0 = never.
         after: the job (`project/job`) whose successful ticks are the ticks of this one; "" = it has a timetable.
         deadlines: when a tick's run must be done, as in the job file (`3h`, `07:00`).
+        supersedes: the file has `needs_ticks: latest`, so a success meets dependencies on the earlier ticks too.
     """
 
     timetable: Timetable
@@ -51,6 +52,7 @@ class ScheduleTerms(FrozenRow, frozen=True):
     deadlines: tuple[str, ...] = ()
     after: str = ""
     disable_after: Count = 0
+    supersedes: bool = False
 
     @property
     def scheduled(self) -> bool:

@@ -36,6 +36,7 @@ class TickState(StrEnum):
     FAILED_AFTER_TASK = "failed_after_task"  # its task has done its work
     CANCELLED_AFTER_TASK = "cancelled_after_task"
     FAILED_ELSEWHERE = "failed_elsewhere"  # another scheduler has reported it
+    MARKED_FAILED = "marked_failed"  # it had succeeded, and an operator has found its data to be bad
     LOST = "lost"  # failed with work of unknown result, which its job forbids to repeat automatically
     STARTED_LATE = "started_late"  # `start_within` ended it
     OVERLAP_SKIPPED = "overlap_skipped"

@@ -3,6 +3,8 @@
 For scheduled runs this depends on the schedule of the upstream. Ticks that count as met are ignored, and the trigger
 rule is applied to the others. Replays and manual runs need a run of every tick, because a replay of the upstream may
 be about to create it.
+
+If the upstream has `needs_ticks: latest` in its file, a success counts for its earlier ticks as well, for every gate.
 """
 
 from __future__ import annotations
@@ -15,23 +17,24 @@ from typing import Final
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.rows.gate_rows import GatePlan, WhenDisabled
-from agent.runtable.rows.model import RunState
+from agent.runtable.rows.model import NEVER, RunState
 from agent.runtable.rows.schedule_rows import Missed, MissedReason, OffReason
-from agent.runtable.rows.tick_rows import FOLLOWED, MISSED, TickRecord, TickState
+from agent.runtable.rows.tick_rows import FOLLOWED, FOR_EVER, MISSED, TickRecord, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, schedule_ticks
 from agent.runtable.ticks.tick_record import state_of
-from agent.runtable.ticks.tick_runs import ENDED_AS, tick_run
+from agent.runtable.ticks.tick_runs import ENDED_AS, replayed_state, tick_run
 
 
 class NoRun(StrEnum):
-    """What it means for a gate that a tick has no run."""
+    """What it means for a gate that a tick has no run, or none that counts."""
 
     MISSING = "missing"  # it may still get one, so the gate waits
     EARLIER = "earlier"  # it is from before the schedule began here, so it counts as met
     DISABLED = "disabled"  # the schedule is disabled or was; it counts as met, unless the dependency says `wait`
     MISSED = "missed"  # it was due, and only a replay gives it a run now; it counts as failed
     FORGOTTEN = "forgotten"  # the job's tick record has reached a limit; it counts as failed
+    SUPERSEDED = "superseded"  # a later tick has succeeded and replaced its data; it counts as a success
 
 
 _MISSED: Final = {
@@ -41,7 +44,11 @@ _MISSED: Final = {
 }  # for all other reasons it is MISSED
 _WITH_RUN: Final = {**ENDED_AS, TickState.RUNNING: RunState.RUNNING}
 _FOLLOWED: Final = {TickState.FOLLOWED_FAILED: RunState.UPSTREAM_FAILED, TickState.FOLLOWED_SKIPPED: RunState.SKIPPED}
-_AS_FAILED: Final = frozenset({NoRun.MISSED, NoRun.FORGOTTEN})
+_COUNTS_AS: Final[dict[str, str]] = {
+    NoRun.MISSED: RunState.FAILED,
+    NoRun.FORGOTTEN: RunState.FAILED,
+    NoRun.SUPERSEDED: RunState.SUCCESS,
+}
 
 
 def awaited_tick_states(table: Table, plan: GatePlan) -> list[str]:
@@ -51,18 +58,40 @@ def awaited_tick_states(table: Table, plan: GatePlan) -> list[str]:
     """
     record, ticks = table.rows.records.get(f"{plan.project}/{plan.job}", TickRecord()), sorted(plan.ticks_ms)
     states: list[str] = []
+    superseded_ms = _superseded_ms(table, plan)
     for after_ms, through_ms, recorded in record.states.within(ticks[0] - 1, ticks[-1]) if ticks else ():
         within = ticks[bisect_right(ticks, after_ms) : bisect_right(ticks, through_ms)]
-        if recorded not in _WITH_RUN:
+        if recorded not in _WITH_RUN or (through_ms <= superseded_ms and recorded is not TickState.SUCCESS):
             states += (awaited_tick(table, plan, tick_ms)[1] for tick_ms in within)
         elif within:
             states.append(_WITH_RUN[recorded])
-    return [RunState.FAILED if state in _AS_FAILED else state for state in states if not is_met(plan, state)]
+    return [_COUNTS_AS.get(state, state) for state in states if not is_met(plan, state)]
 
 
 def awaited_tick(table: Table, plan: GatePlan, tick_ms: int) -> tuple[str, str]:
     """Return the id of the run of an awaited tick, "" if none is known, and the state that counts for the gate."""
-    return tick_run(table, plan.project, plan.job, tick_ms) or ("", no_run(table, plan, tick_ms))
+    run_id, state = tick_run(table, plan.project, plan.job, tick_ms) or ("", no_run(table, plan, tick_ms))
+    if state is RunState.SUCCESS or is_met(plan, state) or tick_ms > _superseded_ms(table, plan):
+        return run_id, state
+    run = table.rows.runs.get(run_id)
+    decides = (run is not None and run.begun) or replayed_state(table, plan, tick_ms) is not None
+    return run_id, state if decides else NoRun.SUPERSEDED  # work that writes the data now, or that was asked for
+
+
+def _superseded_ms(table: Table, plan: GatePlan) -> int:
+    """Return the time up to which a later success stands for the ticks of an awaited job; NEVER = for none.
+
+    A run that knew no tick before it takes only one millisecond of a range. What is left before it may have no tick.
+    """
+    key = f"{plan.project}/{plan.job}"
+    if key not in table.rows.records or not table.rows.schedules[key].terms.supersedes:
+        return NEVER
+    is_rest = False
+    for after_ms, through_ms, state in table.rows.records[key].states.back_from(FOR_EVER):
+        if state is TickState.SUCCESS and not is_rest:
+            return after_ms
+        is_rest = through_ms - after_ms == 1
+    return NEVER
 
 
 def is_met(plan: GatePlan, state: str) -> bool:

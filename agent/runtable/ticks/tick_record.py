@@ -88,6 +88,8 @@ def store(table: Table, key: str, span: Span, over: Container[TickState] | None 
     table.put_record(key, replace(record, states=states, dismissed=dismissed))
     if span.state is not TickState.RUNNING:  # an unfinished run decides nothing
         wake(table, key, changed)
+    if span.state is TickState.SUCCESS and table.rows.schedules[key].terms.supersedes:
+        wake(table, key, [span._replace(after_ms=NEVER)])
     return changed
 
 

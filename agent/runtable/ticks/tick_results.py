@@ -22,6 +22,8 @@ def state_of_row(row: Run | FinishedRow) -> TickState:
     """Return the state of a tick as far as the row of its run tells it."""
     if isinstance(row, Run):
         return TickState.RUNNING
+    if row.past is Past.REJECTED:
+        return TickState.MARKED_FAILED
     if row.origin is Origin.EXTERNAL and row.state is RunState.FAILED:
         return TickState.FAILED_ELSEWHERE
     if row.past is Past.DONE and row.state is RunState.UPSTREAM_FAILED:  # it was brought back, and a gate ended it

@@ -22,6 +22,7 @@ ENDED_AS: Final = {
     TickState.FAILED: RunState.FAILED,
     TickState.FAILED_AFTER_TASK: RunState.FAILED,
     TickState.FAILED_ELSEWHERE: RunState.FAILED,
+    TickState.MARKED_FAILED: RunState.FAILED,
     TickState.LOST: RunState.FAILED,
     TickState.STARTED_LATE: RunState.FAILED,
     TickState.CANCELLED: RunState.CANCELLED,

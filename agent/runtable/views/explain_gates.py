@@ -20,7 +20,7 @@ from agent.util.timestamps import timestamp
 AWAITED_MAX: Final = 1000  # shown per gate, those that keep it closed first (P12)
 FORGOTTEN: Final = "forgotten"
 _NONE: Final[Mapping[str, str]] = MappingProxyType({})
-_GOOD: Final = frozenset({RunState.SUCCESS.value})
+_GOOD: Final = frozenset({RunState.SUCCESS.value, NoRun.SUPERSEDED.value})
 _BAD: Final = RUN_UNSUCCESSFUL | {NoRun.MISSED, NoRun.FORGOTTEN}
 _NO_RUN: Final = {
     NoRun.MISSING: "no run yet",
@@ -28,6 +28,7 @@ _NO_RUN: Final = {
     NoRun.DISABLED: "no run, because its schedule is disabled or was",
     NoRun.MISSED: "no run, because it was missed",
     NoRun.FORGOTTEN: "no known result: it is forgotten, because the job's tick record has reached its limit",
+    NoRun.SUPERSEDED: "a later success in its place (behavior.needs_ticks: latest)",
 }
 
 _NEVER_GIVEN: Final = frozenset({NoRun.DISABLED, NoRun.MISSED, NoRun.FORGOTTEN})

@@ -17,7 +17,7 @@ from agent.jobspec.files.plugin import Plugin
 from agent.jobspec.files.project import retry_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.job_checks import relocate
-from agent.jobspec.jobspec import RETRY_COUNT, RETRY_DELAY_S, JobSpec, RetryAction, RetrySpec, WindowSpec
+from agent.jobspec.jobspec import RETRY_COUNT, RETRY_DELAY_S, JobSpec, NeedsTicks, RetryAction, RetrySpec, WindowSpec
 from agent.jobspec.render.dry_run import Trial, try_bundle
 from agent.jobspec.template_lookups import Masked
 from agent.jobspec.timing.cron_sets import EXCEPT
@@ -142,6 +142,9 @@ def refuse_newer_features(context: Context, job: JobSpec) -> None:
         raise Refusal("feature_level", text, 409)
     if context.replica.table.rows.level < levels.LONG_INTEGERS and params.has_long_default(job.params):
         text = f"{job.name}: a param's default beyond 64 bits needs feature level {levels.LONG_INTEGERS}"
+        raise Refusal("feature_level", f"{text}; upgrade all agents of the cluster first", 409)
+    if context.replica.table.rows.level < levels.OPEN_TICKS and isinstance(job.behavior.needs_ticks, NeedsTicks):
+        text = f"{job.name}: behavior.needs_ticks needs feature level {levels.OPEN_TICKS}"
         raise Refusal("feature_level", f"{text}; upgrade all agents of the cluster first", 409)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.jobspec.jobspec import BehaviorSpec, JobSpec
+from agent.jobspec.jobspec import BehaviorSpec, JobSpec, NeedsTicks
 from agent.jobspec.render.notifications import deadlines_of
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import Overlap
@@ -20,7 +20,15 @@ def terms_of(project: str, job: JobSpec) -> ScheduleTerms:
     past = behavior.depends_on_past
     after = "/".join(followed_key(project, schedule.after)) if schedule.after else ""
     return ScheduleTerms(
-        timetable, start_within_ms, past, at_once, _obstacle(job), deadlines_of(job), after, behavior.disable_after or 0
+        timetable,
+        start_within_ms,
+        past,
+        at_once,
+        _obstacle(job),
+        deadlines_of(job),
+        after,
+        behavior.disable_after or 0,
+        behavior.needs_ticks is NeedsTicks.LATEST,
     )
 
 

@@ -1,0 +1,81 @@
+"""`behavior.needs_ticks`: its default, its inheritance and what contradicts it."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from agent.jobspec.errors import Severity
+from agent.jobspec.files.job import dump_job, parse_job
+from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.job_checks import check_job
+from agent.jobspec.jobspec import NeedsTicks, WindowSpec
+from agent.jobspec.needed_ticks import needed_ticks
+from tests.jobspec.specs import job
+
+KEY = "behavior.needs_ticks"
+
+
+def text(behavior: str = "", window: str = "", version: int = 3) -> str:
+    return (
+        f"version: {version}\nname: orders\nowner: me\nschedule: {{start_date: 2024-01-01, interval: '@daily'}}\n"
+        f"behavior: {{{behavior}}}\ntask: {{name: shell, config: {{SCRIPT: 'true'}}, window: {{{window}}}}}\n"
+    )
+
+
+@pytest.mark.parametrize(
+    ("behavior", "window", "version", "value", "facts"),
+    [
+        ("", "", 3, "latest", ""),
+        ("", "", 2, "latest", ""),
+        ("", "", 1, "all", "by_window"),
+        ("", "size: 0, truncate_to: d", 2, "latest", ""),
+        ("", "size: 1d", 3, "all", "by_window"),
+        ("", "size: 9999y", 3, "all", "by_window"),
+        ("", "preset: incremental", 2, "all", "by_window incremental"),
+        ("catch_up: true", "size: 1d", 3, "all", ""),
+        ("depends_on_past: true", "", 2, "all", ""),
+        ("needs_ticks: latest", "size: 1d", 3, "latest", "written"),
+        ("needs_ticks: all", "preset: incremental", 3, "all", "written incremental"),
+    ],
+)
+def test_a_job_needs_all_ticks_if_it_says_so_or_has_a_past_or_a_window(
+    behavior: str, window: str, version: int, value: str, facts: str
+) -> None:
+    found = needed_ticks(job(text(behavior, window, version)))
+    assert (found.value, found.latest) == (value, value == "latest")
+    assert [name for name in ("written", "by_window", "incremental") if getattr(found, name)] == facts.split()
+
+
+def test_the_window_of_a_preset_decides_by_the_rules_of_version_3() -> None:
+    spec = job(text(window="preset: yesterday", version=1))
+    assert needed_ticks(spec, WindowSpec(size="1d")).by_window
+    assert needed_ticks(spec, WindowSpec(truncate_to="d")).latest
+
+
+def test_a_job_without_the_key_is_stored_as_before_and_one_with_it_keeps_it() -> None:
+    assert b"needs_ticks" not in msgspec.json.encode(JobBlob(job(text())), order="deterministic")
+    spec = job(text("needs_ticks: latest"))
+    assert msgspec.json.decode(msgspec.json.encode(JobBlob(spec)), type=JobBlob).job == spec == job(dump_job(spec))
+
+
+@pytest.mark.parametrize(("own", "value"), [("", NeedsTicks.LATEST), ("needs_ticks: all", NeedsTicks.ALL)])
+def test_the_key_is_inherited(own: str, value: NeedsTicks) -> None:
+    spec = parse_job(text(own), "job.yaml", [("this.yaml", "behavior: {needs_ticks: latest}")]).job
+    assert spec is not None
+    assert (needed_ticks(spec).value, needed_ticks(spec).written) == (value, True)
+
+
+@pytest.mark.parametrize("rest", ["latest, catch_up: true", "latest, depends_on_past: true", "newest"])
+def test_a_contradiction_or_an_unknown_value_is_refused(rest: str) -> None:
+    parsed = parse_job(text(f"needs_ticks: {rest}"), "job.yaml")
+    assert [(problem.key, problem.severity) for problem in parsed.problems] == [(KEY, Severity.ERROR)]
+
+
+@pytest.mark.parametrize(
+    ("window", "presets", "warned"),
+    [("preset: incremental", (), True), ("preset: incremental", ("incremental",), False), ("size: 1d", (), False)],
+)
+def test_latest_with_the_incremental_window_gets_a_warning(window: str, presets: tuple[str, ...], warned: bool) -> None:
+    problems = check_job(job(text("needs_ticks: latest", window)), {}, "job.yaml", presets=presets)
+    assert [(problem.key, problem.severity) for problem in problems] == [(KEY, Severity.WARNING)] * warned

@@ -1,0 +1,79 @@
+"""Jobs that are due every hour, and runs of their ticks that know the tick before. Ticks are given in hours."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from agent.runtable import commands as c
+from agent.runtable.levels import NEWEST
+from agent.runtable.rows.catalog_rows import Job
+from agent.runtable.rows.gate_rows import GateKind, GatePlan
+from agent.runtable.rows.model import InstancePlan, Origin, Reason
+from agent.runtable.rows.schedule_rows import ScheduleTerms, Timetable
+from agent.runtable.rows.tick_rows import TickRecord, TickState
+from tests.runtable.builders import HOUR_MS, START_MS, Driver, task
+
+FIRST_MS = START_MS - START_MS % HOUR_MS + HOUR_MS
+HOURLY = ScheduleTerms(Timetable("0 * * * *"))
+
+
+def at(hour: int) -> int:
+    """The time of a tick."""
+    return FIRST_MS + hour * HOUR_MS
+
+
+def on(job: str, *hours: int) -> GatePlan:
+    """A gate that waits for ticks of a job."""
+    return GatePlan(GateKind.TICKS, "p", job, ticks_ms=tuple(map(at, hours)))
+
+
+@dataclass
+class Hourly(Driver):
+    """A driver for such jobs."""
+
+    level: int = NEWEST
+
+    def begin(self, *jobs: str) -> Hourly:
+        """A cluster with these jobs, after their first ten ticks were due."""
+        self.found(slots=20)
+        for job in jobs:
+            self.put(job)
+        self.now_ms = at(10)
+        return self
+
+    def put(self, name: str, **terms: object) -> None:
+        """Apply a job."""
+        job = Job("n", "0" * 64, "me", "", "0 * * * *", "bq2bq", self.now_ms)
+        assert self.say(c.PutScheduledJobs(self.now_ms, "p", {name: job}, {}, {name: replace(HOURLY, **terms)})).ok
+
+    def accept(
+        self, job: str, hour: int, *gates: GatePlan, plans: tuple[InstancePlan, ...] = (), **fields: object
+    ) -> str:
+        """Give a tick a new run, and return its id."""
+        run_id = f"{job}{hour}-{self.index}"
+        run = c.SubmitRun(
+            self.now_ms, run_id, "p", "n", job, at(hour), Origin.REPLAY, "me", "a1", "", "", HOUR_MS, "bundle",
+            72 * HOUR_MS, 24 * HOUR_MS, plans or (task(),), gates=gates, previous_ms=at(hour - 1),
+        )  # fmt: skip
+        assert self.say(replace(run, **fields)).ok
+        return run_id
+
+    def ran(self, job: str, hour: int, *gates: GatePlan, reason: Reason | None = None, **fields: object) -> str:
+        """Give a tick a new run, let it end, and return its id."""
+        run_id = self.accept(job, hour, *gates, plans=(), **fields)
+        self.go("bq2bq", reason, run_id)
+        return run_id
+
+    def failed(self, job: str, hour: int) -> str:
+        """Give a tick a new run that fails, and return its id."""
+        return self.ran(job, hour, reason=Reason.EXIT_CODE)
+
+    def record(self, job: str) -> TickRecord:
+        """The tick record of a job."""
+        return self.table.rows.records[f"p/{job}"]
+
+    def state(self, job: str, hour: int) -> TickState:
+        """The state of a tick."""
+        return self.record(job).states.at(at(hour))
