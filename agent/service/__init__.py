@@ -25,6 +25,7 @@ from agent.service.jobs.schedules import Schedules
 from agent.service.notifications import Notifications
 from agent.service.pipelines import Pipelines
 from agent.service.pools import Pools
+from agent.service.problems.problems import Problems
 from agent.service.queries import Page, Queries
 from agent.service.submit.replay_request import ReplayRequest
 from agent.service.submit.replays import Replays
@@ -50,6 +51,7 @@ class Service:
         self.catalog = Catalog(context)
         self.job_plans = JobPlans(context, self.catalog)
         self.queries = Queries(context)
+        self.problems = Problems(context, self.catalog)
         self.runs = Runs(context, self.catalog, self.queries)
         self.run_actions = RunActions(context, self.queries)
         self.repairs = Repairs(context, self.catalog, self.queries, self.runs)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from agent.runtable.rows.model import Run
+from agent.runtable.rows.notification_rows import NotificationRule
 
 
 def deadlines(run: Run) -> Iterator[tuple[int, int]]:
@@ -28,6 +29,12 @@ def missed(run: Run, now_ms: int) -> list[int]:
     return [number for number in range(len(run.wants)) if _is_late(run, number, now_ms)]
 
 
+def durations(run: Run) -> list[int | None]:
+    """Return when the SLAs end that count from a start, for the run and its unfinished instances. Also missed ones."""
+    rules = (rule for rule in run.wants if rule.within_ms is not None and not _ended(run, rule.instance))
+    return [_end_ms(run, rule) for rule in rules]
+
+
 def _is_late(run: Run, number: int, now_ms: int) -> bool:
     due_ms = _due_ms(run, number)
     if due_ms is None:
@@ -37,9 +44,10 @@ def _is_late(run: Run, number: int, now_ms: int) -> bool:
 
 
 def _due_ms(run: Run, number: int) -> int | None:
-    rule = run.wants[number]
-    if number in run.missed:
-        return None
+    return None if number in run.missed else _end_ms(run, run.wants[number])
+
+
+def _end_ms(run: Run, rule: NotificationRule) -> int | None:
     if rule.within_ms is None:
         return rule.due_ms
     if not rule.instance:

@@ -1,0 +1,361 @@
+"""Which ticks of a job are open, by its record, its needs, its deadlines and what its runs wait for.
+
+The rules are in docs/design/problems.md. Nothing here reads the history, a log or a clock.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+from agent.leader.due_ticks import Upcoming
+from agent.runtable.indexes import sla
+from agent.runtable.rows.model import (
+    INSTANCE_SUCCESSFUL,
+    NEVER,
+    RUN_UNSUCCESSFUL,
+    SIDE_KINDS,
+    AttemptState,
+    Instance,
+    Origin,
+    Run,
+)
+from agent.runtable.rows.schedule_rows import SETTLED_ELSEWHERE, MissedReason, OffReason, Schedule
+from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, TickRecord, TickState
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names, schedule_ticks
+from agent.runtable.ticks.awaited_ticks import missed_range
+from agent.service.problems.job_needs import Needs
+from agent.service.problems.tick_ranges import UNFINISHED, Ticks, Timelines, job_of, one_tick
+from agent.service.problems.waits import holders_of, is_stuck
+
+UNFINISHED_MAX: Final = 5000  # ticks of one range that are looked at, the newest (P12)
+
+
+class OpenKind(StrEnum):
+    """Why a tick is open, the most urgent first."""
+
+    FAILED = "failed"
+    CANCELLED = "cancelled"
+    MISSED = "missed"  # it got no run, or its run did not start in time
+    UPSTREAM_FAILED = "upstream_failed"  # it has ended because of a tick that it waited for
+    OVERDUE = "overdue"  # it is unfinished after its deadline
+    BLOCKED = "blocked"  # it waits for an open tick, or for a closed one that has no success
+    REPAIRING = "repairing"  # it had no success, and has an unfinished run again
+
+
+KINDS: Final = {
+    TickState.FAILED: OpenKind.FAILED,
+    TickState.FAILED_AFTER_TASK: OpenKind.FAILED,
+    TickState.FAILED_ELSEWHERE: OpenKind.FAILED,
+    TickState.MARKED_FAILED: OpenKind.FAILED,
+    TickState.LOST: OpenKind.FAILED,
+    TickState.CANCELLED: OpenKind.CANCELLED,
+    TickState.CANCELLED_AFTER_TASK: OpenKind.CANCELLED,
+    TickState.OVERLAP_CANCELLED: OpenKind.CANCELLED,
+    TickState.UPSTREAM_FAILED: OpenKind.UPSTREAM_FAILED,
+    TickState.FOLLOWED_FAILED: OpenKind.UPSTREAM_FAILED,
+    TickState.STARTED_LATE: OpenKind.MISSED,
+    TickState.OUTAGE: OpenKind.MISSED,
+    TickState.LATE: OpenKind.MISSED,
+    TickState.RESTORED: OpenKind.MISSED,
+    TickState.INVALID: OpenKind.MISSED,
+    TickState.DISABLED: OpenKind.MISSED,
+    TickState.OVERLAP_SKIPPED: OpenKind.MISSED,
+}
+"""The states of ticks that have ended without their data."""
+_ON_PURPOSE: Final = frozenset({TickState.DISABLED, TickState.OVERLAP_SKIPPED})  # open with an incremental window
+_CANDIDATES: Final = UNFINISHED | KINDS.keys()
+_WORKED: Final = frozenset({AttemptState.SUCCESS, AttemptState.SKIPPED})
+
+
+class OpenTicks(Ticks, frozen=True, gc=False):
+    """Open ticks.
+
+    Attributes:
+        run_id: of the unfinished run of a single tick; "" = there is none.
+        older: a later tick of the job has succeeded.
+    """
+
+    kind: OpenKind
+    run_id: str = ""
+    older: bool = False
+
+
+@dataclass(slots=True)
+class Unfinished:
+    """A tick that runs or waits.
+
+    Attributes:
+        run: None for a job with `after`, before the tick gets its run.
+        holders: the ticks that it waits for.
+        due_ms: its earliest deadline.
+        kind: None = it is not open.
+        decided: whether `kind` includes what it waits for.
+    """
+
+    ticks: Ticks
+    run: Run | None
+    holders: list[Ticks]
+    due_ms: int | None
+    kind: OpenKind | None
+    decided: bool = False
+
+
+class OpenTickFinder:
+    """The open ticks at one time. It remembers what it has found, so it serves one request.
+
+    The table may change between two calls. A result is then as old as the first look at that job or tick.
+    """
+
+    def __init__(self, table: Table, needs: Mapping[str, Needs], now_ms: int) -> None:
+        """Create a finder. needs: by `project/job`."""
+        self.table, self.now_ms = table, now_ms
+        self.timelines = Timelines(table)
+        self._needs = needs
+        self._upcoming = Upcoming()
+        self._succeeded: dict[str, int] = {}
+        self._own: dict[str, tuple[list[OpenTicks], list[Ticks]]] = {}
+        self._unfinished: dict[tuple[str, int], Unfinished] = {}
+
+    def needs(self, project: str, job: str) -> Needs:
+        """Return which ticks a job needs."""
+        return self._needs.get(f"{project}/{job}", Needs())
+
+    def open_ticks(self, project: str, job: str) -> list[OpenTicks]:
+        """Return the open ticks of a job, oldest first. A job that is not applied has none."""
+        key = f"{project}/{job}"
+        ended, going = self._look(key)
+        if not going:
+            return list(ended)
+        found = list(ended)
+        for tick in map(self.unfinished, going):
+            if tick.kind is not None:
+                tick_ms, run_id = tick.ticks.last_ms, tick.run.id if tick.run is not None else ""
+                older = tick_ms < self.succeeded_ms(key)
+                found.append(OpenTicks(key, tick_ms, tick_ms, 1, tick.ticks.state, tick.kind, run_id, older))
+        return sorted(found, key=lambda ticks: ticks.first_ms)
+
+    def stale_ticks(self, project: str, job: str, ranges: Ranges | None = None) -> list[Ticks]:
+        """Return the successful ticks of a job that are stale, oldest first. ranges: only those of one cause."""
+        key = f"{project}/{job}"
+        record = self._record(key)
+        if record is None or not record.stale.ends:
+            return []
+        found = (
+            self.timelines.within(key, span.after_ms, span.through_ms, TickState.STALE)
+            for stale in (record.stale if ranges is None else ranges).within()
+            if stale.state is not TickState.NONE
+            for span in record.states.within(stale.after_ms, stale.through_ms)
+            if span.state is TickState.SUCCESS
+        )
+        return [ticks for ticks in found if ticks is not None and not self.is_superseded(key, ticks.last_ms)]
+
+    def ended(self, key: str) -> list[OpenTicks]:
+        """Return the open ticks of a job that wait for nothing: they have ended, or have no run. Oldest first."""
+        return self._look(key)[0]
+
+    def going(self, key: str) -> list[Ticks]:
+        """Return the unfinished ticks of a job that can be open, one by one."""
+        return self._look(key)[1]
+
+    def succeeded_ms(self, key: str) -> int:
+        """Return the latest successful tick of a job, or NEVER."""
+        if key not in self._succeeded:
+            spans = self.table.rows.records.get(key, TickRecord()).states.back_from(FOR_EVER)
+            found = (self.timelines.within(key, *span) for span in spans if span.state is TickState.SUCCESS)
+            self._succeeded[key] = next((ticks.last_ms for ticks in found if ticks is not None), NEVER)
+        return self._succeeded[key]
+
+    def is_dismissed(self, key: str, tick_ms: int) -> bool:
+        """Return whether an operator has dismissed a tick."""
+        return self.table.rows.records.get(key, TickRecord()).dismissed.at(tick_ms) is not TickState.NONE
+
+    def is_superseded(self, key: str, tick_ms: int) -> bool:
+        """Return whether a later success has closed a tick."""
+        return not self._needs.get(key, Needs()).all and tick_ms < self.succeeded_ms(key)
+
+    # -- ticks that wait for nothing -----------------------------------------------------------------------------------
+
+    def _record(self, key: str) -> TickRecord | None:
+        project, job = job_of(key)
+        return self.table.rows.records.get(key) if job in self.table.rows.jobs.get(project, ()) else None
+
+    def _look(self, key: str) -> tuple[list[OpenTicks], list[Ticks]]:
+        found = self._own.get(key)
+        if found is None:
+            record = self._record(key)
+            found = self._own[key] = ([], []) if record is None else self._from_record(key, record)
+        return found
+
+    def _from_record(self, key: str, record: TickRecord) -> tuple[list[OpenTicks], list[Ticks]]:
+        ended, going, needs = list[OpenTicks](), list[Ticks](), self._needs.get(key, Needs())
+        states = record.states
+        last_success = len(states.states) - 1 - (*states.states[::-1], TickState.SUCCESS).index(TickState.SUCCESS)
+        for place, state in enumerate(states.states) if not _CANDIDATES.isdisjoint(states.states) else ():
+            if state not in _CANDIDATES or (state in _ON_PURPOSE and not needs.incremental):
+                continue
+            after_ms, through_ms = states.ends[place - 1] if place else NEVER, states.ends[place]
+            older = place < last_success and through_ms < self.succeeded_ms(key)
+            for times in _undismissed(record, after_ms, through_ms) if needs.all or not older else ():
+                ticks = self.timelines.within(key, *times, state)
+                if ticks is not None and state in UNFINISHED:
+                    going += (one_tick(key, at, state) for at in self.timelines.newest(ticks, UNFINISHED_MAX)[::-1])
+                elif ticks is not None:
+                    ended.append(
+                        OpenTicks(key, ticks.first_ms, ticks.last_ms, ticks.count, state, KINDS[state], "", older)
+                    )
+        undecided = list(self._undecided(key, record))
+        return sorted([*ended, *undecided], key=lambda ticks: ticks.first_ms) if undecided else ended, going
+
+    def _undecided(self, key: str, record: TickRecord) -> Iterator[OpenTicks]:
+        """Yield the open ticks that the schedule has not come to. Those of one that an operator has stopped are not."""
+        row = self.table.rows.schedules[key]
+        if row.off is not None and row.off.reason is not OffReason.FAILURES:
+            return
+        stopped = row.off is not None or bool(row.terms.obstacle)
+        if not record.filled or not (stopped or row.terms.deadlines):
+            return
+        after_ms = max(row.since_ms, row.skip_ms, schedule_ticks.mark_ms(self.table.rows, *job_of(key)))
+        through_ms = self._undecided_ms(key, row, after_ms, overdue=not stopped)
+        state = TickState.DISABLED if row.off is not None else TickState.INVALID if stopped else TickState.NONE
+        for span in record.states.within(after_ms, through_ms):
+            for times in _undismissed(record, span.after_ms, span.through_ms) if span.state is TickState.NONE else ():
+                ticks = self.timelines.within(key, *times, state)
+                if ticks is not None and not self.is_superseded(key, ticks.last_ms):
+                    kind, older = (
+                        OpenKind.MISSED if stopped else OpenKind.OVERDUE,
+                        ticks.last_ms < self.succeeded_ms(key),
+                    )
+                    yield OpenTicks(key, ticks.first_ms, ticks.last_ms, ticks.count, state, kind, "", older)
+
+    def _undecided_ms(self, key: str, row: Schedule, after_ms: int, *, overdue: bool) -> int:
+        """Return the latest tick after a time that is due, or whose deadline has passed. NEVER: there is none."""
+        try:
+            if row.terms.timetable.interval and not row.earlier:  # the usual case costs no timeline
+                next_ms = self._upcoming.next_ms(row.terms.timetable, after_ms)
+                if next_ms is None or next_ms > self.now_ms:
+                    return NEVER
+            ticks = self.timelines.of(key).within(after_ms, self.now_ms, reverse=True)
+            passed = (at for at in ticks if not overdue or (self.timelines.deadline_ms(key, at) or 0) <= self.now_ms)
+            return next(passed, NEVER)
+        except ValueError:  # this host does not know the time zone
+            return NEVER
+
+    # -- ticks that run or wait ----------------------------------------------------------------------------------------
+
+    def unfinished(self, ticks: Ticks) -> Unfinished:
+        """Return a single tick with a state in UNFINISHED, and whether it is open."""
+        tick = self.tick(ticks)
+        if not tick.decided:
+            for _step in self.decide(tick):
+                pass
+        return tick
+
+    def decide(self, first: Unfinished) -> Iterator[None]:
+        """Decide a tick and those that it waits for, one with each step. A chain can be thousands of ticks long."""
+        path, seen = [first], {id(first)}
+        while path:
+            tick = path[-1]
+            above = [self.tick(ticks) for ticks in tick.holders if ticks.state in UNFINISHED]
+            new = [other for other in above if not other.decided and id(other) not in seen]
+            if new:
+                path += new
+                seen.add(id(tick))
+            else:
+                path.pop()
+                if not tick.decided and self._is_blocked(tick, above):
+                    tick.kind = OpenKind.BLOCKED
+                tick.decided = True
+            yield
+
+    def _is_blocked(self, tick: Unfinished, above: list[Unfinished]) -> bool:
+        held = any(other.kind is not None for other in above) or any(
+            self.holds(tick.run, ticks) for ticks in tick.holders if ticks.state not in UNFINISHED
+        )
+        return held and not self._is_closed(tick.ticks)
+
+    def holds(self, run: Run | None, ticks: Ticks) -> bool:
+        """Return whether awaited ticks without an unfinished run are open, or will never let a run start."""
+        if is_stuck(ticks) and not (run is not None and self._is_coming(run.replay, ticks)):
+            return True
+        return any(one.first_ms <= ticks.last_ms and ticks.first_ms <= one.last_ms for one in self.ended(ticks.key))
+
+    def _is_coming(self, replay_id: str, ticks: Ticks) -> bool:
+        """Return whether a replay is about to run these ticks."""
+        replay = self.table.rows.replays.get(replay_id)
+        position = replay.plan.position(*job_of(ticks.key)) if replay is not None and replay.goes_on else None
+        return replay is not None and position is not None and replay.plan.jobs[position].has(ticks.last_ms)
+
+    def _is_closed(self, ticks: Ticks) -> bool:
+        key, tick_ms = ticks.key, ticks.last_ms
+        return self._record(key) is None or self.is_dismissed(key, tick_ms) or self.is_superseded(key, tick_ms)
+
+    def tick(self, ticks: Ticks) -> Unfinished:
+        """Return a single unfinished tick, which may not be decided yet."""
+        key, tick_ms = ticks.key, ticks.last_ms
+        found = self._unfinished.get((key, tick_ms))
+        if found is None:
+            runs = self.table.rows.runs
+            run = next((runs[one] for one in self.table.awaiting.runs_of(*job_of(key), tick_ms) if one in runs), None)
+            holders = holders_of(self.table, run) if run is not None else self.followed(ticks)
+            due_ms = self._due_ms(key, tick_ms, run)
+            kind = OpenKind.OVERDUE if due_ms is not None and due_ms <= self.now_ms else None
+            if run is not None and _had_no_success(self.table, run):
+                kind = OpenKind.REPAIRING
+            kind = None if kind is None or self._is_closed(ticks) else kind
+            found = self._unfinished[key, tick_ms] = Unfinished(ticks, run, holders, due_ms, kind)
+        return found
+
+    def followed(self, ticks: Ticks) -> list[Ticks]:
+        """Return the same ticks of the job that a job runs after, as far as they have no success."""
+        row = self.table.rows.schedules.get(ticks.key)
+        key = job_names.meant(self.table, row.terms.after) if row is not None and row.terms.after else ""
+        found = []
+        for span in self.table.rows.records.get(key, TickRecord()).states.within(ticks.first_ms - 1, ticks.last_ms):
+            above = self.timelines.within(key, *span) if span.state in _CANDIDATES else None
+            if above is not None and span.state in UNFINISHED:
+                found += [one_tick(key, at, span.state) for at in self.timelines.newest(above, UNFINISHED_MAX)]
+            elif above is not None:
+                found.append(above)
+        return found
+
+    def _due_ms(self, key: str, tick_ms: int, run: Run | None) -> int | None:
+        """Return the earliest deadline of an unfinished tick. Those of the job count only for its first run."""
+        first = run is None or (run.origin is Origin.SCHEDULE and not run.retried and not run.repeats)
+        if not first:
+            return None
+        found = [self.timelines.deadline_ms(key, tick_ms), *(sla.durations(run) if run is not None else ())]
+        return min((due_ms for due_ms in found if due_ms is not None), default=None)
+
+
+def _undismissed(record: TickRecord, after_ms: int, through_ms: int) -> list[tuple[int, int]]:
+    if not record.dismissed.ends:
+        return [(after_ms, through_ms)]
+    spans = record.dismissed.within(after_ms, through_ms)
+    return [(span.after_ms, span.through_ms) for span in spans if span.state is TickState.NONE]
+
+
+def _had_no_success(table: Table, run: Run) -> bool:
+    """Return whether the tick of an unfinished run had failed, was cancelled or was missed before this run."""
+    if run.retried:
+        return not all(_had_worked(one) for one in run.instances if one.plan.kind not in SIDE_KINDS and not one.dropped)
+    if run.origin is Origin.SCHEDULE and not run.repeats:
+        return False
+    others = (run.repeats, *table.awaiting.runs_of(run.project, run.job, run.scheduled_at_ms))
+    ended = [table.rows.finished[run_id] for run_id in others if run_id in table.rows.finished]
+    if ended:
+        return max(ended, key=lambda row: row.ended_index or row.index).state in RUN_UNSUCCESSFUL
+    row = table.rows.schedules.get(f"{run.project}/{run.job}")
+    missed = missed_range(row.missed, run.scheduled_at_ms) if row is not None else None
+    return missed is not None and missed.reason not in {*SETTLED_ELSEWHERE, MissedReason.DISABLED}
+
+
+def _had_worked(instance: Instance) -> bool:
+    """Return whether an instance of a run that was brought back had succeeded before."""
+    if instance.clears:
+        before = instance.attempt(instance.clears)
+        return before is not None and before.state in _WORKED
+    return instance.plan.at_once is not None or (instance.state in INSTANCE_SUCCESSFUL)

@@ -1,0 +1,77 @@
+"""The ticks that hold up an unfinished run, one step up: at its gates, as its past, or in its job's only place."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from agent.runtable.rows.gate_rows import GateKind, GatePlan, TriggerRule
+from agent.runtable.rows.model import RUN_FINAL, RUN_SUCCESSFUL, Run
+from agent.runtable.rows.tick_rows import TickRecord, TickState
+from agent.runtable.runs.past import past_of
+from agent.runtable.runs.trigger_rules import Decision, decide
+from agent.runtable.table import Table
+from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick, awaited_tick_states, is_met
+from agent.service.problems.tick_ranges import UNFINISHED, Ticks, one_tick
+
+_GOOD: Final = RUN_SUCCESSFUL | {NoRun.SUPERSEDED}
+_ENDED: Final = RUN_FINAL | {NoRun.MISSED, NoRun.FORGOTTEN}
+_UNRECORDED: Final[dict[str, TickState]] = {
+    NoRun.MISSING: TickState.NONE,
+    NoRun.MISSED: TickState.DISABLED,
+    NoRun.DISABLED: TickState.DISABLED,
+    NoRun.FORGOTTEN: TickState.FORGOTTEN,
+    **{state: TickState(state) for state in RUN_FINAL},
+}
+"""The state of an awaited tick that the record does not have, by what counts for the gate. Others are running."""
+
+
+def is_stuck(ticks: Ticks) -> bool:
+    """Return whether awaited ticks get no success without an operator."""
+    return ticks.state not in UNFINISHED and ticks.state is not TickState.NONE
+
+
+def holders_of(table: Table, run: Run) -> list[Ticks]:
+    """Return the ticks that an unfinished run waits for. Each unfinished one is alone."""
+    key, found = f"{run.project}/{run.job}", list[Ticks]()
+    for gate in run.gates:
+        if gate.waits and gate.plan.kind is GateKind.TICKS and gate.plan.ticks_ms:
+            found += _at_gate(table, gate.plan)
+        elif gate.waits and gate.plan.kind is GateKind.PAST:
+            before = past_of(table, run)
+            found += [one_tick(key, before.tick_ms, before.state)] if before is not None and not before.done else []
+    if run.held and run.max_active == 1 and not run.lends and run.previous_ms is not None:
+        earlier = table.awaiting.runs_of(run.project, run.job, run.previous_ms)
+        if any(run_id in table.rows.runs for run_id in earlier):
+            found.append(one_tick(key, run.previous_ms, TickState.RUNNING))
+    return found
+
+
+def _at_gate(table: Table, plan: GatePlan) -> Iterator[Ticks]:
+    key, ticks = f"{plan.project}/{plan.job}", sorted(plan.ticks_ms)
+    lenient = plan.rule is not TriggerRule.ALL_SUCCESS
+    may_open = lenient and decide(plan.rule, awaited_tick_states(table, plan)) is Decision.WAIT
+    for after_ms, through_ms, recorded in table.rows.records.get(key, TickRecord()).states.within(
+        ticks[0] - 1, ticks[-1]
+    ):
+        within = ticks[bisect_right(ticks, after_ms) : bisect_right(ticks, through_ms)]
+        if not within or recorded is TickState.SUCCESS:
+            continue
+        for alike, counts_as in _alike(
+            table, plan, within, alone=recorded in UNFINISHED or key not in table.rows.records
+        ):
+            if counts_as in _GOOD or is_met(plan, counts_as) or (may_open and counts_as in _ENDED):
+                continue
+            state = _UNRECORDED.get(counts_as, TickState.RUNNING) if recorded is TickState.NONE else recorded
+            yield Ticks(key, alike[0], alike[-1], len(alike), state)
+
+
+def _alike(table: Table, plan: GatePlan, ticks: Sequence[int], *, alone: bool) -> Iterator[tuple[Sequence[int], str]]:
+    """Yield the ticks of one range in parts that count alike for a gate, with few look-ups. alone: one by one."""
+    counts_as = awaited_tick(table, plan, ticks[0])[1]
+    if len(ticks) == 1 or (not alone and awaited_tick(table, plan, ticks[-1])[1] == counts_as):
+        yield ticks, counts_as
+    else:
+        yield from _alike(table, plan, ticks[: len(ticks) // 2], alone=alone)
+        yield from _alike(table, plan, ticks[len(ticks) // 2 :], alone=alone)
