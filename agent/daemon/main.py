@@ -30,6 +30,7 @@ from agent.daemon.components import Components, build
 from agent.errors import PrimeError
 from agent.leader.dispatcher import lead
 from agent.leader.http_sensors import HttpGates
+from agent.leader.record_fills import run_record_fills
 from agent.leader.replay_scheduler import run_replays
 from agent.leader.scheduler import run_schedules
 from agent.leader.tick_deadlines import run_tick_deadlines
@@ -149,6 +150,7 @@ async def _run(
         go("leader", lead(daemon.replica, daemon.membership.unreachable))
         go("replays", run_replays(daemon.replica, daemon.service.replays.gates_of))
         go("schedules", run_schedules(daemon.replica, daemon.service.scheduled_runs))
+        go("tick records", run_record_fills(daemon.replica, daemon.service.context.load))
         go("tick deadlines", run_tick_deadlines(daemon.replica, daemon.service.tick_alerts.rules_of))
         go("notifier", daemon.notifier.run_forever())
         go("worker", daemon.worker.run_forever())

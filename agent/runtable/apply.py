@@ -23,6 +23,7 @@ from agent.runtable.handlers import (
     new_generation,
     operator_commands,
     projects_for_tests,
+    record_fills,
     renames,
     submission,
 )
@@ -373,6 +374,7 @@ HANDLERS: Final[dict[type[codec.AnyCommand], Handler]] = {
     c.SubmitPipeline: submission.submit,
     c.RepeatRun: submission.repeat,
     c.ScheduleTicks: submission.decide_ticks,
+    c.FillRecord: record_fills.fill,
     c.ImportRun: external_runs.import_run,
     c.Assign: _assign,
     c.InstanceStarted: _started,

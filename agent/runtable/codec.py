@@ -71,6 +71,7 @@ AnyCommand = (
     | c.MarkRun
     | c.NoteRun
     | c.SetPool
+    | c.FillRecord
 )
 
 LEVELS: Final[dict[type[c.Command], int]] = {
@@ -125,6 +126,7 @@ LEVELS: Final[dict[type[c.Command], int]] = {
     c.MarkRun: levels.REPAIRS,
     c.NoteRun: levels.REPAIRS,
     c.SetPool: levels.SET_POOLS,
+    c.FillRecord: levels.TICK_RECORDS,
 }
 _NO_LEVEL: Final = 0x80  # first bytes from here on begin a msgpack array
 

@@ -28,6 +28,7 @@ from agent.runtable.rows.model import (
 from agent.runtable.rows.notification_rows import NotificationRule
 from agent.runtable.rows.replay_rows import ReplayPlan
 from agent.runtable.rows.schedule_rows import Missed, ScheduleTerms
+from agent.runtable.rows.tick_rows import Period, Span
 
 
 class Command(msgspec.Struct, array_like=True, frozen=True, tag=True, gc=False):
@@ -738,6 +739,25 @@ class ScheduleTicks(Command, frozen=True):
     follows: bool = False
     behind: bool = False
     previous_ms: Count | None = None
+
+
+class FillRecord(Command, frozen=True):
+    """Enter what happened before a job had its tick record, which the leader has read from table and history.
+
+    Attributes:
+        revision, renamed_ms: what the leader saw of the schedule, and the last rename to or from this name; otherwise
+            the command is stale.
+        periods: timetables from before those of the record, oldest first.
+        done: the record is `filled` with these spans.
+    """
+
+    project: str
+    job: str
+    revision: Count
+    renamed_ms: int
+    periods: tuple[Period, ...] = ()
+    spans: tuple[Span, ...] = ()
+    done: bool = False
 
 
 class TickOverdue(Command, frozen=True):

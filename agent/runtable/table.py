@@ -66,6 +66,7 @@ class Table:
         awaiting: which gates wait for which runs and ticks.
         past: the ticks whose runs count for later ones.
         renamed: by a former key of jobs, the present keys of their tick records.
+        unfilled: the keys of the tick records that are not `filled`.
         woken: runs whose gates or past a change of a tick record may have decided. `apply` empties it.
         pipelines: the runs of each pipeline, with finished ones.
         replaying: the replays that can continue, and their unfinished runs.
@@ -360,6 +361,9 @@ class Table:
 
     def _index_record(self, key: str, old: TickRecord | None, new: TickRecord | None) -> None:
         self.size(f"record/{key}", new)
+        self.unfilled.discard(key)
+        if new is not None and not new.filled:
+            self.unfilled.add(key)
         project = key.partition("/")[0]
         for name in {former.name for former in old.names} if old is not None else ():
             self.renamed[f"{project}/{name}"].remove(key)
@@ -393,6 +397,7 @@ class Table:
         self.awaiting = Awaiting(self.rows)
         self.past = PastTicks(self.rows, self.awaiting)
         self.renamed: dict[str, set[str]] = {}
+        self.unfilled: set[str] = set()
         self.woken: list[str] = []
         self.pipelines: dict[str, set[str]] = {}
         self.sizes: dict[str, int] = {}

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import Enum
-from typing import Annotated, get_args, get_origin
+from typing import Annotated, get_args, get_origin, get_type_hints
 
 import msgspec
 import pytest
@@ -649,6 +649,8 @@ def values(kind: object) -> st.SearchStrategy[object]:
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
         fields = {field.name: values(field.type) for field in msgspec.structs.fields(kind)}
         return st.builds(kind, **fields)
+    if isinstance(kind, type) and issubclass(kind, tuple):
+        return st.builds(kind, *map(values, get_type_hints(kind).values()))
     simple = {str: WORDS, bytes: st.binary(max_size=20), bool: st.booleans(), int: st.integers(1, 3)}
     return simple[kind] if kind in simple else st.none()
 

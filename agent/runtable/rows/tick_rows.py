@@ -24,7 +24,7 @@ class TickState(StrEnum):
     """What is known of a tick."""
 
     NONE = "none"  # it is not decided yet, or nothing is known of it
-    FORGOTTEN = "forgotten"  # the record has reached a limit
+    FORGOTTEN = "forgotten"  # the record has reached a limit, or the tick's run was gone before the upgrade
 
     # The newest run of the tick.
     RUNNING = "running"  # has not ended; it may still wait
@@ -162,6 +162,11 @@ class TickRecord(FrozenRow, frozen=True):
     filled: bool = True
     dismissed: Ranges = Ranges()
     stale: Ranges = Ranges()
+
+    @property
+    def at_limit(self) -> bool:
+        """Whether a limit has made it forget its oldest ticks. Else `FORGOTTEN` ticks are older than the record."""
+        return self.states.states[:1] == (TickState.FORGOTTEN,)
 
     @property
     def begun_ms(self) -> int:

@@ -471,10 +471,10 @@ def finish_if_over(table: Table, run: Run) -> FinishedRun | None:
     return record(table, run)
 
 
-def record(table: Table, run: Run) -> FinishedRun:
-    """Add the small row of a run that has just ended or was marked, and return its record for the history."""
+def small_row(table: Table, run: Run) -> FinishedRow:
+    """Return the small row of a run, as if it had ended just now."""
     rows = table.rows
-    row = FinishedRow(
+    return FinishedRow(
         run.project,
         run.job,
         run.scheduled_at_ms,
@@ -486,6 +486,11 @@ def record(table: Table, run: Run) -> FinishedRun:
         run.replay,
         _past(table, run) if rows.level >= levels.SCHEDULES else Past.BY_STATE,
     )
+
+
+def record(table: Table, run: Run) -> FinishedRun:
+    """Add the small row of a run that has just ended or was marked, and return its record for the history."""
+    rows, row = table.rows, small_row(table, run)
     if run.project in rows.projects or run.origin is not Origin.TEST:  # else its test has ended
         table.add_finished(run.id, row)
     tick_record.of_run(table, run, tick_results.result_of(table, run, row))

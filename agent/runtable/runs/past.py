@@ -83,7 +83,8 @@ def tick_before(table: Table, project: str, job: str, tick_ms: int, previous_ms:
         found = None if before_ms is None else counting_run(table, project, job, before_ms)
         return None if found is None else Before(found[1].scheduled_at_ms, state_of_row(found[1]), *found)
     spans = record.states.back_from(min(previous_ms, tick_ms - 1))
-    span = next((span for span in spans if span.state not in _PASSED_OVER), None)
+    passed_over = _PASSED_OVER if record.at_limit else _PASSED_OVER | {TickState.FORGOTTEN}  # as before the upgrade
+    span = next((span for span in spans if span.state not in passed_over), None)
     if span is None:
         return None
     run_id, _state = tick_run(table, project, job, span.through_ms) or ("", None)

@@ -103,7 +103,7 @@ def no_run(table: Table, plan: GatePlan, tick_ms: int) -> NoRun | RunState:
     """Return what it means that an awaited tick has no run. That of a job with `after` is as the tick it follows."""
     key = f"{plan.project}/{plan.job}"
     recorded = state_of(table, plan.project, plan.job, tick_ms)
-    if recorded is TickState.FORGOTTEN:
+    if recorded is TickState.FORGOTTEN and (plan.disabled is not None or table.rows.records[key].at_limit):
         return NoRun.FORGOTTEN
     if plan.disabled is None:
         return NoRun.MISSING

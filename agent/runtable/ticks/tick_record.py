@@ -21,6 +21,7 @@ from agent.runtable.rows.tick_rows import (
     RANGES_MAX,
     WITHOUT_RUN,
     Period,
+    Ranges,
     Span,
     TickRecord,
     TickState,
@@ -28,10 +29,11 @@ from agent.runtable.rows.tick_rows import (
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 
+OPENED_BY_UPGRADE_MS: Final = 7 * 86_400_000  # older ticks are dismissed
 _FORGOTTEN: Final = TickState.FORGOTTEN
 _UNDECIDED: Final = FOLLOWED | {TickState.NONE}
 _FOLLOWS: Final = WITHOUT_RUN - {TickState.DUE}  # a tick that is due gets its run, whatever happens to the other one
-_OF_FOLLOWER: Final = {
+OF_FOLLOWER: Final = {
     **dict.fromkeys(TickState, TickState.FOLLOWED_FAILED),
     **{state: state for state in MISSED},
     **dict.fromkeys((TickState.RUNNING, TickState.SUCCESS, TickState.FOLLOWING, TickState.DUE), TickState.FOLLOWING),
@@ -64,7 +66,7 @@ def put(table: Table, key: str, span: Span, over: Container[TickState] | None = 
         for after_ms, through_ms, state in store(table, job, new, changing):
             for follower in job_names.followers_of(table, job):
                 begun_ms = max(after_ms, table.rows.records[follower].begun_ms)
-                todo.append((follower, Span(begun_ms, through_ms, _OF_FOLLOWER[state]), _FOLLOWS))
+                todo.append((follower, Span(begun_ms, through_ms, OF_FOLLOWER[state]), _FOLLOWS))
 
 
 def store(table: Table, key: str, span: Span, over: Container[TickState] | None = None) -> list[Span]:
@@ -139,8 +141,9 @@ def create(table: Table, key: str) -> None:
 
 def create_all(table: Table) -> None:
     """Give all schedules a record, when the cluster reaches the level. The leader then enters the earlier runs."""
+    dismissed = Ranges((max(0, table.rows.time_ms - OPENED_BY_UPGRADE_MS),), (TickState.DISMISSED,))
     for key, row in table.rows.schedules.items():
-        table.put_record(key, TickRecord(periods=_earlier_periods(row), filled=False))
+        table.put_record(key, TickRecord(periods=_earlier_periods(row), filled=False, dismissed=dismissed))
     for run in table.rows.runs.values():
         of_run(table, run, TickState.RUNNING)
 
