@@ -18,6 +18,7 @@ from agent.jobspec.files.params import Value
 from agent.jobspec.files.plugin import BUILTIN, SHELL, Plugin
 from agent.jobspec.given import GivenResult
 from agent.jobspec.jobspec import DependencySpec, DependencyType, HookSpec, JobSpec, TaskSpec, TriggerRule, WindowSpec
+from agent.jobspec.timeline import Part, Timeline
 from agent.jobspec.timing.window import Interval
 from agent.jobspec.yaml_document import nearest
 
@@ -100,6 +101,7 @@ class Bundle:
         own_assets: the assets whose content the request has set.
         given: of a test: the results of the instances that do nothing, one for each attempt, the last for all further
             ones. Also of HTTP dependencies, as `http:NAME`: no result = it is met. Also of items (`results_of`).
+        timetables: those that the job has had and has. Unset, and missing in the blob, if it has never had another one.
     """
 
     job: JobSpec
@@ -117,6 +119,12 @@ class Bundle:
     overrides: dict[str, str] = field(default_factory=dict)
     own_assets: tuple[str, ...] = ()
     given: dict[str, tuple[GivenResult, ...]] = field(default_factory=dict)
+    timetables: tuple[Part, ...] | msgspec.UnsetType = msgspec.UNSET
+
+    @property
+    def timeline(self) -> Timeline:
+        """The ticks of the job."""
+        return Timeline(self.timetables) if self.timetables else Timeline.of(self.job.schedule)
 
     @property
     def dependencies(self) -> tuple[DependencySpec, ...]:

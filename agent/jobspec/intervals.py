@@ -8,9 +8,12 @@ from zoneinfo import ZoneInfo
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.jobspec import JobSpec, WindowSpec
-from agent.jobspec.timing import schedules, window
-from agent.jobspec.timing.cron import Schedule, load_location
+from agent.jobspec.ticks import latest_tick, schedule_of
+from agent.jobspec.timeline import Timeline
+from agent.jobspec.timing import window
+from agent.jobspec.timing.cron import load_location
 from agent.jobspec.timing.window import Interval
+from agent.util.timestamps import milliseconds, moment
 
 
 def interval_of(bundle: Bundle, scheduled_at: datetime) -> Interval:
@@ -28,7 +31,34 @@ def interval_of(bundle: Bundle, scheduled_at: datetime) -> Interval:
             return Interval(window.on_clock(bundle.interval.start, zone), window.on_clock(bundle.interval.end, zone))
         except OverflowError as error:
             raise ValueError("the window must be in the years 1 to 9999 on the clock of its location") from error
+    if _by_timeline(bundle, scheduled_at):
+        return _between(bundle.timeline, scheduled_at)
     return _interval(bundle.job, spec, scheduled_at)
+
+
+def _by_timeline(bundle: Bundle, scheduled_at: datetime) -> bool:
+    """Return whether the window of a run is incremental, and the job's earlier timetables count for it.
+
+    They do not if only the present timetable has a tick at this time, or if the time is outside of all ticks.
+    """
+    job = bundle.job
+    if not bundle.timetables or not _is_incremental(job, bundle.preset or job.task.window):
+        return False
+    timeline, at_ms = bundle.timeline, milliseconds(scheduled_at)
+    latest_ms = timeline.latest_ms(at_ms)
+    if latest_ms == at_ms:
+        return True
+    if latest_ms is None or (job.schedule.interval and latest_tick(job.schedule, scheduled_at) == scheduled_at):
+        return False
+    return timeline.next_ms(at_ms) is not None
+
+
+def _between(timeline: Timeline, at: datetime) -> Interval:
+    """Return the interval from the tick before a time to the first one that is not before it, which must exist."""
+    at_ms = milliseconds(at)
+    part, end_ms = next((part, found) for part in timeline.parts if (found := part.first_ms(at_ms - 1)) is not None)
+    start_ms = timeline.latest_ms(at_ms - 1)
+    return window.incremental(part.schedule, at) if start_ms is None else Interval(moment(start_ms), moment(end_ms))
 
 
 def on_clock_of_window(bundle: Bundle, interval: Interval) -> Interval:
@@ -45,15 +75,16 @@ def _zone(bundle: Bundle) -> ZoneInfo:
     return load_location(spec.location if spec is not None and bundle.job.version >= 3 else "")
 
 
-def span_before(bundle: Bundle, at: datetime) -> Interval:
-    """Return the interval that ends at `at` and is as long as the job's window.
+def span_before(bundle: Bundle, at: datetime, scheduled_at: datetime) -> Interval:
+    """Return the interval that ends at `at` and is as long as the window of the run at `scheduled_at`.
 
     This is the window without `truncate_to`, `offset` and `shift_by`. An incremental one begins at the tick before
     `at`. Raises ValueError as `interval_of`.
     """
     job, spec = bundle.job, bundle.preset or bundle.job.task.window
     if spec is None or _is_incremental(job, spec):
-        return Interval(_interval(job, spec, at).start, at)
+        found = _between(bundle.timeline, at) if _by_timeline(bundle, scheduled_at) else _interval(job, spec, at)
+        return Interval(found.start, at)
     unaligned = window.NO_TRUNCATION if job.version >= 3 else ""
     return _interval(job, replace(spec, truncate_to=unaligned, offset="", shift_by=""), at)
 
@@ -97,10 +128,3 @@ def has_length(job: JobSpec, spec: WindowSpec | None) -> bool:
     except ValueError:  # so long that it leaves the calendar
         return True
     return interval.start != interval.end
-
-
-def schedule_of(job: JobSpec) -> Schedule:
-    """Return the job's schedule. Raises ValueError for a job without one."""
-    if not job.schedule.interval:
-        raise ValueError(f"the job {job.name} has no schedule.interval: it runs only on request")
-    return schedules.schedule_of(job.schedule.interval, job.schedule.location, job.schedule.start_date)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
-from agent.jobspec.jobspec import ScheduleSpec
-from agent.jobspec.ticks import latest_tick, next_tick
+from agent.jobspec.timeline import Timeline
 from agent.jobspec.timing import duration
 from agent.jobspec.timing.cron import load_location
+from agent.util.timestamps import milliseconds, moment
 
 _JUST = timedelta(microseconds=1)
 _LONGEST_DAY = timedelta(hours=26)  # longer than a day on which clocks are set back
@@ -24,25 +24,28 @@ def deadline_of(tick: datetime, rule: str, location: str) -> datetime:
     return tick + duration.parse(rule) if _is_duration(rule) else _next_time(rule, tick, location)
 
 
-def latest_overdue(schedule: ScheduleSpec, rule: str, now: datetime) -> datetime | None:
-    """Return the latest tick of a schedule whose deadline has passed, or None."""
+def latest_overdue(timeline: Timeline, rule: str, now: datetime) -> datetime | None:
+    """Return the latest tick of a job whose deadline has passed, or None. A time of day is in its present zone."""
     if _is_duration(rule):
-        return latest_tick(schedule, now - duration.parse(rule))
-    passed = _next_time(rule, now - _LONGEST_DAY, schedule.location)
-    following = _next_time(rule, passed, schedule.location)
-    return latest_tick(schedule, (following if following <= now else passed) - _JUST)
+        until = now - duration.parse(rule)
+    else:
+        passed = _next_time(rule, now - _LONGEST_DAY, timeline.location)
+        following = _next_time(rule, passed, timeline.location)
+        until = (following if following <= now else passed) - _JUST
+    tick_ms = timeline.latest_ms(milliseconds(until))
+    return None if tick_ms is None else moment(tick_ms)
 
 
-def next_deadline(schedule: ScheduleSpec, rule: str, now: datetime) -> datetime | None:
+def next_deadline(timeline: Timeline, rule: str, now: datetime) -> datetime | None:
     """Return a time before which no further deadline passes, or None if none does.
 
     It is the first deadline later than `now`. With a time of day it may belong to no tick.
     """
     if not _is_duration(rule):
-        return _next_time(rule, now, schedule.location)
+        return _next_time(rule, now, timeline.location)
     span = duration.parse(rule)
-    tick = next_tick(schedule, now - span)
-    return None if tick is None else tick + span
+    tick_ms = timeline.next_ms(milliseconds(now - span))
+    return None if tick_ms is None else moment(tick_ms) + span
 
 
 def _is_duration(rule: str) -> bool:

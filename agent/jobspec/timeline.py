@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
+from functools import lru_cache
+from itertools import islice
 from typing import Final
 
 from agent.jobspec.jobspec import ScheduleSpec
@@ -14,7 +17,8 @@ from agent.util.timestamps import milliseconds, moment
 
 BEGINNING_MS: Final = -1  # before all ticks
 END_MS: Final = 253_339_228_800_000  # the year 9998, after all ticks
-_ANCHORED: Final = ("@every", "@once")  # their ticks depend on the start_date
+_BLOCK_TICKS: Final = 32  # a block of time has so many ticks, or up to twice as many, if they are evenly spaced
+_BLOCK_MS_MAX: Final = 2**30  # twelve days, in case they are not
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,9 +50,38 @@ class Part:
         last_ms = self.last_ms(through_ms) if first_ms is not None and first_ms <= through_ms else None
         return None if first_ms is None or last_ms is None else (first_ms, last_ms)
 
+    def listed(self, after_ms: int, through_ms: int, at_most: int) -> list[int]:
+        """Return its first ticks after one time and up to another. Many are put together from remembered blocks."""
+        bounds = self.bounds(after_ms, through_ms)
+        if bounds is None:
+            return []
+        (at_ms, last_ms), spec = bounds, self.spec
+        if at_ms == last_ms:
+            return [at_ms][:at_most]
+        first = list(map(milliseconds, islice(schedules.within(self.schedule, *map(moment, bounds)), 3)))
+        gap_ms = min(first[1] - first[0], first[-1] - first[-2])
+        size_ms = min(1 << (_BLOCK_TICKS * gap_ms).bit_length(), _BLOCK_MS_MAX)
+        anchor = spec.start_date if schedules.is_anchored(spec.interval) else ""
+        found: list[int] = []
+        while at_ms <= last_ms and len(found) < at_most:
+            block, next_ms = _block(spec.interval, spec.location, anchor, at_ms - at_ms % size_ms, size_ms)
+            found += block[bisect_left(block, at_ms) : bisect_right(block, last_ms)]
+            at_ms = next_ms
+        return found[:at_most]
+
     def before_ms(self, tick_ms: int) -> int:
         """Return where the data interval of a tick begins by this timetable alone."""
         return tick_ms - 1 if self.schedule.is_once else max(0, milliseconds(self.schedule.prev(moment(tick_ms))))
+
+
+@lru_cache(maxsize=2048)
+def _block(interval: str, location: str, anchor: str, first_ms: int, size_ms: int) -> tuple[tuple[int, ...], int]:
+    """Return the ticks of an interval in a block of time, and the tick after them."""
+    found: list[int] = []
+    ticks = schedules.within(schedules.schedule_of(interval, location, anchor), moment(first_ms), moment(END_MS))
+    while (tick_ms := milliseconds(next(ticks, moment(END_MS + size_ms)))) < first_ms + size_ms:
+        found.append(tick_ms)
+    return tuple(found), tick_ms
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +89,21 @@ class Timeline:
     """The timetables of a job, oldest first and without overlap. Its methods raise ValueError if one is not valid."""
 
     parts: tuple[Part, ...] = ()
+
+    @staticmethod
+    def of(spec: ScheduleSpec) -> Timeline:
+        """Return the timeline of a job that has always had this schedule."""
+        return Timeline((Part(replace(spec, after="") if spec.after else spec),) if spec.interval else ())
+
+    @property
+    def through_ms(self) -> int:
+        """The time after which the job has no timetable."""
+        return self.parts[-1].through_ms if self.parts else BEGINNING_MS
+
+    @property
+    def location(self) -> str:
+        """The time zone of its last timetable."""
+        return self.parts[-1].spec.location if self.parts else "UTC"
 
     def next_ms(self, after_ms: int) -> int | None:
         """Return the first tick later than a time, or None."""
@@ -72,6 +120,19 @@ class Timeline:
             return None
         found = self.latest_ms(tick_ms - 1)
         return part.before_ms(tick_ms) if found is None else found
+
+    def bounds(self, after_ms: int, through_ms: int) -> tuple[int, int] | None:
+        """Return the first and the last tick after one time and up to another, or None."""
+        first_ms = self.next_ms(after_ms) if after_ms < through_ms else None
+        last_ms = self.latest_ms(through_ms) if first_ms is not None and first_ms <= through_ms else None
+        return None if first_ms is None or last_ms is None else (first_ms, last_ms)
+
+    def listed(self, after_ms: int, through_ms: int, at_most: int) -> tuple[int, ...]:
+        """Return the first ticks after one time and up to another. Repeated calls for nearby times cost little."""
+        found: list[int] = []
+        for part in self.parts:
+            found += part.listed(after_ms, through_ms, at_most - len(found))
+        return tuple(found)
 
     def within(self, after_ms: int, through_ms: int, *, reverse: bool = False) -> Iterator[int]:
         """Yield the ticks after one time and up to another, in order. reverse: the last one first."""
@@ -90,6 +151,10 @@ class Timeline:
             if max(after_ms, part.after_ms) < min(through_ms, part.through_ms):
                 yield Part(part.spec, max(after_ms, part.after_ms), min(through_ms, part.through_ms))
 
+    def overlaid(self, part: Part) -> Timeline:
+        """Return the timeline in which another timetable is in force for its time."""
+        return Timeline((*self.cut(BEGINNING_MS, part.after_ms), part, *self.cut(part.through_ms, END_MS)))
+
 
 def reaching_back(parts: Iterable[Part]) -> Timeline:
     """Return the timeline of some parts, in which the first one reaches back to the earliest start_date of any."""
@@ -98,7 +163,7 @@ def reaching_back(parts: Iterable[Part]) -> Timeline:
         first = found[0]
         if not later.spec.start_date or later.spec.start_date >= first.spec.start_date:
             continue
-        if not any(anchored in first.spec.interval for anchored in _ANCHORED):
+        if not schedules.is_anchored(first.spec.interval):
             found[0] = replace(first, spec=replace(first.spec, start_date=later.spec.start_date))
             continue
         tick_ms = first.first_ms(BEGINNING_MS)

@@ -21,7 +21,6 @@ from agent.runtable.rows.schedule_rows import Missed, MissedReason, Schedule, Ti
 from agent.util.timestamps import milliseconds, moment
 
 MEMO_MAX: Final = 10_000
-ANCHORED: Final = "@"  # intervals such as `@every 1h`, whose ticks can depend on the start_date
 _JUST: Final = timedelta(microseconds=1)
 
 
@@ -60,7 +59,7 @@ class Upcoming:
         if not timetable.interval:
             return None
         after_ms = max(0, after_ms)
-        anchor = timetable.start_date if timetable.interval.strip().startswith(ANCHORED) else ""
+        anchor = timetable.start_date if schedules.is_anchored(timetable.interval) else ""
         key = (timetable.interval, timetable.location, anchor)
         gap = self._gaps.get(key)
         if gap is None or not gap[0] <= after_ms < gap[1]:
@@ -98,7 +97,7 @@ def _midnight_ms(date: str, location: str) -> int:
     return milliseconds(datetime.fromisoformat(date).replace(tzinfo=load_location(location)))
 
 
-@lru_cache(maxsize=4096)
+@lru_cache(maxsize=MEMO_MAX)
 def spec_of(timetable: Timetable) -> ScheduleSpec:
     """Return a timetable in the form that ticks are computed from."""
     return ScheduleSpec(

@@ -14,7 +14,9 @@ from itertools import islice
 from typing import Final
 
 from agent.errors import Refusal
+from agent.jobspec.timeline import Part, Timeline
 from agent.jobspec.timing import schedules
+from agent.leader.due_ticks import spec_of
 from agent.leader.timelines import previous_ms
 from agent.replication.replica import Replica
 from agent.runtable.commands import ReplayTicks
@@ -178,12 +180,15 @@ def ticks_after(plan: ReplayPlan, position: int, cursor: int | None) -> Iterator
     cursor: None means all ticks.
     """
     job = plan.jobs[position]
-    schedule = schedules.schedule_of(job.interval, job.location, job.start_date)
+    timeline = Timeline(tuple(Part(spec_of(each), first_ms - 1, last_ms) for each, first_ms, last_ms in job.timetables))
     for first_ms, last_ms in reversed(job.stretches) if plan.reverse else job.stretches:
         if cursor is not None:
             first_ms, last_ms = (
                 (first_ms, min(last_ms, cursor - 1)) if plan.reverse else (max(first_ms, cursor + 1), last_ms)
             )
-        if first_ms <= last_ms:
+        if job.timetables:
+            yield from timeline.within(first_ms - 1, last_ms, reverse=plan.reverse)
+        elif first_ms <= last_ms:
+            schedule = schedules.schedule_of(job.interval, job.location, job.start_date)
             for tick in schedules.within(schedule, moment(first_ms), moment(last_ms), reverse=plan.reverse):
                 yield milliseconds(tick)

@@ -17,15 +17,16 @@ from msgspec.structs import replace
 
 from agent.errors import Refusal
 from agent.jobspec.tick_deadlines import deadline_of, latest_overdue, next_deadline
+from agent.jobspec.timeline import END_MS, Timeline
 from agent.leader.agenda import Agenda
-from agent.leader.due_ticks import spec_of
 from agent.leader.scheduler import AT_ONCE, RETRY_MS, WAIT_MAX_S, Tick, wait_for
+from agent.leader.timelines import timeline_of
 from agent.replication.replica import Replica
 from agent.runtable import levels
 from agent.runtable.commands import SubmitRun, TickOverdue
 from agent.runtable.notify.tick_notifications import has_no_run
 from agent.runtable.rows.notification_rows import NotificationRule
-from agent.runtable.rows.schedule_rows import Schedule, Timetable
+from agent.runtable.rows.schedule_rows import Schedule
 from agent.runtable.table import Table
 from agent.store.errors import BlobError
 from agent.util.timestamps import milliseconds, moment
@@ -33,7 +34,7 @@ from agent.util.timestamps import milliseconds, moment
 log: Final = logging.getLogger(__name__)
 
 ERROR_MS: Final = 3_600_000  # before the next look at a job whose deadlines raise an error
-FOLLOWED_MAX: Final = 100  # jobs that run one after another
+FOLLOWER_MS: Final = 300_000  # at most between two looks at a job with `after`: the followed job can get other ticks
 GRACE_MS: Final = 10_000  # after a deadline or an election, for the scheduler to create the run
 
 RulesOf = Callable[[Tick], Awaitable[SubmitRun]]
@@ -63,13 +64,13 @@ def first_overdue(table: Table, key: str, now_ms: int) -> Overdue | None:
     row, (project, _, job) = table.rows.schedules.get(key), key.partition("/")
     if row is None or not row.terms.deadlines:
         return None
-    spec, found = spec_of(timetable_of(table, row)), []
-    if not spec.interval:
+    timeline, found = _timeline(table, key), []
+    if timeline is None:
         return None
     for rule in row.terms.deadlines:
-        tick = latest_overdue(spec, rule, moment(now_ms))
+        tick = latest_overdue(timeline, rule, moment(now_ms))
         if tick is not None:
-            due_ms, tick_ms = milliseconds(deadline_of(tick, rule, spec.location)), milliseconds(tick)
+            due_ms, tick_ms = milliseconds(deadline_of(tick, rule, timeline.location)), milliseconds(tick)
             if due_ms > row.overdue_ms and has_no_run(table, project, job, tick_ms):
                 found.append((due_ms, tick_ms))
     return min(found, default=None)
@@ -80,29 +81,26 @@ def without_superseded(
 ) -> tuple[NotificationRule, ...]:
     """Return the rules for the run of a tick, without the deadlines that have passed for a later tick too."""
     passed = {rule.deadline for rule in rules if rule.due_ms is not None and rule.due_ms <= now_ms}
-    row = table.rows.schedules.get(f"{tick.project}/{tick.job}")
-    if not passed or row is None:
+    timeline = _timeline(table, f"{tick.project}/{tick.job}") if passed else None
+    if timeline is None:
         return rules
-    spec = spec_of(timetable_of(table, row))
-    latest = {deadline: latest_overdue(spec, deadline, moment(now_ms)) for deadline in passed if spec.interval}
+    latest = {deadline: latest_overdue(timeline, deadline, moment(now_ms)) for deadline in passed}
     superseded = {deadline for deadline, at in latest.items() if at is not None and milliseconds(at) > tick.at_ms}
     return tuple(replace(rule, due_ms=None) if rule.deadline in superseded else rule for rule in rules)
 
 
-def timetable_of(table: Table, row: Schedule) -> Timetable:
-    """Return the timetable that a schedule's ticks come from: for a job that runs after another one, the other's."""
-    for _ in range(FOLLOWED_MAX):
-        above = table.rows.schedules.get(row.terms.after) if row.terms.after else None
-        if above is None:
-            break
-        row = above
-    return row.terms.timetable
+def _timeline(table: Table, key: str) -> Timeline | None:
+    """Return the ticks of a job, or None if it has no timetable now, neither its own nor that of a followed job."""
+    timeline = timeline_of(table, *key.split("/", 1))
+    return timeline if timeline.through_ms == END_MS else None
 
 
-def next_look_ms(table: Table, row: Schedule, now_ms: int) -> int | None:
-    """Return when a further deadline of a schedule may pass, or None."""
-    spec, now = spec_of(timetable_of(table, row)), moment(now_ms)
-    deadlines = (next_deadline(spec, rule, now) for rule in row.terms.deadlines if spec.interval)
+def next_look_ms(table: Table, key: str, now_ms: int) -> int | None:
+    """Return when a further deadline of a schedule may pass, or None. key: `project/job`."""
+    timeline = _timeline(table, key)
+    if timeline is None:
+        return None
+    deadlines = (next_deadline(timeline, rule, moment(now_ms)) for rule in table.rows.schedules[key].terms.deadlines)
     return min((milliseconds(due) for due in deadlines if due is not None), default=None)
 
 
@@ -149,8 +147,9 @@ class DeadlineWatch:
         overdue = first_overdue(table, key, now_ms - GRACE_MS)
         if overdue is not None:
             return now_ms if await self._notify(table, key, overdue, term) else now_ms + RETRY_MS
-        row = table.rows.schedules.get(key)
-        next_ms = next_look_ms(table, row, now_ms - GRACE_MS) if row is not None else None
+        row, next_ms = table.rows.schedules.get(key), next_look_ms(table, key, now_ms - GRACE_MS)
+        if row is not None and row.terms.after:
+            next_ms = min(next_ms or END_MS, now_ms + FOLLOWER_MS)
         return None if next_ms is None else next_ms + GRACE_MS
 
     async def _notify(self, table: Table, key: str, overdue: Overdue, term: int) -> bool:

@@ -10,6 +10,7 @@ from datetime import timedelta
 from functools import cached_property
 from typing import Final
 
+from agent.jobspec.awaited import awaited_ticks
 from agent.jobspec.bundle import Bundle, before, plan, with_upper_case
 from agent.jobspec.errors import Problem, SpecError
 from agent.jobspec.files import params
@@ -21,13 +22,15 @@ from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.resources import Resources, run_resources
 from agent.jobspec.render.template_context import rfc3339
 from agent.jobspec.template_lookups import Masked, TaskOutputs
-from agent.jobspec.ticks import awaited_ticks, next_tick
+from agent.jobspec.ticks import next_tick
+from agent.jobspec.timeline import Timeline
 from agent.jobspec.yaml_document import MappingNode, Node, Sequence
 from agent.project.offline_checks import bundle_of
 from agent.runtable.runs.gates import TICKS_MAX
 from agent.testing.case import Address, Case, Expectation, Result, advised, in_folder, with_texts
 from agent.testing.comparison import written
 from agent.testing.job_index import IndexedJob, JobIndex
+from agent.util.timestamps import milliseconds, moment
 
 _OPEN_ITEM: Final = re.compile(r"\{\{[^}]*\.item\b")  # an action that reads the item
 _JUST: Final = timedelta(microseconds=1)
@@ -239,5 +242,6 @@ class Compilation:
         written = {dependency.job.removeprefix(f"{project}/") for dependency in self._bundle.job.dependencies}
         if name not in written and f"{project}/{name}" not in self._index.upstreams(self._case.job):
             return None
-        upstream = self._index.with_ticks(self._index.job(name).spec)
-        return [rfc3339(tick) for tick in awaited_ticks(self._bundle, upstream, self._case.at, TICKS_MAX)]
+        upstream = Timeline.of(self._index.with_ticks(self._index.job(name).spec).schedule)
+        ticks = awaited_ticks(self._bundle, upstream, milliseconds(self._case.at), TICKS_MAX)
+        return [rfc3339(moment(tick_ms)) for tick_ms in ticks]

@@ -8,6 +8,7 @@ import pytest
 
 from agent.jobspec.jobspec import ScheduleSpec
 from agent.jobspec.tick_deadlines import deadline_of, latest_overdue, next_deadline
+from agent.jobspec.timeline import Timeline
 
 JAKARTA = "Asia/Jakarta"  # UTC+7, always
 NEW_YORK = "America/New_York"  # UTC-5, -4 from 2026-03-08 07:00Z to 2026-11-01 06:00Z
@@ -43,7 +44,7 @@ def test_a_deadline_is_a_time_after_the_tick_or_the_next_time_of_day(
 def test_the_latest_overdue_tick_is_the_one_before_the_first_that_still_has_time(
     interval: str, rule: str, location: str
 ) -> None:
-    schedule = ScheduleSpec(start_date="2025-01-01", interval=interval, location=location)
+    schedule = Timeline.of(ScheduleSpec(start_date="2025-01-01", interval=interval, location=location))
     for start in (at("03-07T05:13"), at("10-31T06:59"), at("07-01T00:00")):
         for hours in range(0, 52, 3):
             now = start + timedelta(hours=hours)
@@ -57,7 +58,7 @@ def test_the_latest_overdue_tick_is_the_one_before_the_first_that_still_has_time
 
 
 def test_a_schedule_that_has_not_begun_or_has_ended_has_no_deadline() -> None:
-    schedule = ScheduleSpec(start_date="2026-01-01", end_date="2026-01-05", interval="@daily")
+    schedule = Timeline.of(ScheduleSpec(start_date="2026-01-01", end_date="2026-01-05", interval="@daily"))
     assert latest_overdue(schedule, "3h", datetime(2025, 12, 1, tzinfo=UTC)) is None
     assert latest_overdue(schedule, "07:00", datetime(2025, 12, 1, tzinfo=UTC)) is None
     assert next_deadline(schedule, "3h", datetime(2026, 2, 1, tzinfo=UTC)) is None

@@ -9,11 +9,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from agent.jobspec import awaited as rules
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.intervals import schedule_of
 from agent.jobspec.jobspec import JobSpec, ScheduleSpec, TaskSpec, WindowSpec
-from agent.jobspec.ticks import affected_ticks, awaited_ticks, last_tick, next_ticks
+from agent.jobspec.ticks import latest_tick, next_ticks, schedule_of
+from agent.jobspec.timeline import Timeline
 from agent.jobspec.timing.schedules import within
+from agent.util.timestamps import milliseconds, moment
 
 AT = datetime(2022, 10, 2, 23, tzinfo=UTC)
 MANY = 10_000
@@ -29,6 +31,21 @@ def down(size: str = "", version: int = 2, interval: str = "", **window: str) ->
     spec = WindowSpec(size=size, **window) if size or window else None
     made = replace(job(interval), version=version, name="down", task=TaskSpec(name="shell", window=spec))
     return Bundle(job=made, project="p", namespace="n", plugins={})
+
+
+def awaited_ticks(bundle: Bundle, upstream: JobSpec | None, at: datetime, at_most: int) -> list[datetime]:
+    timeline = Timeline() if upstream is None else Timeline.of(upstream.schedule)
+    return list(map(moment, rules.awaited_ticks(bundle, timeline, milliseconds(at), at_most)))
+
+
+def affected_ticks(
+    bundle: Bundle, upstream: JobSpec, first: datetime, last: datetime, until: datetime
+) -> tuple[datetime, ...] | None:
+    after_ms = milliseconds(first - timedelta(microseconds=1))
+    found = rules.affected_ticks(
+        bundle, Timeline.of(upstream.schedule), after_ms, milliseconds(last), milliseconds(until)
+    )
+    return found and tuple(map(moment, found))
 
 
 def awaited(bundle: Bundle, upstream: JobSpec | None, at: datetime = AT) -> list[str]:
@@ -103,7 +120,7 @@ def test_the_only_tick_of_a_job_that_runs_once_is_its_start_date() -> None:
 
 
 def test_more_ticks_than_a_run_may_wait_for_are_an_error() -> None:
-    with pytest.raises(ValueError, match="more than 23 ticks of up"):
+    with pytest.raises(ValueError, match="more than 23 of its ticks"):
         awaited_ticks(down("24h"), job("0 * * * *"), AT, 23)
     assert len(awaited_ticks(down("24h"), job("0 * * * *"), AT, 24)) == 24
 
@@ -116,7 +133,7 @@ def test_more_ticks_than_a_run_may_wait_for_are_an_error() -> None:
 @settings(deadline=None)
 def test_what_is_awaited_are_all_ticks_of_the_window_and_no_others(at: datetime, cron: str, hours: int) -> None:
     upstream, bundle = job(cron), down(f"{hours}h")
-    last = last_tick(upstream, at)
+    last = latest_tick(upstream.schedule, at)
     assert last is not None
     assert last <= at < next_ticks(upstream, last, 1)[0]
     start, found = last - timedelta(hours=hours), awaited_ticks(bundle, upstream, at, MANY)
@@ -201,7 +218,7 @@ def test_a_job_that_runs_once_has_one_tick_to_wait_for_and_to_replay() -> None:
     once = job("@once", start_date="2022-10-02")
     assert next_ticks(once, at - day, 5) == [at]
     assert next_ticks(once, at, 5) == []
-    assert [last_tick(once, time) for time in (at - day, at, at + day)] == [None, at, at]
+    assert [latest_tick(once.schedule, time) for time in (at - day, at, at + day)] == [None, at, at]
     daily = down("24h", interval="0 0 * * *")
     assert [awaited_ticks(daily, once, time, 1) for time in (at - day, at)] == [[], [at]]
     assert affected_ticks(daily, once, at - day, at + day, at + 9 * day) == (at, at + 9 * day)

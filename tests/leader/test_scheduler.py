@@ -433,7 +433,7 @@ def test_a_tick_that_another_job_has_failed_is_overdue_in_the_job_that_runs_afte
     now_ms = line.driver.now_ms
     assert first_overdue(line.driver.table, "p/next", now_ms) is None
     tick_ms = milliseconds(at(DAYS[0]))
-    assert next_look_ms(line.driver.table, line.row("next"), now_ms) == tick_ms + HOUR_MS
+    assert next_look_ms(line.driver.table, "p/next", now_ms) == tick_ms + HOUR_MS
     line.until("03-02 03:30")
     assert first_overdue(line.driver.table, "p/next", line.driver.now_ms) == (tick_ms + HOUR_MS, tick_ms)
 

@@ -14,13 +14,13 @@ from typing import Final
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle, Place, Planned, spec_of
 from agent.jobspec.errors import PluginError, Problem, Severity, SpecError
-from agent.jobspec.intervals import schedule_of
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.render.compile import STEPS_MAX, Compiled, render_instance, spec_file, spec_path
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.http_dependency import http_problems
 from agent.jobspec.render.launch import launch
 from agent.jobspec.template import Budget
+from agent.jobspec.ticks import schedule_of
 
 _RESTS_ON: Final = re.compile(r"hooks(\[\d+\])?|task|task\.window\.preset|(task|hooks\[\d+\])\.(name|version)")
 _ITEM: Final = re.compile(r"\[\d+\]$")  # an invalid item of a list is left out, and later items get other numbers

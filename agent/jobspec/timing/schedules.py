@@ -11,15 +11,22 @@ from agent.jobspec.timing import cron
 _RESOLUTION = timedelta(microseconds=1)  # turns "at or after" into "after"
 
 
-@lru_cache(maxsize=1024)
 def schedule_of(interval: str, location: str, start_date: str) -> cron.Schedule:
-    """Return the schedule of a job that has one. Raises ValueError if it is not valid.
+    """Return the schedule of a job that has one. Raises ValueError if it is not valid."""
+    return _parsed(interval, location, start_date if is_anchored(interval) else "")
 
-    The result is cached: parsing takes longer than finding a tick, and replays and gates need the same schedules
-    repeatedly.
-    """
+
+def is_anchored(interval: str) -> bool:
+    """Return whether the start_date decides at which times an interval is due."""
+    text = interval.lower()
+    return "@every" in text or "@once" in text
+
+
+@lru_cache(maxsize=4096)
+def _parsed(interval: str, location: str, anchor: str) -> cron.Schedule:
+    """Parse a schedule. That takes longer than finding a tick, and most jobs share theirs with others."""
     zone = cron.load_location(location)
-    start = datetime.fromisoformat(start_date).replace(tzinfo=zone) if start_date else None
+    start = datetime.fromisoformat(anchor).replace(tzinfo=zone) if anchor else None
     return cron.parse(interval, location=location, start=start)
 
 

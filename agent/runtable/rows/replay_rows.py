@@ -15,6 +15,7 @@ import msgspec
 
 from agent.runtable.rows.audit import Audit
 from agent.runtable.rows.base_row import Count
+from agent.runtable.rows.schedule_rows import Timetable
 
 PARALLEL_MAX: Final = 100  # active runs of a replay: a cancel ends all of them and must be short (P12)
 TICKS_MAX: Final = 100_000  # per replay, of all its jobs together
@@ -53,6 +54,8 @@ class ReplayJob(msgspec.Struct, array_like=True, gc=False, frozen=True):
         stretches: (from, to), both inclusive, in order and without overlap. Ticks within them belong to the replay.
         total: the number of its ticks.
         at_once: how many active runs the job may have, 0 = any number. More would only be held.
+        timetables: (timetable, from, to) for the time of its stretches, both inclusive, in order. They take the place
+            of its schedule. () = its ticks are those of its schedule.
     """
 
     project: str
@@ -65,6 +68,7 @@ class ReplayJob(msgspec.Struct, array_like=True, gc=False, frozen=True):
     stretches: tuple[tuple[Count, Count], ...]
     total: Count = 0
     at_once: Count = 0
+    timetables: tuple[tuple[Timetable, Count, Count], ...] = ()
 
     @property
     def first_ms(self) -> int:

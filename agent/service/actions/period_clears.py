@@ -72,7 +72,8 @@ class PeriodClears:
         """Return what `clear` would do now, by tick. Raises Refusal like `clear`."""
         table = self._context.replica.table
         row = self._catalog.applied(request.project, request.job)
-        schedule = (await self._catalog.job_blob(row)).job.schedule if row is not None else ScheduleSpec()
+        blob = row and await self._catalog.with_ticks(request.project, await self._catalog.job_blob(row))
+        schedule = blob.job.schedule if blob else ScheduleSpec()
         period = ReplayRequest(request.project, request.job, request.start, request.end)
         first, last, _last_from = range_of(period, schedule)
         if first > last:

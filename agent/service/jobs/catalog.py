@@ -16,7 +16,7 @@ import msgspec
 
 from agent.errors import Refusal
 from agent.executor_registry import GROUP
-from agent.jobspec.bundle import INCREMENTAL
+from agent.jobspec.bundle import INCREMENTAL, Bundle
 from agent.jobspec.errors import Position, Problem, Severity, has_errors, in_text_order
 from agent.jobspec.files.job import ParsedJob, parse_job
 from agent.jobspec.files.plugin import BUILTIN, parse_plugin, script_asset
@@ -31,8 +31,10 @@ from agent.jobspec.render.config_names import ConfigNames, config_names
 from agent.jobspec.render.dry_run import can_be_tried, trial_time, unrelated, without_reported
 from agent.jobspec.render.notifications import unresolved
 from agent.jobspec.render.resources import lasting_resources
+from agent.jobspec.timeline import Timeline
 from agent.jobspec.timing.window import NO_TRUNCATION
-from agent.leader.timelines import FOLLOWED_MAX
+from agent.leader.due_ticks import spec_of
+from agent.leader.timelines import FOLLOWED_MAX, timeline_of
 from agent.project.resource_rows import resource_row
 from agent.runtable import codec, levels
 from agent.runtable import commands as c
@@ -50,6 +52,7 @@ from agent.runtable.rows.catalog_rows import (
     secret_key,
 )
 from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
 from agent.service.context import ANONYMOUS, Accepted, Caller, Context, JobFile, not_found
 from agent.service.jobs.dependencies import broken_circles, dependency_rows, missing_jobs, refuse_circle, relative_name
 from agent.service.jobs.followed_jobs import follower_notes, follower_warnings
@@ -89,6 +92,11 @@ class Catalog:
         self._context = context
         self._job_blobs: dict[str, JobBlob] = {}  # by hash, the most recently used at the end
         self._ticks = TickFinder()
+
+    @property
+    def table(self) -> Table:
+        """The run table as it is now."""
+        return self._context.replica.table
 
     # -- projects --------------------------------------------------------------------------------------------------
 
@@ -208,17 +216,44 @@ class Catalog:
 
         A job with a timetable of its own is returned as it is. Raises BlobError.
         """
+        table = self._context.replica.table
         own = schedule = blob.job.schedule
         for _ in range(FOLLOWED_MAX):
-            row = self.applied(*followed_key(project, schedule.after)) if schedule.after else None
+            if not schedule.after:
+                break
+            project, _, name = job_names.meant(table, "/".join(followed_key(project, schedule.after))).partition("/")
+            row = self.applied(project, name)
             if row is None:
                 break
-            project = followed_key(project, schedule.after)[0]
             schedule = (await self.job_blob(row)).job.schedule
         if schedule is own:
             return blob
         job = replace(blob.job, schedule=replace(schedule, after=own.after))
         return msgspec.structs.replace(blob, job=job)
+
+    def with_timeline(self, bundle: Bundle) -> Bundle:
+        """Return a bundle with the timetables that its job has had, unless that is only the present one.
+
+        The job must be from `with_ticks`. A file with another schedule than the applied one has no past.
+        """
+        table, key, schedule = self._context.replica.table, f"{bundle.project}/{bundle.job.name}", bundle.job.schedule
+        if key not in table.rows.records:
+            return bundle
+        terms, timeline = table.rows.schedules[key].terms, timeline_of(table, bundle.project, bundle.job.name)
+        after = "/".join(followed_key(bundle.project, schedule.after)) if schedule.after else ""
+        applied = terms.after == after and (bool(after) or spec_of(terms.timetable) == schedule)
+        differs = timeline.parts and timeline != Timeline.of(schedule)
+        return replace(bundle, timetables=timeline.parts) if applied and differs else bundle
+
+    async def timeline(self, project: str, name: str) -> Timeline:
+        """Return the ticks that a job has had and has; none if it is not applied. Raises BlobError."""
+        table, row = self._context.replica.table, self.applied(project, name)
+        if row is None:
+            return Timeline()
+        recorded = timeline_of(table, project, name) if f"{project}/{name}" in table.rows.records else Timeline()
+        if recorded.parts:
+            return recorded
+        return Timeline.of((await self.with_ticks(project, await self.job_blob(row))).job.schedule)
 
     async def config_names(self, project: str, blob: JobBlob) -> ConfigNames:
         """Return the names by which a run can override the config of a job's task."""

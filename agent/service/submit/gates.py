@@ -11,21 +11,26 @@ from typing import Final
 from msgspec.structs import replace
 
 from agent.errors import Refusal
-from agent.jobspec.bundle import Bundle
+from agent.jobspec.awaited import affected_ticks, awaited_ticks
+from agent.jobspec.bundle import Bundle, find_preset, with_window_rules
 from agent.jobspec.files.project import POKE_INTERVAL, seconds_of
 from agent.jobspec.given import HTTP
-from agent.jobspec.jobspec import DependencySpec, JobSpec
-from agent.jobspec.ticks import awaited_ticks
+from agent.jobspec.jobspec import DependencySpec, WindowSpec
+from agent.jobspec.timeline import Part, Timeline
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Project
 from agent.runtable.rows.gate_rows import POKE_MS, GateKind, GatePlan
 from agent.runtable.rows.replay_rows import ReplayJob
 from agent.runtable.runs.gates import GATES_MAX, TICKS_MAX
+from agent.runtable.table import Table
+from agent.service.context import Context
+from agent.service.jobs import job_links
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import job_key
 from agent.util.timestamps import milliseconds
 
 POKE_MS_MIN: Final = 1000  # each response is an entry in the log
+INLINE_TICKS_MAX: Final = 1000  # awaited ticks that are computed without a thread: milliseconds, if none is remembered
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,13 +39,15 @@ class Replayed:
 
     Args:
         replay: the id of the replay.
-        jobs: the upstream jobs with their specs, as the replay has them.
+        jobs: the upstream jobs with their bundles, as the replay has them.
         alone: whether the runs wait for nothing outside the replay.
+        created_ms: when the replay was accepted, None = not yet. Its bundles have the names of that time.
     """
 
     replay: str = ""
-    jobs: Mapping[JobKey, tuple[ReplayJob, JobSpec]] = field(default_factory=dict)
+    jobs: Mapping[JobKey, tuple[ReplayJob, Bundle]] = field(default_factory=dict)
     alone: bool = False
+    created_ms: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,17 +56,29 @@ class Upstreams:
 
     Args:
         bundle: the bundle of the job.
-        specs: the specs of the applied jobs that it depends on.
+        keys: the jobs that it depends on, by the names in its dependencies.
+        timelines: the ticks of those that its runs wait for.
         every_ms: the time between two requests of an HTTP dependency.
         replayed: the upstream jobs in the same replay.
     """
 
     bundle: Bundle
-    specs: Mapping[JobKey, JobSpec]
+    keys: Mapping[str, JobKey]
+    timelines: Mapping[JobKey, Timeline]
     every_ms: int
     replayed: Replayed
 
-    def gates(self, at: datetime, *, strict: bool = True, scheduled: bool = False) -> tuple[GatePlan, ...]:
+    def awaited(self, upstream: JobKey, tick_ms: int) -> tuple[int, ...]:
+        """Return the ticks of an upstream job that the run of a tick waits for. Raises ValueError for too many."""
+        return awaited_ticks(self.bundle, self.timelines[upstream], tick_ms, TICKS_MAX)
+
+    def awaiting(self, upstream: JobKey, after_ms: int, through_ms: int, until_ms: int) -> tuple[int, int] | None:
+        """Return the first and the last tick whose runs wait for a span of an upstream job, as `affected_ticks`."""
+        return affected_ticks(self.bundle, self.timelines[upstream], after_ms, through_ms, until_ms)
+
+    def gates(
+        self, at: datetime, *, strict: bool = True, scheduled: bool = False, ticks_max: int = TICKS_MAX
+    ) -> tuple[GatePlan, ...]:
         """Return the gates of a run: ticks of upstream jobs, and HTTP dependencies.
 
         Args:
@@ -67,27 +86,27 @@ class Upstreams:
             strict: whether to raise Refusal("invalid") if a dependency has too many ticks. If not, the run waits only
                 for the upstream's run for the same time, as with a job without a schedule.
             scheduled: whether a schedule creates the run. It does not wait for ticks that get no run.
+            ticks_max: how many ticks all gates may have together.
         """
         gates: list[GatePlan] = []
-        ticks_left = TICKS_MAX
+        at_ms, ticks_left = milliseconds(at), ticks_max
         for dependency in self.bundle.dependencies:
             if dependency.command is not None:  # an instance of the run, see `runtable.sensors`
                 continue
-            key = job_key(self.bundle.project, dependency) if dependency.job else None
-            job, spec = self.replayed.jobs.get(key, (None, None)) if key is not None else (None, None)
+            key = self.keys.get(dependency.job)
+            job, _bundle = self.replayed.jobs.get(key, (None, None)) if key is not None else (None, None)
             if self.replayed.alone and job is None:
                 continue
             if key is None:
                 gates.append(_http(dependency, self.every_ms))
                 continue
             try:
-                ticks = awaited_ticks(self.bundle, spec or self.specs.get(key), at, ticks_left)
+                ticks_ms = awaited_ticks(self.bundle, self.timelines[key], at_ms, max(0, ticks_left))
             except ValueError as error:
                 if strict:
                     raise Refusal("invalid", f"dependency {dependency.job}: {error}", 422) from error
-                ticks = [at]
-            ticks_left -= len(ticks)
-            ticks_ms = tuple(milliseconds(tick) for tick in ticks)
+                ticks_ms = (at_ms,)
+            ticks_left -= len(ticks_ms)
             if job is not None and self.replayed.alone:
                 ticks_ms = tuple(filter(job.has, ticks_ms))
             plan = _plan(GateKind.TICKS, dependency, key, ticks_ms=ticks_ms)
@@ -96,16 +115,56 @@ class Upstreams:
         return _check_count(gates)
 
 
+def upstream_keys(table: Table, bundle: Bundle, read_ms: int | None = None) -> dict[str, JobKey]:
+    """Return the jobs that a job depends on, by the names in its dependencies.
+
+    read_ms: when the bundle was made, if that was not now.
+    """
+    own = (bundle.project, bundle.job.name)
+    named = (dependency for dependency in bundle.dependencies if dependency.job)
+    return {each.job: job_links.meant(table, own, job_key(bundle.project, each), read_ms) for each in named}
+
+
 async def upstreams_of(catalog: Catalog, bundle: Bundle, replayed: Replayed | None = None) -> Upstreams:
     """Read what is needed to compute the gates of a job's runs. Raises Refusal, BlobError."""
     replayed = replayed or Replayed()
-    specs: dict[JobKey, JobSpec] = {}
-    for dependency in () if replayed.alone else bundle.dependencies:
-        key = job_key(bundle.project, dependency) if dependency.job else None
-        row = catalog.applied(*key) if key is not None and key not in replayed.jobs else None
-        if key is not None and row is not None:
-            specs[key] = (await catalog.with_ticks(key[0], await catalog.job_blob(row))).job
-    return Upstreams(bundle=bundle, specs=specs, every_ms=_every_ms(catalog, bundle), replayed=replayed)
+    keys = upstream_keys(catalog.table, bundle, replayed.created_ms)
+    timelines: dict[JobKey, Timeline] = {}
+    for key in keys.values():
+        if key in replayed.jobs:
+            timelines[key] = replayed_timeline(*replayed.jobs[key])
+        elif not replayed.alone:
+            timelines[key] = await catalog.timeline(*key)
+    every_ms = _every_ms(catalog, bundle)
+    return Upstreams(bundle=bundle, keys=keys, timelines=timelines, every_ms=every_ms, replayed=replayed)
+
+
+async def upstreams_of_job(context: Context, catalog: Catalog, project: str, name: str) -> Upstreams:
+    """Return `upstreams_of` for an applied job. Its bundle has only what decides about ticks and windows.
+
+    Raises Refusal, BlobError.
+    """
+    row = catalog.job(project, name)
+    job = (await catalog.with_ticks(project, await catalog.job_blob(row))).job
+    presets, window = context.replica.table.rows.projects[project].presets, job.task.window
+    preset = find_preset(presets, window.preset) if window is not None else None
+    bundle = Bundle(
+        job=with_window_rules(job),
+        project=project,
+        namespace=row.namespace,
+        plugins={},
+        preset=WindowSpec(**preset) if preset is not None else None,
+        upstreams=catalog.inferred_upstreams(project, name),
+    )
+    return await upstreams_of(catalog, catalog.with_timeline(bundle))
+
+
+def replayed_timeline(job: ReplayJob, bundle: Bundle) -> Timeline:
+    """Return the ticks of a job as a replay has them. It can run those of the present timetable for an earlier time."""
+    timeline = bundle.timeline
+    for first_ms, last_ms in job.stretches if bundle.timetables and not job.timetables else ():
+        timeline = timeline.overlaid(Part(bundle.job.schedule, first_ms - 1, last_ms))
+    return timeline
 
 
 async def ticks_gates(
@@ -119,9 +178,10 @@ async def ticks_gates(
 ) -> tuple[GatePlan, ...]:
     """Return the gates of one run. Raises BlobError, and Refusal like `Upstreams.gates`."""
     upstreams = await upstreams_of(catalog, bundle, replayed)
-    return await asyncio.to_thread(
-        upstreams.gates, at, strict=strict, scheduled=scheduled
-    )  # takes a second for thousands of ticks
+    try:
+        return upstreams.gates(at, scheduled=scheduled, ticks_max=INLINE_TICKS_MAX)
+    except Refusal:  # more ticks, or an error that comes again
+        return await asyncio.to_thread(upstreams.gates, at, strict=strict, scheduled=scheduled)
 
 
 def run_gates(catalog: Catalog, bundle: Bundle, runs: Mapping[JobKey, str]) -> tuple[GatePlan, ...]:

@@ -4,35 +4,37 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from functools import cache
+from functools import cache, partial
 from itertools import islice
 from typing import Final
 
 from msgspec.structs import replace
 
 from agent.errors import Refusal
+from agent.jobspec.awaited import affected_ticks
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.intervals import interval_of
-from agent.jobspec.jobspec import JobSpec
-from agent.jobspec.ticks import affected_ticks
 from agent.leader.replay_scheduler import ticks_after
+from agent.leader.timelines import previous_ms
 from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import RUN_SUCCESSFUL, Origin
 from agent.runtable.rows.replay_rows import JOBS_MAX, PARALLEL_MAX, STRETCHES_MAX, TICKS_MAX, ReplayJob, ReplayPlan
+from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.runs.past import tick_before
 from agent.runtable.table import Table
 from agent.runtable.ticks.replay_ticks import decide_new_tick, own_ticks
 from agent.runtable.ticks.tick_runs import ENDED_AS, tick_run
 from agent.service.context import Context, RunRequest, naming_job
+from agent.service.jobs import job_links
 from agent.service.jobs.catalog import Catalog
-from agent.service.jobs.dependencies import job_key, relative_name
+from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import Scope
-from agent.service.submit.gates import Replayed, Upstreams, upstreams_of
-from agent.service.submit.replay_request import ReplayRequest, period_of, text_of
+from agent.service.submit.gates import Replayed, Upstreams, replayed_timeline, upstream_keys, upstreams_of
+from agent.service.submit.replay_request import ReplayRequest, past_period_of, period_of, text_of
 from agent.service.submit.runs import Prepared, Runs, check_request
 from agent.util import ids
 from agent.util.timestamps import milliseconds, moment
@@ -96,24 +98,19 @@ class ReplayPlans:
         check_request(request.run)
         row = self._catalog.job(request.project, request.job)
         blob = await self._catalog.with_ticks(request.project, await self._catalog.job_blob(row))
-        if not blob.job.schedule.interval:
-            text = (
-                f"the job {request.job} has no schedule.interval, so it has no ticks; run it with `job run --at TIME`"
-            )
-            raise Refusal("no_schedule", text, 422)
-        first, last = period_of(request, blob.job, self._now())
-        options = (request.reverse, request.parallel, request.stop_on_failure, request.reprocess)
-        stretch = (milliseconds(first), milliseconds(last))
-        plan, at = await asyncio.to_thread(_add_job, ReplayPlan((), *options), request.project, blob.job, (stretch,))
-        if at is None:
-            text = f"the schedule {blob.job.schedule.interval!r} has no tick from {text_of(first)} to {text_of(last)}"
-            raise Refusal("no_ticks", f"{text}; `job next` shows when it is due", 422)
         namespace_scope = cache(self._runs.scope)
         scope = namespace_scope(request.project, row.namespace)
+        job, notes = _requested_job(request, self._catalog.with_timeline(scope.bundle(blob)), self._now())
+        options = (request.reverse, request.parallel, request.stop_on_failure, request.reprocess)
+        plan, at = await asyncio.to_thread(_add_job, ReplayPlan((), *options), job)
+        if at is None:
+            first, last = (text_of(moment(at_ms)) for at_ms in job.stretches[0])
+            text = f"the schedule {job.interval!r} has no tick from {first} to {last}"
+            raise Refusal("no_ticks", f"{text}; `job next` shows when it is due", 422)
         prepared = await self._runs.prepare(request.project, row.namespace, blob, request.run, at, scope)
         _check_order(plan, prepared)
         gated = request.check_dependencies and (request.downstream or bool(prepared.bundle.dependencies))
-        notes = (*prepared.notes, *self._notes_on_past(prepared, at))
+        notes = (*prepared.notes, *notes, *self._notes_on_past(prepared, at))
         draft = ReplayDraft(replace(plan, gated=gated), (prepared,), notes)
         await self._check_gates(draft, at)
         draft = await self._add_downstream(draft, namespace_scope) if request.downstream else draft
@@ -125,11 +122,12 @@ class ReplayPlans:
     def _notes_on_past(self, prepared: Prepared, at: datetime) -> Iterator[str]:
         """Yield a hint if the run of the replay's first tick would wait for a run that has failed."""
         table, bundle = self._context.replica.table, prepared.bundle
-        before = tick_before(table, bundle.project, bundle.job.name, milliseconds(at), None)
+        tick = (bundle.project, bundle.job.name, milliseconds(at))
+        before = tick_before(table, *tick, previous_ms(table, *tick))
         if _depends_on_past(prepared) and before is not None and before.state in ENDED_AS and not before.done:
             run = f"run {before.run_id}" if before.run_id else "the run"
-            tick, state = text_of(moment(before.tick_ms)), ENDED_AS[before.state]
-            yield f"its first run waits for {run} of {tick}, which ended as {state}; begin with that tick"
+            when, state = text_of(moment(before.tick_ms)), ENDED_AS[before.state]
+            yield f"its first run waits for {run} of {when}, which ended as {state}; begin with that tick"
 
     async def _check_gates(self, draft: ReplayDraft, at: datetime) -> None:
         """Check that the gates of the last job's runs are within their limits. Raises Refusal."""
@@ -138,8 +136,8 @@ class ReplayPlans:
 
     async def _upstreams(self, draft: ReplayDraft, position: int) -> Upstreams:
         bundle = draft.prepared[position].bundle
-        upstreams = upstream_positions(draft.plan, position, bundle)
-        jobs = {key: (draft.plan.jobs[at], draft.prepared[at].bundle.job) for key, at in upstreams.items()}
+        upstreams = upstream_positions(self._context.replica.table, draft.plan, position, bundle)
+        jobs = {key: (draft.plan.jobs[at], draft.prepared[at].bundle) for key, at in upstreams.items()}
         return await upstreams_of(
             self._catalog, bundle, Replayed(replay=ids.REPLAY, jobs=jobs, alone=not draft.plan.gated)
         )
@@ -149,13 +147,13 @@ class ReplayPlans:
 
         namespace_scope: returns the scope of a project's namespace.
         """
-        graph, (requested,) = self._context.replica.table.graph, draft.plan.jobs
+        table, (requested,) = self._context.replica.table, draft.plan.jobs
         key = (requested.project, requested.job)
-        keys = reached(graph.downstreams, key, JOBS_MAX)
+        keys = reached(partial(job_links.downstreams, table), key, JOBS_MAX)
         if len(keys) > JOBS_MAX:
             text = f"more than {JOBS_MAX} jobs depend on {requested.job}, and a replay can have at most {JOBS_MAX}"
             raise Refusal("too_large", text, 413)
-        for downstream in in_order(graph.upstreams, keys)[1:]:
+        for downstream in in_order(partial(job_links.upstreams, table), keys)[1:]:
             with naming_job(*downstream):
                 draft = await self._add_downstream_job(draft, downstream, namespace_scope)
         return draft
@@ -167,25 +165,28 @@ class ReplayPlans:
         row = self._catalog.job(project, name)
         blob = await self._catalog.with_ticks(project, await self._catalog.job_blob(row))
         scope = namespace_scope(project, row.namespace)
-        bundle = dataclasses.replace(scope.bundle(blob), upstreams=self._catalog.inferred_upstreams(*key))
-        stretches = await asyncio.to_thread(_dependent_periods, draft, bundle, self._now())
+        bundle = self._catalog.with_timeline(scope.bundle(blob))
+        bundle = dataclasses.replace(bundle, upstreams=self._catalog.inferred_upstreams(*key))
+        positions = upstream_positions(self._context.replica.table, draft.plan, len(draft.prepared), bundle)
+        stretches = await asyncio.to_thread(_dependent_periods, draft, positions.values(), bundle, self._now())
         if not stretches:
-            reason = (
-                "none of its past ticks depends on the replayed ones"
-                if blob.job.schedule.interval
-                else "it has no schedule"
-            )
-            note = f"{relative_name(draft.plan.jobs[0].project, key)} is not run again: {reason}"
-            return ReplayDraft(draft.plan, draft.prepared, (*draft.notes, note))
-        plan, at = await asyncio.to_thread(_add_job, draft.plan, project, blob.job, stretches)
-        assert at is not None
-        request = RunRequest(origin=Origin.REPLAY)
-        prepared = await self._runs.prepare(project, row.namespace, blob, request, at, scope)
-        _check_order(plan, prepared)
-        notes = dict.fromkeys((*draft.notes, *prepared.notes))
-        draft = ReplayDraft(plan, (*draft.prepared, prepared), tuple(notes))
-        await self._check_gates(draft, at)
-        return draft
+            scheduled = bundle.timeline.parts
+            why = "none of its past ticks depends on the replayed ones" if scheduled else "it has no schedule"
+            return _left_out(draft, key, why)
+        try:
+            plan, at = await asyncio.to_thread(_add_job, draft.plan, replay_job(bundle, stretches))
+            assert at is not None
+            request = RunRequest(origin=Origin.REPLAY)
+            prepared = await self._runs.prepare(project, row.namespace, blob, request, at, scope)
+            _check_order(plan, prepared)
+            notes = dict.fromkeys((*draft.notes, *prepared.notes))
+            added = ReplayDraft(plan, (*draft.prepared, prepared), tuple(notes))
+            await self._check_gates(added, at)
+        except Refusal as refusal:
+            if blob.job.schedule.interval or refusal.status >= 500:
+                raise
+            return _left_out(draft, key, f"it has no schedule any more, and {refusal.message}")
+        return added
 
     async def dry_run(self, request: ReplayRequest) -> DryRun:
         """Return what a replay would do now with each tick. Raises Refusal like `Replays.create`."""
@@ -198,20 +199,60 @@ class ReplayPlans:
         return DryRun(draft.plan, tuple(trial.ticks), (*draft.notes, *trial.notes()))
 
 
-def upstream_positions(plan: ReplayPlan, position: int, bundle: Bundle) -> dict[JobKey, int]:
+def _left_out(draft: ReplayDraft, key: JobKey, why: str) -> ReplayDraft:
+    """Return a draft with a note about a downstream job that it does not include."""
+    note = f"{relative_name(draft.plan.jobs[0].project, key)} is not run again: {why}"
+    return ReplayDraft(draft.plan, draft.prepared, (*draft.notes, note))
+
+
+def upstream_positions(
+    table: Table, plan: ReplayPlan, position: int, bundle: Bundle, created_ms: int | None = None
+) -> dict[JobKey, int]:
     """Return the positions in a plan of the jobs that the job at `position` depends on and that come before it.
 
-    bundle: the bundle of the job at `position`.
+    bundle: the bundle of the job at `position`. created_ms: as in `Replayed`.
     """
-    keys = [job_key(bundle.project, dependency) for dependency in bundle.dependencies if dependency.job]
-    positions = {key: plan.position(*key) for key in keys}
+    positions = {key: plan.position(*key) for key in upstream_keys(table, bundle, created_ms).values()}
     return {key: at for key, at in positions.items() if at is not None and at < position}
 
 
-def _add_job(plan: ReplayPlan, project: str, job: JobSpec, stretches: Stretches) -> tuple[ReplayPlan, datetime | None]:
+def replay_job(bundle: Bundle, stretches: Stretches) -> ReplayJob:
+    """Return a job of a replay, with the timetables that it had in its stretches. It lacks its run and its total."""
+    spec = bundle.job.schedule
+    parts = bundle.timeline.cut(stretches[0][0] - 1, stretches[-1][1]) if bundle.timetables else ()
+    timetables = tuple(
+        (Timetable(each.interval, each.location, each.start_date, each.end_date), part.after_ms + 1, part.through_ms)
+        for part in parts
+        for each in (part.spec,)
+    )
+    schedule = (spec.interval, spec.location, spec.start_date)
+    return ReplayJob(bundle.project, bundle.job.name, b"", "", *schedule, stretches, timetables=timetables)
+
+
+def _requested_job(request: ReplayRequest, bundle: Bundle, now: datetime) -> tuple[ReplayJob, tuple[str, ...]]:
+    """Return the first job of a replay, and notes. Raises Refusal.
+
+    If the job had no tick in the period, it gets those of its present timetable.
+    """
+    job = bundle.job
+    period = past_period_of(request, job, bundle.timeline, now) if bundle.timetables else None
+    if period is not None:
+        return replay_job(bundle, ((milliseconds(period[0]), milliseconds(period[1])),)), ()
+    if not job.schedule.interval:
+        had = " and had none in this period" if bundle.timetables else ""
+        text = f"the job {job.name} has no schedule.interval{had}, so it has no ticks; run it with `job run --at TIME`"
+        raise Refusal("no_schedule", text, 422)
+    first, last = period_of(request, job, now)
+    present = replay_job(dataclasses.replace(bundle, timetables=()), ((milliseconds(first), milliseconds(last)),))
+    note = (
+        f"{job.name} had no tick in this period, so the replay runs those of its present schedule; they do not count "
+        f"for the ticks that it had, which `prime job ticks {job.name}` lists"
+    )
+    return present, (note,) if bundle.timetables else ()
+
+
+def _add_job(plan: ReplayPlan, added: ReplayJob) -> tuple[ReplayPlan, datetime | None]:
     """Add a job to a plan. Returns the plan and the job's first tick, None if it has none. Raises Refusal."""
-    schedule = job.schedule
-    added = ReplayJob(project, job.name, b"", "", schedule.interval, schedule.location, schedule.start_date, stretches)
     position, ticks_left = len(plan.jobs), TICKS_MAX - plan.total
     plan = replace(plan, jobs=(*plan.jobs, added))
     ticks = list(islice(ticks_after(plan, position, None), ticks_left + 1))
@@ -245,20 +286,22 @@ def _check_order(plan: ReplayPlan, prepared: Prepared) -> None:
         raise Refusal("invalid", f"{text}; leave out --reverse", 422)
 
 
-def _dependent_periods(draft: ReplayDraft, bundle: Bundle, now: datetime) -> Stretches:
-    """Return the periods in which runs of another job depend on the replayed ticks. Raises Refusal."""
-    if not bundle.job.schedule.interval:
-        return ()
+def _dependent_periods(draft: ReplayDraft, positions: Iterable[int], bundle: Bundle, now: datetime) -> Stretches:
+    """Return the periods in which runs of another job depend on the replayed ticks. Raises Refusal.
+
+    positions: those of its upstream jobs in the plan.
+    """
     overlapping: list[tuple[int, int]] = []
-    for position in upstream_positions(draft.plan, len(draft.prepared), bundle).values():
-        upstream = draft.prepared[position].bundle.job
-        for first_ms, last_ms in draft.plan.jobs[position].stretches:
+    for position in positions:
+        job = draft.plan.jobs[position]
+        upstream = replayed_timeline(job, draft.prepared[position].bundle)
+        for first_ms, last_ms in job.stretches:
             try:
-                ticks = affected_ticks(bundle, upstream, moment(first_ms), moment(last_ms), now)
+                ticks = affected_ticks(bundle, upstream, first_ms - 1, last_ms, milliseconds(now))
             except ValueError as error:
                 raise Refusal("invalid", f"its window: {error}", 422) from error
             if ticks is not None:
-                overlapping.append((milliseconds(ticks[0]), milliseconds(ticks[1])))
+                overlapping.append(ticks)
     merged: list[tuple[int, int]] = []
     for first_ms, last_ms in sorted(overlapping):
         if merged and first_ms <= merged[-1][1]:

@@ -7,13 +7,14 @@ from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, time, timedelta
 
 from agent.errors import Refusal
-from agent.jobspec.intervals import schedule_of
 from agent.jobspec.jobspec import JobSpec, ScheduleSpec
-from agent.jobspec.ticks import schedule_bounds, schedule_dates
+from agent.jobspec.ticks import schedule_bounds, schedule_dates, schedule_of
+from agent.jobspec.timeline import END_MS, Timeline
 from agent.jobspec.timing import cron
 from agent.runtable.rows.model import Origin
 from agent.runtable.rows.replay_rows import Reprocess
 from agent.service.context import RunRequest
+from agent.util.timestamps import milliseconds, moment
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,18 +60,8 @@ def period_of(request: ReplayRequest, job: JobSpec, now: datetime) -> tuple[date
 
     The period ends now or at the job's last tick, if that is earlier.
     """
-    first, last, last_from = range_of(request, job.schedule)
-    start, end = schedule_dates(job.schedule)
     first_tick, last_tick = schedule_bounds(job)
-    if first > last:
-        raise Refusal("invalid", f"the start {text_of(first)} is after the end {text_of(last)}", 422)
-    if start is not None and first < start:
-        text = f"the start {text_of(first)} is before the job's start_date, {text_of(start)}"
-        raise Refusal("before_start", text, 422)
-    if last_from > now:
-        raise Refusal("in_future", f"the end {text_of(last)} is in the future; a replay can only have past ticks", 422)
-    if end is not None and last_tick is not None and last_from > max(end, last_tick):
-        raise Refusal("after_end", f"the end {text_of(last)} is after the job's end_date, {text_of(end)}", 422)
+    first, last = _checked_range(request, job.schedule, *schedule_dates(job.schedule), last_tick, now)
     if first_tick is not None and last < first_tick:
         text = f"the job's first tick is {text_of(first_tick)}, as its data interval begins after start_date"
         raise Refusal("no_ticks", text, 422)
@@ -81,6 +72,43 @@ def period_of(request: ReplayRequest, job: JobSpec, now: datetime) -> tuple[date
     ):
         first = first_tick  # the tick before it does not belong to the schedule
     return first, min(last, now, last_tick or now)
+
+
+def past_period_of(
+    request: ReplayRequest, job: JobSpec, timeline: Timeline, now: datetime
+) -> tuple[datetime, datetime] | None:
+    """Return `period_of` for a job that has had other timetables, or None if it had no tick in this period."""
+    spec = job.schedule if job.schedule.interval else timeline.parts[-1].spec
+    starts = [schedule_dates(each)[0] for each in (spec, *(part.spec for part in timeline.parts))]
+    start = None if None in starts else min(filter(None, starts))
+    end, last_tick = schedule_dates(spec)[1], None
+    if job.schedule.interval and end is not None:
+        last_tick = max(schedule_bounds(job)[1] or end, moment(timeline.latest_ms(END_MS) or 0))
+    first, last = _checked_range(request, spec, start, end, last_tick, now)
+    last = min(last, now)
+    return (first, last) if timeline.bounds(milliseconds(first) - 1, milliseconds(last)) else None
+
+
+def _checked_range(
+    request: ReplayRequest,
+    schedule: ScheduleSpec,
+    start: datetime | None,
+    end: datetime | None,
+    last_tick: datetime | None,
+    now: datetime,
+) -> tuple[datetime, datetime]:
+    """Return the first and the last moment of a request. Raises Refusal if they are beyond the job's dates, or now."""
+    first, last, last_from = range_of(request, schedule)
+    if first > last:
+        raise Refusal("invalid", f"the start {text_of(first)} is after the end {text_of(last)}", 422)
+    if start is not None and first < start:
+        text = f"the start {text_of(first)} is before the job's start_date, {text_of(start)}"
+        raise Refusal("before_start", text, 422)
+    if last_from > now:
+        raise Refusal("in_future", f"the end {text_of(last)} is in the future; a replay can only have past ticks", 422)
+    if end is not None and last_tick is not None and last_from > max(end, last_tick):
+        raise Refusal("after_end", f"the end {text_of(last)} is after the job's end_date, {text_of(end)}", 422)
+    return first, last
 
 
 def range_of(request: ReplayRequest, schedule: ScheduleSpec) -> tuple[datetime, datetime, datetime]:

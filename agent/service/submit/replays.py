@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from msgspec import msgpack
 from msgspec.structs import replace
 
 from agent.errors import Refusal
@@ -64,7 +65,7 @@ class Replays:
             for job, prepared in zip(draft.plan.jobs, draft.prepared, strict=True)
         )
         plan = replace(draft.plan, jobs=jobs)
-        size = sum(len(job.run) for job in jobs)
+        size = sum(len(job.run) + len(msgpack.encode(job.timetables)) for job in jobs)
         if size > JOBS_BYTES_MAX:
             text = f"the replay's jobs have {size} bytes, and the limit is {JOBS_BYTES_MAX}; replay fewer jobs at once"
             raise Refusal("too_large", text, 413)
@@ -122,11 +123,9 @@ class Replays:
         if position == 0 and not plan.gated:
             return ()
         bundle = await self._bundle(plan.jobs[position])
-        jobs = {
-            key: (plan.jobs[at], (await self._bundle(plan.jobs[at])).job)
-            for key, at in upstream_positions(plan, position, bundle).items()
-        }
-        replayed = Replayed(replay=replay.id, jobs=jobs, alone=not plan.gated)
+        positions = upstream_positions(self._context.replica.table, plan, position, bundle, replay.created_at_ms)
+        jobs = {key: (plan.jobs[at], await self._bundle(plan.jobs[at])) for key, at in positions.items()}
+        replayed = Replayed(replay=replay.id, jobs=jobs, alone=not plan.gated, created_ms=replay.created_at_ms)
         return await ticks_gates(self._catalog, bundle, moment(tick_ms), strict=False, replayed=replayed)
 
     async def _bundle(self, job: ReplayJob) -> Bundle:

@@ -20,9 +20,8 @@ from agent.jobspec.files.params import Value
 from agent.jobspec.intervals import on_clock_of_window
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.job_checks import ignored_variables, relocate
-from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.render.dry_run import Trial
-from agent.jobspec.ticks import latest_tick
+from agent.jobspec.timeline import Timeline
 from agent.jobspec.timing import duration
 from agent.jobspec.timing.window import Interval
 from agent.leader.timelines import previous_ms
@@ -31,6 +30,7 @@ from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import Namespace
 from agent.runtable.rows.model import InstancePlan, Origin, Overlap, Run, RunState
 from agent.runtable.rows.notification_rows import NotificationRule
+from agent.runtable.ticks import job_names
 from agent.runtable.views.explain import agents_with, no_agent_has
 from agent.service.context import Accepted, Caller, Context, JobFile, RunRequest, new_id
 from agent.service.jobs.catalog import Catalog, check_assets, check_name
@@ -142,14 +142,15 @@ class Runs:
         accepted = await self._submit(project, row.namespace, blob, request, caller)
         if request.origin is not Origin.MANUAL:
             return accepted
-        notes = _tick_notes(blob.job, request.scheduled_at) if request.scheduled_at is not None else ()
+        at = request.scheduled_at
+        notes = () if at is None else _tick_notes(job, await self._catalog.timeline(project, job), at)
         return replace(accepted, notes=(*accepted.notes, *notes, *self._follower_notes(project, job)))
 
     def _follower_notes(self, project: str, job: str) -> tuple[str, ...]:
         """Return a note if other jobs run after this one, because a manual run does not start them."""
         table = self._context.replica.table
-        keys = table.schedule_changes.followers.get(f"{project}/{job}", ())
-        followers = sorted(key for key in keys if table.rows.schedules[key].runs)
+        keys = job_names.all_followers(table, f"{project}/{job}")
+        followers = [key for key in keys if table.rows.schedules[key].runs]
         if not followers:
             return ()
         return (f"a manual run does not start the jobs that run after {job}; --downstream does: {listed(followers)}",)
@@ -244,7 +245,7 @@ class Runs:
         scope = scope or self.scope(project, namespace)
         blob = with_config(await self._catalog.with_ticks(project, blob), request.config)
         upstreams = self._catalog.inferred_upstreams(project, blob.job.name)
-        plain = scope.bundle(blob)
+        plain = self._catalog.with_timeline(scope.bundle(blob))
         bundle = replace(
             plain,
             params=_params(blob, request),
@@ -275,7 +276,7 @@ class Runs:
         """
         blob = await self._catalog.with_ticks(scope.project, blob)
         upstreams = self._catalog.inferred_upstreams(scope.project, blob.job.name)
-        bundle = replace(scope.bundle(blob), upstreams=upstreams)
+        bundle = replace(self._catalog.with_timeline(scope.bundle(blob)), upstreams=upstreams)
         try:
             planned = bundles.plan(bundle)
         except PluginError as error:
@@ -380,12 +381,12 @@ class Runs:
         return Accepted(applied.index, run, duplicate=applied.code == "duplicate" and run.id != run_id)
 
 
-def _tick_notes(job: JobSpec, at: datetime) -> tuple[str, ...]:
+def _tick_notes(job: str, timeline: Timeline, at: datetime) -> tuple[str, ...]:
     """Return a note if a manual run has the time of a tick, because it does not count as the run of the tick."""
-    if not job.schedule.interval or latest_tick(job.schedule, at) != at:
+    if timeline.latest_ms(milliseconds(at)) != milliseconds(at):
         return ()
     tick = f"{at.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}"
-    remedy = f"`prime replay create {job.name} {tick}` creates one that does"
+    remedy = f"`prime replay create {job} {tick}` creates one that does"
     return (f"jobs that wait for the tick {tick} do not count this manual run; {remedy}",)
 
 

@@ -17,14 +17,16 @@ from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.timeline import Timeline
 from agent.leader.scheduler import Tick, Unrunnable
 from agent.leader.tick_deadlines import without_superseded
-from agent.leader.timelines import FOLLOWED_MAX
+from agent.leader.timelines import FOLLOWED_MAX, timeline_of
 from agent.runtable import commands as c
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Job, Plugin, Project
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import InstancePlan, Origin, Overlap
+from agent.runtable.ticks import job_names
 from agent.service.context import Caller, Context, new_id
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.job_validation import Scope
@@ -52,6 +54,7 @@ class _Origin(NamedTuple):
     scope: Scope
     upstreams: tuple[str, ...]
     followed: tuple[Job | None, ...]
+    timeline: Timeline
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,6 +149,9 @@ class ScheduledRuns:
             except Refusal as refusal:
                 refused[key] = refusal
                 continue
+            except ValueError as error:  # such as a former time zone that this host does not know
+                refused[key] = Refusal("invalid", str(error), 422)
+                continue
             known = self._prepared.get(key)
             if known is None or not known.is_made_of(origin, self._context.now_ms()):
                 todo[key] = origin
@@ -182,16 +188,17 @@ class ScheduledRuns:
     def _origin(self, key: JobKey) -> _Origin:
         row = self._catalog.job(*key)
         upstreams = self._catalog.inferred_upstreams(*key)
-        return _Origin(row, self._scope(key[0], row.namespace), upstreams, self._followed(key))
+        timeline = timeline_of(self._context.replica.table, *key)
+        return _Origin(row, self._scope(key[0], row.namespace), upstreams, self._followed(key), timeline)
 
     def _followed(self, key: JobKey) -> tuple[Job | None, ...]:
-        schedules = self._context.replica.table.rows.schedules
+        table = self._context.replica.table
         found: list[Job | None] = []
-        row = schedules.get("/".join(key))
+        row = table.rows.schedules.get("/".join(key))
         while row is not None and row.terms.after and len(found) < FOLLOWED_MAX:
-            project, _, job = row.terms.after.partition("/")
-            found.append(self._catalog.applied(project, job))
-            row = schedules.get(row.terms.after)
+            followed = job_names.meant(table, row.terms.after)
+            found.append(self._catalog.applied(*followed.split("/", 1)))
+            row = table.rows.schedules.get(followed)
         return tuple(found)
 
     def _shared(self, origin: _Origin, prepared: Prepared) -> _Prepared:

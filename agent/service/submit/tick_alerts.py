@@ -27,7 +27,7 @@ class TickAlerts:
         Raises Refusal, BlobError.
         """
         row = self._catalog.job(tick.project, tick.job)
-        job = (await self._catalog.job_blob(row)).job
+        job = (await self._catalog.with_ticks(tick.project, await self._catalog.job_blob(row))).job
         bundle = Bundle(
             job=job,
             project=tick.project,
@@ -36,6 +36,7 @@ class TickAlerts:
             variables=self._runs.scope(tick.project, row.namespace).variables,
             params=params.defaults(job.params),
         )
+        bundle = self._catalog.with_timeline(bundle)
         rules = await notification_rules(self._context, bundle, scheduled=True)
         data = bundles.encode(bundle)
         await self._context.store([data])

@@ -28,7 +28,7 @@ from agent.jobspec.bundle import (
 )
 from agent.jobspec.errors import PluginError, Severity, SpecError
 from agent.jobspec.files.plugin import BUILTIN, DEFAULT, PluginVersion
-from agent.jobspec.intervals import interval_of, schedule_of
+from agent.jobspec.intervals import interval_of
 from agent.jobspec.job_checks import encoding_problems
 from agent.jobspec.jobspec import TriggerRule, WindowSpec
 from agent.jobspec.quantity import cores, size_bytes
@@ -37,6 +37,7 @@ from agent.jobspec.render.compile import BREAK_MARKER, Compiled, compile_instanc
 from agent.jobspec.render.dry_run import try_bundle
 from agent.jobspec.render.launch import OWN_VARIABLES, instance_environment, job_labels, launch
 from agent.jobspec.template_lookups import Masked
+from agent.jobspec.ticks import schedule_of
 from agent.jobspec.timing.window import Interval
 from tests.jobspec.specs import AT, STARTED, job, plugin
 

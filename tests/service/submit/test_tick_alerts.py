@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from agent.errors import Refusal
-from agent.jobspec.jobspec import ScheduleSpec
+from agent.jobspec.timeline import Timeline
 from agent.leader import tick_deadlines
 from agent.leader.scheduler import Tick, run_schedules
 from agent.leader.tick_deadlines import run_tick_deadlines
@@ -90,10 +90,10 @@ async def test_an_error_in_the_dependencies_of_a_job_is_told_of_too(
 async def test_an_error_in_one_job_stops_no_other(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     look = tick_deadlines.latest_overdue
 
-    def latest_overdue(schedule: ScheduleSpec, rule: str, now: datetime) -> datetime | None:
-        if schedule.interval == "@every 2s":
+    def latest_overdue(timeline: Timeline, rule: str, now: datetime) -> datetime | None:
+        if timeline.parts[0].spec.interval == "@every 2s":
             raise OverflowError
-        return look(schedule, rule, now)
+        return look(timeline, rule, now)
 
     monkeypatch.setattr(tick_deadlines, "GRACE_MS", 100)
     monkeypatch.setattr(tick_deadlines, "latest_overdue", latest_overdue)

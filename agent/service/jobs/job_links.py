@@ -1,0 +1,52 @@
+"""The dependencies between jobs, in which a former name of a renamed job stands for that job."""
+
+from __future__ import annotations
+
+import sys
+
+from agent.runtable.indexes.dependencies import JobKey, reached
+from agent.runtable.rows.tick_rows import TickRecord
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
+
+
+def meant(table: Table, key: JobKey, named: JobKey, at_ms: int | None = None) -> JobKey:
+    """Return the job that a dependency means. A former name that would close a circle means no other job.
+
+    Args:
+        key: the job that has the dependency.
+        named: the job as the dependency names it.
+        at_ms: when the job was read, if that was not now.
+    """
+    then = named if at_ms is None else _key(job_names.known_as(table, "/".join(named), at_ms))
+    now = _present(table, then)
+    if now == then:
+        return now
+
+    def edges(job: JobKey) -> list[JobKey]:
+        return [_present(table, upstream) for upstream in table.graph.upstreams(job)]
+
+    return then if key in reached(edges, now, sys.maxsize) else now
+
+
+def upstreams(table: Table, key: JobKey) -> list[JobKey]:
+    """Return the jobs on which a job depends, applied or not, each once."""
+    return list(dict.fromkeys(meant(table, key, named) for named in table.graph.upstreams(key)))
+
+
+def downstreams(table: Table, key: JobKey) -> list[JobKey]:
+    """Return the jobs that depend on a job, each once."""
+    found = dict.fromkeys(table.graph.downstreams(key))
+    for former in table.rows.records.get("/".join(key), TickRecord()).names:
+        named = (key[0], former.name)
+        found.update(dict.fromkeys(job for job in table.graph.downstreams(named) if meant(table, job, named) == key))
+    return list(found)
+
+
+def _present(table: Table, key: JobKey) -> JobKey:
+    return _key(job_names.meant(table, "/".join(key)))
+
+
+def _key(text: str) -> JobKey:
+    project, _, job = text.partition("/")
+    return project, job
