@@ -22,6 +22,7 @@ from agent.runtable.rows.schedule_rows import Missed
 from agent.runtable.views.explain import Explanation
 from agent.runtable.views.explain_gates import GateExplanation, what_of
 from agent.service import Accepted
+from agent.service.jobs.recorded_ticks import TickRange
 from agent.service.jobs.schedule_status import ScheduleStatus, State
 from agent.util.timestamps import moment
 from consensus.messages import NONE
@@ -223,17 +224,17 @@ def schedule(status: ScheduleStatus, now_ms: int) -> schedule_schema.ScheduleVie
     )
 
 
-def tick(row: Run | Missed) -> schedule_schema.TickView:
+def tick(row: Run | Missed | TickRange) -> schedule_schema.TickView:
     """Convert a tick with its run, or ticks without runs."""
-    if isinstance(row, Missed):
+    if not isinstance(row, Run):
         return schedule_schema.TickView(
             first=moment(row.first_ms),
             last=moment(row.last_ms),
             count=row.count,
             run=None,
             state="missed",
-            reason=row.reason,
-            message=row.message,
+            reason=row.reason if isinstance(row, Missed) else row.state,
+            message=row.message if isinstance(row, Missed) else "",
         )
     at = moment(row.scheduled_at_ms)
     return schedule_schema.TickView(first=at, last=at, count=1, run=row.id, state=row.state, reason=row.reason)

@@ -111,7 +111,7 @@ class TickView(View, frozen=True):
     - `run`: the id of the run, null if there is none.
     - `state`: the state of the run, or `missed`.
     - `reason`: of a run as in the run. Of missed ticks: `outage`, `late`, `disabled`, `restored`, `replayed`,
-      `imported`, `invalid`.
+      `imported`, `invalid`, `followed_failed`, `followed_skipped`.
     """
 
     first: datetime

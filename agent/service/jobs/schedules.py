@@ -19,6 +19,7 @@ from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import Job, JobResources
 from agent.runtable.rows.model import NEVER, Origin, Run
 from agent.runtable.rows.schedule_rows import Missed, OffReason, Schedule
+from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks.schedules import key_of
 from agent.service.context import ANONYMOUS, Accepted, Caller, Context, one_line
@@ -36,6 +37,7 @@ from agent.util.text import listed
 
 LOOKED_AT_MAX: Final = 10_000  # schedules in one request of a list
 SLICE: Final = 100  # of them before other requests get their turn
+_NOT_FOLLOWED: Final = frozenset({TickState.FOLLOWED_FAILED, TickState.FOLLOWED_SKIPPED})
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +59,7 @@ class JobTicks:
     """
 
     status: ScheduleStatus | None
-    past: list[Run | Missed]
+    past: list[Run | Missed | TickRange]
     next_ms: list[int]
 
 
@@ -259,7 +261,11 @@ class Schedules:
         row, status = self._context.replica.table.rows.schedules.get(key_of(project, name)), self.status(project, name)
         known_from_ms = runs.runs[-1].scheduled_at_ms if runs.next_cursor is not None else NEVER
         missed = [] if row is None else [ticks for ticks in row.missed if ticks.last_ms > known_from_ms]
-        past: list[Run | Missed] = [*runs.runs, *missed]
+        past: list[Run | Missed | TickRange] = [*runs.runs, *missed]
+        table = self._context.replica.table
+        if row is not None and row.terms.after and key_of(project, name) in table.rows.records:
+            ranges, _more = newest_ranges(table, project, name, known_from_ms, self._context.now_ms(), 2 * limit)
+            past += [ticks for ticks in ranges if ticks.state in _NOT_FOLLOWED]
         past.sort(key=_newest_ms, reverse=True)
         next_ms: list[int] = []
         if status is not None and status.timetable is not None and status.state is State.ENABLED:
@@ -267,8 +273,8 @@ class Schedules:
         return JobTicks(status, past[:limit], next_ms)
 
 
-def _newest_ms(ticks: Run | Missed) -> int:
-    return ticks.last_ms if isinstance(ticks, Missed) else ticks.scheduled_at_ms
+def _newest_ms(ticks: Run | Missed | TickRange) -> int:
+    return ticks.scheduled_at_ms if isinstance(ticks, Run) else ticks.last_ms
 
 
 def _runs_elsewhere(row: Schedule | None) -> bool:
