@@ -27,6 +27,7 @@ from agent.service.pipelines import Pipelines
 from agent.service.pools import Pools
 from agent.service.problems.problems import Problems
 from agent.service.queries import Page, Queries
+from agent.service.run_specs import RunSpecs
 from agent.service.submit.replay_request import ReplayRequest
 from agent.service.submit.replays import Replays
 from agent.service.submit.runs import Runs
@@ -56,6 +57,7 @@ class Service:
         self.run_actions = RunActions(context, self.queries)
         self.repairs = Repairs(context, self.catalog, self.queries, self.runs)
         self.run_plans = RunPlans(context, self.queries)
+        self.run_specs = RunSpecs(context, self.catalog, self.queries, self.runs)
         self.period_clears = PeriodClears(context, self.catalog, self.queries)
         self.graph = Graphs(context, self.catalog)
         self.pipelines = Pipelines(context, self.catalog, self.queries, self.runs)

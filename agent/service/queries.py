@@ -370,11 +370,14 @@ class Queries:
                 "gone", f"the job as it was when the run was accepted is no longer available: {error}", 410
             ) from error
 
-    async def previous(self, run: Run) -> Run | None:
-        """Return the previous run of the same job, None if there is none. Imported runs are skipped."""
+    async def previous(self, run: Run, state: RunState | None = None) -> Run | None:
+        """Return the previous run of the same job, or the last one in a state; None if there is none.
+
+        Imported runs are skipped.
+        """
         cursor: str | None = encode_cursor(run.created_at_ms, run.id)
         while cursor is not None:
-            page = await self.page(RunFilter(project=run.project, job=run.job), PREVIOUS_BATCH, cursor)
+            page = await self.page(RunFilter(project=run.project, job=run.job, state=state), PREVIOUS_BATCH, cursor)
             previous = next((found for found in page.runs if found.origin is not Origin.EXTERNAL), None)
             if previous is not None:
                 return previous
@@ -395,18 +398,23 @@ class Queries:
         except ValueError:  # the run fails with this reason
             return bundle.params, None
 
-    async def diff(self, run_id: str, against: str | None = None, tail: Tail | None = None) -> DiffAnswer:
+    async def diff(
+        self, run_id: str, against: str | None = None, tail: Tail | None = None, *, success: bool = False
+    ) -> DiffAnswer:
         """Compare a run with another: spec, params, assets, environment and results.
 
         against: default: the run whose place it has taken, or else the previous one.
         tail: returns the last lines of an attempt's output, or raises Refusal.
+        success: the default is the last successful run before it instead.
         Raises Refusal("no_previous_run").
         """
         after = await self.run(run_id)
-        against = against or after.repeats
-        before = await self.run(against) if against else await self.previous(after)
+        against = against or (None if success else after.repeats)
+        state = RunState.SUCCESS if success else None
+        before = await self.run(against) if against else await self.previous(after, state)
         if before is None:
-            text = f"{after.job} has no run before {after.id}; name another run to compare it with"
+            kind = "successful run" if success else "run"
+            text = f"{after.job} has no {kind} before {after.id}; name another run to compare it with"
             raise Refusal("no_previous_run", text, 404)
         sides = [await self._side(run, tail) for run in (before, after)]
         return await asyncio.to_thread(compare, *sides)

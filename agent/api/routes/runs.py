@@ -28,6 +28,7 @@ from agent.api.wait_reasons import with_wait
 from agent.errors import Refusal
 from agent.jobspec.given import GivenResult
 from agent.jobspec.timing.window import Interval
+from agent.runtable.handlers.operator_commands import successor
 from agent.runtable.notify.notifications import is_forgotten
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import InstanceKind, Run
@@ -36,6 +37,7 @@ from agent.service import RunRequest
 from agent.service.actions.period_clears import PeriodClear
 from agent.service.context import Caller
 from agent.service.run_diff import DiffAnswer
+from agent.service.run_specs import RunSpecAnswer
 from agent.store.errors import HistoryError
 from agent.store.history import RunFilter, decode_cursor
 from agent.util.shares import Shares
@@ -128,6 +130,7 @@ async def _show(request: web.Request, _parameters: s.ReadQuery) -> r.RunDetailAn
         events=[views.event(event) for event in events],
         events_forgotten=is_forgotten(run, events),
         window=r.RunWindowView(start=interval.start, end=interval.end) if interval is not None else None,
+        replaced_by=successor(context.service.context.replica.table, run),
     )
 
 
@@ -153,7 +156,11 @@ async def _list(request: web.Request, parameters: r.RunsQuery) -> r.RunsAnswer:
     runs = [views.run(run, context_of(request).gossip.provisional(run.id)) for run in page.runs]
     meta, gaps = views.meta(context_of(request)), context_of(request).service.context.replica.history.gaps
     notes = [hint] if hint else []
-    return r.RunsAnswer(runs=runs, next_cursor=page.next_cursor, meta=meta, incomplete=bool(gaps), notes=notes)
+    table = context_of(request).service.context.replica.table
+    replaced = {run.id: newer for run in page.runs if (newer := successor(table, run)) is not None}
+    return r.RunsAnswer(
+        runs=runs, next_cursor=page.next_cursor, meta=meta, incomplete=bool(gaps), notes=notes, replaced_by=replaced
+    )
 
 
 async def _list_one(request: web.Request, begin: str) -> r.RunsAnswer:
@@ -371,8 +378,12 @@ async def _explain(request: web.Request, _parameters: s.ReadQuery) -> r.ExplainA
 async def _diff(request: web.Request, parameters: r.DiffQuery) -> DiffAnswer:
     context = context_of(request)
     return await context.service.queries.diff(
-        request.match_info["run"], parameters.against, partial(last_lines, context)
+        request.match_info["run"], parameters.against, partial(last_lines, context), success=parameters.success
     )
+
+
+async def _spec(request: web.Request, _parameters: s.ReadQuery) -> RunSpecAnswer:
+    return await context_of(request).service.run_specs.compare(request.match_info["run"])
 
 
 async def _report(request: web.Request, sent: r.ReportBody) -> r.AcceptedAnswer:
@@ -568,5 +579,14 @@ ROUTES = (
         role=Role.VIEWER,
         handler=_diff,
         refusals=(404, 409, 410),
+    ),
+    Route(
+        method="GET",
+        path=f"{_R}/spec",
+        name="compareRunSpec",
+        summary="The differences between the spec of a run and the applied job",
+        role=Role.VIEWER,
+        handler=_spec,
+        refusals=(404, 409, 410, 422),
     ),
 )

@@ -325,12 +325,14 @@ class RunDetailAnswer(RunAnswer, frozen=True):
     - `window`: the span of data that it covers, null if it is not available.
     - `events`: its notifications, newest first.
     - `events_forgotten`: whether there were notifications of its end that are no longer stored.
+    - `replaced_by`: the newer run of its tick, null if there is none.
     """
 
     params: dict[str, Any] | None
     events: list[EventView]
     events_forgotten: bool
     window: RunWindowView | None = None
+    replaced_by: str | None = None
 
 
 class AcceptedAnswer(View, frozen=True):
@@ -375,6 +377,7 @@ class RunsAnswer(View, frozen=True):
     - `next_cursor`: the `cursor` of the next page, null on the last one.
     - `incomplete`: whether finished runs are missing on this agent. Other agents may have them.
     - `notes`: a hint if no runs match because the job does not exist.
+    - `replaced_by`: for each of the runs whose tick has a newer run, the id of that one.
     """
 
     runs: list[RunView]
@@ -382,6 +385,7 @@ class RunsAnswer(View, frozen=True):
     meta: MetaView
     incomplete: bool = False
     notes: list[str] = []
+    replaced_by: dict[str, str] = {}
 
 
 class RunEndEvent(View, frozen=True):
@@ -509,6 +513,7 @@ class AssetsQuery(ReadQuery, frozen=True):
 
 
 class DiffQuery(ReadQuery, frozen=True):
-    """The run to compare with. Default: the previous run of the same job."""
+    """The run to compare with. Default: the previous run of the same job, or with `success` its last successful one."""
 
     against: str | None = None
+    success: bool = False

@@ -135,6 +135,8 @@ async function call(method, path, body, more = {}) {
       await connection.wanted(problem);
     } else if (repeatable && tries < 3 && ["no_leader", "agent_stopped"].includes(problem.code)) {
       await new Promise((done) => setTimeout(done, PAUSE_MS));
+    } else if (problem.code === "too_many_requests" && tries < 10) {
+      await new Promise((done) => setTimeout(done, PAUSE_MS)); // it was refused before anything was done
     } else {
       throw problem;
     }

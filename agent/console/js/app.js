@@ -22,6 +22,7 @@ import jobs from "./jobs.js";
 import overview from "./overview.js";
 import replays from "./replays.js";
 import run from "./run.js";
+import runs from "./runs.js";
 import "./search.js";
 import { session } from "./session.js";
 
@@ -32,7 +33,8 @@ const SCREENS = [
   [/^\/ui\/$/, "/ui/", overview],
   [/^\/ui\/jobs$/, "/ui/jobs", jobs],
   [/^\/ui\/jobs\/([^/]+)\/([^/]+)$/, "/ui/jobs", job],
-  [/^\/ui\/runs\/([^/]+)$/, "/ui/jobs", run],
+  [/^\/ui\/runs$/, "/ui/runs", runs],
+  [/^\/ui\/runs\/([^/]+)$/, "/ui/runs", run],
   [/^\/ui\/graph$/, "/ui/graph", graph],
   [/^\/ui\/replays(?:\/([^/]+))?$/, "/ui/replays", replays],
   [/^\/ui\/cluster$/, "/ui/cluster", cluster],
@@ -40,11 +42,12 @@ const SCREENS = [
 const PAGES = [
   ["/ui/", "Overview"],
   ["/ui/jobs", "Jobs"],
+  ["/ui/runs", "Runs"],
   ["/ui/graph", "Graph"],
   ["/ui/replays", "Replays"],
   ["/ui/cluster", "Cluster"],
 ];
-const KEYS = { o: "/ui/", j: "/ui/jobs", g: "/ui/graph", r: "/ui/replays", c: "/ui/cluster" };
+const KEYS = { o: "/ui/", j: "/ui/jobs", u: "/ui/runs", g: "/ui/graph", r: "/ui/replays", c: "/ui/cluster" };
 const PAUSE = 2 * SECOND; // between two reads because of changes
 const STALE = MINUTE; // a screen is read again after this time, whatever happens
 

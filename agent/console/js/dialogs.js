@@ -2,6 +2,7 @@
 import { at, draw, el } from "./dom.js";
 
 /** @typedef {import("./dom.js").Child} Child */
+/** @typedef {Child | {told: Child, possible: boolean}} Effect */
 
 /** @type {Map<string, Child>} */
 const notices = new Map();
@@ -13,7 +14,7 @@ export function notice(name, text) {
     at("notices"),
     [...notices].map(([key, message]) =>
       el(
-        "p",
+        "div",
         { class: "notice", key },
         message,
         " ",
@@ -32,8 +33,8 @@ export const say = (text) => notice("done", text);
  * @param {object} options
  * @param {string} options.title
  * @param {string} options.word the button
- * @param {Child} [options.body]
- * @param {(form: HTMLFormElement) => Child | Promise<Child>} options.effect what will happen; a Refused if nothing can
+ * @param {Child | Promise<Child>} [options.body]
+ * @param {(form: HTMLFormElement) => Effect | Promise<Effect>} options.effect what will happen; throws if nothing can
  * @param {(form: HTMLFormElement) => Promise<Child>} options.act returns the message afterwards
  */
 export function ask({ title, word, body, effect, act }) {
@@ -44,12 +45,15 @@ export function ask({ title, word, body, effect, act }) {
     "form",
     { method: "dialog" },
     el("h2", {}, title),
-    body,
     told,
     failure,
     el("div", { class: "last" }, el("button", { type: "button", on: { click: () => box.close() } }, "Close"), yes),
   );
   const box = el("dialog", { "aria-label": title }, form);
+  const filled = Promise.resolve(body).then((fields) => {
+    told.before(...el("div", {}, fields).childNodes);
+    form.querySelector("input")?.focus();
+  });
   let asked = 0;
   const tell = async () => {
     const mine = (asked += 1);
@@ -58,7 +62,9 @@ export function ask({ title, word, body, effect, act }) {
     let text;
     let possible = true;
     try {
-      text = await effect(form);
+      await filled;
+      const found = await effect(form);
+      ({ told: text, possible } = found instanceof Object && "told" in found ? found : { told: found, possible });
     } catch (error) {
       text = /** @type {Error} */ (error).message;
       possible = false;
@@ -88,6 +94,25 @@ export function ask({ title, word, body, effect, act }) {
   tell();
   return box;
 }
+
+/** A checkbox or a radio button. @param {import("./dom.js").Props} props @param {Child} text @param {Child} [help] */
+export const check = (props, text, help) =>
+  el(
+    "label",
+    { class: "tick" },
+    el("input", { type: "checkbox", ...props }),
+    el("span", {}, text),
+    help && el("small", {}, help),
+  );
+/** @param {boolean} required @param {string} [help] */
+export const reasonField = (required, help = "Kept in the audit log") =>
+  el(
+    "label",
+    { class: "field" },
+    el("span", {}, "Reason"),
+    el("input", { name: "reason", required, maxlength: 400, autocomplete: "off" }),
+    el("small", {}, help),
+  );
 
 /** @type {Promise<void> | null} */
 let asking = null;
@@ -140,7 +165,9 @@ export function askToken(why, check) {
 const KEYS = [
   ["/", "Search jobs and runs"],
   ["g o", "Overview"],
+  ["g d", "Days"],
   ["g j", "Jobs"],
+  ["g u", "Runs"],
   ["g g", "Graph"],
   ["g r", "Replays"],
   ["g c", "Cluster"],

@@ -148,7 +148,7 @@ function adopt(known, wanted) {
   }
   adoptInput(known, wanted);
   for (const { name, value } of wanted.attributes)
-    if (known.getAttribute(name) !== value) known.setAttribute(name, value);
+    if (known.getAttribute(name) !== value && name !== "open") known.setAttribute(name, value);
   for (const { name } of [...known.attributes]) {
     if (!wanted.hasAttribute(name) && !KEPT.has(name)) known.removeAttribute(name);
   }
@@ -176,7 +176,10 @@ function adoptInput(known, wanted) {
  */
 export function roving(root, selector, next) {
   const all = () => [...root.querySelectorAll(selector)];
-  const current = all().find((one) => one.contains(document.activeElement)) ?? all()[0];
+  const current =
+    all().find((one) => one.contains(document.activeElement)) ??
+    all().find((one) => one.ariaSelected === "true") ??
+    all()[0];
   for (const one of all()) one.setAttribute("tabindex", one === current ? "0" : "-1");
   listen(root, {
     ...handlers.get(root),

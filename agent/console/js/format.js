@@ -107,3 +107,5 @@ export function listed(names, most = Infinity) {
 }
 /** Shorten a text to this many characters. @param {string} text @param {number} most */
 export const clipped = (text, most) => (text.length > most ? `${text.slice(0, most - 1)}…` : text);
+/** A message of the agent as a sentence. @param {string} text */
+export const sentence = (text) => `${text.charAt(0).toUpperCase()}${text.slice(1)}${text.endsWith(".") ? "" : "."}`;

@@ -1,6 +1,7 @@
 // A job: whether it fails and since when, its runs by instance, its next ticks, what it depends on, and its spec.
-import { Problem, get, part, post, postOnce } from "./api.js";
-import { ask } from "./dialogs.js";
+import { openMany } from "./actions.js";
+import { Problem, get, part, post, postOnce, query } from "./api.js";
+import { ask, check, reasonField, say } from "./dialogs.js";
 import { draw, el, own, roving, svg } from "./dom.js";
 import {
   DAY,
@@ -125,6 +126,7 @@ export default function job(project, name) {
                   { class: "quiet" },
                   grid.runs.length ? "Duration of each run and state of its instances" : "",
                 ),
+                el("a", { class: "small quiet", href: `/ui/runs${query({ project, job: name })}` }, "As a list"),
                 parameters().has("around") && el("a", { class: "small", href: jobPath(row) }, "Show the newest"),
               ),
               grid.runs.length ? place : el("p", { class: "quiet" }, "No runs yet"),
@@ -218,7 +220,7 @@ function trouble(row, grid) {
         session.mayAct &&
           el(
             "button",
-            { type: "button", on: { click: () => retry(row, failed) } },
+            { type: "button", on: { click: () => retry(failed) } },
             several ? `Retry all ${failed.length}` : "Retry",
           ),
       ),
@@ -555,21 +557,12 @@ function around(graph, edges, project, name) {
 }
 
 // ---- actions ----
-/** @param {Job} row @param {Schemas["RecentRunView"][]} failed */
-function retry(row, failed) {
-  ask({
-    title: failed.length > 1 ? `Retry ${failed.length} failed runs` : `Retry ${row.name}`,
-    word: "Retry",
-    effect: () =>
-      `Runs what did not succeed again, for ` +
-      `${listed(failed.map((run) => when(Date.parse(run.scheduled_at))))}. What has succeeded stays.`,
-    act: async () => {
-      await post(`/projects/${part(row.project)}/jobs/${part(row.name)}/retry`, { runs: failed.map((run) => run.id) });
-      session.refresh();
-      return `Retrying ${count(failed.length, "run")} of ${row.name}.`;
-    },
-  });
-}
+/** @param {Schemas["RecentRunView"][]} failed */
+const retry = (failed) =>
+  Promise.all(failed.map(async (one) => (await get(`/runs/${one.id}`)).run)).then(
+    (runs) => openMany("retry", runs),
+    (error) => say(`The runs cannot be read: ${error.message}`),
+  );
 
 /** The local time of a moment, for a field. @param {number} moment */
 const local = (moment) => new Date(moment - new Date(moment).getTimezoneOffset() * MINUTE).toISOString().slice(0, 16);
@@ -625,13 +618,7 @@ function runNow(detail, row) {
       ),
       params.map(([name, param]) =>
         param.type === "boolean"
-          ? el(
-              "label",
-              { class: "tick" },
-              el("input", { type: "checkbox", name: `param ${name}`, checked: param.default === "true" }),
-              el("span", {}, name),
-              param.description && el("small", {}, param.description),
-            )
+          ? check({ name: `param ${name}`, checked: param.default === "true" }, name, param.description)
           : el(
               "label",
               { class: "field" },
@@ -641,13 +628,7 @@ function runNow(detail, row) {
             ),
       ),
       !params.length && el("p", { class: "quiet" }, "This job has no parameters."),
-      el(
-        "label",
-        { class: "tick" },
-        el("input", { type: "checkbox", name: "wait" }),
-        el("span", {}, "Wait for dependencies"),
-        el("small", {}, "If not set, the run starts immediately"),
-      ),
+      check({ name: "wait" }, "Wait for dependencies", "If not set, the run starts immediately"),
     ],
     effect: (form) => {
       const changed = Object.entries(values(form)).filter(([name, value]) => String(value) !== (given.get(name) ?? ""));
@@ -720,12 +701,7 @@ function replay(row) {
           el("option", { value: "none" }, "Skip them"),
         ),
       ),
-      el(
-        "label",
-        { class: "tick" },
-        el("input", { type: "checkbox", name: "down" }),
-        el("span", {}, "Also all jobs that depend on it"),
-      ),
+      check({ name: "down" }, "Also all jobs that depend on it"),
     ],
     effect: async (form) => {
       const plan = await postOnce("/replay-plans", sent(form));
@@ -758,20 +734,7 @@ function toggle(row, waiting) {
   ask({
     title: `${off ? "Enable" : "Disable"} the schedule of ${row.name}`,
     word: off ? "Enable" : "Disable",
-    body: off
-      ? null
-      : el(
-          "label",
-          { class: "field" },
-          el("span", {}, "Reason"),
-          el("input", {
-            name: "reason",
-            placeholder: "Visible to all users",
-            required: true,
-            maxlength: 500,
-            autocomplete: "off",
-          }),
-        ),
+    body: !off && reasonField(true, "Visible to all users"),
     effect: () =>
       off
         ? "The schedule continues with its next tick. A replay runs the ticks of the time between."

@@ -1,6 +1,6 @@
 // The list of jobs. The agent filters and sorts; the address has the filters, so that a view can be shared.
 import { get, part, post } from "./api.js";
-import { ask } from "./dialogs.js";
+import { ask, reasonField } from "./dialogs.js";
 import { at, el, own } from "./dom.js";
 import { ZONE, count, listed, now, rough, span, time } from "./format.js";
 import { describeSchedule } from "./schedule.js";
@@ -244,20 +244,7 @@ function selection(selected) {
     ask({
       title: `${on ? "Enable" : "Disable"} ${count(jobs.length, "schedule")}`,
       word: on ? "Enable" : "Disable",
-      body: on
-        ? null
-        : el(
-            "label",
-            { class: "field" },
-            el("span", {}, "Reason"),
-            el("input", {
-              name: "reason",
-              placeholder: "Visible to all users",
-              required: true,
-              maxlength: 500,
-              autocomplete: "off",
-            }),
-          ),
+      body: !on && reasonField(true, "Visible to all users"),
       effect: () => {
         if (!jobs.length)
           throw new Error(`None of the selected jobs has ${on ? "a disabled" : "an enabled"} schedule.`);

@@ -108,16 +108,27 @@ export function logView(choose) {
     "Follow",
   );
   const where = el("span", { class: "quiet" });
-  const save = el("button", { type: "button", class: "link", on: { click: saveAll } }, "Download");
+  const save = el("button", { type: "button", on: { click: saveAll } }, "Download");
   const node = own(
     el(
       "section",
-      { "aria-labelledby": "log-title", id: "log" },
-      el("div", { class: "head" }, el("h2", { id: "log-title" }, "Log"), where, save),
+      { id: "log" },
       el(
         "div",
         { class: "log" },
-        el("div", { class: "bar" }, attempts, search, hits, el("span", { class: "grow" }), stream, times, followed),
+        el(
+          "div",
+          { class: "bar" },
+          attempts,
+          search,
+          hits,
+          el("span", { class: "grow" }),
+          where,
+          stream,
+          times,
+          followed,
+          save,
+        ),
         el("div", { class: "under" }, text, newer),
       ),
     ),

@@ -1,8 +1,8 @@
 // Replays: how far each has come by job and tick, what it waits for; cancel and resume.
 import { get, part, post } from "./api.js";
-import { ask } from "./dialogs.js";
+import { ask, check } from "./dialogs.js";
 import { el } from "./dom.js";
-import { clock, count, date, now, rough, time, when } from "./format.js";
+import { clock, count, date, now, rough, sentence, time, when } from "./format.js";
 import { progress } from "./overview.js";
 import { session } from "./session.js";
 import { badge, icon, jobPath, runPath, word } from "./states.js";
@@ -182,7 +182,7 @@ function detail(replay, runs) {
       el(
         "div",
         { class: "why" },
-        el("p", { class: "reason" }, `${replay.why.charAt(0).toUpperCase()}${replay.why.slice(1)}.`),
+        el("p", { class: "reason" }, sentence(replay.why)),
         replay.until && el("p", { class: "soft" }, "Until ", time(replay.until), " at the latest"),
       ),
     el(
@@ -274,12 +274,7 @@ function resume(replay) {
   ask({
     title: `Resume the replay of ${replay.job}`,
     word: "Resume",
-    body: el(
-      "label",
-      { class: "tick" },
-      el("input", { type: "checkbox", name: "failed", checked: rest <= 0 }),
-      el("span", {}, "Also ticks whose run has failed"),
-    ),
+    body: check({ name: "failed", checked: rest <= 0 }, "Also ticks whose run has failed"),
     effect: (form) =>
       `Continues with ${count(Math.max(0, rest), "tick")} that had no run` +
       `${form.failed.checked ? `, and runs ${count(replay.counts.failed ?? 0, "failed one")} again` : ""}.`,

@@ -24,6 +24,15 @@ export const WORDS = {
   unknown: "Agent lost",
   assigned: "Starting",
 };
+/** @type {Record<string, string>} */
+export const ORIGINS = {
+  schedule: "Scheduled",
+  manual: "Manual",
+  pipeline: "Part of a pipeline",
+  replay: "Part of a replay",
+  test: "Test",
+  external: "Imported",
+};
 /** States that look like another one. @type {Record<string, string>} */
 const LOOKS = { pending: "queued", scheduled: "queued", assigned: "running", up_for_retry: "waiting", unknown: "late" };
 /** @type {Record<string, [keyof SVGElementTagNameMap, Record<string, any>][]>} */

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.api.harness import Prime, in_loop, job_yaml, prime
+from tests.api.periods import encoded
 
 HOOKS = "hooks:\n  - {name: before, config: {}}\n  - {name: after, config: {}}\n"
 PLUGIN = "name: {name}\nplugintype: hook\npluginversion: v1\nimage: none\nhooktype: {kind}\nexecutor: mock\n"
@@ -96,3 +97,39 @@ async def test_output_is_searched_as_a_whole_and_read_backwards(tmp_path: Path) 
             assert (await response.text()).split("\n")[:3] == ["line 690", "line 691", "line 692"]
         assert await agent.refused("GET", f"{base}?before=yesterday") == (400, "invalid")
         assert await agent.refused("GET", f"{base}?before=2026-13-01T00:00:00Z") == (400, "invalid")
+
+
+@in_loop
+async def test_the_spec_of_a_run_is_compared_with_the_applied_job(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+
+        async def put(query: str, **config: str) -> None:
+            spec = {"path": "job.yaml", "yaml": job_yaml("hello", **config), "assets": {"query.sql": encoded(query)}}
+            await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": [spec]})
+
+        await put("SELECT 1", A="x", B="y")
+        run = await agent.ended((await agent.submit("hello", {"config": {"A": "of the request"}}))["id"])
+        path = f"/api/v1/runs/{run['id']}/spec"
+        same = await agent.ok("GET", path)
+        assert (same["texts"], same["applied_at"] is None) == ({}, False)
+        await put("SELECT 2", A="x", B="z")
+        await agent.ok("PUT", "/api/v1/projects/p", {"config": {"REGION": "eu"}})
+        texts = (await agent.ok("GET", path))["texts"]
+        assert sorted(texts) == ["assets/query.sql", "spec", "variables"]
+        assert texts["assets/query.sql"].splitlines()[-2:] == ["-SELECT 1", "+SELECT 2"]
+        await agent.ok("DELETE", "/api/v1/projects/p/namespaces/n/jobs/hello")
+        assert await agent.ok("GET", path) == {"run": run["id"], "applied_at": None, "texts": {}}
+        assert await agent.refused("GET", "/api/v1/runs/zzzz/spec") == (404, "unknown_run")
+
+
+@in_loop
+async def test_a_run_is_compared_with_the_last_success_on_request(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        runs = []
+        for code in "1011":
+            await agent.apply("hello", MOCK_EXIT_CODE=code)
+            runs.append((await agent.ended((await agent.submit())["id"]))["id"])
+        path = f"/api/v1/runs/{runs[3]}/diff"
+        assert (await agent.ok("GET", path))["against"] == runs[2]
+        assert (await agent.ok("GET", f"{path}?success=true"))["against"] == runs[1]
+        assert await agent.refused("GET", f"/api/v1/runs/{runs[1]}/diff?success=true") == (404, "no_previous_run")

@@ -49,7 +49,7 @@ def test_a_failure_says_why_on_the_first_page_and_a_retry_repairs_it(agents: Clu
     trouble.get_by_role("link", name="Open run").click()
     expect(page.get_by_role("log")).to_contain_text("refund_reason is missing")
     (agents.root / "repaired").touch()
-    page.locator(".why").get_by_role("button", name="Retry").click()
+    page.get_by_role("button", name="Retry").click()
     dialog = page.get_by_role("dialog")
     expect(dialog).to_contain_text("Runs shell again.")
     dialog.get_by_role("button", name="Retry").click()
@@ -118,10 +118,10 @@ def test_a_reader_signs_in_and_is_offered_no_action(browser: Browser, tmp_path: 
             for action in ("Run now", "Retry", "Disable"):
                 expect(page.get_by_role("button", name=action)).to_have_count(0)
             page.get_by_role("link", name="Open run").click()
-            expect(page.get_by_role("heading", name="Log")).to_be_visible()
-            expect(page.get_by_role("heading", name="Actions")).to_have_count(0)
+            expect(page.get_by_role("log")).to_be_visible()
+            expect(page.get_by_role("group", name="Actions").get_by_role("button")).to_have_count(0)
             page.reload()
-            expect(page.get_by_role("heading", name="Log")).to_be_visible()  # the tab keeps the token
+            expect(page.get_by_role("log")).to_be_visible()  # the tab keeps the token
     finally:
         agent.leave()
 
@@ -131,7 +131,7 @@ def test_no_screen_has_a_serious_fault_for_people_with_disabilities(agents: Clus
     member = agents.members[0]
     run = member.submit("sales.index")
     member.wait_final(run)
-    screens = ("", "jobs", "jobs/p/sales.index", f"runs/{run}", "graph", "replays", "cluster")
+    screens = ("", "jobs", "jobs/p/sales.index", f"runs/{run}", "runs", "graph", "replays", "cluster")
     found: dict[str, list[str]] = {}
     for scheme in ("light", "dark"):
         with clean_page(browser, color_scheme=scheme) as page:

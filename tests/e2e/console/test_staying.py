@@ -25,7 +25,8 @@ STATE = """() => ({
 SETTLE = """(focused) => {
   for (const one of document.querySelectorAll('main *')) one.scrollTo(30, 30);
   scrollTo(0, 40);
-  getSelection().selectAllChildren(document.querySelector('.lines > div > span') ?? document.querySelector('h1'));
+  const line = document.querySelector('.panel:not([hidden]) .lines > div > span');
+  getSelection().selectAllChildren(line ?? document.querySelector('h1'));
   (window.focused = focused).focus({ preventScroll: true });
   window.removed = [];
   new MutationObserver((changes) => window.removed.push(
@@ -46,6 +47,8 @@ class Scene:
 
 @pytest.fixture(scope="module")
 def scene(agent: AgentProcess) -> Scene:
+    agent.apply("load", "true")
+    agent.wait_final(agent.submit("load"))
     agent.apply("load", f"seq 300; echo {'wide' * 80}; false", extra=DAILY)
     for number in range(6):
         agent.apply(f"report-{number:02d}", "true", extra="dependencies: [{job: load}]\n")
@@ -72,6 +75,8 @@ PAGES = {
     "jobs": "tbody .name",
     "jobs/p/load": ".grid tbody a",
     "runs/{run}": ".timeline .line",
+    "runs/{run}?tab=diff": "[role=tab]",
+    "runs": "tbody input",
     "graph": ".node",
     "replays": "tbody .name",
     "replays/{replay}": ".ticks a",
@@ -86,7 +91,7 @@ def test_a_page_keeps_scroll_position_focus_selection_and_open_sections(
     page.set_viewport_size({"width": 390, "height": 300})
     page.clock.install()
     visit(page, scene, path)
-    if path.startswith("runs"):
+    if path == "runs/{run}":
         expect(page.get_by_role("log")).to_contain_text("widewide")
         page.get_by_label("Search in the log").fill("2")
     page.locator(focused).first.evaluate(SETTLE)
@@ -103,6 +108,8 @@ def test_a_page_keeps_scroll_position_focus_selection_and_open_sections(
         ("", "Search jobs and runs"),
         ("jobs", "Name, description or owner"),
         ("runs/{run}", "Search in the log"),
+        ("runs/{run}?tab=notes", "Note"),
+        ("runs", "Job"),
         ("graph", "Job"),
     ],
 )

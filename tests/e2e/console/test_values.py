@@ -42,7 +42,7 @@ def test_a_failed_item_is_named_opened_found_and_cleared(agent: AgentProcess, pa
     lines.filter(has_text="shop-13").click()
     expect(log).to_contain_text("loading shop-13")
     page.get_by_text("Outputs", exact=True).click()
-    expect(page.locator(".more h3").first).to_have_text("shell.13 (shop-13)")
+    expect(page.get_by_role("tabpanel").locator("h3").first).to_have_text("shell.13 (shop-13)")
     page.locator(".why").get_by_role("button", name=italy).click()
     expect(log).to_contain_text("file is missing")
     page.set_viewport_size({"width": 360, "height": 900})
@@ -73,7 +73,7 @@ def test_integers_keep_their_digits_from_the_dialog_to_the_page(agent: AgentProc
     assert sent == {"id": 2**53 + 1, "typed": -BIG, "amount": BIG, "share": 2.5, "lines": "DE\nFR"}
     expect(page.locator(".facts")).to_contain_text(f"typed = -{BIG}")
     page.get_by_text("Outputs", exact=True).click()
-    shown = json.loads(page.locator(".more pre").inner_text())
+    shown = json.loads(page.get_by_role("tabpanel").locator("pre").inner_text())
     assert shown == {"id": BIG, "ids": [-BIG], "text": f"a: {BIG}"}
 
 
@@ -84,11 +84,11 @@ def test_an_item_keeps_its_digits_and_open_outputs_follow_the_run(agent: AgentPr
     run = agent.wait_final(agent.submit("accounts"))["id"]
     page.goto(f"{agent.url}/ui/runs/{run}")
     expect(page.locator(".why")).to_contain_text(f"shell.0 ({BIG})")
-    outputs = page.locator("details", has_text="Outputs")
-    outputs.click()
+    page.get_by_role("tab", name="Outputs").click()
+    outputs = page.get_by_role("tabpanel")
     expect(outputs).to_contain_text("None")
     ready.touch()
-    page.locator(".why").get_by_role("button", name="Retry").click()
+    page.get_by_role("button", name="Retry").click()
     page.get_by_role("dialog").get_by_role("button", name="Retry").click()
     expect(outputs).to_contain_text('"rows": 7')
     expect(page.get_by_label("Instance and attempt")).to_have_value("shell.0/2")

@@ -1,0 +1,341 @@
+// Retry, clear, cancel and mark, of one run or of several. The agent says beforehand what each would do.
+import { Problem, get, post, postOnce } from "./api.js";
+import { ask, check, reasonField } from "./dialogs.js";
+import { el } from "./dom.js";
+import { count, listed, sentence, time, when } from "./format.js";
+import { label, labels, urgentItems } from "./items.js";
+import { session } from "./session.js";
+import { runPath, word } from "./states.js";
+import { diffOf } from "./tabs.js";
+
+/** @typedef {import("./session.js").Schemas} Schemas */
+/** @typedef {Schemas["RunPlanAnswer"]} Plan */
+/** @typedef {Schemas["RunView"]} Run */
+/** @typedef {Schemas["RunSpecAnswer"] | Problem} Spec */
+/** @typedef {keyof typeof WORDS} Action */
+
+const WORDS = { retry: "Retry", clear: "Clear", cancel: "Cancel", mark: "Mark" };
+const DONE = { retry: "Retrying", clear: "Running again:", cancel: "Cancelling", mark: "Marked" };
+const ACTIONS = /** @type {Action[]} */ (Object.keys(WORDS));
+const UNFINISHED = new Set(["pending", "scheduled", "running", "up_for_retry", "unknown"]);
+const AT_ONCE = 4; // requests for the plans of several runs
+export const NAMED = 5; // items in a sentence, and failed ones with their reasons
+
+/** @param {{job: string, scheduled_at: string}} run */
+const titleOf = (run) => `${run.job} of ${when(Date.parse(run.scheduled_at))}`;
+/** @param {Run} run @param {Action} action @param {object} [sent] @returns {Promise<Plan>} */
+const planOf = (run, action, sent) => postOnce(`/runs/${run.id}/plans`, { action, ...sent });
+/** The result that a mark gives, unless the user chooses. @param {Run} run */
+const opposite = (run) => (run.state === "success" ? "failed" : "success");
+
+/** Return what each action would do to a run. @param {Run} run @returns {Promise<Record<string, Plan>>} */
+export async function plansOf(run) {
+  const ended = run.instances.filter((one) => one.attempts.length && !UNFINISHED.has(one.state));
+  /** @type {Record<string, object>} */
+  const sent = {
+    clear: run.finished_at ? {} : { instances: ended.map((one) => one.name) },
+    mark: { state: opposite(run) },
+  };
+  return Object.fromEntries(await Promise.all(ACTIONS.map(async (one) => [one, await planOf(run, one, sent[one])])));
+}
+/** The buttons of the actions that are possible. @param {Run} run @param {Record<string, Plan>} plans */
+export function buttons(run, plans) {
+  /** @type {Record<string, string>} */
+  const hints = {
+    clear: "Runs selected instances again, even if they succeeded.",
+    mark: "Sets the result by hand. Jobs that wait for this run use it.",
+  };
+  return ACTIONS.filter((action) => plans[action] && !plans[action].refused).map((action) =>
+    el(
+      "button",
+      {
+        key: action,
+        type: "button",
+        class: action === "retry" ? "first" : null,
+        "data-hint": hints[action] ?? effectOf(plans[action], run),
+        on: { click: () => open(action, run) },
+      },
+      action === "mark" && run.finished_at ? `Mark as ${word(opposite(run)).toLowerCase()}` : WORDS[action],
+    ),
+  );
+}
+
+/** @param {Plan} plan @param {Schemas["RunView"]} run @returns {string} */
+function effectOf(plan, run) {
+  const named = labels(run.instances);
+  const items = new Set(run.instances.filter((one) => one.item_of).map((one) => one.name));
+  /**
+   * Name these instances, but only count many items.
+   * @param {string[]} names @param {(name: string) => string} [told]
+   */
+  const some = (names, told = named) => {
+    const others = names.filter((name) => !items.has(name));
+    const number = names.length - others.length;
+    return listed(number > NAMED ? [...others.map(told), count(number, "item")] : names.map(told));
+  };
+  const agents = new Map(plan.stops.map((one) => [one.instance, one.agent]));
+  if (plan.refused) return sentence(plan.refused);
+  const ends = Object.entries(plan.ends);
+  return (
+    [
+      plan.stops.length && `Stops ${some([...agents.keys()], (name) => `${named(name)} on ${agents.get(name)}`)}.`,
+      plan.runs.length && `Runs ${some(plan.runs)} again.`,
+      ends.length &&
+        "Sets " +
+          listed(
+            [...new Set(ends.map(([, state]) => state))].map(
+              (state) =>
+                some(ends.filter((one) => one[1] === state).map(([name]) => name)) + ` to ${word(state).toLowerCase()}`,
+            ),
+          ) +
+          ".",
+      plan.keeps.length && (plan.runs.length || plan.stops.length) && `Keeps the result of ${some(plan.keeps)}.`,
+      plan.later_runs.length &&
+        `${count(plan.later_runs.length, "later run")} that waited for it ` +
+          `${plan.later_runs.length === 1 ? "runs" : "run"} again too.`,
+      plan.dependents.length &&
+        `${listed(plan.dependents)} ${plan.dependents.length === 1 ? "waits" : "wait"} for this run.`,
+    ]
+      .filter(Boolean)
+      .join(" ") || "Changes nothing."
+  );
+}
+
+// ---- which spec a run uses when it runs again ----
+/** @param {Run} run @returns {Promise<Spec>} */
+const specOf = (run) =>
+  get(`/runs/${run.id}/spec`).catch((error) => (error instanceof Problem ? error : Promise.reject(error)));
+/** Whether the applied job may differ from a run's spec. @param {Spec} spec */
+const differs = (spec) => spec instanceof Problem || Object.keys(spec.texts).length > 0;
+/** A new run would repeat this work, and a load that appends would double its rows. @param {Run} run */
+const hasWritten = (run) => run.instances.some((one) => one.type === "task" && one.state === "success");
+/** @param {HTMLFormElement} form */
+const wantsApplied = (form) => new FormData(form).get("spec") === "applied";
+/** @param {string} name @param {string} legend @param {string} chosen @param {string[][]} all value, word and help */
+const choice = (name, legend, chosen, all) =>
+  el(
+    "fieldset",
+    { class: "field" },
+    el("legend", {}, legend),
+    all.map(([value, text, help]) => check({ type: "radio", name, value, checked: value === chosen }, text, help)),
+  );
+/** @param {string} legend @param {Run[]} runs those whose job has changed */
+const specChoice = (legend, runs) =>
+  choice("spec", legend, runs.some(hasWritten) ? "own" : "applied", [
+    ["applied", "Use the applied spec", "A new run takes the place of the old one, and repeats what has succeeded"],
+    ["own", "Use the spec that the run had", "Without the changes. What has succeeded stays"],
+  ]);
+/** @param {Spec} spec @param {boolean} applied whether the applied spec is used */
+function toldSpec(spec, applied) {
+  const uses = applied ? "Uses the applied spec." : "Uses the spec that the run had.";
+  if (spec instanceof Problem) return el("p", {}, `${uses} The two cannot be compared: ${spec.message}.`);
+  if (!spec.applied_at) return el("p", {}, `${uses} No job of this name is applied.`);
+  if (!differs(spec)) return el("p", {}, "Uses the applied spec: the job has not changed since this run.");
+  return [
+    el("p", {}, el("b", {}, uses), " The job was last applied ", time(spec.applied_at), "."),
+    el(
+      "details",
+      {},
+      el("summary", {}, `What has changed: ${listed(Object.keys(spec.texts), 3)}`),
+      Object.entries(spec.texts).map(([name, text]) => diffOf(name, text)),
+    ),
+  ];
+}
+/** Do an action. @param {Run} run @param {Action} action @param {Record<string, unknown>} sent */
+const send = (run, action, sent) => (sent.latest ? postOnce : post)(`/runs/${run.id}/${action}`, sent);
+/** @param {string} chosen */
+const results = (chosen) =>
+  choice(
+    "state",
+    "Result",
+    chosen,
+    ["success", "failed"].map((state) => [state, word(state)]),
+  );
+
+// ---- one run ----
+/** @param {Action} action @param {Run} run */
+function open(action, run) {
+  /** @type {Spec | null} */
+  let spec = null;
+  /** @param {HTMLFormElement} form */
+  const sent = (form) => {
+    const data = new FormData(form);
+    if (action === "clear") return { instances: data.getAll("instance"), downstream: data.has("downstream") };
+    return action === "mark" ? { state: data.get("state") ?? opposite(run) } : {};
+  };
+  const body = async () => {
+    if (action === "mark") return [!run.finished_at && results("success"), reasonField(run.finished_at !== null)];
+    if (action === "cancel") return null;
+    spec = await specOf(run);
+    if (action === "clear")
+      return [instanceChoice(run), check({ name: "downstream" }, "Also the instances after them")];
+    return differs(spec) && specChoice("The job has changed since this run", [run]);
+  };
+  const marks = action === "mark" && run.finished_at && `Mark as ${word(opposite(run)).toLowerCase()}`;
+  ask({
+    title: `${WORDS[action]} ${titleOf(run)}`,
+    word: marks || (action === "cancel" ? "Cancel the run" : WORDS[action]),
+    body: body(),
+    effect: async (form) => {
+      if (action === "clear" && !new FormData(form).has("instance")) throw new Error("Select at least one instance.");
+      const plan = await planOf(run, action, sent(form));
+      if (plan.refused) throw new Error(effectOf(plan, run));
+      const all = run.instances.filter((one) => !one.item_of).map((one) => one.name);
+      const bad = action === "mark" && run.state === "success";
+      return [
+        el("p", {}, wantsApplied(form) ? `Starts a new run, with ${listed(all, NAMED)}.` : effectOf(plan, run)),
+        bad && el("p", {}, "The ticks that have read its data become stale."),
+        spec && toldSpec(spec, wantsApplied(form)),
+      ];
+    },
+    act: async (form) => {
+      const more = action === "mark" ? { reason: form.reason.value } : wantsApplied(form) ? { latest: true } : {};
+      const answer = await send(run, action, { ...sent(form), ...more });
+      if (answer.run.id === run.id) session.refresh();
+      else session.go(runPath(answer.run.id));
+      return [`${DONE[action]} ${titleOf(run)}.`, ...answer.notes.map(sentence)].join(" ");
+    },
+  });
+}
+/**
+ * The instances to clear. A task stands for all its items, so one excludes the other.
+ * @param {Schemas["RunView"]} run
+ */
+function instanceChoice({ instances }) {
+  const boxes = [
+    ...instances.filter((one) => !one.item_of),
+    ...urgentItems(instances).filter((one) => !one.dropped),
+  ].map((one) => {
+    const disabled = UNFINISHED.has(one.state);
+    const checked = one.type === "task" && !one.item_of && !disabled;
+    const input = () => {
+      for (const other of boxes) {
+        if (other.one.item_of === one.name || other.one.name === one.item_of) other.box.checked = false;
+      }
+    };
+    const props = { type: "checkbox", name: "instance", value: one.name, disabled, checked, on: { input } };
+    return { one, box: el("input", props) };
+  });
+  return el(
+    "fieldset",
+    { class: "field" },
+    el("legend", {}, "Instances"),
+    el(
+      "div",
+      { class: "field choices" },
+      boxes.map(({ one, box }) =>
+        el(
+          "label",
+          { class: "tick" },
+          box,
+          el("span", {}, label(one), one.items ? `, with ${count(one.items, "item")}` : ""),
+          el("small", {}, word(one.state)),
+        ),
+      ),
+    ),
+  );
+}
+
+// ---- several runs ----
+/** @template T @param {Run[]} runs @param {(run: Run) => Promise<T>} read @returns {Promise<Map<Run, T>>} */
+async function readAll(runs, read) {
+  const [found, left] = [new Map(), [...runs]];
+  const work = async () => {
+    for (let run = left.pop(); run; run = left.pop()) found.set(run, await read(run));
+  };
+  await Promise.all(Array.from({ length: AT_ONCE }, work));
+  return found;
+}
+/** @param {[Run, string][]} all runs with reasons */
+const reasons = (all) =>
+  el(
+    "ul",
+    { class: "choices" },
+    all.map(([run, why]) => el("li", { key: run.id }, el("b", {}, titleOf(run)), `: ${why}`)),
+  );
+
+/**
+ * Retry, cancel or mark runs, one after the other. Those for which the agent refuses it are listed and left out,
+ * such as a failed run whose tick was repaired since.
+ * @param {Exclude<Action, "clear">} action @param {Run[]} selected @param {(run: Run) => void} [done] for each run
+ */
+export function openMany(action, selected, done) {
+  // A run that has failed because of another one follows it.
+  const ended = (/** @type {Run} */ run) => Date.parse(run.finished_at ?? run.created_at);
+  const follows = (/** @type {Run} */ run) => Number(run.state === "upstream_failed");
+  const runs = selected.toSorted((one, other) => follows(one) - follows(other) || ended(one) - ended(other));
+  if (action === "cancel") runs.reverse(); // or the end of one would end or start those that wait for it
+  /** @type {Map<unknown, Promise<Map<Run, Plan>>>} */
+  const plans = new Map();
+  /** @param {HTMLFormElement} form */
+  const sent = (form) => (action === "mark" ? { state: new FormData(form).get("state") } : {});
+  /** @param {HTMLFormElement} form */
+  const plansFor = (form) => {
+    const body = sent(form);
+    const found = plans.get(body.state) ?? readAll(runs, (run) => planOf(run, action, body));
+    plans.set(body.state, found);
+    return found;
+  };
+  /** @type {Run[]} */
+  let changed = [];
+  const body = async () => {
+    if (action !== "retry") return action === "mark" && [results(opposite(runs[0])), reasonField(true)];
+    const [planned, specs] = await Promise.all([plansFor(el("form")), readAll(runs, specOf)]);
+    changed = runs.filter((run) => !planned.get(run)?.refused && differs(/** @type {Spec} */ (specs.get(run))));
+    return changed.length > 0 && specChoice(`The job has changed since ${count(changed.length, "run")}`, changed);
+  };
+  ask({
+    title: `${WORDS[action]} ${count(runs.length, "run")}`,
+    word: action === "cancel" ? "Cancel the runs" : WORDS[action],
+    body: body(),
+    effect: async (form) => {
+      const planned = await plansFor(form);
+      const left = runs.filter((run) => planned.get(run)?.refused);
+      const possible = runs.filter((run) => !left.includes(run));
+      const jobs = (/** @type {Run[]} */ some) => listed([...new Set(some.map((run) => run.job))], NAMED);
+      const verb = { retry: "Retries", cancel: "Cancels", mark: "Marks" }[action];
+      const spec = changed.length
+        ? `Uses ${wantsApplied(form) ? "the applied spec" : "the older spec"} of ${jobs(changed)}.`
+        : "Uses the applied specs: no job has changed since. What has succeeded stays.";
+      const told = [
+        el(
+          "p",
+          {},
+          possible.length ? `${verb} ${count(possible.length, "run")} of ${jobs(possible)}.` : "Changes nothing.",
+        ),
+        action === "retry" && possible.length > 0 && el("p", {}, spec),
+        left.length > 0 && [
+          el("p", {}, `Leaves out ${count(left.length, "run")}:`),
+          reasons(left.map((run) => [run, planned.get(run)?.refused ?? ""])),
+        ],
+      ];
+      return { told, possible: possible.length > 0 };
+    },
+    act: async (form) => {
+      const planned = await plansFor(form);
+      /** @type {[Run, string][]} */
+      const failed = [];
+      const possible = runs.filter((run) => !planned.get(run)?.refused);
+      const along = new Set(possible.flatMap((run) => planned.get(run)?.later_runs ?? []));
+      for (const run of possible) {
+        const latest = wantsApplied(form) && changed.includes(run);
+        const more = action === "mark" ? { reason: form.reason.value } : latest ? { latest } : {};
+        try {
+          await send(run, action, { ...sent(form), ...more });
+        } catch (error) {
+          const { message, code } = /** @type {Problem} */ (error);
+          if (!along.has(run.id) || code !== "run_not_final") {
+            failed.push([run, message]);
+            continue;
+          }
+        }
+        done?.(run);
+      }
+      session.refresh();
+      return [
+        `${DONE[action]} ${count(possible.length - failed.length, "run")}.`,
+        failed.length > 0 && [` Not done for ${count(failed.length, "run")}:`, reasons(failed)],
+      ];
+    },
+  });
+}

@@ -1,0 +1,247 @@
+// The list of runs, newest first, with actions on a selection. The address has the filters.
+import { openMany } from "./actions.js";
+import { get } from "./api.js";
+import { el } from "./dom.js";
+import { HOUR, SECOND, count, now, span, time, when } from "./format.js";
+import { parameters, remember, session } from "./session.js";
+import { ORIGINS, badge, named, runPath, word } from "./states.js";
+
+/** @typedef {import("./session.js").Schemas} Schemas */
+/** @typedef {Schemas["RunView"]} Run */
+
+const PAGE = 100;
+const MOST = 1000; // rows, which one request returns
+const TYPING = 300; // milliseconds without a key before the agent is asked
+const STATES = ["failed", "upstream_failed", "cancelled", "running", "queued", "success", "skipped"];
+const AGES = { 1: "Last hour", 6: "Last 6 hours", 24: "Last 24 hours", 168: "Last 7 days", 720: "Last 30 days" };
+const FILTERS = ["job", "namespace", "state", "origin", "hours"];
+
+/** @returns {import("./session.js").Screen} */
+export default function runs() {
+  /** @type {Schemas["RunsAnswer"]} */
+  let answer;
+  /** @type {Schemas["JobStatesAnswer"]} */
+  let known;
+  let [asked, limit, typing] = [0, PAGE, 0];
+  /** Ids of runs. Only those in the list count. @type {Set<string>} */
+  const selected = new Set();
+
+  async function read() {
+    const mine = (asked += 1);
+    const { hours, ...given } = Object.fromEntries(FILTERS.map((name) => [name, parameters().get(name)]));
+    const since = Number(hours) > 0 && new Date(now() - Number(hours) * HOUR).toISOString();
+    const { project } = session;
+    const found = await Promise.all([
+      get("/runs", { ...given, project, since, limit }),
+      get("/jobs", { project, q: given.job, sort: "name", limit: 10 }),
+    ]);
+    if (mine !== asked) return;
+    const [before, ids] = [answer?.runs ?? [], new Set(found[0].runs.map((/** @type {Run} */ run) => run.id))];
+    [answer, known] = found;
+    // New runs do not push selected ones out of the list.
+    const oldest = answer.next_cursor ? Date.parse(answer.runs[answer.runs.length - 1].created_at) : 0;
+    answer.runs.push(
+      ...before.filter((run) => selected.has(run.id) && !ids.has(run.id) && Date.parse(run.created_at) <= oldest),
+    );
+    session.agent = answer.meta.agent;
+  }
+  const readNow = () => read().then(session.redraw, session.refresh); // which reports the failure if it lasts
+  /** @param {Record<string, string | null>} changes @param {number} [pause] */
+  function change(changes, pause = 0) {
+    remember(changes);
+    selected.clear();
+    limit = PAGE;
+    clearTimeout(typing);
+    typing = setTimeout(readNow, pause);
+  }
+  /** @param {string} name @param {string} title @param {string} any @param {string[][]} options values and words */
+  const filter = (name, title, any, options) =>
+    el(
+      "select",
+      { "aria-label": title, on: { change: (event) => change({ [name]: event.target.value }) } },
+      [["", any], ...options].map(([value, text]) =>
+        el("option", { value, selected: value === (parameters().get(name) ?? "") }, text),
+      ),
+    );
+  /** @param {Run[]} some @param {boolean} on */
+  function select(some, on) {
+    for (const { id } of some) on ? selected.add(id) : selected.delete(id);
+    session.redraw();
+  }
+  /** @param {Run} run */
+  const box = (run) =>
+    el("input", {
+      type: "checkbox",
+      "aria-label": `Select ${run.job} of ${when(Date.parse(run.scheduled_at))}`,
+      checked: selected.has(run.id),
+      on: { change: (event) => select([run], event.target.checked) },
+    });
+  /** @param {Run} run */
+  function row(run) {
+    const start = run.started_at && Date.parse(run.started_at);
+    const newer = answer.replaced_by[run.id];
+    const waits = run.state === "queued" && run.gates.some((gate) => gate.state === "waiting");
+    return el(
+      "tr",
+      { key: run.id },
+      session.mayAct && el("td", { class: "pick" }, box(run)),
+      el("td", { class: "status" }, badge(waits ? "waiting" : run.state)),
+      el(
+        "td",
+        { class: "what" },
+        el(
+          "div",
+          {},
+          named({ ...run, name: run.job }, runPath(run.id)),
+          " ",
+          newer && el("a", { class: "quiet", href: runPath(newer) }, "replaced by a newer run"),
+        ),
+      ),
+      el("td", { class: "next" }, time(run.scheduled_at)),
+      el("td", { class: "recent soft" }, ORIGINS[run.origin] ?? run.origin),
+      el("td", { class: "plan soft" }, start && time(start)),
+      el(
+        "td",
+        { class: "took right soft" },
+        start && span(((run.finished_at ? Date.parse(run.finished_at) : now()) - start) / SECOND),
+      ),
+    );
+  }
+  function selection() {
+    const chosen = answer.runs.filter((run) => selected.has(run.id));
+    /** @param {"retry" | "cancel" | "mark"} action @param {string} text */
+    const button = (action, text) =>
+      el(
+        "button",
+        {
+          type: "button",
+          disabled: !chosen.length,
+          on: { click: () => openMany(action, chosen, (run) => selected.delete(run.id)) },
+        },
+        text,
+      );
+    const all = chosen.length === answer.runs.length;
+    return el(
+      "div",
+      { class: "row selection", role: "group", "aria-label": "Selected runs" },
+      button("retry", "Retry"),
+      button("cancel", "Cancel"),
+      button("mark", "Mark"),
+      el("span", { class: "soft", role: "status" }, `${chosen.length} selected`),
+      el(
+        "button",
+        { type: "button", class: "link", on: { click: () => select(answer.runs, !all) } },
+        all ? "Clear selection" : `Select all ${answer.runs.length}`,
+      ),
+    );
+  }
+
+  return {
+    title: () => "Runs",
+    read,
+    view() {
+      const [some, more] = [answer.runs.length > 0, answer.next_cursor !== null];
+      const heads = {
+        status: "State",
+        what: "Job",
+        next: "Scheduled for",
+        recent: "Origin",
+        plan: "Started",
+        "took right": "Duration",
+      };
+      const filtered = FILTERS.some((name) => parameters().has(name));
+      const extend = () => {
+        limit += PAGE;
+        readNow();
+      };
+      return el(
+        "div",
+        { class: "sheet" },
+        el(
+          "div",
+          { class: "head" },
+          el("h1", {}, "Runs"),
+          el("span", { class: "quiet", role: "status" }, more && "The newest ", count(answer.runs.length, "run")),
+        ),
+        el(
+          "form",
+          { class: "filters", role: "search", "aria-label": "Runs", on: { submit: (event) => event.preventDefault() } },
+          el("input", {
+            type: "search",
+            list: "names",
+            value: parameters().get("job"),
+            "aria-label": "Job",
+            placeholder: "Name of a job",
+            autocomplete: "off",
+            spellcheck: "false",
+            on: { input: (event) => change({ job: event.target.value.trim() }, TYPING) },
+          }),
+          el(
+            "datalist",
+            { id: "names" },
+            known.jobs.map((job) => el("option", { value: job.name })),
+          ),
+          known.namespaces.length > 1 &&
+            filter(
+              "namespace",
+              "Namespace",
+              "All namespaces",
+              known.namespaces.map((name) => [name, name]),
+            ),
+          filter(
+            "state",
+            "State",
+            "All states",
+            STATES.map((state) => [state, state === "queued" ? "Waiting or queued" : word(state)]),
+          ),
+          filter("origin", "Origin", "All origins", Object.entries(ORIGINS)),
+          filter("hours", "Created", "Any time", Object.entries(AGES)),
+        ),
+        answer.incomplete &&
+          el("p", { class: "why" }, "This agent lacks some finished runs. Other agents may have them."),
+        some && session.mayAct && selection(),
+        some
+          ? el(
+              "table",
+              { class: "jobs runs" },
+              el(
+                "thead",
+                {},
+                el(
+                  "tr",
+                  {},
+                  session.mayAct && el("th", { class: "pick" }, el("span", { class: "sr" }, "Selected")),
+                  Object.entries(heads).map(([kind, text]) => el("th", { scope: "col", class: kind }, text)),
+                ),
+              ),
+              el("tbody", {}, answer.runs.map(row)),
+            )
+          : el(
+              "div",
+              { class: "empty" },
+              el("p", {}, filtered ? "No runs match these filters." : "No runs yet."),
+              answer.notes.map((note) => el("p", { class: "small" }, note)),
+              filtered &&
+                el(
+                  "button",
+                  {
+                    type: "button",
+                    on: { click: () => change(Object.fromEntries(FILTERS.map((name) => [name, null]))) },
+                  },
+                  "Clear filters",
+                ),
+            ),
+        more &&
+          el(
+            "p",
+            { class: "quiet" },
+            limit < MOST
+              ? el("button", { type: "button", on: { click: extend } }, "Show older runs")
+              : `The list has at most ${count(MOST, "run")}. Use the filters to find older ones.`,
+          ),
+      );
+    },
+    concerns: (change) => !change.all_runs || change.what.includes("runs"),
+    close: () => clearTimeout(typing),
+  };
+}

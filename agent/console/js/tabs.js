@@ -1,0 +1,302 @@
+// The tabs of a run: its log, rendered files, outputs, the changes since the last success, and notes.
+import { Problem, get, post } from "./api.js";
+import { say } from "./dialogs.js";
+import { draw, el, own, roving } from "./dom.js";
+import { clipped, count, sentence, time } from "./format.js";
+import { labels } from "./items.js";
+import { asText, stringify } from "./json.js";
+import { parameters, remember, session } from "./session.js";
+import { runPath } from "./states.js";
+
+/** @typedef {import("./session.js").Schemas} Schemas */
+/** @typedef {import("./dom.js").Child} Child */
+/** @typedef {<T>(all: T[], name: (one: T) => string, show: (one: T) => Child) => Child} Pager */
+
+export const PAGE = 50; // entries that "Show more" adds
+const NOTE = "note: "; // how its entry in the audit log begins
+const TITLES = {
+  log: "Log",
+  files: "Rendered files",
+  outputs: "Outputs",
+  diff: "Changes since the last success",
+  notes: "Notes",
+};
+/** Where the data of a tab is, below the run. @type {Record<string, string>} */
+const PATHS = { files: "assets", outputs: "outputs", diff: "diff?success=true" };
+
+/** @param {() => void} extend */
+export const showMore = (extend) =>
+  el(
+    "button",
+    {
+      type: "button",
+      class: "link",
+      on: {
+        click: () => {
+          extend();
+          session.redraw();
+        },
+      },
+    },
+    "Show more",
+  );
+/** @param {string} text */
+const quiet = (text) => el("p", { class: "quiet" }, text);
+
+/** @param {HTMLElement} log hidden while the run has none */
+export function tabsView(log) {
+  const given = parameters().get("tab") ?? "";
+  let shown = Object.hasOwn(TITLES, given) ? given : "log";
+  /**
+   * Of each opened tab: how many entries it shows, the progress of the run when it was read, its data or an Error.
+   * @type {Record<string, {most: number, asked?: string, data?: any}>}
+   */
+  const states = {};
+  const bar = own(el("div", { class: "tabs", role: "tablist", "aria-label": "Details of the run" }));
+  /** @param {string} tab */
+  function show(tab) {
+    shown = tab;
+    if (states[tab]?.data instanceof Error) states[tab].asked = "";
+    remember({ tab: tab === "log" ? null : tab });
+    session.redraw();
+  }
+  /**
+   * @param {string} tab @param {Schemas["ExplainAnswer"]} explained
+   * @param {Schemas["InstanceView"][]} visible the instances in the timeline, whose entries come before other items'
+   */
+  function content(tab, explained, visible) {
+    if (tab === "log") return [log, log.hidden && quiet("No instance has started, so there is no log.")];
+    if (tab === "notes") return notes(explained);
+    const state = states[tab];
+    if (!state?.data) return tab === shown && quiet("Reading …");
+    if (state.data instanceof Problem && state.data.code === "no_previous_run")
+      return quiet("The job had no successful run before this one.");
+    if (state.data instanceof Error) return quiet(sentence(state.data.message));
+    const named = labels(explained.run.instances);
+    const first = new Set(visible.map((one) => one.name));
+    const rank = (/** @type {string} */ item) => (!item ? 0 : first.has(item) ? 1 : 2);
+    /** @type {Pager} */
+    const paged = (all, name, draw) => [
+      [0, 1, 2]
+        .flatMap((place) => all.filter((one) => rank(itemIn(name(one))) === place))
+        .slice(0, state.most)
+        .map(draw),
+      all.length > state.most &&
+        el(
+          "p",
+          { class: "quiet small" },
+          `${state.most} of ${count(all.length, "entry", "entries")}. `,
+          showMore(() => (state.most += PAGE)),
+        ),
+    ];
+    return (tab === "diff" ? differences : tab === "files" ? files : outputs)(state.data, paged, named);
+  }
+  return {
+    show,
+    /** @param {Schemas["ExplainAnswer"]} explained @param {Schemas["InstanceView"][]} visible */
+    view: (explained, visible) =>
+      el(
+        "div",
+        { class: "tabbed" },
+        bar,
+        Object.keys(TITLES).map((tab) =>
+          el(
+            "div",
+            { class: "panel", role: "tabpanel", "aria-labelledby": `tab-${tab}`, hidden: tab !== shown },
+            content(tab, explained, visible),
+          ),
+        ),
+      ),
+    /** Draw the tabs, and read the chosen one if the run has moved on. @param {Schemas["RunView"]} run */
+    async drawn(run) {
+      const noted = run.audit.filter((entry) => entry.what.startsWith(NOTE)).length;
+      draw(
+        bar,
+        Object.entries(TITLES).map(([tab, title]) =>
+          el(
+            "button",
+            {
+              key: tab,
+              type: "button",
+              role: "tab",
+              id: `tab-${tab}`,
+              "aria-selected": String(tab === shown),
+              on: { click: () => show(tab) },
+            },
+            title,
+            tab === "notes" && noted > 0 && el("span", { class: "quiet" }, noted),
+          ),
+        ),
+      );
+      roving(
+        bar,
+        "[role=tab]",
+        (from, way, all) => all[all.indexOf(from) + (way === "left" ? -1 : way === "right" ? 1 : 0)],
+      );
+      if (!(shown in PATHS)) return;
+      const state = (states[shown] ??= { most: PAGE });
+      // Many items change too often to count.
+      const counted = run.instances.filter((one) => !one.item_of || run.instances.length <= PAGE);
+      const progress = JSON.stringify([run.finished_at, counted.map((one) => [one.state, one.attempts.length])]);
+      if (state.asked === progress) return;
+      state.asked = progress;
+      const data = await get(`/runs/${run.id}/${PATHS[shown]}`).catch((error) => error);
+      if (state.asked !== progress) return;
+      state.data = data;
+      session.redraw();
+    },
+  };
+}
+
+/** "shell.7.state" → "shell.7"; "" if the name is not that of an item or of its parts. @param {string} name */
+const itemIn = (name) => name.match(/^[^/]+?\.\d+(?=$|[./])/)?.[0] ?? "";
+
+/** A unified diff, without the two lines that name its sides. @param {string} title @param {string} text */
+export function diffOf(title, text) {
+  const line = (/** @type {string} */ one) =>
+    el("span", { class: { "+": "plus", "-": "minus", "@": "quiet" }[one[0]] }, `${one}\n`);
+  const lines = text.split("\n").slice(text.startsWith("--- ") ? 2 : 0);
+  return el("div", { key: title }, el("h3", {}, title), el("pre", { tabindex: 0, class: "diff" }, lines.map(line)));
+}
+/** @param {Schemas["DiffAnswer"]} data @param {Pager} paged @param {(name: string) => string} named */
+function differences(data, paged, named) {
+  const texts = Object.entries(data.texts);
+  const titled = (/** @type {string} */ name) => named(itemIn(name)) + name.slice(itemIn(name).length);
+  const short = (/** @type {any} */ value) => el("span", {}, value === null ? "–" : clipped(asText(value), 300));
+  return [
+    el(
+      "p",
+      { class: "soft" },
+      "Compared with ",
+      el("a", { href: runPath(data.against) }, "the last successful run"),
+      " before this one.",
+    ),
+    paged(
+      texts,
+      ([name]) => name,
+      ([name, text]) => diffOf(titled(name), text),
+    ),
+    data.changes.length > 0 &&
+      el(
+        "div",
+        { class: "changes" },
+        el("p", { class: "change quiet" }, ["Value", "Last success", "This run"].map(short)),
+        paged(
+          data.changes,
+          (one) => one.what,
+          (one) => el("p", { class: "change", key: one.what }, [titled(one.what), one.before, one.after].map(short)),
+        ),
+      ),
+    !data.changes.length && !texts.length && quiet("No differences"),
+    paged(
+      Object.entries(data.untold),
+      ([name]) => name,
+      ([name, why]) => el("p", { class: "quiet small" }, `${titled(name)}: ${why}`),
+    ),
+  ];
+}
+/** @param {Schemas["AssetsAnswer"]} data @param {Pager} paged @param {(name: string) => string} named */
+function files({ assets }, paged, named) {
+  /** @param {string} title @param {string} text @param {boolean} open */
+  const file = (title, text, open) =>
+    el("details", { key: title, open }, el("summary", {}, title), el("pre", { tabindex: 0 }, text));
+  if (!assets.length) return quiet("Nothing yet");
+  return paged(
+    assets,
+    (one) => one.instance,
+    (one) => {
+      const [texts, envs] = [Object.entries(one.assets), Object.entries({ ...one.envs, ...one.secrets })];
+      const few = assets.length * texts.length <= 5;
+      return el(
+        "div",
+        { key: one.instance },
+        el("h3", {}, `${named(one.instance)}, attempt ${one.attempt}`),
+        texts.map(([path, text]) => file(path, text ?? "This file is not text.", few)),
+        file(
+          "Environment",
+          envs.map(([name, value]) => `${name}=${value}`).join("\n") || "None",
+          assets.length === 1 && !texts.length,
+        ),
+      );
+    },
+  );
+}
+/** @param {Schemas["OutputsAnswer"]} data @param {Pager} paged @param {(name: string) => string} named */
+function outputs(data, paged, named) {
+  const some = data.outputs.filter((one) => Object.keys(one.outputs).length);
+  if (!some.length) return quiet("None");
+  return paged(
+    some,
+    (one) => one.instance,
+    (one) =>
+      el(
+        "div",
+        { key: one.instance },
+        el("h3", {}, named(one.instance)),
+        el("pre", { tabindex: 0 }, stringify(one.outputs, 2)),
+      ),
+  );
+}
+/** Notes, what else operators have done, and notifications. @param {Schemas["ExplainAnswer"]} explained */
+function notes({ run, events }) {
+  /** @param {any} event */
+  const submit = async (event) => {
+    event.preventDefault();
+    const { note, add } = event.currentTarget;
+    add.disabled = true;
+    try {
+      await post(`/runs/${run.id}/note`, { note: note.value });
+      note.value = "";
+      session.refresh();
+    } catch (error) {
+      say(`The note was not added: ${/** @type {Error} */ (error).message}`);
+    }
+    add.disabled = false;
+  };
+  /** @param {Schemas["AuditView"]} entry */
+  const line = ({ at, who, what }) =>
+    el(
+      "li",
+      { key: `${at} ${what}` },
+      el("span", { class: "quiet" }, time(at)),
+      what.startsWith(NOTE) ? el("span", {}, what.slice(NOTE.length)) : el("span", { class: "quiet" }, what),
+      el("span", { class: "soft" }, who),
+    );
+  return [
+    session.mayAct &&
+      el(
+        "form",
+        { class: "row note", on: { submit } },
+        el("input", {
+          name: "note",
+          "aria-label": "Note",
+          placeholder: "What others should know about this run",
+          required: true,
+          maxlength: 1000,
+          autocomplete: "off",
+        }),
+        el("button", { name: "add" }, "Add note"),
+      ),
+    run.audit.length ? el("ul", { class: "list audit" }, run.audit.toReversed().map(line)) : quiet("No notes"),
+    events.length > 0 && [
+      el("h3", {}, "Notifications"),
+      el(
+        "ul",
+        { class: "list", key: "events" },
+        events.map((event) =>
+          el(
+            "li",
+            {},
+            el(
+              "span",
+              {},
+              `${event.event.replaceAll("_", " ")} to ${event.endpoint}`,
+              event.error && el("span", { class: "quiet" }, ` ${event.error}`),
+            ),
+            el("span", { class: "quiet" }, event.state.replaceAll("_", " ")),
+          ),
+        ),
+      ),
+    ],
+  ];
+}

@@ -1,0 +1,88 @@
+"""What differs between the spec that a run was accepted with, and the job as it is applied now."""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import datetime
+
+import msgspec
+
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.files.job_dump import dump_job
+from agent.runtable.rows.model import Run
+from agent.service.context import Context
+from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.job_validation import with_config
+from agent.service.queries import Queries
+from agent.service.run_diff import NO_TEXT, SPEC, unified
+from agent.service.submit.runs import Runs
+from agent.store.errors import BlobError
+from agent.util.timestamps import moment
+
+
+class RunSpecAnswer(msgspec.Struct, frozen=True):
+    """The spec of a run, compared with the applied job. A retry uses the first, and one with `latest` the second.
+
+    - `applied_at`: when the job was last changed. Null if it is not applied; nothing is compared then.
+    - `texts`: unified diffs from the run's spec to the applied one, empty if they are the same. Their names are `spec`,
+      `assets/PATH`, `plugins/NAME` and `variables`, which also has the default executor and the window's preset.
+    """
+
+    run: str
+    applied_at: datetime | None
+    texts: dict[str, str]
+
+
+class RunSpecs:
+    """The use case."""
+
+    def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs) -> None:
+        self._context, self._catalog, self._queries, self._runs = context, catalog, queries, runs
+
+    async def compare(self, run_id: str) -> RunSpecAnswer:
+        """Compare a run's spec with the applied job. Config and params of the run's request make no difference.
+
+        Raises Refusal("unknown_run", "gone", "spec_invalid").
+        """
+        run = await self._queries.run(run_id)
+        row = self._catalog.applied(run.project, run.job)
+        if row is None or not run.bundle:
+            return RunSpecAnswer(run.id, None, {})
+        own = await self._queries.bundle(run)
+        blob = await self._catalog.with_ticks(run.project, await self._catalog.job_blob(row))
+        applied = self._runs.scope(run.project, row.namespace).bundle(with_config(blob, own.overrides))
+        return RunSpecAnswer(run.id, moment(row.updated_at_ms), await self._differences(run, own, applied))
+
+    async def _differences(self, run: Run, own: Bundle, applied: Bundle) -> dict[str, str]:
+        before, after = await asyncio.to_thread(lambda: (_texts(own), _texts(applied)))
+        pairs = {name: (before.get(name, ""), after.get(name, "")) for name in {**before, **after}}
+        pairs = {name: pair for name, pair in pairs.items() if pair[0] != pair[1]}
+        for path in sorted({*own.assets, *applied.assets}):
+            if own.assets.get(path) != applied.assets.get(path):
+                pairs[f"assets/{path}"] = (await self._asset(own, path), await self._asset(applied, path))
+        in_thread = self._context.renderer.in_thread
+        return {name: await in_thread(run.project, unified, *pair, run.id, "applied") for name, pair in pairs.items()}
+
+    async def _asset(self, bundle: Bundle, path: str) -> str:
+        if path not in bundle.assets:
+            return ""
+        try:
+            return (await self._context.load(bundle.assets[path])).decode()
+        except UnicodeDecodeError:
+            return f"{NO_TEXT} {bundle.assets[path]}"
+        except BlobError:
+            return f"(not available) {bundle.assets[path]}"
+
+
+def _texts(bundle: Bundle) -> dict[str, str]:
+    """Return the parts of a bundle that an apply can change, except the content of its assets."""
+    variables = {"variables": bundle.variables, "executor": bundle.executor, "preset": bundle.preset}
+    return {
+        SPEC: dump_job(bundle.job) + "".join(f"# executable: {path}\n" for path in bundle.executable),
+        "variables": _yaml(variables),
+        **{f"plugins/{name}": _yaml(plugin) for name, plugin in bundle.plugins.items()},
+    }
+
+
+def _yaml(value: object) -> str:
+    return msgspec.yaml.encode(value, order="sorted").decode()

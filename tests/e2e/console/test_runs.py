@@ -1,0 +1,87 @@
+"""Runs in the console: the spec that a retry uses, the tabs of a run, and actions on a selection."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+from playwright.sync_api import Page, expect
+
+from tests.api.periods import encoded
+from tests.e2e.agents import AgentProcess
+from tests.waiting import until
+
+ONCE = 'schedule: {start_date: "2024-01-01", end_date: "2024-01-02", interval: "0 2 * * *"}\n'
+CATCH_UP = "retry: {count: 0}, catch_up: true"
+
+
+def ended(agent: AgentProcess, **wanted: str) -> list[Any]:
+    """The runs that match, once there are some and all have ended."""
+
+    def look() -> list[Any]:
+        runs = agent.client().get("/api/v1/runs", **wanted)["runs"]
+        return runs if all(run["finished_at"] for run in runs) else []
+
+    return until(look, "the runs end")
+
+
+def test_a_failure_is_compared_with_the_last_success_noted_and_retried_with_the_fix(
+    agent: AgentProcess, page: Page
+) -> None:
+    script = "cat $JOB_DIR/in/query.sql; ! grep -q eur $JOB_DIR/in/query.sql"
+    runs = []
+    for column in ("amount", "<b>eur</b>", "<b>eur</b>"):
+        agent.apply("orders", script, assets={"query.sql": encoded(f"SELECT {column}\n")})
+        runs.append(agent.wait_final(agent.submit("orders"))["id"])
+    page.goto(f"{agent.url}/ui/runs/{runs[-1]}")
+    panel, dialog = page.get_by_role("tabpanel"), page.get_by_role("dialog")
+    page.get_by_role("tab", name="Changes since the last success").click()
+    expect(panel.locator(".minus").first).to_have_text("-SELECT amount")
+    expect(panel.get_by_role("link")).to_have_attribute("href", f"/ui/runs/{runs[0]}")
+    page.get_by_role("tab", name="Rendered files").click()
+    expect(panel.locator("pre").first).to_have_text("SELECT <b>eur</b>")
+    assert panel.evaluate("(one) => one.clientWidth") == page.locator(".sheet").evaluate("(one) => one.clientWidth")
+    page.get_by_role("tab", name="Notes").click()
+    page.get_by_label("Note", exact=True).fill("<i>asked</i> the supplier")
+    page.get_by_role("button", name="Add note").click()
+    expect(panel.get_by_role("listitem")).to_contain_text("<i>asked</i> the supplier")
+
+    page.get_by_role("button", name="Retry").click()
+    expect(dialog).to_contain_text("the job has not changed")
+    page.keyboard.press("Escape")
+    agent.apply("orders", script, assets={"query.sql": encoded("SELECT total\n")})
+    page.get_by_role("button", name="Retry").click()
+    expect(dialog.get_by_label("Use the applied spec")).to_be_checked()
+    expect(dialog.locator(".plus")).to_have_text("+SELECT total")
+    dialog.get_by_role("button", name="Retry").click()
+    expect(page.locator("h1 + .state")).to_have_text("Succeeded")
+    expect(page.get_by_role("log")).to_contain_text("SELECT total")
+
+
+def test_a_retry_of_a_selection_uses_the_fixes_and_undoes_no_repair(
+    agent: AgentProcess, page: Page, tmp_path: Path
+) -> None:
+    jobs = ("mended", "repaired", "unchanged")
+    for name in jobs:
+        script = f"[ -e {tmp_path}/up ] && echo old >> {tmp_path}/{name}"
+        agent.apply(name, script, extra=ONCE, behavior=CATCH_UP)
+    for name in jobs:
+        assert [run["state"] for run in ended(agent, job=name)] == ["failed"]
+    (tmp_path / "up").touch()
+    for name in jobs[:2]:
+        agent.apply(name, f"echo new >> {tmp_path}/{name}", extra=ONCE, behavior=CATCH_UP)
+    sent = {"project": "p", "job": "repaired", "start": "2024-01-02", "end": "2024-01-02"}
+    agent.client().post("/api/v1/replays", sent)
+    ended(agent, job="repaired", origin="replay")
+
+    page.goto(f"{agent.url}/ui/runs?origin=schedule")
+    page.get_by_label("State").select_option("failed")
+    expect(page.locator("tbody tr", has_text="replaced")).to_contain_text("repaired")
+    page.get_by_role("button", name="Select all 3").click()
+    page.get_by_role("button", name="Retry").click()
+    dialog = page.get_by_role("dialog")
+    expect(dialog.get_by_role("listitem")).to_contain_text("repaired")
+    dialog.get_by_role("button", name="Retry").click()
+    expect(page.locator("#notices")).to_contain_text("2 runs")
+    ended(agent)
+    assert [(tmp_path / name).read_text() for name in jobs] == ["new\n", "new\n", "old\n"]
