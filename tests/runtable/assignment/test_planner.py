@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 
 import pytest
@@ -238,11 +239,13 @@ def calls_of_a_step(jobs: int) -> int:
         nonlocal calls
         calls += event in ("call", "c_call")
 
+    gc.disable()  # a collection would call the finalizers of what other tests have left
     sys.setprofile(count)
     try:
         commands = plan(driver.table, START_MS)
     finally:
         sys.setprofile(None)
+        gc.enable()
     assert len(commands) == 2
     return calls
 
