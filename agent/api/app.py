@@ -29,6 +29,7 @@ from agent.api.routes import (
     runs,
     schedules,
     tests,
+    tick_records,
 )
 from agent.api.routes.last_lines import LAST_LINES, LastLines
 from agent.api.row_watchers import ROW_WATCHERS, RowWatchers
@@ -147,6 +148,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     *catalog.ROUTES,
     *changes.ROUTES,
     *schedules.ROUTES,
+    *tick_records.ROUTES,
     *runs.ROUTES,
     *run_plans.ROUTES,
     *pipelines.ROUTES,

@@ -13,6 +13,7 @@ from agent.service.actions.repairs import Repairs
 from agent.service.actions.run_actions import RunActions
 from agent.service.actions.run_plans import RunPlans
 from agent.service.agents import Agents
+from agent.service.board.day_grid import DayGrids
 from agent.service.board.job_board import JobBoard
 from agent.service.board.job_grid import JobGrids
 from agent.service.board.job_search import JobSearch
@@ -65,6 +66,7 @@ class Service:
         self.scheduled_runs = ScheduledRuns(context, self.catalog, self.runs)
         self.tick_alerts = TickAlerts(context, self.catalog, self.runs)
         self.schedules = Schedules(context, self.catalog, self.queries)
+        self.day_grids = DayGrids(context, self.catalog, self.schedules, self.problems)
         self.board = JobBoard(context)
         self.job_grids = JobGrids(context, self.catalog, self.queries)
         self.job_search = JobSearch(self.board, self.catalog)

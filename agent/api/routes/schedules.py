@@ -12,10 +12,8 @@ from agent.api.schemas import schema as s
 from agent.api.server.auth import caller
 from agent.api.server.routing import Route, context_of
 from agent.runtable.rows.catalog_rows import Role
-from agent.runtable.rows.schedule_rows import Timetable
-from agent.service.jobs.recorded_ticks import MEANING, TickRange
 from agent.service.jobs.schedule_status import State
-from agent.util.timestamps import milliseconds, moment
+from agent.util.timestamps import moment
 
 
 async def _list(request: web.Request, parameters: c.SchedulesQuery) -> c.SchedulesAnswer:
@@ -42,47 +40,6 @@ async def _ticks(request: web.Request, parameters: c.TicksQuery) -> c.TicksAnswe
         past=[views.tick(past) for past in ticks.past],
         next=[moment(at_ms) for at_ms in ticks.next_ms],
         meta=views.meta(context),
-    )
-
-
-async def _record(request: web.Request, parameters: c.RecordQuery) -> c.RecordAnswer:
-    context, project, job = context_of(request), request.match_info["project"], request.match_info["job"]
-    since_ms, until_ms = (None if at is None else milliseconds(at) for at in (parameters.since, parameters.until))
-    ranges, more = context.service.schedules.record(project, job, since_ms, until_ms, parameters.limit)
-    rows = context.service.context.replica.table.rows
-    record, terms = rows.records[f"{project}/{job}"], rows.schedules[f"{project}/{job}"].terms
-    ended = [_timetable(period.timetable, period.after, period.until_ms) for period in record.periods]
-    return c.RecordAnswer(
-        ranges=[_range(ticks) for ticks in ranges],
-        more=more,
-        complete=record.filled,
-        timetables=[*ended, _timetable(terms.timetable, terms.after, None)],
-        former_names=[c.FormerNameView(name=former.name, until=moment(former.until_ms)) for former in record.names],
-        meta=views.meta(context),
-    )
-
-
-def _range(ticks: TickRange) -> c.TickRangeView:
-    return c.TickRangeView(
-        first=moment(ticks.first_ms),
-        last=moment(ticks.last_ms),
-        count=ticks.count,
-        state=ticks.state,
-        why=MEANING[ticks.state],
-        stale=ticks.stale,
-        dismissed=ticks.dismissed,
-        run=ticks.run_id or None,
-    )
-
-
-def _timetable(timetable: Timetable, after: str, until_ms: int | None) -> c.TimetableView:
-    return c.TimetableView(
-        interval=timetable.interval,
-        location=timetable.location,
-        start_date=timetable.start_date,
-        end_date=timetable.end_date,
-        after=after,
-        until=views.maybe(until_ms),
     )
 
 
@@ -123,15 +80,6 @@ ROUTES: Final = (
         role=Role.VIEWER,
         handler=_ticks,
         refusals=(404,),
-    ),
-    Route(
-        method="GET",
-        path=f"{_P}/jobs/{{job}}/record",
-        name="getTickRecord",
-        summary="The state of each past tick of a job, as ranges, and the timetables that it has had",
-        role=Role.VIEWER,
-        handler=_record,
-        refusals=(404, 409, 422),
     ),
     Route(
         method="POST",

@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from agent.api.schemas.schema import MetaView, Moment, Name, ReadQuery, Request, View, Words
+from agent.api.schemas.schema import MetaView, Name, ReadQuery, Request, View, Words
 
 JobNames = Annotated[list[Name], msgspec.Meta(min_length=1, max_length=10_000)]
 
@@ -55,14 +55,6 @@ class TicksQuery(ReadQuery, frozen=True):
 
     limit: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 20
     next: Annotated[int, msgspec.Meta(ge=0, le=1000)] = 5
-
-
-class RecordQuery(ReadQuery, frozen=True):
-    """Which ticks to show: those from `since` and before `until`, in at most `limit` ranges. Default: all until now."""
-
-    since: Moment | None = None
-    until: Moment | None = None
-    limit: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 100
 
 
 class ScheduleView(View, frozen=True):
@@ -129,57 +121,4 @@ class TicksAnswer(View, frozen=True):
     schedule: ScheduleView | None
     past: list[TickView]
     next: list[datetime]
-    meta: MetaView
-
-
-class TickRangeView(View, frozen=True):
-    """Successive ticks with one state.
-
-    - `state`: `success` if the data of these ticks is there. `why` explains the others.
-    - `stale`: they have read data that has changed since.
-    - `dismissed`: an operator or an upgrade has decided that they need no repair.
-    - `run`: the newest run of a single tick. Null for several ticks, without a run, or if it ended long ago.
-    """
-
-    first: datetime
-    last: datetime
-    count: int
-    state: str
-    why: str
-    stale: bool
-    dismissed: bool
-    run: str | None
-
-
-class TimetableView(View, frozen=True):
-    """What gave a job its ticks, since the timetable before. `after`: the job it followed. `until`: null = in force."""
-
-    interval: str
-    location: str
-    start_date: str
-    end_date: str
-    after: str
-    until: datetime | None
-
-
-class FormerNameView(View, frozen=True):
-    """A name that a job had until it was renamed."""
-
-    name: str
-    until: datetime
-
-
-class RecordAnswer(View, frozen=True):
-    """The tick record of a job.
-
-    - `ranges`: newest first. `more`: there are older ones.
-    - `complete`: false while the results from before an upgrade are still being entered.
-    - `timetables`, `former_names`: oldest first.
-    """
-
-    ranges: list[TickRangeView]
-    more: bool
-    complete: bool
-    timetables: list[TimetableView]
-    former_names: list[FormerNameView]
     meta: MetaView

@@ -33,6 +33,7 @@ MEANING: Final[dict[str, str]] = {
     TickState.FAILED_AFTER_TASK: "its task ended well, and a hook failed",
     TickState.CANCELLED_AFTER_TASK: "its task ended well, and then the run was cancelled",
     TickState.FAILED_ELSEWHERE: "another scheduler reported a failure",
+    TickState.MARKED_FAILED: "an operator has marked its data as bad",
     TickState.LOST: "its work was lost, and may have written data",
     TickState.STARTED_LATE: "its run could not start in time (behavior.start_within)",
     TickState.OVERLAP_SKIPPED: "its run was skipped for an earlier one (behavior.overlap)",
@@ -84,16 +85,16 @@ def newest_ranges(
     if f"{project}/{job}" not in table.rows.records:
         raise Refusal("no_schedule", f"the job {job} has never had a schedule here, so it has no ticks", 422)
     try:
-        found = list(islice(_joined(_ranges(table, project, job, after_ms, through_ms)), limit + 1))
+        ranges = ranges_within(table, f"{project}/{job}", timeline_of(table, project, job), after_ms, through_ms)
+        found = list(islice(_joined(ranges), limit + 1))
     except ValueError as error:
         raise Refusal("invalid", f"the ticks of {job} cannot be computed on this agent: {error}", 422) from error
     return found[:limit], len(found) > limit
 
 
-def _ranges(table: Table, project: str, job: str, after_ms: int, through_ms: int) -> Iterator[TickRange]:
-    """Yield the ranges that have ticks, newest first."""
-    record, rows = table.rows.records[f"{project}/{job}"], _with_followed(table, f"{project}/{job}")
-    timeline = timeline_of(table, project, job)
+def ranges_within(table: Table, key: str, timeline: Timeline, after_ms: int, through_ms: int) -> Iterator[TickRange]:
+    """Yield the ranges of a job's record that have ticks, newest first. key: `project/job`."""
+    record, rows, (project, _, job) = table.rows.records[key], _with_followed(table, key), key.partition("/")
     for span in reversed(list(record.states.within(after_ms, through_ms))):
         for first_ms, last_ms, state, stale, dismissed in reversed(list(_parts(record, rows, span))):
             ticks = _ticks(timeline, first_ms, last_ms, own=span.state is not TickState.NONE)

@@ -195,7 +195,7 @@ class Schedules:
         rows, now_ms = self._context.replica.table.rows, self._context.now_ms()
         found: list[ScheduleStatus] = []
         last, number = "", 0
-        for owner, name in self._after(cursor, project):
+        for owner, name in self.jobs_after(cursor, project):
             if len(found) == limit or number == LOOKED_AT_MAX:
                 return SchedulePage(found, last)
             number += 1
@@ -213,7 +213,7 @@ class Schedules:
                 found.append(status)
         return SchedulePage(found, None)
 
-    def _after(self, cursor: str, project: str | None) -> Iterator[tuple[str, str]]:
+    def jobs_after(self, cursor: str, project: str | None) -> Iterator[tuple[str, str]]:
         """Yield (project, name) of all jobs in order, from the one after the cursor."""
         first, _, last = cursor.partition("/")
         owners = sorted(self._context.replica.table.rows.jobs) if project is None else [project]

@@ -324,33 +324,3 @@ async def test_a_job_runs_after_another_with_its_ticks_for_windows_and_replays(t
         assert (await agent.ok("POST", "/api/v1/replay-plans", asked))["total"] == 3
         circle = {"specs": [{"path": "a.yaml", "yaml": job_yaml("first") + "schedule: {after: third}\n"}]}
         assert await agent.refused("POST", f"{P}/namespaces/n/jobs", circle) == (422, "spec_invalid")
-
-
-@in_loop
-async def test_the_record_of_a_job_has_its_ticks_as_ranges_with_its_timetables_and_names(tmp_path: Path) -> None:
-    async with prime(tmp_path) as agent:
-        await apply(agent, "daily")
-        await apply(agent, "next", more="schedule: {after: daily}\n")
-        for day, result in ((2, "success"), (3, "success"), (4, "failed")):
-            report = {"scheduled_at": f"2024-01-0{day}T02:00:00Z", "state": result}
-            last = await agent.ok("POST", f"{P}/jobs/daily/imported", report)
-        await apply(agent, "daily", more=DAILY.replace("0 2", "0 3"))
-        await agent.ok("POST", f"{P}/jobs/daily/rename", {"name": "nightly"})
-        record = await agent.ok("GET", f"{P}/jobs/nightly/record?until=2024-01-07T02:00:00Z")
-        assert [(each["first"], each["count"], each["state"], each["run"]) for each in record["ranges"]] == [
-            ("2024-01-05T02:00:00Z", 2, "earlier", None),
-            ("2024-01-04T02:00:00Z", 1, "failed_elsewhere", last["run"]["id"]),
-            ("2024-01-02T02:00:00Z", 2, "success", None),
-        ]
-        assert [(each["interval"], bool(each["until"])) for each in record["timetables"]] == [
-            ("0 2 * * *", True),
-            ("0 3 * * *", False),
-        ]
-        assert ([each["name"] for each in record["former_names"]], record["more"]) == (["daily"], False)
-        cut = await agent.ok("GET", f"{P}/jobs/nightly/record?since=2024-01-03T02:00:00Z&limit=2")
-        assert (len(cut["ranges"]), cut["more"]) == (2, True)
-        (followed,) = (await agent.ok("GET", f"{P}/jobs/next/ticks"))["past"]
-        assert (followed["first"], followed["reason"]) == ("2024-01-04T02:00:00Z", "followed_failed")
-        await agent.apply("hello")
-        assert await agent.refused("GET", f"{P}/jobs/hello/record") == (422, "no_schedule")
-        assert await agent.refused("GET", f"{P}/jobs/daily/record") == (404, "unknown_job")

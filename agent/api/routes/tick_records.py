@@ -1,0 +1,89 @@
+"""Routes for the states of past ticks: of one job, and as a grid of jobs by days."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from aiohttp import web
+
+from agent.api import views
+from agent.api.schemas import record_schema as c
+from agent.api.server.routing import Route, context_of
+from agent.runtable.rows.catalog_rows import Role
+from agent.runtable.rows.schedule_rows import Timetable
+from agent.service.board.day_grid import JobFilter
+from agent.service.jobs.recorded_ticks import MEANING, TickRange
+from agent.util.timestamps import milliseconds, moment
+
+
+async def _record(request: web.Request, parameters: c.RecordQuery) -> c.RecordAnswer:
+    context, project, job = context_of(request), request.match_info["project"], request.match_info["job"]
+    since_ms, until_ms = (None if at is None else milliseconds(at) for at in (parameters.since, parameters.until))
+    ranges, more = context.service.schedules.record(project, job, since_ms, until_ms, parameters.limit)
+    rows = context.service.context.replica.table.rows
+    record, terms = rows.records[f"{project}/{job}"], rows.schedules[f"{project}/{job}"].terms
+    ended = [_timetable(period.timetable, period.after, period.until_ms) for period in record.periods]
+    return c.RecordAnswer(
+        ranges=[_range(ticks) for ticks in ranges],
+        more=more,
+        complete=record.filled,
+        timetables=[*ended, _timetable(terms.timetable, terms.after, None)],
+        former_names=[c.FormerNameView(name=former.name, until=moment(former.until_ms)) for former in record.names],
+        meta=views.meta(context),
+    )
+
+
+def _range(ticks: TickRange) -> c.TickRangeView:
+    return c.TickRangeView(
+        first=moment(ticks.first_ms),
+        last=moment(ticks.last_ms),
+        count=ticks.count,
+        state=ticks.state,
+        why=MEANING[ticks.state],
+        stale=ticks.stale,
+        dismissed=ticks.dismissed,
+        run=ticks.run_id or None,
+    )
+
+
+def _timetable(timetable: Timetable, after: str, until_ms: int | None) -> c.TimetableView:
+    return c.TimetableView(
+        interval=timetable.interval,
+        location=timetable.location,
+        start_date=timetable.start_date,
+        end_date=timetable.end_date,
+        after=after,
+        until=views.maybe(until_ms),
+    )
+
+
+async def _days(request: web.Request, asked: c.DaysQuery) -> c.DaysAnswer:
+    context = context_of(request)
+    days = context.service.day_grids.days(asked.until, asked.days, asked.zone)
+    wanted = JobFilter(
+        project=asked.project, namespace=asked.namespace, search=asked.search, only_problems=asked.only_problems
+    )
+    jobs, next_cursor = await context.service.day_grids.page(days, wanted, asked.limit, asked.cursor)
+    return c.DaysAnswer(days=days, jobs=jobs, next_cursor=next_cursor, meta=views.meta(context))
+
+
+ROUTES: Final = (
+    Route(
+        method="GET",
+        path="/api/v1/projects/{project}/jobs/{job}/record",
+        name="getTickRecord",
+        summary="The state of each past tick of a job, as ranges, and the timetables that it has had",
+        role=Role.VIEWER,
+        handler=_record,
+        refusals=(404, 409, 422),
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/days",
+        name="listDays",
+        summary="Jobs by days: where data is complete, missing or stale",
+        role=Role.VIEWER,
+        handler=_days,
+        refusals=(404, 409, 422),
+    ),
+)
