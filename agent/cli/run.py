@@ -396,7 +396,7 @@ def _show_period(response: dict[str, Any]) -> None:
 @run_argument
 @click.argument("state", type=click.Choice(["success", "failed"]))
 @click.option("--instance", shell_complete=instances, help="Only this instance. Default: all unfinished ones.")
-@click.option("--reason", default="", help="Why. An ended run can be marked as success with it.", metavar="TEXT")
+@click.option("--reason", default="", help="Why. An ended run can only be marked with it.", metavar="TEXT")
 @assume_stopped_option
 @format_option
 @on_a_run
@@ -411,11 +411,13 @@ def mark(
     """Set the result of all unfinished instances of a run, including hooks. Running attempts are stopped first.
 
     A run that has ended without success can be marked as success with --reason, and what waits for it goes on.
+    A successful run with bad data can be marked as failed with --reason, and the ticks below it become stale.
     """
     pipelines.only_runs(run_id, "mark")
     body = {"instance": instance, "state": state, "assume_stopped": assume_stopped}
     response = client.post(["runs", run_id, "mark"], with_reason(body, reason))
-    _after(response, f"has {instance or 'everything that had not succeeded'} marked {state}")
+    what = "everything that had not succeeded" if state == "success" else "its work"
+    _after(response, f"has {instance or what} marked {state}")
 
 
 @run.command(epilog=IDS)

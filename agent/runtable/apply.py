@@ -26,6 +26,7 @@ from agent.runtable.handlers import (
     record_fills,
     renames,
     submission,
+    tick_commands,
 )
 from agent.runtable.handlers.effect import Effect, waiters
 from agent.runtable.handlers.operator_commands import find
@@ -36,7 +37,7 @@ from agent.runtable.rows.model import Attempt, AttemptState, Instance, InstanceS
 from agent.runtable.runs import concurrency, gates, items, lifecycle, past, replays, requests
 from agent.runtable.runs.lifecycle import FinishedRun
 from agent.runtable.table import Table
-from agent.runtable.ticks import awaited_ticks
+from agent.runtable.ticks import awaited_ticks, stale_ticks
 
 FIRED_MAX: Final = 1000  # deadlines per AdvanceTime; the rest fires with the next one (P12)
 
@@ -110,6 +111,8 @@ REFUSALS: Final = {
     "job_in_replay": "an unfinished replay includes the job; wait for it, or cancel it",
     "run_final": "the run has ended",
     "run_replaced": "a later run has taken the place of this one; use that run",
+    "new_result": "one of the ticks has a new result since it was listed; look at it again",
+    "too_many_dismissals": "a job has reached its limit of dismissed ranges; dismiss a whole period of it",
     "too_many_notes": "the run's audit log has no room for more notes",
     "run_ending": "the run is being cancelled or has timed out",
     "not_final": "the instance has not ended",
@@ -214,6 +217,7 @@ def _assign(table: Table, cmd: c.Assign) -> str:
     fenceable = not engine and instance.plan.executor not in agent.unfenceable
     attempt = Attempt(cmd.number, cmd.agent, cmd.epoch, table.rows.time_ms, fenceable=fenceable, engine=engine)
     instance.attempts.append(attempt)
+    stale_ticks.assigned(table, run, instance)
     run.state = RunState.RUNNING
     table.rows.hold_ms = 0  # the leader has waited long enough
     table.index_instance(run, instance)
@@ -382,6 +386,8 @@ HANDLERS: Final[dict[type[codec.AnyCommand], Handler]] = {
     c.GateAnswered: gates.record_response,
     c.AdvanceTime: _advance,
     c.MarkRun: operator_commands.mark_run,
+    c.DismissTicks: tick_commands.dismiss,
+    c.FoundStale: tick_commands.found_stale,
     c.NoteRun: operator_commands.note,
     c.CancelPipeline: operator_commands.cancel_pipeline,
     c.ClearRun: operator_commands.clear,

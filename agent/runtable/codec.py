@@ -69,6 +69,8 @@ AnyCommand = (
     | c.PutTestProject
     | c.DeleteTestProject
     | c.MarkRun
+    | c.DismissTicks
+    | c.FoundStale
     | c.NoteRun
     | c.SetPool
     | c.FillRecord
@@ -124,6 +126,8 @@ LEVELS: Final[dict[type[c.Command], int]] = {
     c.PutTestProject: levels.TEST_PROJECTS,
     c.DeleteTestProject: levels.TEST_PROJECTS,
     c.MarkRun: levels.REPAIRS,
+    c.DismissTicks: levels.OPEN_TICKS,
+    c.FoundStale: levels.OPEN_TICKS,
     c.NoteRun: levels.REPAIRS,
     c.SetPool: levels.SET_POOLS,
     c.FillRecord: levels.TICK_RECORDS,

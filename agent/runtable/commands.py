@@ -28,7 +28,7 @@ from agent.runtable.rows.model import (
 from agent.runtable.rows.notification_rows import NotificationRule
 from agent.runtable.rows.replay_rows import ReplayPlan
 from agent.runtable.rows.schedule_rows import Missed, ScheduleTerms
-from agent.runtable.rows.tick_rows import Period, Span
+from agent.runtable.rows.tick_rows import Period, Span, StaleEdit, TickState
 
 
 class Command(msgspec.Struct, array_like=True, frozen=True, tag=True, gc=False):
@@ -617,11 +617,12 @@ class MarkInstance(Command, frozen=True):
 
 
 class MarkRun(Command, frozen=True):
-    """Make an ended run successful by hand. Its attempts stay.
+    """Make an ended run successful by hand, or a successful one failed. Its attempts stay.
 
     Attributes:
         record, ended_index, assume_stopped: as in `ClearRun`.
         why: the operator's words.
+        failed: it has succeeded, but its data is bad.
     """
 
     run_id: str
@@ -632,6 +633,39 @@ class MarkRun(Command, frozen=True):
     via: str
     assume_stopped: bool = False
     address: str = ""
+    failed: bool = False
+
+
+class SeenTicks(FrozenRow, frozen=True):
+    """The ticks of a job (`project/job`) after one time and up to another, and the state that they are expected in."""
+
+    key: str
+    after_ms: int
+    through_ms: int
+    state: TickState
+
+
+class DismissTicks(Command, frozen=True):
+    """Declare that open or stale ticks need no repair.
+
+    Attributes:
+        seen_index: the log index at which the operator looked. No run of these ticks may have ended since.
+        root: only dismiss that they are stale because of this job; "" = everything.
+    """
+
+    spans: tuple[SeenTicks, ...]
+    seen_index: Count
+    why: str
+    by: By
+    root: str = ""
+
+
+class FoundStale(Command, frozen=True):
+    """Record what follows from the results of ticks with the numbers after `after` and up to `through`."""
+
+    after: Count
+    through: Count
+    edits: tuple[StaleEdit, ...]
 
 
 class NoteRun(Command, frozen=True):

@@ -65,6 +65,7 @@ class Table:
         concurrency: by job, its active and its held runs.
         awaiting: which gates wait for which runs and ticks.
         past: the ticks whose runs count for later ones.
+        changed: by job, a log index after which no run has changed the data of its ticks.
         renamed: by a former key of jobs, the present keys of their tick records.
         unfilled: the keys of the tick records that are not `filled`.
         woken: runs whose gates or past a change of a tick record may have decided. `apply` empties it.
@@ -204,6 +205,8 @@ class Table:
     def _index_family(self, run_id: str, row: Run | FinishedRow) -> None:
         self.awaiting.add_run(run_id, row)
         self.past.add(row)
+        if row.changed_index and row.changed_index > self.changed.get((row.project, row.job), 0):
+            self.changed[row.project, row.job] = row.changed_index
         if row.pipeline:
             self.pipelines.setdefault(row.pipeline, set()).add(run_id)
 
@@ -280,6 +283,8 @@ class Table:
         if row.origin in DERIVED_TICK_ORIGINS and self.rows.ticks.get(tick) == run_id:
             del self.rows.ticks[tick]
         self.past.remove(row)
+        if (row.project, row.job) not in self.past.ticks:
+            self.changed.pop((row.project, row.job), None)
         return self.past.waiters(row)
 
     def add_event(self, event: Event) -> None:
@@ -396,6 +401,7 @@ class Table:
         self.deadlines = Deadlines(self.rows)
         self.awaiting = Awaiting(self.rows)
         self.past = PastTicks(self.rows, self.awaiting)
+        self.changed: dict[tuple[str, str], int] = {}
         self.renamed: dict[str, set[str]] = {}
         self.unfilled: set[str] = set()
         self.woken: list[str] = []

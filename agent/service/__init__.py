@@ -8,6 +8,7 @@ Everything that a run needs is checked and stored before the run is proposed, so
 from __future__ import annotations
 
 from agent.jobspec.job_blob import JobBlob
+from agent.service.actions.dismissals import Dismissals
 from agent.service.actions.period_clears import PeriodClears
 from agent.service.actions.repairs import Repairs
 from agent.service.actions.run_actions import RunActions
@@ -57,6 +58,7 @@ class Service:
         self.runs = Runs(context, self.catalog, self.queries)
         self.run_actions = RunActions(context, self.queries)
         self.repairs = Repairs(context, self.catalog, self.queries, self.runs)
+        self.dismissals = Dismissals(context)
         self.run_plans = RunPlans(context, self.queries)
         self.run_specs = RunSpecs(context, self.catalog, self.queries, self.runs)
         self.period_clears = PeriodClears(context, self.catalog, self.queries)

@@ -48,6 +48,7 @@ STATUS: Final = {
     "line_full": 429,
     "too_many_replays": 429,
     "too_many_events": 429,
+    "too_many_dismissals": 429,
     "too_many_tests": 429,
     "idempotency_conflict": 422,
     "invalid": 422,

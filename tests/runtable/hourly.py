@@ -7,12 +7,13 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from agent.runtable import commands as c
+from agent.runtable.apply import Applied
 from agent.runtable.levels import NEWEST
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
-from agent.runtable.rows.model import InstancePlan, Origin, Reason
+from agent.runtable.rows.model import InstancePlan, Origin, Reason, RunState
 from agent.runtable.rows.schedule_rows import ScheduleTerms, Timetable
-from agent.runtable.rows.tick_rows import TickRecord, TickState
+from agent.runtable.rows.tick_rows import Ranges, TickRecord, TickState
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, task
 
 FIRST_MS = START_MS - START_MS % HOUR_MS + HOUR_MS
@@ -27,6 +28,11 @@ def at(hour: int) -> int:
 def on(job: str, *hours: int) -> GatePlan:
     """A gate that waits for ticks of a job."""
     return GatePlan(GateKind.TICKS, "p", job, ticks_ms=tuple(map(at, hours)))
+
+
+def hours(ranges: Ranges) -> list[int]:
+    """The ticks that are in some ranges."""
+    return [hour for hour in range(20) if ranges.at(at(hour)) is not TickState.NONE]
 
 
 @dataclass
@@ -69,6 +75,24 @@ class Hourly(Driver):
     def failed(self, job: str, hour: int) -> str:
         """Give a tick a new run that fails, and return its id."""
         return self.ran(job, hour, reason=Reason.EXIT_CODE)
+
+    def mark_run(self, run_id: str, *, failed: bool = True, why: str = "bad data") -> Applied:
+        """An operator marks a run that has ended."""
+        ended = self._ended(run_id)
+        return self.say(c.MarkRun(self.now_ms, run_id, *ended, why, "me", "a1", failed=failed))
+
+    def clear(self, run_id: str, *names: str) -> None:
+        """An operator lets instances of a run that has ended run again."""
+        assert self.say(c.ClearRun(self.now_ms, run_id, names, *self._ended(run_id), "me", "a1", "clear")).ok
+
+    def _ended(self, run_id: str) -> tuple[bytes, int]:
+        record = next(each.record for each in reversed(self.finished) if each.run.id == run_id)
+        return record, self.table.rows.finished[run_id].index
+
+    def report(self, job: str, hour: int, state: RunState) -> str:
+        """Another scheduler has run a tick."""
+        report = c.ImportRun(self.now_ms, f"x{self.index}", "p", "n", job, at(hour), state, "me", "a1")
+        return self.say(replace(report, previous_ms=at(hour - 1))).run_id
 
     def record(self, job: str) -> TickRecord:
         """The tick record of a job."""

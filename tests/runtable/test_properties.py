@@ -23,6 +23,7 @@ from agent.runtable.assignment.planner import plan
 from agent.runtable.assignment.pools import PoolCapacity
 from agent.runtable.levels import ALERT_DETAILS, NEWEST, SENSORS_YIELD
 from agent.runtable.rows.agent_rows import LeaseTerms
+from agent.runtable.rows.audit import By
 from agent.runtable.rows.catalog_rows import Secret
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, OnFailure
 from agent.runtable.rows.model import (
@@ -42,6 +43,7 @@ from agent.runtable.rows.model import (
 )
 from agent.runtable.rows.notification_rows import EventKind, NotificationRule
 from agent.runtable.rows.replay_rows import ReplayPlan, Reprocess
+from agent.runtable.rows.tick_rows import StaleEdit, TickRecord
 from agent.runtable.table import Table, unpack_run
 from agent.runtable.views.explain import explain
 from agent.runtable.views.explain_gates import explain_gates
@@ -429,6 +431,28 @@ class RunTableMachine(RuleBasedStateMachine):
     @rule(run_id=runs, name=st.sampled_from(["", *NAMES]), state=st.sampled_from(InstanceState), assume=st.booleans())
     def mark(self, run_id: str, name: str, state: InstanceState, assume: bool) -> None:
         self.driver.mark(name, state, run_id, assume_stopped=assume)
+
+    @rule(run_id=runs, failed=st.booleans())
+    def mark_an_ended_run(self, run_id: str, failed: bool) -> None:
+        driver = self.driver
+        record = next((f.record for f in reversed(driver.finished) if f.run.id == run_id), b"")
+        row = driver.table.rows.finished.get(run_id)
+        driver.say(c.MarkRun(driver.now_ms, run_id, record, row.index if row else 0, "why", "me", "a1", failed=failed))
+
+    @rule(pick=PICK, root=st.sampled_from(["", "p/k"]), dismissed=st.booleans())
+    def ticks_are_dismissed_or_found_stale(self, pick: int, root: str, dismissed: bool) -> None:
+        driver, rows = self.driver, self.driver.table.rows
+        states = rows.records.get("p/j", TickRecord()).states
+        spans = [*states.within(0, driver.now_ms)]
+        span = spans[pick % len(spans)]
+        word: codec.AnyCommand = c.DismissTicks(
+            driver.now_ms, (c.SeenTicks("p/j", *span),), rows.index, "x", By(), root
+        )
+        if not dismissed:
+            edit = StaleEdit("p/j", span.after_ms, span.through_ms, root, stale=bool(root))
+            word = c.FoundStale(driver.now_ms, rows.results_count - len(rows.results), rows.results_count, (edit,))
+        assert driver.say(word).ok is ("p/j" in rows.records)
+        assert rows.records.get("p/j", TickRecord()).states == states  # P13
 
     @rule(values=st.lists(st.sampled_from(['"de"', '"fr"', "1"]), max_size=3))
     def the_list_of_items_changes(self, values: list[str]) -> None:

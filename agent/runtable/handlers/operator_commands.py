@@ -16,10 +16,11 @@ from agent.runtable.handlers.effect import Effect, recorded
 from agent.runtable.handlers.renames import with_present_names
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.notify import notifications
-from agent.runtable.rows.audit import AUDIT_MAX, MARK_ENDED, because
+from agent.runtable.rows.audit import AUDIT_MAX, MARK_ENDED, MARK_FAILED, because
 from agent.runtable.rows.model import (
     INSTANCE_UNSUCCESSFUL,
     RUN_FINAL,
+    SIDE_KINDS,
     Audit,
     Instance,
     InstanceKind,
@@ -124,13 +125,15 @@ def _to_mark(table: Table, cmd: c.MarkInstance) -> tuple[Run, list[Instance]] | 
 
 
 def mark_run(table: Table, cmd: c.MarkRun) -> Effect:
-    """Make an ended run successful.
+    """Make an ended run successful, or a successful one failed.
 
     The task and everything that did not succeed become successful. What waits for the run goes on.
     """
     run = _ended_run(table, cmd.run_id, cmd.record, cmd.ended_index)
     if isinstance(run, str):
         return Effect(run)
+    if cmd.failed and table.rows.level >= levels.OPEN_TICKS:
+        return _reject(table, run, cmd)
     code = _refuse_mark(run, cmd)
     if code is not None:
         return Effect(code)
@@ -142,8 +145,32 @@ def mark_run(table: Table, cmd: c.MarkRun) -> Effect:
         if (instance.state in INSTANCE_UNSUCCESSFUL or skipped_task) and not instance.dropped:
             lifecycle.set_state(table, run, instance, InstanceState.SUCCESS, Reason.MARKED)
     run.state, run.reason, run.cancelled_by, run.displaced = RunState.SUCCESS, Reason.MARKED, None, False
+    run.rejected = False
     notifications.ended(table, run, f"marked by {cmd.who}: {cmd.why}")
     return recorded(table, lifecycle.record(table, run))
+
+
+def _reject(table: Table, run: Run, cmd: c.MarkRun) -> Effect:
+    """Make a successful run failed, because its data is bad. Runs that wait for it and have not begun wait again.
+
+    The task, its items and the hooks that have succeeded become failed, so that any retry repeats them all.
+    """
+    if run.state is not RunState.SUCCESS:
+        return Effect("run_final")
+    if run.origin is Origin.EXTERNAL or not cmd.why:
+        return Effect("invalid")
+    _audit(table, run, cmd, f"{MARK_FAILED}{cmd.why}")
+    _take_back(table, run)
+    for instance in run.instances:
+        kind, state = instance.plan.kind, instance.state
+        done = state is InstanceState.SUCCESS or (state is InstanceState.SKIPPED and kind is InstanceKind.TASK)
+        if done and not instance.dropped and kind not in {*SIDE_KINDS, InstanceKind.SENSOR}:
+            lifecycle.set_state(table, run, instance, InstanceState.FAILED, Reason.MARKED)
+    run.state, run.reason, run.rejected = RunState.FAILED, Reason.MARKED, True
+    run.changes_data = run.origin in TICK_ORIGINS
+    notifications.ended(table, run, f"marked by {cmd.who}: {cmd.why}")
+    effect = recorded(table, lifecycle.record(table, run))
+    return effect._replace(changed=(*effect.changed, *gates.close_again(table, [run]), *past.close_again(table, [run])))
 
 
 def _refuse_mark(run: Run, cmd: c.MarkRun) -> str | None:
@@ -307,6 +334,8 @@ def _clear_instances(table: Table, run: Run, names: Collection[str], cmd: c.Clea
     if table.rows.level >= levels.ITEMS:
         items.cleared(run, chosen)
     for instance in chosen:
+        run.rejected &= instance.plan.kind is not InstanceKind.TASK
+        instance.read_index = 0
         instance.clears = instance.number
         instance.mark = None
         instance.until_ms = 0

@@ -67,6 +67,11 @@ class PastTicks:
         place = bisect_right(ticks, tick_ms)
         return ticks[place] if place < len(ticks) else None
 
+    def within(self, job: JobKey, after_ms: int, through_ms: int) -> array[int]:
+        """Return the ticks after one time and up to another."""
+        ticks = self.ticks.get(job, _NONE)
+        return ticks[bisect_right(ticks, after_ms) : bisect_right(ticks, through_ms)]
+
     def waiters(self, row: Run | FinishedRow) -> list[str]:
         """Return the runs that wait for their past, which this run may be or have been."""
         return [run.id for run in self.next_runs(row) if run.behind]

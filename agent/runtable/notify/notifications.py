@@ -70,7 +70,7 @@ def well_formed(plans: Iterable[InstancePlan], wants: tuple[NotificationRule, ..
 def ended(table: Table, run: Run, by_hand: str = "", more: str = "") -> None:
     """Create notifications for a run that has ended. Its state must be set, and its record not packed yet.
 
-    by_hand: who has marked it successful, and why. more: what else has happened with it.
+    by_hand: who has marked it, and why. more: what else has happened with it.
     """
     kind = _ENDED.get(run.state)
     if kind is None:

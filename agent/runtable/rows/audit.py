@@ -9,6 +9,7 @@ import msgspec
 
 AUDIT_MAX: Final = 100  # entries that `added` keeps (P12)
 MARK_ENDED: Final = "mark success: "  # begins the entry of an ended run that was marked successful
+MARK_FAILED: Final = "mark failed: "  # the same of a successful run that was marked failed
 CHANGES_MAX: Final = 1000  # entries that belong to no run, replay or event
 
 

@@ -28,7 +28,7 @@ from agent.runtable.rows.gate_rows import TriggerRule as TriggerRule
 from agent.runtable.rows.notification_rows import Endpoint, Event, NotificationRule, Unsent
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.schedule_rows import MissedReason, Schedule
-from agent.runtable.rows.tick_rows import TickRecord
+from agent.runtable.rows.tick_rows import TickRecord, TickResult
 
 
 class RunState(StrEnum):
@@ -302,6 +302,7 @@ class Instance(Row):
         relist: of such a task: an instance before it was cleared, so the list is made again when the task next runs.
         items_began_ms: of such a task: when the first item started, since the task's last clear.
         dropped: of an item: its value is no longer in the list. It is kept for its attempts, and decides nothing.
+        read_index: of a task or item of a tick: the log index at which its newest attempt was assigned; 0 = none.
     """
 
     plan: InstancePlan
@@ -318,6 +319,7 @@ class Instance(Row):
     relist: bool = False
     items_began_ms: int | None = None
     dropped: bool = False
+    read_index: Count = 0
 
     @property
     def final(self) -> bool:
@@ -419,6 +421,9 @@ class Run(Row):
         unsent: of a test: the notifications that would have been sent.
         alarms: the runs before it in the same place whose failure was notified, and no success since.
         previous_ms: as in `SubmitRun`.
+        changes_data: its task has succeeded, or was rejected, since the run last ended (`stale_ticks.py`).
+        changed_index: the log index of its last end that changed the data of its tick; 0 = none.
+        rejected: it had succeeded, an operator has marked it as failed, and its task has not run since.
     """
 
     id: str
@@ -461,6 +466,9 @@ class Run(Row):
     lends: bool = False
     retried: bool = False
     previous_ms: Count | None = None
+    changes_data: bool = False
+    changed_index: Count = 0
+    rejected: bool = False
 
     def instance(self, name: str) -> Instance | None:
         """Return the instance with this name."""
@@ -539,6 +547,8 @@ class FinishedRow(FrozenRow, frozen=True):
         past: always BY_STATE in clusters with agents of releases that know no schedules.
         ended_index: the log index at which it ended, if a note has made a later record; else 0.
         replaced: `retry --latest` has created a run in its place, so its old spec must not run again.
+        changed_index: as in `Run`.
+        has_read: its task or one of its items has done its work, whatever the result of the run.
     """
 
     project: str
@@ -553,6 +563,8 @@ class FinishedRow(FrozenRow, frozen=True):
     past: Past = Past.BY_STATE
     ended_index: Count = 0
     replaced: bool = False
+    changed_index: Count = 0
+    has_read: bool = False
 
 
 class Request(FrozenRow, frozen=True):
@@ -608,6 +620,7 @@ class TableImage(Row):
         ticks_missed: how many ticks got no run, by reason.
         generation_ms: when this cluster generation began. What was done shortly before it is unknown. NEVER = it is the
             first.
+        results: the results of ticks that are not examined for stale ticks yet, by number; results_count is the last.
     """
 
     index: int = 0
@@ -643,6 +656,8 @@ class TableImage(Row):
     schedules: dict[str, Schedule] = {}
     ticks_missed: dict[MissedReason, Count] = {}
     records: dict[str, TickRecord] = {}
+    results: dict[int, TickResult] = {}
+    results_count: Count = 0
 
 
 def tick_key(project: str, job: str, scheduled_at_ms: int, source: str) -> str:

@@ -11,12 +11,15 @@ from collections.abc import Iterator
 from enum import StrEnum
 from typing import Final, NamedTuple
 
-from agent.runtable.rows.base_row import NEVER, FrozenRow
+from agent.runtable.rows.base_row import NEVER, Count, FrozenRow
 from agent.runtable.rows.schedule_rows import Timetable
 
 RANGES_MAX: Final = 2000  # of one job; older ticks are forgotten (P12)
 PERIODS_MAX: Final = 100  # replaced timetables of one job; older ticks are forgotten (P12)
 NAMES_MAX: Final = 10  # former names of one job (P12)
+DISMISSED_MAX: Final = 2 * RANGES_MAX  # ranges of one job, with those between the dismissed ones (P12)
+ROOTS_MAX: Final = 20  # jobs because of which the ticks of one job are stale (P12)
+RESULTS_MAX: Final = 100_000  # that are not examined yet; older ones are dropped (P12)
 FOR_EVER: Final = 2**62  # a time after all times
 
 
@@ -145,6 +148,46 @@ class FormerName(FrozenRow, frozen=True):
     until_ms: int
 
 
+class StaleBy(FrozenRow, frozen=True):
+    """The ticks of a job that are stale because a job above it has changed. root: that job, as `project/job`."""
+
+    root: str
+    ticks: Ranges
+
+
+class StaleEdit(FrozenRow, frozen=True):
+    """A change of the ticks of a job (`project/job`) after one time and up to another.
+
+    Attributes:
+        stale: they are stale because of `root`. Else they no longer are, and the root "" stands for all.
+    """
+
+    key: str
+    after_ms: int
+    through_ms: int
+    root: str = ""
+    stale: bool = False
+
+
+class TickResult(FrozenRow, frozen=True):
+    """The end of a run of a tick, which can make ticks stale or fresh.
+
+    Attributes:
+        key: `project/job` at `at_ms`, the time of the end.
+        changed: the tick has other data now, or its data was declared bad.
+        read_index: the log index at which its task began to read; 0 = it has not done so, or only a mark says so.
+        fresh: the tick cannot be stale, because it was skipped or another scheduler has run it.
+    """
+
+    key: str
+    after_ms: int
+    tick_ms: int
+    at_ms: int
+    changed: bool
+    read_index: Count
+    fresh: bool
+
+
 class TickRecord(FrozenRow, frozen=True):
     """The record of a job that has a schedule or had one. It moves with a rename, and stays as long as the schedule.
 
@@ -154,6 +197,7 @@ class TickRecord(FrozenRow, frozen=True):
         filled: False = the job may have runs that are older than the record, and the leader has yet to enter them.
         dismissed: ticks that need no repair, whatever their state, until it changes.
         stale: ticks that have read data which has changed since.
+        stale_by: the same ticks by their roots, the oldest root first.
     """
 
     states: Ranges = Ranges()
@@ -162,6 +206,7 @@ class TickRecord(FrozenRow, frozen=True):
     filled: bool = True
     dismissed: Ranges = Ranges()
     stale: Ranges = Ranges()
+    stale_by: tuple[StaleBy, ...] = ()
 
     @property
     def at_limit(self) -> bool:

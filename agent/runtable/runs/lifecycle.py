@@ -41,7 +41,7 @@ from agent.runtable.runs.backoff import retry_delay_ms
 from agent.runtable.runs.transitions import allowed
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table, pack_run
-from agent.runtable.ticks import followers, schedules, tick_record, tick_results
+from agent.runtable.ticks import followers, schedules, stale_ticks, tick_record, tick_results
 
 BY_HAND = frozenset({Reason.CANCELLED, Reason.MARKED})
 LOST = frozenset({Reason.AGENT_LOST, Reason.FENCED})
@@ -97,6 +97,8 @@ def set_state(
         instance.due_ms = now_ms + _delay_ms(run, instance)
         if not instance.attempts[-1].waited:
             notifications.retried(table, run, instance)
+    elif state is InstanceState.SUCCESS:
+        stale_ticks.succeeded(table, run, instance)
     table.index_instance(run, instance)
 
 
@@ -485,11 +487,14 @@ def small_row(table: Table, run: Run) -> FinishedRow:
         run.pipeline,
         run.replay,
         _past(table, run) if rows.level >= levels.SCHEDULES else Past.BY_STATE,
+        changed_index=run.changed_index,
+        has_read=stale_ticks.read_index(run) > 0,
     )
 
 
 def record(table: Table, run: Run) -> FinishedRun:
     """Add the small row of a run that has just ended or was marked, and return its record for the history."""
+    stale_ticks.ended(table, run)
     rows, row = table.rows, small_row(table, run)
     if run.project in rows.projects or run.origin is not Origin.TEST:  # else its test has ended
         table.add_finished(run.id, row)
@@ -520,6 +525,8 @@ def _past(table: Table, run: Run) -> Past:
         return Past.IGNORED
     if run.state is RunState.SUCCESS:
         return Past.BY_STATE
+    if run.rejected and run.state is RunState.FAILED:
+        return Past.REJECTED
     if run.shut_by is not None and run.shut_by.plan.kind is GateKind.PAST:
         return Past.WAITED
     tasks = {as_seen(task) for task in _deciding(table, run) if task.plan.kind is InstanceKind.TASK}

@@ -64,9 +64,9 @@ ALLOWED: dict[S, frozenset[S]] = {
         }
     ),
     # Final is final (P4): only an operator's clear or mark leads out, and earlier attempts stay in `attempts`.
-    S.SUCCESS: frozenset({S.PENDING}),
+    S.SUCCESS: frozenset({S.PENDING, S.FAILED}),
     S.FAILED: frozenset({S.PENDING, S.SUCCESS}),
-    S.SKIPPED: frozenset({S.PENDING, S.SUCCESS}),
+    S.SKIPPED: frozenset({S.PENDING, S.SUCCESS, S.FAILED}),
     S.UPSTREAM_FAILED: frozenset({S.PENDING, S.SUCCESS}),
     S.CANCELLED: frozenset({S.PENDING, S.SUCCESS}),
 }

@@ -10,7 +10,7 @@ from typing import Final
 from agent.runtable.assignment.placement import adopts, fits, takes
 from agent.runtable.indexes.ready_queue import InstanceKey, SchedulingKey, need_of
 from agent.runtable.rows.agent_rows import Agent
-from agent.runtable.rows.audit import MARK_ENDED
+from agent.runtable.rows.audit import MARK_ENDED, MARK_FAILED
 from agent.runtable.rows.model import Attempt, Audit, Instance, InstanceKind, InstanceState, Reason, Run, TriggerRule
 from agent.runtable.runs import items, sensors
 from agent.runtable.runs.lifecycle import as_seen, tries
@@ -122,7 +122,7 @@ def _operator_command(run: Run, instance: Instance, reason: Reason) -> Audit | N
     verbs = (
         ("cancel",)
         if reason is Reason.CANCELLED
-        else (f"mark {instance.plan.name} ", "mark all unfinished ", MARK_ENDED)
+        else (f"mark {instance.plan.name} ", "mark all unfinished ", MARK_ENDED, MARK_FAILED)
     )
     entries = (entry for entry in run.audit if entry.what.startswith(verbs))
     return max(entries, key=lambda entry: entry.at_ms, default=None)

@@ -7,6 +7,8 @@ from typing import Final
 
 from agent.errors import Refusal
 from agent.runtable import commands as c
+from agent.runtable import levels
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import InstanceState, Run, RunState
 from agent.service.actions.retry_selection import Chosen, choose, for_retry, held_up_by, to_clear
 from agent.service.actions.run_again import refuse_unchangeable, refuse_unproven, run_again
@@ -104,7 +106,7 @@ class RunActions:
         return Accepted(index, await self._queries.accepted(run.id), names=chosen.names)
 
     async def mark(self, run_id: str, instance: str | None, state: str, caller: Caller) -> Accepted:
-        """Set the result of an unfinished instance or run, or make an ended run successful. Raises Refusal.
+        """Set the result of an unfinished instance or run, or change that of an ended run. Raises Refusal.
 
         Running work of an unfinished instance is stopped first.
 
@@ -119,7 +121,8 @@ class RunActions:
         run, why = await self._queries.run(run_id), one_line(caller.why)
         if run.final:
             self._refuse_mark(run, instance, state, why)
-            refuse_unproven(run, caller)
+            if state == RunState.SUCCESS:
+                refuse_unproven(run, caller)
             return await self._mark_ended(run, caller, why)
         if instance is not None:
             self._queries.find_attempt(run, instance, None)  # whether there is such an instance
@@ -140,7 +143,8 @@ class RunActions:
 
     async def _mark_ended(self, run: Run, caller: Caller, why: str) -> Accepted:
         context = self._context
-        later = held_up_by(context.replica.table, run)
+        failed = run.state is RunState.SUCCESS
+        later = [] if failed else held_up_by(context.replica.table, run)
         record, index = await self._queries.record(run.id)
         command = c.MarkRun(
             context.now_ms(),
@@ -152,13 +156,17 @@ class RunActions:
             context.agent,
             caller.assume_stopped,
             caller.address,
+            failed,
         )
         applied = await context.propose(command)
         notes = []
+        if failed and run.origin in TICK_ORIGINS:
+            repair = f"`prime repair {run.job} --project {run.project} --stale`"
+            notes.append(f"the ticks that have read its data are stale; {repair} runs it and them again")
         if later:
             ids = listed(later, LATER_SHOWN)
             notes.append(f"ended because of it, and do not run again by themselves: {ids}; use `prime run retry`")
-        if self._has_failed_runs(run.pipeline):
+        if not failed and self._has_failed_runs(run.pipeline):
             notes.append(f"`prime run retry {run.pipeline}` repeats the runs of its pipeline that ended because of it")
         return Accepted(applied.index, await self._queries.accepted(run.id), notes=tuple(notes))
 
@@ -170,13 +178,17 @@ class RunActions:
 
     def _refuse_mark(self, run: Run, instance: str | None, state: str, why: str) -> None:
         ended = f"run {run.id} has ended: {run.state}"
-        if run.state is RunState.SUCCESS:
+        other = RunState.FAILED if run.state is RunState.SUCCESS else RunState.SUCCESS
+        if state == run.state == RunState.SUCCESS:
             raise Refusal("run_final", f"{ended}; clear it to run it again", 409)
-        if instance is not None or state != RunState.SUCCESS:
-            raise Refusal("run_final", f"{ended}; it can only be marked as a whole, and only as success", 409)
+        if instance is not None or state != other:
+            raise Refusal("run_final", f"{ended}; it can only be marked as a whole, and only as {other}", 409)
         if not why:
-            text = f"{ended}; to mark it successful give a reason (--reason), or clear it to run it again"
+            text = f"{ended}; to mark it as {other} give a reason (--reason), or clear it to run it again"
             raise Refusal("run_final", text, 409)
+        if other is RunState.FAILED and self._context.replica.table.rows.level < levels.OPEN_TICKS:
+            text = f"{ended}; marking it as failed needs feature level {levels.OPEN_TICKS}"
+            raise Refusal("feature_level", f"{text}; upgrade all agents of the cluster first", 409)
         refuse_unchangeable(self._context, run)
 
 

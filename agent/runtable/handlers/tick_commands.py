@@ -1,0 +1,88 @@
+"""The commands about ticks that need no run: an operator dismisses them, or they are found to be stale.
+
+These are handlers of `apply.py`. No gate reads what they write, so they start and end no run.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from agent.runtable import commands as c
+from agent.runtable.handlers.catalog import record_change
+from agent.runtable.rows.model import NEVER
+from agent.runtable.rows.tick_rows import DISMISSED_MAX, Span, StaleEdit, TickRecord, TickState
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names, stale_ticks
+from agent.util.text import listed
+from agent.util.timestamps import timestamp
+
+SPANS_MAX: Final = 20_000  # in one command (P12)
+_NAMED_MAX: Final = 20  # jobs in an audit entry
+
+
+def dismiss(table: Table, cmd: c.DismissTicks) -> str:
+    """Declare that ticks need no repair, all or none. A stale tick is no longer stale; no state changes (P13)."""
+    if not cmd.why or not 0 < len(cmd.spans) <= SPANS_MAX:
+        return "invalid"
+    records: dict[str, TickRecord] = {}
+    for each in cmd.spans:
+        code = _refuse(table, each, cmd.seen_index)
+        if code is not None:
+            return code
+        records[each.key] = _dismissed(table, records.get(each.key, table.rows.records[each.key]), each, cmd.root)
+    if any(len(record.dismissed.ends) > DISMISSED_MAX for record in records.values()):
+        return "too_many_dismissals"
+    for key, record in records.items():
+        table.put_record(key, record)
+    last = timestamp(max(each.through_ms for each in cmd.spans))
+    record_change(table, cmd.by, f"dismiss ticks of {listed(list(records), _NAMED_MAX)} up to {last}: {cmd.why}")
+    return "ok"
+
+
+def _refuse(table: Table, span: c.SeenTicks, seen_index: int) -> str | None:
+    """Return why these ticks cannot be dismissed, or None."""
+    rows, (project, _, job) = table.rows, span.key.partition("/")
+    if span.key not in rows.records:
+        return "unknown_job"
+    if not NEVER <= span.after_ms < span.through_ms <= rows.time_ms:
+        return "invalid"
+    if any(now.state is not span.state for now in rows.records[span.key].states.within(span.after_ms, span.through_ms)):
+        return "new_result"
+    for tick_ms in table.past.within((project, job), span.after_ms, span.through_ms):
+        ended = (rows.finished.get(run_id) for run_id in table.awaiting.runs_of(project, job, tick_ms))
+        if any(row is not None and (row.ended_index or row.index) > seen_index for row in ended):
+            return "new_result"
+    return None
+
+
+def _dismissed(table: Table, record: TickRecord, span: c.SeenTicks, root: str) -> TickRecord:
+    """Return a record without these ticks among its problems. root: they are only no longer stale because of it."""
+    for each in record.stale_by:
+        if root in {"", job_names.meant(table, each.root)}:
+            record = stale_ticks.edited(record, StaleEdit(span.key, span.after_ms, span.through_ms, each.root))
+    if root or span.state is TickState.SUCCESS:
+        return record
+    dismissed, states = record.dismissed.put(Span(span.after_ms, span.through_ms, TickState.DISMISSED)), record.states
+    if len(dismissed.ends) > DISMISSED_MAX and states.states[:1] == (TickState.FORGOTTEN,):
+        dismissed = dismissed.put(Span(NEVER, states.ends[0], TickState.DISMISSED))
+    return replace(record, dismissed=dismissed)
+
+
+def found_stale(table: Table, cmd: c.FoundStale) -> str:
+    """Store what follows from the oldest results in the queue, and remove them from it."""
+    rows = table.rows
+    if cmd.after != stale_ticks.examined(table) or any(edit.key not in rows.records for edit in cmd.edits):
+        return "stale"
+    spans_valid = all(NEVER <= edit.after_ms < edit.through_ms for edit in cmd.edits)
+    if not cmd.after <= cmd.through <= rows.results_count or not spans_valid or len(cmd.edits) > SPANS_MAX:
+        return "invalid"
+    records: dict[str, TickRecord] = {}
+    for edit in cmd.edits:
+        records[edit.key] = stale_ticks.edited(records.get(edit.key, rows.records[edit.key]), edit)
+    for key, record in records.items():
+        table.put_record(key, record)
+    for number in range(cmd.after + 1, cmd.through + 1):
+        del rows.results[number]
+    return "ok"

@@ -1,0 +1,124 @@
+"""The stale ticks of a job as ranges, and the results that are queued to find them (docs/design/problems.md).
+
+Which ticks await which takes windows and timelines. So `apply` only queues each result that concerns data, and
+`agent/service/stale/` proposes what follows from it.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from agent.runtable import levels
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
+from agent.runtable.rows.model import NEVER, Instance, InstanceKind, InstanceState, Origin, Reason, Run, RunState
+from agent.runtable.rows.tick_rows import (
+    RANGES_MAX,
+    RESULTS_MAX,
+    ROOTS_MAX,
+    Ranges,
+    Span,
+    StaleBy,
+    StaleEdit,
+    TickRecord,
+    TickResult,
+    TickState,
+)
+from agent.runtable.table import Table
+from agent.runtable.ticks import tick_record
+
+_READ: Final = frozenset({InstanceState.SUCCESS, InstanceState.SKIPPED})
+
+
+# -- results -----------------------------------------------------------------------------------------------------------
+
+
+def _counts(table: Table, run: Run, instance: Instance) -> bool:
+    """Return whether an instance writes the data of a tick."""
+    is_task = instance.plan.kind is InstanceKind.TASK
+    return is_task and run.origin in TICK_ORIGINS and table.rows.level >= levels.OPEN_TICKS
+
+
+def assigned(table: Table, run: Run, instance: Instance) -> None:
+    """Note that an instance has got a new attempt, which reads its inputs as they are from now on."""
+    if _counts(table, run, instance):
+        instance.read_index = table.rows.index
+
+
+def succeeded(table: Table, run: Run, instance: Instance) -> None:
+    """Note that an instance has succeeded. One that was marked has read nothing."""
+    if _counts(table, run, instance):
+        instance.read_index = 0 if instance.reason is Reason.MARKED else instance.read_index
+        run.changes_data |= not instance.plan.item_of
+
+
+def read_index(run: Run) -> int:
+    """Return the log index at which the oldest work began that the data of a run comes from; 0 = it has none."""
+    done = (each for each in run.instances if each.plan.kind is InstanceKind.TASK and each.state in _READ)
+    works = (each for each in done if not each.items and not each.dropped)  # the items stand for their task
+    return min((each.read_index for each in works if each.read_index), default=0)
+
+
+def ended(table: Table, run: Run) -> None:
+    """Queue the result of a run that has ended or was marked. Call it before its tick gets the new state."""
+    rows = table.rows
+    if rows.level < levels.OPEN_TICKS or run.origin not in TICK_ORIGINS:
+        return
+    changed, read = run.changes_data, read_index(run)
+    if run.origin is Origin.EXTERNAL:
+        had_data = tick_record.state_of(table, run.project, run.job, run.scheduled_at_ms) is TickState.SUCCESS
+        changed = had_data is not (run.state is RunState.SUCCESS)
+    run.changes_data, run.changed_index = False, rows.index if changed else run.changed_index
+    empty = (run.state is RunState.SKIPPED and not run.displaced) or (changed and run.origin is Origin.EXTERNAL)
+    if changed or read or empty:
+        after_ms, tick_ms, _state = tick_record.span_of(table, run, TickState.NONE)
+        rows.results_count += 1
+        rows.results[rows.results_count] = TickResult(
+            f"{run.project}/{run.job}", after_ms, tick_ms, rows.time_ms, changed, 0 if empty else read, empty
+        )
+        rows.results.pop(rows.results_count - RESULTS_MAX, None)
+
+
+def examined(table: Table) -> int:
+    """Return the number of the last result that has left the queue."""
+    return table.rows.results_count - len(table.rows.results)
+
+
+# -- ranges ------------------------------------------------------------------------------------------------------------
+
+
+def edited(record: TickRecord, edit: StaleEdit) -> TickRecord:
+    """Return a record after an edit of its stale ticks.
+
+    Beyond ROOTS_MAX the second oldest root takes the ticks of the oldest. Beyond RANGES_MAX the oldest ticks are no
+    longer stale (P12).
+    """
+    span = Span(edit.after_ms, edit.through_ms, TickState.STALE if edit.stale else TickState.NONE)
+    roots = {each.root: each.ticks for each in record.stale_by}
+    for root in (edit.root,) if edit.root or edit.stale else tuple(roots):
+        roots[root] = _bounded(roots.get(root, Ranges()).put(span))
+    roots = {root: ticks for root, ticks in roots.items() if ticks.ends}
+    if len(roots) > ROOTS_MAX:
+        oldest, second, *_others = roots
+        roots[second] = _bounded(_with(roots[second], roots.pop(oldest)))
+    stale = record.stale.put(span)
+    for ticks in () if edit.stale else roots.values():
+        stale = _with(stale, ticks, span.after_ms, span.through_ms)
+    stale = _bounded(stale)
+    if stale.ends and stale.states[0] is TickState.NONE:  # what it has dropped
+        roots = {root: ticks.put(Span(NEVER, stale.ends[0], TickState.NONE)) for root, ticks in roots.items()}
+    return replace(record, stale=stale, stale_by=tuple(StaleBy(*each) for each in roots.items() if each[1].ends))
+
+
+def _with(ranges: Ranges, others: Ranges, *within: int) -> Ranges:
+    """Return the union of two sets of stale ticks. within: the times of the second one that count."""
+    for span in others.within(*within):
+        ranges = ranges.put(span) if span.state is TickState.STALE else ranges
+    return ranges
+
+
+def _bounded(ranges: Ranges) -> Ranges:
+    if len(ranges.ends) <= RANGES_MAX:
+        return ranges
+    return ranges.put(Span(NEVER, ranges.ends[-RANGES_MAX], TickState.NONE))

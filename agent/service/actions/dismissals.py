@@ -1,0 +1,54 @@
+"""The dismissal of open and stale ticks: an operator declares that they need no repair."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from agent.errors import Refusal
+from agent.runtable import commands as c
+from agent.runtable.handlers.tick_commands import SPANS_MAX
+from agent.runtable.rows.tick_rows import TickRecord
+from agent.service.context import Accepted, Caller, Context, one_line, refuse_large
+
+
+class Dismissals:
+    """The use case."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+
+    async def dismiss(
+        self,
+        ticks: Mapping[str, Iterable[tuple[int, int]]],
+        caller: Caller,
+        *,
+        seen_index: int | None = None,
+        root: str = "",
+    ) -> Accepted:
+        """Dismiss ticks, all or none. Raises Refusal, such as "new_result" if one of them has changed meanwhile.
+
+        Args:
+            ticks: by `project/job`, the ticks after one time and up to another. Future ones are left out.
+            caller: the operator, who must give a reason.
+            seen_index: the log index of the list that the operator has seen. None = the present one.
+            root: only dismiss that they are stale because of this job.
+        """
+        context, why = self._context, one_line(caller.why)
+        if not why:
+            raise Refusal("invalid", "reason: expected a text that says why these ticks need no repair", 422)
+        rows, now_ms = context.replica.table.rows, context.now_ms()
+        spans = tuple(
+            c.SeenTicks(key, *span)
+            for key, of_job in ticks.items()
+            for after_ms, through_ms in of_job
+            for span in rows.records.get(key, TickRecord()).states.within(after_ms, min(through_ms, now_ms))
+        )
+        if not spans:
+            return Accepted(rows.index)
+        remedy = "dismiss fewer jobs or a shorter period at a time"
+        if len(spans) > SPANS_MAX:
+            raise Refusal("too_large", f"expected at most {SPANS_MAX} ranges of ticks, got {len(spans)}; {remedy}", 413)
+        seen = rows.index if seen_index is None else seen_index
+        command = c.DismissTicks(now_ms, spans, seen, why, context.by(caller), root)
+        refuse_large(command, remedy)
+        return Accepted((await context.propose(command)).index, names=tuple(dict.fromkeys(each.key for each in spans)))
