@@ -126,7 +126,7 @@ def _pieces(rows: Mapping[str, Any]) -> Iterator[dict[str, msgspec.Raw]]:
             yield piece
             piece, size = {}, 0
         piece[key] = msgspec.Raw(data)
-        size += len(key) + len(data)
+        size += len(str(key)) + len(data)
     yield piece
 
 
