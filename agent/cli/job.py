@@ -450,6 +450,7 @@ def compile_(
         fail("expected --at TIME, or a data window with --from and --to", USAGE)
     moment = read_moment(at or "0s", "--at")
     job, spec = _changed(job, spec, config, assets_of(asset))
+    spec = _with_ticks(folder, spec)
     values, invalid = params.values(spec.params, params_of(param))
     if invalid:
         fail("; ".join(f"params.{parameter}: {message}" for parameter, message in invalid.items()), USAGE)
@@ -555,6 +556,15 @@ def _find(name: str) -> tuple[Folder, FolderJob, JobSpec]:
         show_problems([problem_view(problem) for problem in error.problems], folder)
         fail(str(error), USAGE)
     return folder, job, spec
+
+
+def _with_ticks(folder: Folder, spec: JobSpec) -> JobSpec:
+    """Return a job with the timetable of the job in the folder that it runs after, as its runs have it."""
+    if not spec.schedule.after:
+        return spec
+    from agent.testing.job_index import JobIndex
+
+    return _checked(folder, lambda: JobIndex(folder).with_ticks(spec))
 
 
 def _checked(folder: Folder, work: Callable[[], T]) -> T:

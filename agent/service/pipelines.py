@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import StrEnum
-from functools import cache
+from functools import cache, partial
 from typing import Final
 
 from agent.errors import Refusal
@@ -21,6 +21,7 @@ from agent.runtable.rows.model import RUN_FAILED, RUN_FINAL, RUN_SUCCESSFUL, Ori
 from agent.service.actions.retry_selection import Chosen, nothing_to_retry, to_retry, with_companions
 from agent.service.actions.run_again import refuse_unfinished, run_again
 from agent.service.context import Caller, Context, RunRequest, naming_job, new_id, refuse_large
+from agent.service.jobs import job_links
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import Scope as NamespaceScope
@@ -128,17 +129,18 @@ class Pipelines:
     def scope_of(self, requested: JobKey, scope: Scope, depth: int | None = None) -> list[JobKey]:
         """Return the jobs of a pipeline, each after those that it depends on. Raises Refusal."""
         table, keys = self._context.replica.table, dict[JobKey, None]()
-        graph, is_test = table.graph, table.is_test(requested[0])
+        above, below = partial(job_links.upstreams, table), partial(job_links.downstreams, table)
+        is_test = table.is_test(requested[0])
 
         def in_reach(found: Sequence[JobKey]) -> Sequence[JobKey]:
             """Leave out other projects in a test, which must not run their jobs."""
             return [key for key in found if key[0] == requested[0]] if is_test else found
 
         if scope is not Scope.DOWNSTREAM:
-            upstreams = reached(lambda key: in_reach(graph.upstreams(key)), requested, PIPELINE_RUNS_MAX, depth)
+            upstreams = reached(lambda key: in_reach(above(key)), requested, PIPELINE_RUNS_MAX, depth)
             keys |= dict.fromkeys(upstreams)
         if scope is not Scope.UPSTREAM:
-            downstreams = reached(lambda key: in_reach(graph.downstreams(key)), requested, PIPELINE_RUNS_MAX, depth)
+            downstreams = reached(lambda key: in_reach(below(key)), requested, PIPELINE_RUNS_MAX, depth)
             keys |= dict.fromkeys(downstreams)
         if len(keys) > PIPELINE_RUNS_MAX:
             text = (
@@ -149,14 +151,14 @@ class Pipelines:
         for project, name in keys:
             if self._catalog.applied(project, name) is None:
                 missing = (project, name)
-                dependent = next(key for key in keys if missing in graph.upstreams(key))
+                dependent = next(key for key in keys if missing in above(key))
                 names = [relative_name(requested[0], key) for key in (dependent, missing, requested)]
                 text = (
                     f"the job {names[0]} depends on {names[1]}, which is not applied: apply it, or run {names[2]} "
                     "alone or with its downstream jobs"
                 )
                 raise Refusal("missing_dependency", text, 409)
-        return in_order(graph.upstreams, keys)
+        return in_order(above, keys)
 
     async def _prepare(
         self, key: JobKey, request: RunRequest, at: datetime, namespace_scope: Callable[[str, str], NamespaceScope]

@@ -52,6 +52,16 @@ def test_compile_as_a_table_never_shows_a_secret() -> None:
     assert "insert into toy://toy/orders_7" in done.out
 
 
+def test_compile_gives_a_job_with_after_the_incremental_window_of_the_job_that_it_follows(tmp_path: Path) -> None:
+    shop = shutil.copytree(SHOP, tmp_path / "shop")
+    for name, schedule in (("first", "start_date: 2022-01-01, interval: '0 2 * * *'"), ("second", "after: first")):
+        spec = JOB.format(name=name).replace("task: {", "task: {window: {preset: incremental}, ")
+        (shop / "jobs/ops" / name).mkdir()
+        (shop / "jobs/ops" / name / "job.yaml").write_text(f"{spec}schedule: {{{schedule}}}\n")
+    done = prime("job", "compile", "second", "--at", "2022-07-05T02:00:00Z", "-o", "json", folder=shop)
+    assert done.json()["window"] == {"start": "2022-07-04T02:00:00Z", "end": "2022-07-05T02:00:00Z"}
+
+
 def test_compile_takes_params_and_says_which_are_wrong(tmp_path: Path) -> None:
     shop = shutil.copytree(SHOP, tmp_path / "shop")
     spec = JOB.format(name="asked").replace("SCRIPT: echo", "SCRIPT: '{{ .params.day }}'") + "params: {day: {}}\n"

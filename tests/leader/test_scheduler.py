@@ -438,6 +438,14 @@ def test_a_tick_that_another_job_has_failed_is_overdue_in_the_job_that_runs_afte
     assert first_overdue(line.driver.table, "p/next", line.driver.now_ms) == (tick_ms + HOUR_MS, tick_ms)
 
 
+def test_a_tick_that_a_followed_job_never_had_is_not_overdue() -> None:
+    line = followed(deadlines=("3h",))
+    line.until("03-02 04:00")
+    line.apply("j", "0 3 * * *")
+    line.until("03-02 07:00")
+    assert first_overdue(line.driver.table, "p/next", line.driver.now_ms) is None
+
+
 @pytest.mark.parametrize("catch_up", [False, True])
 def test_what_succeeds_while_the_job_that_follows_is_disabled(catch_up: bool) -> None:
     line = followed(catch_up=catch_up)

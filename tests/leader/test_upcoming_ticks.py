@@ -10,6 +10,7 @@ from agent.runtable.rows.schedule_rows import Timetable
 from agent.util.timestamps import milliseconds, moment
 
 INTERVALS = ("0 2 * * *", "*/5 * * * *", "30 1 * * *", "@monthly", "@every 7h", "@once", "0 6 * * MON#2", "0 0 29 2 *")
+JOINED = ("0 2 * * *; @every 7h",)
 LOCATIONS = ("", "America/New_York", "Asia/Jakarta", "Australia/Lord_Howe")
 STARTS = ("", "2025-01-01", "2026-03-08", "2026-10-25", "2027-01-15")
 ENDS = ("", "2026-03-09", "2026-11-01", "2027-02-01")
@@ -26,7 +27,7 @@ def test_remembered_ticks_are_those_of_each_timetable() -> None:
     chance = random.Random(16)
     for _ in range(40):
         upcoming = Upcoming()
-        timetables = [Timetable(*map(chance.choice, (INTERVALS, LOCATIONS, STARTS, ENDS))) for _ in range(8)]
+        timetables = [Timetable(*map(chance.choice, (INTERVALS + JOINED, LOCATIONS, STARTS, ENDS))) for _ in range(8)]
         for _ in range(30):
             timetable, after_ms = chance.choice(timetables), BEGIN_MS + chance.randrange(500 * DAY_MS)
             tick_ms = expected(timetable, after_ms)

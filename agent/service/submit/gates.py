@@ -190,10 +190,11 @@ def run_gates(catalog: Catalog, bundle: Bundle, runs: Mapping[JobKey, str]) -> t
     runs: the ids of the pipeline's runs, by job.
     """
     gates: list[GatePlan] = []
+    keys = upstream_keys(catalog.table, bundle)
     for dependency in bundle.dependencies:
         if dependency.http is not None:
             gates += _http_of_pipeline(catalog, bundle, dependency)
-        elif dependency.job and (key := job_key(bundle.project, dependency)) in runs:
+        elif dependency.job and (key := keys[dependency.job]) in runs:
             gates.append(_plan(GateKind.RUN, dependency, key, run_id=runs[key]))
     return _check_count(gates)
 
