@@ -243,5 +243,8 @@ class Compilation:
         if name not in written and f"{project}/{name}" not in self._index.upstreams(self._case.job):
             return None
         upstream = Timeline.of(self._index.with_ticks(self._index.job(name).spec).schedule)
-        ticks = awaited_ticks(self._bundle, upstream, milliseconds(self._case.at), TICKS_MAX)
+        try:
+            ticks = awaited_ticks(self._bundle, upstream, milliseconds(self._case.at), TICKS_MAX)
+        except ValueError as error:
+            raise ValueError(f"dependency {name}: {error}") from error
         return [rfc3339(moment(tick_ms)) for tick_ms in ticks]

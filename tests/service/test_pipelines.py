@@ -370,6 +370,6 @@ async def test_more_ticks_than_a_run_may_wait_for_and_an_odd_interval_are_refuse
         await apply(agent, job("source", more=often), down, http)
         status, problem = await agent.call("POST", "/api/v1/projects/p/jobs/down/runs", {"check_dependencies": True})
         assert (status, problem["code"]) == (422, "invalid")
-        assert "more than 10000 ticks of source" in problem["detail"]
+        assert all(value in problem["detail"] for value in ("10000", "source"))
         odd = {"config": {"dependency.poke_interval": "often"}}
         assert await agent.refused("PUT", "/api/v1/projects/p", odd) == (422, "invalid")

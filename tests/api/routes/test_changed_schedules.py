@@ -48,6 +48,12 @@ def window(found: Any) -> str:
     return f"{short(found['window'], 'start')} to {short(found['window'], 'end')}"
 
 
+async def window_of(agent: Prime, run_id: str) -> str:
+    """The window with which the task of a run was rendered."""
+    assert (await agent.ended(run_id))["state"] == "success"
+    return window((await agent.service.queries.assets(run_id, "container"))[0])
+
+
 async def planned(agent: Prime, sent: dict[str, Any]) -> list[str]:
     """The windows of what a replay would run."""
     plan = await agent.ok("POST", PLANS, sent)
@@ -76,9 +82,9 @@ async def test_a_replay_runs_the_ticks_of_that_time_and_dependents_find_them(tmp
         assert alone["counts"] == {"success": 2}
         last = (await runs(agent, alone["id"]))[0]["id"]
         again = (await agent.ok("POST", f"/api/v1/runs/{last}/retry", {"latest": True, "only_failed": False}))["run"]
-        assert f"report {window(await agent.ended(again['id']))}" == reports[1]
+        assert f"report {await window_of(agent, again['id'])}" == reports[1]
         manual = await agent.ok("POST", f"{JOBS}/orders/runs", {"scheduled_at": "2024-01-02T02:00:00Z"})
-        assert f"orders {window(await agent.ended(manual['run']['id']))}" == OLD[1]
+        assert f"orders {await window_of(agent, manual['run']['id'])}" == OLD[1]
 
 
 @in_loop
