@@ -15,15 +15,16 @@ from playwright.sync_api import Browser, Page, expect, sync_playwright
 from tests.packages import install
 
 PATIENCE_MS = 60_000  # a page is there in a second on a machine that has nothing else to do
-NAMES = ("chromium", "chromium-browser", "google-chrome")
+SHELL = "chromium-headless-shell"  # the same engine; a whole Chromium also draws a window for each page
+NAMES = (SHELL, "chromium", "chromium-browser", "google-chrome")
 CHANGED = "net::ERR_NETWORK_CHANGED"  # other tests start containers, which adds interfaces to this host
 
 
 def program() -> str:
     """The browser on PATH, installed where that may be done. Skips without one; fails where CI=true."""
     found = next(filter(None, map(shutil.which, NAMES)), None)
-    if found is None and install("chromium"):
-        found = shutil.which("chromium")
+    if found is None and install(SHELL):
+        found = shutil.which(SHELL)
     if found is None:
         (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)("no Chromium on PATH")
     return found
