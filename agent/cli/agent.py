@@ -16,6 +16,7 @@ from agent.cli.config import data_dir_here, read_settings, settings_options
 from agent.cli.lazy import LazyGroup
 from agent.client_errors import Refused, Unreachable
 from agent.util import logging as log_lines
+from agent.util.collector import uncollected
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -41,7 +42,8 @@ def start(file: str | None, **flags: object) -> None:
 
     Each option can also be set as a variable PRIME_<OPTION> or as a key of the settings file; see `prime config`.
     """
-    settings = read_settings(file, flags)
+    with uncollected():  # it loads half of the agent's modules
+        settings = read_settings(file, flags)
     if settings.errors:
         fail("\n".join(map(str, settings.errors)), USAGE)
     log_lines.set_up(settings.config.log_level, settings.config.log_format)
@@ -94,7 +96,8 @@ def _unready(file: Path) -> tuple[str, int] | None:
 
 def run_agent(config: AgentConfig, started: Any = None) -> None:
     """Run an agent. Exits with a message if it cannot continue (P9), and with code 4 if its cluster removed it."""
-    from agent.daemon.main import serve
+    with uncollected():  # modules stay, and collecting among them costs a sixth of the start
+        from agent.daemon.main import serve
     from agent.errors import AgentRemoved, PrimeError
     from agent.store.errors import StoreError
     from consensus.errors import LogError

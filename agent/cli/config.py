@@ -80,7 +80,6 @@ def _part_faults(config: AgentConfig) -> Iterator[Fault]:
     from agent.security.cluster_keys import KeyRing
     from agent.store.archive import Archive
     from agent.store.errors import MirrorError
-    from agent.store.mirror import open_database
 
     available = known_executors()
     if not config.executors:
@@ -95,7 +94,7 @@ def _part_faults(config: AgentConfig) -> Iterator[Fault]:
         "bootstrap_token": lambda: token_file.read(Path(config.bootstrap_token), _TOKEN),
         "tls_cert": lambda: certificate(config),
         "log_archive": lambda: Archive(config.log_archive, "", 1),
-        "database": lambda: open_database(config.database),
+        "database": lambda: _check_database(config.database),
     }
     for name, check_part in checks.items():
         if getattr(config, name):
@@ -103,6 +102,12 @@ def _part_faults(config: AgentConfig) -> Iterator[Fault]:
                 check_part()
             except (PrimeError, MirrorError, ValueError, OSError) as error:
                 yield Fault((name,), str(error).removeprefix(f"{_TOKEN}: "))
+
+
+def _check_database(url: str) -> None:
+    from agent.store.mirror import open_database  # only an agent with a database needs its libraries
+
+    open_database(url)
 
 
 @click.group(cls=LazyGroup)

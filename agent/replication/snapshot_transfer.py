@@ -8,11 +8,10 @@ heartbeats as usual. Reading, writing and decoding happen in the slow thread, ne
 
 from __future__ import annotations
 
-import gc
 import logging
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -23,6 +22,7 @@ from crc32c import crc32c
 from agent.replication.io_thread import LogThread
 from agent.replication.network import ChunkNetwork
 from agent.replication.state_machine import Loader
+from agent.util.collector import uncollected
 from consensus.disk.durable_log import DurableLog
 from consensus.disk.wal_snapshot import SnapshotHead, SnapshotReader, head_of
 from consensus.errors import LogFull, SnapshotMismatch, SnapshotTemporarilyUnavailable
@@ -77,25 +77,8 @@ class _Arriving:
         if self._error is not None:
             raise self._error
         self._finished = True
-        with _uncollected():
+        with uncollected():
             return self._loader.finish()
-
-
-@contextmanager
-def _uncollected() -> Iterator[None]:
-    """Exclude all objects created inside from the cycle collector, for good.
-
-    A collection of them would block every thread. A state that is dropped later is freed by its reference counts. Only
-    cyclic garbage from this moment stays.
-    """
-    collects = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        gc.freeze()
-        if collects:
-            gc.enable()
 
 
 class Snapshots:

@@ -12,6 +12,8 @@ import pytest
 import agent
 from tests.cli.terminal import SHOP, UNUSED_URL
 
+pytestmark = pytest.mark.no_cover  # measured, each process takes twice as long to start
+
 # Each of these, or what it brings, takes longer than all the rest of the command.
 HEAVY = {"aiohttp", "asyncio", "cryptography", "docker", "kubernetes", "msgspec", "peewee", "zmq"}
 AGENTS = {
@@ -53,6 +55,7 @@ def test_the_package_that_shares_its_files_is_warned_of(tmp_path: Path) -> None:
     [
         (["--help"], HEAVY | AGENTS | CLIENTS, "click"),
         (["--host", UNUSED_URL, "job", "run", "sales.daily-orders"], HEAVY | AGENTS, "urllib3"),
+        (["agent", "start", "--executors", "unknown"], {"peewee", "psycopg"}, "agent.executor_registry"),
     ],
 )
 def test_a_command_does_not_load_what_it_does_not_use(words: list[str], unwanted: set[str], wanted: str) -> None:
