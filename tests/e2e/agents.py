@@ -53,7 +53,7 @@ class AgentProcess:
         own = ("--http", "127.0.0.1:0", "--bind", "127.0.0.1:0", *self._options)
         arguments = ["agent", "start", "--data-dir", str(self.data_dir), *own]
         with self.log.open("ab") as log:
-            if self.prefix or self._environment.get("LD_PRELOAD") != os.environ.get("LD_PRELOAD"):  # a fork loads none
+            if self.prefix:
                 command = [*self.prefix, *PROGRAM, *arguments]
                 self._process = subprocess.Popen(
                     command, stdout=log, stderr=log, env=self._environment, cwd=self.data_dir.parent

@@ -7,6 +7,7 @@ process that has done it once. Its arguments, environment, folder and output are
 from __future__ import annotations
 
 import contextlib
+import functools
 import json
 import os
 import signal
@@ -49,12 +50,14 @@ class Forked:
 class Nursery:
     """The process that forks agents, and what it tells of their ends."""
 
-    def __init__(self) -> None:
+    def __init__(self, libraries: str) -> None:
+        """libraries: its LD_PRELOAD, which a fork cannot change."""
         self._ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._process = subprocess.Popen(
             [sys.executable, "-m", "tests.e2e.preloaded", str(theirs.fileno())],
             pass_fds=[theirs.fileno()],
             cwd=Path(__file__).parents[2],
+            env={**os.environ, "LD_PRELOAD": libraries},
         )
         theirs.close()
         self._agents: dict[int, Forked] = {}
@@ -84,14 +87,12 @@ class Nursery:
                 self._changed.notify_all()
 
 
-_nursery: list[Nursery] = []
+_nursery = functools.cache(Nursery)
 
 
 def start(arguments: Sequence[str], out: IO[bytes], env: Mapping[str, str], cwd: Path) -> Forked:
     """Start `prime` with these arguments."""
-    if not _nursery:
-        _nursery.append(Nursery())
-    return _nursery[0].start(arguments, out, env, cwd)
+    return _nursery(env.get("LD_PRELOAD", "")).start(arguments, out, env, cwd)
 
 
 # -- in the process that forks -----------------------------------------------------------------------------------------

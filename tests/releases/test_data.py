@@ -99,11 +99,17 @@ def root(tmp_path: Path, request: pytest.FixtureRequest) -> Path:
     return tmp_path
 
 
+@pytest.fixture(scope="module")
+def library(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """One for all agents, so that they are forked from one process."""
+    made = wall_clock(tmp_path_factory.mktemp("clock"))
+    assert made is not None, "a C compiler is needed: install gcc"
+    return made
+
+
 @pytest.fixture
-def clock(root: Path) -> dict[str, str]:
+def clock(root: Path, library: Path) -> dict[str, str]:
     """The environment of an agent whose wall clock is the release's."""
-    library = wall_clock(root)
-    assert library is not None, "a C compiler is needed: install gcc"
     opened_at = datetime.fromisoformat(manifest(root).get("opened_at", FIRST_OPENED_AT))
     off_s = int(opened_at.timestamp() - time.time())
     (root / "clock").write_bytes(off_s.to_bytes(8, "little", signed=True))

@@ -12,7 +12,8 @@
 
 static volatile int64_t *off;
 
-__attribute__((constructor)) static void open_clock(void) {
+/* At the first look that finds the variable: an agent may be forked from a process that had none. */
+static void open_clock(void) {
   const char *path = getenv("CHAOS_CLOCK");
   int fd = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
   if (fd < 0) return;
@@ -24,6 +25,7 @@ __attribute__((constructor)) static void open_clock(void) {
 int clock_gettime(clockid_t clock, struct timespec *at) {
   static int (*next)(clockid_t, struct timespec *); /* the C library's, or that of scripts/future */
   if (!next) next = dlsym(RTLD_NEXT, "clock_gettime");
+  if (!off) open_clock();
   int done = next(clock, at);
   if (done == 0 && off && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE)) at->tv_sec += *off;
   return done;
