@@ -40,7 +40,6 @@ PYSYNCOBJ_SETTINGS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
 }
 BUSY: Final = 0.5  # load average before the run; above it, other work affects the results
 DISK_S: Final = 1.0
-DISK_TRIES: Final = 4
 PARTS: Final = ("pysyncobj", "etcd", "prime", "growth", "memory", "snapshots")
 
 
@@ -67,8 +66,9 @@ class Bench:
         self._options, self._folder = options, folder
         before = machine()
         # The best of several, because other work on this disk would lower the result.
-        alone = max(syncs_per_second(folder, DISK_S) for _ in range(DISK_TRIES))
-        three = max((syncs_of_three(folder, DISK_S) for _ in range(DISK_TRIES)), key=sum)
+        seconds, tries = min(DISK_S, options.seconds), range(options.repeats + 1)
+        alone = max(syncs_per_second(folder, seconds) for _ in tries)
+        three = max((syncs_of_three(folder, seconds) for _ in tries), key=sum)
         self.results = Results(before, Disk(round(alone), [round(rate) for rate in three]))
         if self.results.machine.busy > BUSY:
             tell("other work runs on this machine: each wake-up may wait for it, and the figures mean little")
