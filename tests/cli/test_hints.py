@@ -21,7 +21,7 @@ from tests.cli.server import problem, says, serving
 from tests.cli.terminal import SHOP, UNUSED_URL, prime
 from tests.e2e.agents import PROGRAM, AgentProcess
 
-pytestmark = pytest.mark.slow  # it starts real agents
+pytestmark = [pytest.mark.slow, pytest.mark.no_cover]  # it starts real agents
 
 # -- without an agent --------------------------------------------------------------------------------------------------
 

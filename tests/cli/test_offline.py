@@ -314,6 +314,7 @@ def test_warnings_alone_are_no_failure(tmp_path: Path) -> None:
 
 
 @settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(job=st.binary(max_size=300), parent=st.text(max_size=80), project=st.text(max_size=80))
 def test_validate_never_crashes_on_any_files(tmp_path: Path, job: bytes, parent: str, project: str) -> None:
     (tmp_path / "jobs").mkdir(exist_ok=True)

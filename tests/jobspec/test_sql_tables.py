@@ -166,6 +166,7 @@ def test_deep_texts_within_the_limits_are_read_in_any_thread() -> None:
     "piece",
     ["join a.b.c ", "a.", "a.b.c,", "begin ", "/* @ignoreupstream */ a.b.c, ", "not ", "- ", "case ", "x as y, "],
 )
+@pytest.mark.no_cover  # measured, it takes three times as long
 def test_time_grows_with_the_length_of_the_text_only(piece: str) -> None:
     def seconds(length: int) -> float:
         text = "select * from " + piece * (length // len(piece))
@@ -209,6 +210,7 @@ def bigger(draw: st.DrawFn, queries: st.SearchStrategy[Query]) -> Query:
 
 
 @given(st.recursive(TABLE.map(lambda table: (f"select 1 from {table}", frozenset({table}))), bigger, max_leaves=8))
+@pytest.mark.no_cover  # measured, it takes three times as long
 def test_all_tables_of_a_generated_query_are_found_and_no_others(query: Query) -> None:
     text, tables = query
     assert read(text) == sorted(tables)

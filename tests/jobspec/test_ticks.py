@@ -125,6 +125,7 @@ def test_more_ticks_than_a_run_may_wait_for_are_an_error() -> None:
     assert len(awaited_ticks(down("24h"), job("0 * * * *"), AT, 24)) == 24
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(
     at=st.datetimes(datetime(2021, 1, 1), datetime(2030, 1, 1), timezones=st.just(UTC)),  # noqa: DTZ001
     cron=st.sampled_from(["0 22 * * *", "*/30 * * * *", "0 6 * * 1", "@every 5h"]),
@@ -183,6 +184,7 @@ def test_a_tick_may_wait_for_a_day_that_the_one_before_it_does_not_wait_for() ->
     assert affected_ticks(bundle, job("0 6 * * *"), day, day, LATER) == (april, april)
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(
     first=st.datetimes(datetime(2021, 1, 1), datetime(2021, 12, 1), timezones=st.just(UTC)),  # noqa: DTZ001
     hours=st.integers(0, 90),

@@ -10,6 +10,8 @@ from agent.service.jobs.schedule_terms import terms_of
 from agent.util.timestamps import milliseconds
 from tests.jobspec.airflow_year import BEGIN, END, read_jobs, ticks_of
 
+pytestmark = pytest.mark.no_cover  # measured, a year takes three times as long
+
 _JOBS = read_jobs()
 
 

@@ -392,6 +392,7 @@ def test_load_method_replace_over_one_day_renders_once() -> None:
     assert compiled(bundle(text), assets={"query.sql": b"{{ .DSTART | Date }}"}).files["query.sql"] == b"2022-07-04"
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 def test_p12_assets_that_may_include_each_other_cost_as_many_steps_as_there_are() -> None:
     found = compiled(bundle(), assets={f"{n}.sql": b"{{ .DSTART | Date }}" for n in range(2000)})
     assert found.files["1999.sql"] == b"2022-07-03"

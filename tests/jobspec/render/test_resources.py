@@ -155,6 +155,7 @@ def test_dates_are_replaced_for_each_value_and_in_the_values() -> None:
 
 
 @pytest.mark.no_cover  # measured, it takes three times as long
+@pytest.mark.no_cover  # measured, it takes three times as long
 def test_a_thousand_values_all_count() -> None:
     values = [f"v{number:03}" for number in range(1000)]
     one = each("select 1 from a.b.{{ .item }}", values, "{{ .item }}")

@@ -33,11 +33,13 @@ def gives_text_or_template_error(source: str) -> None:
     assert refused.column >= 0
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(st.text().filter(lambda text: "{{" not in text))
 def test_text_without_actions_renders_to_itself_trimmed(text: str) -> None:
     assert render(text, {}) == text.strip(WHITE_SPACE)
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(st.text(st.characters(exclude_categories=[])))
 def test_any_text_gives_text_or_an_error(source: str) -> None:
     gives_text_or_template_error(source)
@@ -73,6 +75,7 @@ PIECES = [
 ]
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(st.lists(st.sampled_from(PIECES), max_size=30).map("".join))
 @settings(max_examples=200, deadline=None)
 def test_any_mix_of_the_languages_pieces_gives_text_or_an_error(source: str) -> None:
@@ -135,12 +138,14 @@ BODIES = st.recursive(
 )
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(BODIES)
 @settings(max_examples=200, deadline=None)
 def test_any_well_formed_template_gives_text_or_an_error(source: str) -> None:
     gives_text_or_template_error(source)
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(
     st.text("0123456789-+_.: TZPMAJanMoUTCGST", max_size=30), st.text("0123456789-+_.: TZPMAJanMoUTCGST", max_size=30)
 )
@@ -149,6 +154,7 @@ def test_any_layout_and_time_give_text_or_an_error(layout: str, text: str) -> No
     gives_text_or_template_error(f"{{{{toDate `2006` `2021` | date_modify `{text}h` | date `{layout}`}}}}")
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(st.text("%+-# 0123456789.*[]vsdqxXeEfgGbcUToOtpwé", max_size=12), st.lists(OPERANDS, max_size=3))
 def test_any_format_gives_text_or_an_error(layout: str, values: list[str]) -> None:
     gives_text_or_template_error(f"{{{{printf `{layout}` {' '.join(values)}}}}}")

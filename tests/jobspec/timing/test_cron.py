@@ -101,6 +101,7 @@ def _stepped(expression: str, zone: ZoneInfo, after: datetime) -> datetime:
 
 
 @_NO_DEADLINE
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(
     minutes=_MINUTES, hours=_HOURS, zone=st.sampled_from(_ZONES[2:]), pick=st.integers(0), lead=st.integers(200, 1600)
 )
@@ -121,6 +122,7 @@ def test_stepping_through_a_change_of_the_clock_gives_the_ticks_of_the_measured_
 
 
 @_NO_DEADLINE
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(_EXPRESSIONS, _TIMES)
 def test_on_an_even_clock_the_fields_match_as_in_croniter(expression: str, at: datetime) -> None:
     schedule = cron.parse(expression)
@@ -354,6 +356,7 @@ def test_a_time_without_a_zone_is_refused() -> None:
 
 
 @_NO_DEADLINE
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(_EXPRESSIONS, st.sampled_from(_ZONES), _TIMES)
 @example("30 2 * * *", "America/New_York", datetime(2026, 3, 8, 7, 10, tzinfo=UTC))
 @example("0 * * * *", "Australia/Lord_Howe", datetime(2026, 4, 4, 15, 15, tzinfo=UTC))
@@ -373,6 +376,7 @@ def test_next_and_prev_look_at_one_set_of_ticks_from_both_sides(expression: str,
 
 
 @_NO_DEADLINE
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(_EXPRESSIONS, st.sampled_from(_ZONES), _TIMES, st.timedeltas(timedelta(0), timedelta(days=2)))
 def test_a_later_question_never_has_an_earlier_answer(
     expression: str, zone: str, at: datetime, later: timedelta
@@ -383,6 +387,7 @@ def test_a_later_question_never_has_an_earlier_answer(
 
 
 @_NO_DEADLINE
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(_EXPRESSIONS, st.sampled_from(_ZONES), _TIMES)
 def test_ticks_strictly_increase_and_are_there_again_backwards(expression: str, zone: str, at: datetime) -> None:
     schedule = cron.parse(expression, location=zone)
@@ -397,6 +402,7 @@ def test_ticks_strictly_increase_and_are_there_again_backwards(expression: str, 
 
 @_NO_DEADLINE
 @seed(16)
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(
     _EXPRESSIONS | st.integers(50, 10**6).map("@every {}s".format),
     st.sampled_from(_ZONES),
@@ -414,12 +420,18 @@ def test_ticks_are_counted_as_they_are_found(expression: str, zone: str, first: 
     assert schedule.count(first, last) == len(found)
 
 
+@pytest.mark.no_cover  # measured, it takes three times as long
 def test_the_ticks_of_many_years_are_counted() -> None:
     first, last = datetime(1970, 1, 1, tzinfo=UTC), datetime(2369, 12, 31, 23, 59, tzinfo=UTC)  # the calendar repeats
     assert cron.parse("*/5 * * * *").count(first, last) == 146_097 * 288
     assert cron.parse("0 2 * * MON").count(first, last) == 146_097 // 7
     assert cron.parse("@every 5s").count(first, last + timedelta(minutes=1)) == 146_097 * 17_280 + 1
     assert cron.parse("0 2 29 2 *").count(first, last) == 97
+
+
+def test_a_fixed_time_that_occurs_twice_is_counted_at_its_second_pass() -> None:
+    schedule, first = cron.parse("30 1 * * *", location="America/New_York"), datetime(2026, 11, 1, 5, 10, tzinfo=UTC)
+    assert [schedule.count(first, first + timedelta(minutes=minutes)) for minutes in (30, 79, 80)] == [0, 0, 1]
 
 
 def test_a_period_without_ticks_counts_none() -> None:
@@ -432,6 +444,7 @@ def test_a_period_without_ticks_counts_none() -> None:
 
 
 @_NO_DEADLINE
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(st.integers(1, 10**7), _TIMES, _TIMES)
 def test_every_ticks_at_whole_periods_from_its_start(seconds: int, start: datetime, at: datetime) -> None:
     schedule = cron.parse(f"@every {seconds}s", start=start)
@@ -443,6 +456,7 @@ def test_every_ticks_at_whole_periods_from_its_start(seconds: int, start: dateti
 
 
 @_NO_DEADLINE
+@pytest.mark.no_cover  # measured, it takes three times as long
 @given(st.text(max_size=40) | st.text(alphabet="0123456789*/-,#LW?@ MONJAevry", max_size=30))
 def test_any_text_gives_a_schedule_or_a_value_error(text: str) -> None:
     with suppress(ValueError):
