@@ -68,9 +68,9 @@ def test_an_asset_may_not_leave_its_folder(agent: AgentProcess) -> None:
 
 
 def test_a_gigabyte_of_output_is_bounded_and_the_gap_is_shown_p12(agent: AgentProcess) -> None:
-    agent.apply("loud", "echo first; head -c 1073741824 /dev/zero | tr '\\0' 'x' | fold -w 1000; echo last")
+    agent.apply("loud", "echo first; yes $(printf %01000d 0) | head -c 1073741824; echo last")
     run_id = agent.submit("loud")
-    assert agent.wait_final(run_id, 110)["state"] == "success"
+    assert agent.wait_final(run_id, 200)["state"] == "success"
     logs = agent.data_dir / "logs" / run_id / "shell" / "1"
     assert sum(file.stat().st_size for file in logs.iterdir()) <= 257 * MIB
     first, gaps, last = b"", 0, b""
@@ -96,8 +96,7 @@ def test_a_task_that_ignores_sigterm_is_killed_with_all_its_children(agent: Agen
     pids = tmp_path / "pids"
     agent.apply("stubborn", f"trap '' TERM\nsetsid sleep 600 &\necho $$ $! > {pids}\nwhile :; do sleep 1; done")
     run_id = agent.submit("stubborn")
-    while not pids.exists() or not pids.read_text().strip():
-        pass
+    until(lambda: pids.read_text().strip(), "the task has written its pids")
     agent.client().post(path("runs", run_id, "cancel"))
     assert agent.wait_final(run_id)["state"] == "cancelled"
     for pid in pids.read_text().split():

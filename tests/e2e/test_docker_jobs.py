@@ -94,8 +94,7 @@ def test_the_main_example_runs_in_order_and_leaves_its_record(
 
 
 def _wait_for_rows(database: Path, expected: set[tuple[str, str]], agent: AgentProcess) -> None:
-    while agent.client().get("/api/v1/cluster")["mirror"]["behind"] != 0:
-        pass
+    until(lambda: agent.client().get("/api/v1/cluster")["mirror"]["behind"] == 0, "the database has all runs")
     with sqlite3.connect(database) as sql:
         assert set(sql.execute("SELECT job, state FROM prime_runs")) == expected
     sql.close()
@@ -107,8 +106,7 @@ def test_a_container_outlives_its_agent_and_ran_once_with_all_its_output_p3(
     run_id = submit_file(agent, LONG)
     agent.wait_state(run_id, "container", ["running"])
     out = agent.data_dir / "attempts" / run_id / "container" / "1" / "out"
-    while not (out / "evidence").exists():
-        pass
+    until((out / "evidence").exists, "the task has begun")
     agent.kill()
     (out / "gate").touch()
     agent.start()

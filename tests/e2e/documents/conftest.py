@@ -49,6 +49,12 @@ class Agents:
         raise AssertionError("no agent runs")
 
 
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
+    """The tests that use `agents` come last, so that these do not run idle beside the others."""
+    items.sort(key=lambda item: item.path.parent == Path(__file__).parent and "agents" in item.fixturenames)
+
+
 @pytest.fixture(scope="package")
 def agents(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Agents]:
     """One cluster for all documents."""
