@@ -173,6 +173,9 @@ class Components:
         if not applied.ok:
             raise Refusal(applied.code, REFUSALS[applied.code], 409)
         membership = self.as_member()
+        if all(member.node != self.replica.driver.node.leader for member in membership.members):
+            # Without the leader's address the sender could never respond to it, and would never receive the table.
+            raise Refusal("no_leader", "the leader is not registered yet; the request is repeated", 503)
         return Welcome(membership.cluster, membership.generation, membership.members, self.keyring.text)
 
     async def _refuse_taken(self, me: Founder) -> None:
