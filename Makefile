@@ -1,7 +1,7 @@
 # Each target is one command that can be typed without make.
 MAKEFLAGS += --no-print-directory # else `make pages` finds other output of make than the pages show
 INSTALL = .venv/bin/python scripts/install --editable --no-compile --extras
-.PHONY: lock release check setup quick search future style types imports test cover demo bench bench-runs bench-consensus kill soak chaos simulate chaos-sim mutants gossip scenarios reference interface binary binary-check audit airflow format docs pages release-data pictures
+.PHONY: lock release check setup quick search future style types imports test cover demo bench bench-runs bench-consensus kill soak chaos simulate chaos-sim warehouse warehouse-mutants mutants gossip scenarios reference interface binary binary-check audit airflow format docs pages release-data pictures
 
 check:   ## everything CI runs
 	scripts/check
@@ -47,6 +47,10 @@ simulate: setup ## a whole cluster from each seed: SEEDS=5000 JOBS=2
 	.venv/bin/python -m tests.simulator --seeds $${SEEDS:-5000} --jobs $${JOBS:-2}
 chaos-sim: setup ## whole agents from each seed, for a time: BUDGET=60m JOBS=2 FIRST=0 LENGTH=600
 	.venv/bin/python -m tests.chaos --budget $${BUDGET:-60m} --jobs $${JOBS:-2} --first-seed $${FIRST:-0} --length $${LENGTH:-600}
+warehouse: setup ## weeks of a project that mixes all features, from each seed: BUDGET=60m JOBS=2 FIRST=0
+	.venv/bin/python -m tests.chaos.warehouse --budget $${BUDGET:-60m} --jobs $${JOBS:-2} --first-seed $${FIRST:-0}
+warehouse-mutants: setup ## take out the mend of each known fault, and search seeds until it is found: FIRST=1000
+	.venv/bin/python -m tests.chaos.warehouse --bug all --first-seed $${FIRST:-1000}
 mutants: setup ## bugs on purpose, each of which something must notice: JOBS=2 SEEDS=200 SAMPLE=60, or ALL=1; with REPORT=1 it writes build/mutants.md
 	scripts/mutants
 gossip: setup ## measure gossip on a simulated network (docs/design/gossip.md): ARGS="--sizes 3 30"

@@ -162,10 +162,10 @@ ALL: Final = MUTANTS | OF_USERS | OF_PODS
 
 
 @contextmanager
-def mutated(name: str) -> Iterator[None]:
-    """The product with one bug."""
+def patched(patches: list[Patch]) -> Iterator[None]:
+    """The product with other values of some attributes."""
     with ExitStack() as stack:
-        for target, attribute, mutant in ALL[name]():
+        for target, attribute, mutant in patches:
             stack.enter_context(patch.object(target, attribute, mutant))
         yield
 
@@ -184,5 +184,5 @@ def plans_of(name: str) -> list[Chaos]:
 
 def find(name: str) -> str | None:
     """What the simulation says of a bug; None = it does not find it."""
-    with mutated(name):
+    with patched(ALL[name]()):
         return next((failure for plan in plans_of(name) if (failure := run(plan).failure) is not None), None)

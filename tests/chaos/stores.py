@@ -22,6 +22,10 @@ class MemoryBlobs:
         """See BlobStore."""
         return all(map(self.has, digests))
 
+    def put(self, data: bytes) -> str:
+        """See BlobStore."""
+        return self.put_all([data])[0]
+
     def put_all(self, blobs: Iterable[bytes], *, but_recent: bool = False) -> list[str]:
         """See BlobStore."""
         found = {name_of(data): data for data in blobs}

@@ -1,0 +1,75 @@
+"""The checks of what prime shows: a success has its data, and a gap is no success (P13)."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from tests.chaos.warehouse.api import Api
+from tests.chaos.warehouse.check_starts import runs_of
+from tests.chaos.warehouse.model import NEVER, Job, Model, Wrong
+from tests.chaos.warehouse.timetables import ms_of, short
+
+GREEN: Final = "what is shown as successful is in the warehouse"
+GAPS: Final = "each gap in the warehouse is shown"
+
+
+async def check_runs(model: Model, api: Api) -> None:
+    """Raise Wrong for a successful run that has not written all its data."""
+    for run_id in list(model.unchecked):
+        load = model.loads[run_id]
+        if load.working:
+            continue
+        state = "" if load.complete or load.vouched else (await api("showRun", run=run_id))["run"]["state"]
+        if state == "success" and not (load.complete or load.vouched):
+            text = f"{load} is a success, and has written {sorted(load.loaded) or 'nothing'}"
+            raise Wrong(GREEN, f"{text} of {list(load.listed)}" if load.listed else text, load.table)
+        if state not in ("queued", "running"):
+            del model.unchecked[run_id]
+
+
+class Records:
+    """The tick records of all jobs."""
+
+    def __init__(self, model: Model, api: Api) -> None:
+        self._model, self._api = model, api
+        self._explained: set[tuple[str, int, str]] = set()
+
+    async def look(self) -> None:
+        """Raise Wrong unless the records have exactly the ticks of the model, and agree with the data."""
+        model, now = self._model, self._model.now()
+        active = [*await self._api.runs(state="queued"), *await self._api.runs(state="running")]
+        unfinished = {(model.named(run["job"]).table, ms_of(run["scheduled_at"])) for run in active}
+        for job in model.jobs.values():
+            if not job.paused(now, NEVER, "deleted"):
+                for tick, shown in (await ticks_of(model, self._api, job)).items():
+                    await self._check(job.table, tick, shown["state"], (job.table, tick) in unfinished)
+
+    async def _check(self, table: str, tick: int, state: str, is_unfinished: bool) -> None:
+        is_there, name = self._model.partition(table, tick).is_there, f"{table}[{short(tick)}]"
+        tables = [job.table for job in self._model.followed(table, tick)]
+        if state == "success" and not is_there:
+            raise Wrong(GREEN, f"{name} is a success without its data", *tables)
+        if state == "running" and not is_unfinished:
+            raise Wrong(GAPS, f"{name} is running without an unfinished run", *tables)
+        if state != "success" and is_there and (table, tick, state) not in self._explained:
+            if all(run["state"] == "success" for run in await runs_of(self._model, self._api, table, tick)):
+                raise Wrong("a success stays a success", f"{name} is {state}", *tables)
+            self._explained.add((table, tick, state))
+
+
+async def ticks_of(model: Model, api: Api, job: Job) -> dict[int, Any]:
+    """Return the range of a job's record for each of its past ticks. Raises Wrong if the record has other ticks."""
+    past, found = model.between(job.table, -NEVER, model.now()), {}
+    tables = [job.table, *(spec.after for _since, spec in job.versions)]
+    for shown in (await api("getTickRecord", {"limit": 1000}, job=job.name))["ranges"]:
+        first, last = ms_of(shown["first"]), ms_of(shown["last"])
+        ticks = model.between(job.table, first - 1, last)
+        if (ticks[:1], ticks[-1:], len(ticks)) != ([first], [last], shown["count"]):
+            text = (
+                f"{job.table} has {shown['count']} from {short(first)} to {short(last)}, not {list(map(short, ticks))}"
+            )
+            raise Wrong("the past ticks are those of their time", text, *tables)
+        found |= dict.fromkeys(ticks, shown)
+    if hidden := [short(tick) for tick in past if tick not in found]:
+        raise Wrong(GAPS, f"the record of {job.table} lacks {hidden}", *tables)
+    return found

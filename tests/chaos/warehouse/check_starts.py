@@ -1,0 +1,184 @@
+"""The checks of a task that starts. They read the model, and ask the API only for what might excuse a start."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
+
+from tests.chaos.warehouse.api import Api
+from tests.chaos.warehouse.model import NEVER, Load, Model, Wrong
+from tests.chaos.warehouse.specs import Need, Spec
+from tests.chaos.warehouse.timetables import MINUTE, ms_of, short
+
+
+async def runs_of(model: Model, api: Api, table: str, tick: int) -> list[Any]:
+    """Return the runs that stand or stood for a tick, under all names of its job."""
+    runs = [run for name in sorted(set(model.jobs[table].names)) for run in await api.runs(job=name)]
+    return [run for run in runs if ms_of(run["scheduled_at"]) == tick and run["id"] not in model.manual]
+
+
+class Start:
+    """The first start of a run's task."""
+
+    def __init__(self, model: Model, api: Api, load: Load) -> None:
+        assert load.spec is not None
+        self._model, self._api, self._load, self._spec = model, api, load, load.spec
+        self._job = model.jobs[load.table]
+
+    async def check(self) -> None:
+        """Raise Wrong if it should not have happened."""
+        if self._load.run not in self._model.manual:
+            for check in OF_TICKS:
+                await check(self)
+        if self._model.manual.get(self._load.run, True):
+            await self.inputs()
+
+    def _wrong(self, rule: str, text: str, *tables: str) -> Wrong:
+        jobs = [job for table in (self._load.table, *tables) for job in self._model.followed(table, self._load.tick)]
+        return Wrong(rule, f"{self._load} {text}", *(job.table for job in jobs))
+
+    async def _run(self, run_id: str = "") -> Any:
+        return (await self._api("showRun", run=run_id or self._load.run))["run"]
+
+    async def _replay(self) -> Any:
+        """Return the replay of the run, or None."""
+        return self._model.replays.get((await self._run())["replay"])
+
+    async def _was_skipped(self, table: str, tick: int) -> bool:
+        for job in self._model.followed(table, tick):
+            runs = await runs_of(self._model, self._api, job.table, tick)
+            if self._model.partition(job.table, tick).skipped or any(run["state"] == "skipped" for run in runs):
+                return True
+        return False
+
+    # -- the tick ----------------------------------------------------------------------------------------------------
+
+    async def tick(self) -> None:
+        """The schedule gives runs to ticks only, and one to each."""
+        load = self._load
+        others = [one.run for one in self._model.partition(load.table, load.tick).loads if one is not load]
+        is_tick = self._model.is_tick(load.table, load.tick)
+        if (is_tick and not others) or not _is_scheduled(await self._run()):
+            return
+        if not is_tick and not self._follows_a_replay():
+            raise self._wrong("only ticks get runs", "is scheduled for a time that is no tick of its job")
+        for other in others:
+            if _is_scheduled(await self._run(other)):
+                raise self._wrong("a tick is scheduled once", f"is the second run, after {other[:6]}")
+
+    def _follows_a_replay(self) -> bool:
+        """Return whether the job follows one that has run this time: each success starts the jobs after it."""
+        followed = {spec.after for _since, spec in self._job.versions if spec.after}
+        return any(self._model.partition(table, self._load.tick).since < NEVER for table in followed)
+
+    async def version(self) -> None:
+        """A run has the version that was applied when it was accepted."""
+        if self._spec == self._job.spec_at(int(self._load.began)):
+            return
+        accepted = ms_of((await self._replay() or await self._run())["created_at"])
+        if self._spec.version < self._job.spec_at(accepted - MINUTE).version:
+            raise self._wrong("a run has the applied version", f"has version {self._spec.version}")
+
+    async def window(self) -> None:
+        """An incremental window begins where that of the tick before has ended."""
+        load = self._load
+        before = self._model.before(load.table, load.tick)
+        if not self._spec.window.incremental or before is None or not self._model.is_tick(load.table, load.tick):
+            return
+        if load.window != (before, load.tick):
+            text = f"covers {' to '.join(map(short, load.window))}, and the tick before is {short(before)}"
+            raise self._wrong("incremental windows meet", text)
+
+    async def past(self) -> None:
+        """With `depends_on_past`, the last tick that was tried before has its data, or was skipped."""
+        model, load = self._model, self._load
+        if not self._spec.past or any(spec.overlap == "cancel_previous" for _since, spec in self._job.versions):
+            return
+        earlier = model.between(load.table, -NEVER, load.tick - 1)
+        for place, tick in reversed(list(enumerate(earlier))):
+            partition = model.partition(load.table, tick)
+            if partition.since <= load.began:
+                return
+            tried = min(partition.tried, self._announced(tick))
+            if tried < NEVER and tried < ms_of((await self._run())["created_at"]):
+                for passed in earlier[place:]:
+                    if await self._was_skipped(load.table, passed):
+                        return
+                rule = "ticks that depend on the past run in order"
+                raise self._wrong(rule, f"starts without {short(tick)}, which {self._fate(tick)}")
+
+    def _announced(self, tick: int) -> float:
+        """Return since when the job that this one follows works on a tick, which will then come here."""
+        if self._job.paused(tick, NEVER, "disabled", "deleted", "external"):
+            return NEVER
+        above = [self._model.partition(job.table, tick) for job in self._model.followed(self._job.table, tick)[1:]]
+        return min((one.tried for one in above if one.last and one.last.working and one.since == NEVER), default=NEVER)
+
+    def _fate(self, tick: int) -> str:
+        return "was tried" if self._model.partition(self._job.table, tick).tried < NEVER else "is still to come"
+
+    # -- its inputs --------------------------------------------------------------------------------------------------
+
+    async def inputs(self) -> None:
+        """A task starts after its inputs, unless its job or its replay allows otherwise."""
+        model, load, spec = self._model, self._load, self._spec
+        missing = [
+            (need, tick)
+            for need in spec.needs
+            for tick in model.inputs(spec, load.tick, need.table)
+            if need.rule != "all_done" and model.partition(need.table, tick).since > load.began
+        ]
+        outside = (spec.command and not load.ready) or (spec.door and (load.table, load.tick) not in model.opened)
+        if spec.after and model.partition(spec.after, load.tick).since > load.began:
+            await self._unless_replayed(spec)
+        if not (missing or outside):
+            return
+        replay, run = await self._replay(), await self._run()
+        if replay and not replay["check_dependencies"]:
+            return
+        if outside:
+            raise self._wrong(INPUTS, "starts before its command or its HTTP dependency is met")
+        for need, tick in missing:
+            if not await self._may_lack(need, tick, run):
+                raise self._wrong(INPUTS, f"starts without {need.table}[{short(tick)}]", need.table)
+
+    async def _unless_replayed(self, spec: Spec) -> None:
+        if self._load.run not in self._model.manual and _is_scheduled(await self._run()):
+            raise self._wrong(INPUTS, f"starts before the tick of {spec.after} that it follows", spec.after)
+
+    async def _may_lack(self, need: Need, tick: int, run: Any) -> bool:
+        """Return whether a run may start without the data of a tick (docs/dependencies.md)."""
+        model, created = self._model, ms_of(run["created_at"])
+        if need.rule != "all_success" and await self._was_skipped(need.table, tick):
+            return True
+        if any(spec.needs_ticks == "latest" for _since, spec in model.jobs[need.table].versions):
+            later = model.between(need.table, tick, self._load.began)
+            if any(model.partition(need.table, one).since <= self._load.began for one in later):
+                return True
+        if model.jobs[need.table].paused(min(tick, created), created, "deleted"):
+            return True  # a job that is not applied has no timetable
+        if run["origin"] != "schedule" or model.partition(need.table, tick).tried < created:
+            return False
+        for job in model.followed(need.table, tick):
+            applied, first = job.versions[0]
+            taken_over = max((one.end for one in job.pauses if one.why == "external" and one.end < NEVER), default=0)
+            if tick <= taken_over or (tick <= applied and not (first.catch_up and first.timetable)):
+                return True
+            if need.disabled == "met" and job.paused(tick, NEVER, "disabled", "deleted"):
+                return True
+        return False
+
+
+def _is_scheduled(run: Any) -> bool:
+    return run["origin"] == "schedule" and not run["repeats"]
+
+
+def check_limit(model: Model, load: Load) -> None:
+    """Raise Wrong if more runs of a job work than their versions allow."""
+    limits = [one.spec.at_once for one in model.loads.values() if one.table == load.table and one.working and one.spec]
+    if None not in limits and len(limits) > max(filter(None, limits)):
+        raise Wrong("a job keeps its limit", f"{load} is one of {len(limits)} runs at work", load.table)
+
+
+INPUTS: Final = "no task runs before its inputs"
+OF_TICKS: Final[list[Callable[[Start], Awaitable[None]]]] = [Start.tick, Start.version, Start.window, Start.past]

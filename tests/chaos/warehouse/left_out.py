@@ -1,0 +1,43 @@
+"""The job keys and the changing routes that no seed uses, each with the reason."""
+
+from __future__ import annotations
+
+from typing import Final
+
+_NO_EFFECT: Final = "it has no effect"
+_ENGINE: Final = "only an engine reads it, and the engines are simulated"
+_PLUGINS: Final = "all jobs use the built-in plugin `container`, which has one version"
+_ACCESS: Final = "it decides who may send a request, and no request changes"
+_MEMBERS: Final = "the agents share one log here; tests/e2e changes members and leases of real ones"
+
+KEYS: Final = {  # a key that ends with a dot stands for all keys below it
+    "asset": _NO_EFFECT,
+    "notify": _NO_EFFECT,
+    "window": _NO_EFFECT,
+    "hooks[].type": _NO_EFFECT,
+    "behavior.notify[].channel": _NO_EFFECT,
+    **{
+        f"{owner}.alert.{key}": _NO_EFFECT
+        for owner in ("task", "hooks[]")
+        for key in ("retry", "success", "failure", "disable_anomaly_detection")
+    },
+    "task.version": _PLUGINS,
+    "hooks[].version": _PLUGINS,
+    "task.allow_failure": "the job itself asks for a success without data, so the model could check nothing",
+    "behavior.keep_logs": "tasks have no output here",
+    "metadata.resource.": _ENGINE,
+    "metadata.kubernetes.": _ENGINE,
+}
+ROUTES: Final = {
+    "applyPlugins": _PLUGINS,
+    "putSecret": "secrets change the values of a task, and not whether or when it runs",
+    "deleteSecret": "as putSecret",
+    "createTest": "a test has a project of its own, without schedules",
+    "deleteTest": "as createTest",
+    "retryEvent": "notifications are not sent here; tests/chaos checks their delivery",
+    "createToken": _ACCESS,
+    "deleteToken": _ACCESS,
+    "removeAgent": _MEMBERS,
+    "transfer": _MEMBERS,
+    "setLeases": _MEMBERS,
+}

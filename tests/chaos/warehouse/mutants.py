@@ -1,0 +1,97 @@
+"""Faults that prime has had where two features meet. Each takes its mend out, and the simulation has to find it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec.structs import replace
+
+from agent.jobspec import intervals
+from agent.jobspec.timeline import Timeline
+from agent.runtable import commands as c
+from agent.runtable.handlers import renames
+from agent.runtable.rows.model import Run, RunState
+from agent.runtable.rows.tick_rows import Ranges, TickState
+from agent.runtable.runs import items, past
+from agent.runtable.runs.places import Places
+from agent.runtable.table import Table
+from agent.runtable.ticks import awaited_ticks
+from agent.runtable.ticks.tick_runs import tick_run
+from agent.service.actions import retry_selection
+from agent.service.jobs.catalog import Catalog
+from tests.chaos.mutants import Patch
+
+
+@dataclass(frozen=True)
+class Mutant:
+    """A fault. finding: a part of the failure that shows it. seed: one that has found it, and is tried first."""
+
+    patches: Callable[[], list[Patch]]
+    finding: str
+    seed: int
+
+
+def _nothing(*_arguments: object, **_words: object) -> None:
+    return None
+
+
+def _downstream_without_items() -> list[Patch]:
+    with_downstream = retry_selection.with_downstream
+
+    def mutant(run: Run, names: Collection[str]) -> list[str]:
+        passed_over = {instance.plan.name for instance in run.instances if instance.plan.item_of} - set(names)
+        return [name for name in with_downstream(run, names) if name not in passed_over]
+
+    return [(retry_selection, "with_downstream", mutant)]
+
+
+def _gates_without_the_record() -> list[Patch]:
+    def remembered(table: Table, project: str, job: str, tick_ms: int) -> tuple[str, RunState] | None:
+        found = tick_run(table, project, job, tick_ms)
+        return found if found is not None and found[0] else None
+
+    return [(awaited_ticks, "_WITH_RUN", {}), (awaited_ticks, "tick_run", remembered)]
+
+
+def _only_the_present_timetable() -> list[Patch]:
+    timeline = Catalog.timeline
+
+    async def mutant(catalog: Catalog, project: str, job: str) -> Timeline:
+        found = await timeline(catalog, project, job)
+        return Timeline.of(found.parts[-1].spec) if found.parts else found
+
+    return [(Catalog, "timeline", mutant)]
+
+
+def _results_stay_with_the_name() -> list[Patch]:
+    move_record = renames._move_record
+
+    def mutant(table: Table, command: c.RenameJob) -> None:
+        key = f"{command.project}/{command.job}"
+        table.put_record(key, replace(table.rows.records[key], states=Ranges()))
+        move_record(table, command)
+
+    return [(renames, "_move_record", mutant), (renames, "_move_runs", _nothing)]
+
+
+MUTANTS: Final = {
+    "a gate knows only remembered runs": Mutant(_gates_without_the_record, "which has succeeded", 0),
+    "past ticks are those of the present timetable": Mutant(_only_the_present_timetable, "no tick of that job", 0),
+    "an incremental window forgets the old timetable": Mutant(
+        lambda: [(intervals, "_by_timeline", _nothing)], "incremental windows meet", 1
+    ),
+    "a rename leaves the results behind": Mutant(_results_stay_with_the_name, "which was tried", 8),
+    "a tick does not take the result that it follows": Mutant(
+        lambda: [(awaited_ticks, "_FOLLOWED", {})], "that it follows is", 0
+    ),
+    "the past passes over a tick that is to come": Mutant(
+        lambda: [(past, "_PASSED_OVER", past._PASSED_OVER | {TickState.FOLLOWING})], "is still to come", 0
+    ),
+    "a clear keeps the old list": Mutant(lambda: [(items, "cleared", _nothing)], "is a success", 0),
+    "a command keeps the place of its run": Mutant(
+        lambda: [(Places, "is_lent", _nothing), (Places, "is_lent_to", _nothing)], "waits for the place", 0
+    ),
+    "a clear passes over items": Mutant(_downstream_without_items, "is a success", 0),
+}

@@ -1,0 +1,100 @@
+"""Some seeds of the model warehouse (`make warehouse` runs more), and the faults that it must find.
+
+Seeds run in processes of their own, because the order of sets is part of a run and must be fixed there.
+"""
+
+from __future__ import annotations
+
+import ast
+import json
+import random
+import subprocess
+import sys
+from collections.abc import Iterator
+from datetime import date
+from pathlib import Path
+
+import pytest
+
+from agent.api.app import ROUTES
+from agent.runtable.rows.catalog_rows import Role
+from tests.chaos.warehouse import left_out
+from tests.chaos.warehouse.mutants import MUTANTS
+from tests.chaos.warehouse.projects import Author
+from tests.chaos.warehouse.specs import document
+from tests.chaos.warehouse.timetables import Timetable, short
+from tests.chaos.warehouse.users import ACTIONS
+from tests.reference.keys import JOB
+
+pytestmark = pytest.mark.no_cover
+
+SEEDS = range(6)
+HARNESS = {"__main__", "api", "cluster", "mutants", "run", "test_warehouse", "work"}
+
+
+def warehouse(*arguments: object) -> str:
+    """Return the output of the program, which must exit with 0."""
+    command = [sys.executable, "-m", "tests.chaos.warehouse", *map(str, arguments)]
+    asked = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert asked.returncode == 0, asked.stdout + asked.stderr
+    return asked.stdout
+
+
+@pytest.mark.slow
+def test_the_warehouse_agrees_with_prime_whatever_users_do() -> None:
+    counts = json.loads(warehouse("--counts", "--seeds", *SEEDS).splitlines()[-1])
+    assert counts["tasks"] > 50 * len(SEEDS)
+    often = ("deaths", "applyJobs", "renameJob", "retryRun", "clearRun", "markInstance", "createReplay", "importRun")
+    assert [name for name in often if counts.get(name, 0) < 3] == []
+
+
+def test_a_seed_is_the_same_story_each_time() -> None:
+    one, other, _summary = warehouse("--everything", "--seeds", 6, 6).split("\n\n")
+    assert one == other
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", list(MUTANTS)[:3])
+def test_a_fault_whose_mend_is_taken_out_is_found(name: str) -> None:
+    assert MUTANTS[name].finding in warehouse("--bug", name)
+
+
+def keys_of(value: object, path: str = "") -> Iterator[str]:
+    """Yield the keys of a job file as docs/reference/job.md writes them."""
+    if path in JOB:
+        yield path
+    elif isinstance(value, list):
+        for item in value:
+            yield from keys_of(item, f"{path}[]")
+    elif isinstance(value, dict):
+        for key, item in value.items():
+            yield from keys_of(item, f"{path}.{'NAME' if path == 'params' else key}".lstrip("."))
+
+
+def test_each_job_key_is_generated_or_left_out_with_a_reason() -> None:
+    author = Author(random.Random(0), date(2026, 3, 2))
+    specs = [author.new() for _ in range(500)]
+    names = {spec.table: spec.table for spec in specs}
+    generated = {key for spec in specs for key in keys_of(document(spec, names))}
+    blocks = tuple(key for key in left_out.KEYS if key.endswith("."))
+    listed = {key for key in JOB if key.startswith(blocks)} | left_out.KEYS.keys() - set(blocks)
+    assert JOB.keys() - generated == listed, "generate a new key in projects.py, or list it in left_out.py"
+
+
+def test_each_changing_route_is_used_or_left_out_with_a_reason() -> None:
+    changing = {route.name for route in ROUTES if route.method != "GET" and route.role is not Role.VIEWER}
+    used = {name for _weight, names in ACTIONS.values() for name in names}
+    assert changing - used == left_out.ROUTES.keys(), "use a new route in users.py, or list it in left_out.py"
+
+
+def test_the_model_and_its_checks_import_nothing_of_the_product() -> None:
+    for path in Path(__file__).parent.glob("*.py"):
+        nodes = list(ast.walk(ast.parse(path.read_text())))
+        imported = [node.module for node in nodes if isinstance(node, ast.ImportFrom)]
+        imported += [alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names]
+        assert path.stem in HARNESS or not any(str(name).startswith("agent") for name in imported), path
+
+
+def test_the_model_has_the_ticks_of_the_manual() -> None:
+    ticks = Timetable(date(2024, 11, 1), (2,), end=date(2024, 11, 5)).ticks
+    assert list(map(short, ticks)) == ["11-02 02:00", "11-03 02:00", "11-04 02:00", "11-05 02:00"]

@@ -1,0 +1,354 @@
+"""The users of the project: they do all that the API offers, and note in the model what it has accepted."""
+
+from __future__ import annotations
+
+import json
+import random
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
+
+from tests.chaos.warehouse.api import Api, Refused
+from tests.chaos.warehouse.model import NEVER, Job, Load, Model, Pause
+from tests.chaos.warehouse.projects import POOL, Author
+from tests.chaos.warehouse.specs import COMMAND, LISTER, PROJECT, TASK, Spec, document
+from tests.chaos.warehouse.timetables import DAY, moment, ms_of, rfc3339
+
+NAMESPACES: Final = ("raw", "marts")
+JOBS_MAX: Final = 8
+UNSUCCESSFUL: Final = ("failed", "failed", "upstream_failed", "cancelled")
+ACTIVE: Final = ("queued", "running")
+WHY: Final = {"reason": "a user wants it"}
+
+
+class Users:
+    """All of them. They act one after the other."""
+
+    def __init__(self, model: Model, api: Api, rng: random.Random) -> None:
+        self._model, self._api, self._rng = model, api, rng
+        self._author = Author(rng, moment(model.now()).date())
+        self._pipelines: list[str] = []
+        self._weights = [weight * rng.choice([0, 1, 1, 3]) for weight, _routes in ACTIONS.values()]
+
+    async def begin(self) -> None:
+        """Apply the project and its first jobs."""
+        config = {f"pool.{POOL}": "2", "dependency.poke_interval": "3h"}
+        await self._api("putProject", {"config": config, "namespaces": {name: {} for name in NAMESPACES}})
+        for _ in range(self._rng.randint(4, 6)):
+            await self.add()
+
+    async def act(self) -> None:
+        """Do something. Each seed has its own habits. A pause of a job ends after some days."""
+        now = self._model.now()
+        for job in self._model.jobs.values():
+            if job.paused(now, now, "disabled", "deleted", "external") and self._rng.random() < 0.15:
+                await self.resume(job)
+        (action,) = self._rng.choices(list(ACTIONS), self._weights)
+        await action(self)
+
+    # -- choices and requests ----------------------------------------------------------------------------------------
+
+    def _chance(self, share: float) -> bool:
+        return self._rng.random() < share
+
+    def _is_applied(self, job: Job) -> bool:
+        return not job.paused(self._model.now(), NEVER, "deleted")
+
+    def _job(self) -> Job:
+        return self._rng.choice([job for job in self._model.jobs.values() if self._is_applied(job)])
+
+    def _period(self, job: Job) -> tuple[int, int]:
+        """Return the first and the last of some recent ticks."""
+        now = self._model.now()
+        ticks = self._model.between(job.table, now - 6 * DAY, now) or [now - now % DAY]
+        first = self._rng.randrange(len(ticks))
+        return ticks[first], ticks[min(len(ticks) - 1, first + self._rng.choice([0, 0, 1, 3]))]
+
+    async def _run(self, *states: str, **query: str) -> Any:
+        """Return a recent run in one of these states, or None."""
+        for state in self._rng.sample(states, len(states)):
+            if runs := await self._api.runs(state=state, limit=self._rng.choice([1, 2, 6]), **query):
+                return runs[-1]
+        return None
+
+    def _load(self, run: Any) -> Load:
+        return self._model.load(run["id"], self._model.named(run["job"]).table, ms_of(run["scheduled_at"]))
+
+    async def _ask(self, about: Job | Load | None, operation: str, sent: Any = None, /, **path: str) -> Any:
+        """Send a request that prime may refuse. Return the response, or None."""
+        words = {key: value for key, value in {**path, **(sent or {})}.items() if key not in ("reason", "run", "spec")}
+        text = f"{operation} {about if isinstance(about, Load) else ''} {words or ''}".replace("  ", " ")
+        try:
+            response = await self._api(operation, sent, **path)
+        except Refused as refused:
+            self._model.tell(about.table if about else "", f"{text} is refused: {refused.code}")
+            return None
+        self._model.tell(about.table if about else "", text, lasting=isinstance(about, Job))
+        return response
+
+    # -- jobs --------------------------------------------------------------------------------------------------------
+
+    def _file(self, job: Job, spec: Spec) -> dict[str, str]:
+        names = {one.table: one.name for one in (*self._model.jobs.values(), job)}
+        return {"path": f"{job.name}/job.yaml", "yaml": json.dumps(document(spec, names))}
+
+    async def _apply(self, job: Job, spec: Spec) -> None:
+        self._model.specs[spec.table, spec.version] = spec
+        file, asked = self._file(job, spec), self._model.now()
+        await self._api("applyJobs", {"specs": [file], "move": True}, namespace=job.namespace)
+        self._model.tell(job.table, f"apply {job.table}: {self._news(job, spec)}", lasting=True)
+        self._model.applied(job, spec, asked)
+
+    def _news(self, job: Job, spec: Spec) -> str:
+        """Return the keys of a version that differ from those of the one before."""
+        names = {one.table: one.name for one in (*self._model.jobs.values(), job)}
+        old, new = (
+            {} if one is None else _told(document(one, names)) for one in (job.spec if job.versions else None, spec)
+        )
+        news = [f"{key} {new.get(key, 'none')}" for key in {**old, **new} if old.get(key) != new.get(key)]
+        return "; ".join([f"version {spec.version}", *news])
+
+    async def add(self) -> None:
+        """Apply a new job."""
+        if len(self._model.jobs) < JOBS_MAX:
+            spec = self._author.new()
+            await self._apply(Job(spec.table, [f"{spec.table}-a"], self._rng.choice(NAMESPACES)), spec)
+
+    async def change(self) -> None:
+        """Apply another version of a job."""
+        job = self._job()
+        await self._apply(job, self._author.changed(job.spec))
+
+    async def move(self) -> None:
+        """Move a job to the other namespace."""
+        job = self._job()
+        job.namespace = NAMESPACES[job.namespace == NAMESPACES[0]]
+        await self._apply(job, job.spec)
+
+    async def rename(self) -> None:
+        """Rename a job, perhaps back, and change the files that name it."""
+        job = self._job()
+        name = f"{job.table}-{self._rng.choice([letter for letter in 'abc' if letter != job.name[-1]])}"
+        if await self._ask(job, "renameJob", {"name": name}, job=job.name):
+            job.names.append(name)
+            for other in self._model.jobs.values():
+                if job.table in other.spec.upstreams and self._is_applied(other):
+                    await self._apply(other, other.spec)
+
+    async def delete(self) -> None:
+        """Delete a job. It is applied again later."""
+        job, asked = self._job(), self._model.now()
+        others = [one for one in self._model.jobs.values() if one is not job and self._is_applied(one)]
+        if others and await self._ask(job, "deleteJob", namespace=job.namespace, job=job.name):
+            job.pauses.append(Pause("deleted", asked))
+
+    async def disable(self) -> None:
+        """Disable a schedule, or give it to another scheduler."""
+        job, external, asked = self._job(), self._chance(0.25), self._model.now()
+        if await self._ask(job, "disableSchedules", {"jobs": [job.name], "external": external, **WHY}):
+            job.pauses.append(Pause("external" if external else "disabled", asked))
+
+    async def enable(self) -> None:
+        """Enable a schedule, which may have disabled itself."""
+        await self.resume(self._job())
+
+    async def resume(self, job: Job) -> None:
+        """Apply a job that was deleted, or else enable its schedule."""
+        if not self._is_applied(job):
+            await self._apply(job, job.spec)
+        elif await self._ask(job, "enableSchedules", {"jobs": [job.name]}):
+            job.resume(self._model.now(), "disabled", "external")
+
+    # -- runs --------------------------------------------------------------------------------------------------------
+
+    async def cancel(self) -> None:
+        """Cancel a run."""
+        if run := await self._run(*ACTIVE):
+            await self._ask(self._load(run), "cancelRun", {"assume_stopped": True}, run=run["id"])
+
+    async def retry(self) -> None:
+        """Retry what has failed of a run."""
+        if run := await self._run(*UNSUCCESSFUL):
+            await self._again(run, "retryRun", {}, whole=False)
+
+    async def retry_all(self) -> None:
+        """Retry all instances of a run."""
+        if run := await self._run("success", "failed", "skipped"):
+            await self._again(run, "retryRun", {"only_failed": False}, whole=True)
+
+    async def retry_several(self) -> None:
+        """Retry the failed runs of a job."""
+        job = self._job()
+        if runs := await self._api.runs(job=job.name, state="failed", limit=3):
+            await self._ask(job, "retryRuns", {"runs": [run["id"] for run in runs]}, job=job.name)
+
+    async def retry_latest(self) -> None:
+        """Repeat a run with the job as it is applied."""
+        run = await self._run(*UNSUCCESSFUL, "success")
+        response = run and await self._ask(self._load(run), "retryRun", {"latest": True}, run=run["id"])
+        if response and run["id"] in self._model.manual:
+            self._model.manual[response["run"]["id"]] = False
+
+    async def clear(self) -> None:
+        """Clear a run, its task, or the hook that lists its values."""
+        listing = [job.name for job in self._model.jobs.values() if job.spec.for_each == "listed"]
+        query = {"job": self._rng.choice(listing)} if listing and self._chance(0.5) else {}
+        if run := await self._run("success", "success", "failed", "skipped", **query):
+            bodies: list[dict[str, Any]] = [{}, {"task": True}, {"only_failed": True}]
+            if any(instance["name"] == LISTER for instance in run["instances"]):
+                bodies += [{"instances": [LISTER], "downstream": True}] * 2
+            body = self._rng.choice(bodies)
+            await self._again(run, "clearRun", body, whole="only_failed" not in body)
+
+    async def _again(self, run: Any, operation: str, body: dict[str, Any], *, whole: bool) -> None:
+        load = self._load(run)
+        if await self._ask(load, operation, body, run=run["id"]):
+            self._started_again(load, run["state"], whole=whole)
+
+    def _started_again(self, load: Load, state: str, *, whole: bool) -> None:
+        self._model.partition(load.table, load.tick).skipped |= state == "skipped"
+        self._model.unchecked[load.run] = None
+        if whole:
+            self._model.expect_again(load)
+
+    async def clear_period(self) -> None:
+        """Clear the runs of some ticks."""
+        job = self._job()
+        start, end = map(rfc3339, self._period(job))
+        response = await self._ask(job, "clearPeriod", {"start": start, "end": end}, job=job.name)
+        for run in response["runs"] if response else ():
+            if run["left"] is None:
+                load = self._model.load(run["run"], job.table, ms_of(run["scheduled_at"]))
+                self._started_again(load, run["state"], whole=True)
+
+    async def mark(self) -> None:
+        """Set the result of a run, or of one of its instances."""
+        run = await self._run(*ACTIVE, *UNSUCCESSFUL, "success")
+        if not run:
+            return
+        load, names = self._load(run), [instance["name"] for instance in run["instances"]]
+        state = "failed" if run["state"] == "success" or self._chance(0.2) else "success"
+        instance = self._rng.choice([None, *(name for name in names if name in (TASK, COMMAND))])
+        body = {"state": state, "instance": instance if run["state"] in ACTIVE else None, "assume_stopped": True}
+        if not await self._ask(load, "markInstance", {**body, **WHY}, run=run["id"]):
+            return
+        if run["state"] == "success":
+            load.complete = load.vouched = False  # its data is bad
+            self._model.touch(load)
+        elif state == "success":
+            load.ready |= body["instance"] != TASK
+            if body["instance"] != COMMAND:
+                load.vouched = True
+                self._model.touch(load)
+
+    async def note(self) -> None:
+        """Add a note to a run."""
+        if run := await self._run("success", *UNSUCCESSFUL):
+            await self._ask(self._load(run), "noteRun", {"note": "seen"}, run=run["id"])
+
+    async def report(self) -> None:
+        """Report a tick that another scheduler has run."""
+        now = self._model.now()
+        external = [job for job in self._model.jobs.values() if job.paused(now, now, "external")]
+        job = self._rng.choice(external) if external else self._job()
+        tick, state = self._period(job)[1], self._rng.choice(["success"] * 4 + ["failed", "skipped"])
+        body = {"scheduled_at": rfc3339(tick), "state": state}
+        if await self._ask(job, "importRun", body, job=job.name) and state == "success":
+            partition = self._model.partition(job.table, tick)
+            partition.since, partition.last = min(partition.since, now), None
+
+    async def run_by_hand(self) -> None:
+        """Run a job, a pipeline or a file for the time of a tick. No such run counts for the tick."""
+        job, checks = self._job(), self._chance(0.3)
+        body = {"scheduled_at": rfc3339(self._period(job)[0])}
+        kind = self._rng.choice(["submitRun", "submitPipeline", "submitFile"])
+        more = {
+            "submitRun": {"check_dependencies": checks},
+            "submitPipeline": {"scope": self._rng.choice(["upstream", "downstream"])},
+            "submitFile": {"spec": self._file(job, job.spec)},
+        }[kind]
+        response = await self._ask(job, kind, {**body, **more}, job=job.name, namespace=job.namespace)
+        if response and kind == "submitPipeline":
+            self._pipelines.append(response["pipeline"]["id"])
+            self._model.manual |= {run["id"]: False for run in response["pipeline"]["runs"]}
+            if checks:
+                await self._ask(None, "cancelPipeline", pipeline=self._pipelines[-1])
+        elif response:
+            self._model.manual[response["run"]["id"]] = checks and kind == "submitRun"
+
+    async def retry_pipeline(self) -> None:
+        """Retry the last pipeline."""
+        if self._pipelines:
+            await self._ask(None, "retryPipeline", pipeline=self._pipelines[-1])
+
+    # -- replays and limits ------------------------------------------------------------------------------------------
+
+    async def replay(self) -> None:
+        """Replay some ticks."""
+        job, rng = self._job(), self._rng
+        start, end = map(rfc3339, self._period(job))
+        options = {"downstream": 0.4, "reverse": 0.1, "stop_on_failure": 0.1}
+        body: dict[str, Any] = {key: True for key, share in options.items() if self._chance(share)}
+        body |= rng.choice([{}, {}, {"parallel": 3}, {"reprocess": "failed"}, {"reprocess": "none"}])
+        body |= {"check_dependencies": False} if self._chance(0.2) else {}
+        body |= {"project": PROJECT, "job": job.name, "start": start, "end": end}
+        if response := await self._ask(job, "createReplay", body):
+            self._model.replays[response["replay"]["id"]] = response["replay"]
+
+    async def steer_replay(self) -> None:
+        """Cancel a replay, or resume one that has ended."""
+        replays = (await self._api("listReplays", {"limit": 3}))["replays"]
+        if open_ones := [replay for replay in replays if replay["state"] != "success"]:
+            replay = self._rng.choice(open_ones)
+            operation, body = ("resumeReplay", {"failed": True}) if replay["finished_at"] else ("cancelReplay", {})
+            await self._ask(self._model.named(replay["job"]), operation, body, replay=replay["id"])
+
+    async def limit(self) -> None:
+        """Change a pool or a limit, or drain an agent for a moment."""
+        match self._rng.randrange(4):
+            case 0:
+                await self._ask(None, "setPool", {"slots": self._rng.choice([2, 3]), **WHY}, pool=POOL)
+            case 1:
+                await self._ask(None, "resetPool", pool=POOL)
+            case 2:
+                limits = [{"finished_keep": 2 * 86_400}, {"replay_percent": 25}, {"held_max": 100}]
+                await self._ask(None, "setLimits", self._rng.choice(limits))
+            case _:
+                await self._ask(None, "drainAgent", {"on": self._chance(0.5)}, agent="a2")
+
+
+def _told(file: dict[str, Any]) -> dict[str, str]:
+    """Return the keys of a job file that matter for a story."""
+    task = {key: value for key, value in file["task"].items() if key not in ("name", "executor", "config")}
+    hooks = {"hooks": [hook["instance"] for hook in file["hooks"]]} if "hooks" in file else {}
+    keys = {key: file[key] for key in ("name", "schedule", "dependencies", "metadata") if key in file}
+    return {
+        key: json.dumps(value).replace('"', "")
+        for key, value in (keys | task | hooks | file.get("behavior", {})).items()
+    }
+
+
+ACTIONS: Final[dict[Callable[[Users], Awaitable[None]], tuple[int, tuple[str, ...]]]] = {
+    Users.add: (1, ("putProject", "applyJobs")),
+    Users.change: (8, ("applyJobs",)),
+    Users.move: (1, ("applyJobs",)),
+    Users.rename: (3, ("renameJob",)),
+    Users.delete: (1, ("deleteJob",)),
+    Users.disable: (2, ("disableSchedules",)),
+    Users.enable: (1, ("enableSchedules",)),
+    Users.cancel: (2, ("cancelRun",)),
+    Users.retry: (8, ("retryRun",)),
+    Users.retry_all: (1, ("retryRun",)),
+    Users.retry_several: (1, ("retryRuns",)),
+    Users.retry_latest: (3, ("retryRun",)),
+    Users.clear: (4, ("clearRun",)),
+    Users.clear_period: (1, ("clearPeriod",)),
+    Users.mark: (4, ("markInstance",)),
+    Users.note: (1, ("noteRun",)),
+    Users.report: (2, ("importRun",)),
+    Users.run_by_hand: (2, ("submitRun", "submitPipeline", "submitFile", "cancelPipeline")),
+    Users.retry_pipeline: (1, ("retryPipeline",)),
+    Users.replay: (5, ("createReplay",)),
+    Users.steer_replay: (2, ("cancelReplay", "resumeReplay")),
+    Users.limit: (2, ("setPool", "resetPool", "setLimits", "drainAgent")),
+}
+"""What users do: how often, and with which routes."""
