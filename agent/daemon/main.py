@@ -151,6 +151,7 @@ async def _run(
         go("replays", run_replays(daemon.replica, daemon.service.replays.gates_of))
         go("schedules", run_schedules(daemon.replica, daemon.service.scheduled_runs))
         go("tick records", run_record_fills(daemon.replica, daemon.service.context.load))
+        go("stale ticks", daemon.service.stale.run_forever())
         go("tick deadlines", run_tick_deadlines(daemon.replica, daemon.service.tick_alerts.rules_of))
         go("notifier", daemon.notifier.run_forever())
         go("worker", daemon.worker.run_forever())

@@ -30,6 +30,7 @@ from agent.service.pools import Pools
 from agent.service.problems.problems import Problems
 from agent.service.queries import Page, Queries
 from agent.service.run_specs import RunSpecs
+from agent.service.stale.stale_ticks import StaleTicks
 from agent.service.submit.replay_request import ReplayRequest
 from agent.service.submit.replays import Replays
 from agent.service.submit.runs import Runs
@@ -53,6 +54,7 @@ class Service:
         self.notifications = Notifications(context)
         self.catalog = Catalog(context)
         self.job_plans = JobPlans(context, self.catalog)
+        self.stale = StaleTicks(context, self.catalog)
         self.queries = Queries(context)
         self.problems = Problems(context, self.catalog)
         self.runs = Runs(context, self.catalog, self.queries)

@@ -1,0 +1,217 @@
+"""What follows from the queued results of ticks: which ticks become stale, and which are fresh again.
+
+Results are examined in their order. Each is judged against the ticks that it awaits, and then passed on to the ticks
+below it that have data. A tick with a later result in the queue is left to that one, so it does not matter how late
+the examination is.
+"""
+
+from __future__ import annotations
+
+import logging
+from bisect import bisect_right
+from collections.abc import Collection, Iterator, Sequence
+from functools import partial
+from itertools import takewhile
+from typing import Final
+
+from agent.jobspec.needed_ticks import needed_ticks
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.model import NEVER, FinishedRow, Origin, Run
+from agent.runtable.rows.schedule_rows import OffReason
+from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, Span, StaleEdit, TickRecord, TickResult, TickState
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names, stale_ticks
+from agent.runtable.ticks.tick_runs import ENDED_AS, counting_run
+from agent.service.jobs import job_links
+from agent.service.stale.tick_links import JobSpan, Read, TickLinks, job_of, parts
+
+log = logging.getLogger(__name__)
+
+_WITH_DATA: Final = frozenset({TickState.SUCCESS, TickState.FAILED_AFTER_TASK, TickState.CANCELLED_AFTER_TASK})
+_WITH_SOME: Final = ENDED_AS.keys() - _WITH_DATA - {TickState.SKIPPED}  # some items may have succeeded
+_NO_RECORD: Final = TickRecord()
+
+
+class Examination:
+    """One pass over the queue. It changes no row.
+
+    Attributes:
+        through: the number of the last result that was examined.
+        edits: what follows from the results, in order.
+        matters: a result has concerned stale ticks. Examined again after a dismissal, it might give other edits.
+    """
+
+    def __init__(self, table: Table, read: Read, after: int) -> None:
+        """Begin after the result with this number."""
+        self._table, self._links = table, TickLinks(table, read)
+        self.through = self._listed = after
+        self.edits: list[StaleEdit] = []
+        self.matters = False
+        self._edited: dict[str, TickRecord] = {}  # only their stale ticks count
+        self._later: dict[str, dict[int, TickResult]] = {}  # results that will be judged, by job and number
+
+    async def examine_next(self) -> bool:
+        """Examine one more result. Return False if there is none, or another agent was faster. Raises BlobError."""
+        result = self._table.rows.results.get(self.through + 1)
+        if result is None:
+            return False
+        key = self._key(result)
+        self._list_results()
+        self._later.get(key, {}).pop(self.through + 1, None)
+        try:
+            await self._examine(key, result)
+        except ValueError as error:  # such as a former time zone that this host does not know
+            log.warning("the stale ticks below a job cannot be computed", extra={"job": key, "error": str(error)})
+        self.through += 1
+        return True
+
+    async def _examine(self, key: str, result: TickResult) -> None:
+        before = self._roots(key, (result.tick_ms,))
+        now = await self._judge(key, result, before) if key in self._table.rows.records else []
+        if not result.changed:
+            roots = [root for root in now if root not in before]
+        else:  # the repair of a stale tick is no new cause
+            roots = [*(before if before and result.read_index else (key,)), *now]
+        if roots:
+            visit = partial(self._reach, list(dict.fromkeys(roots)), imported=result.changed and result.fresh)
+            await self._links.walk(JobSpan(key, result.tick_ms - 1, result.tick_ms), self._has_data_after, visit)
+
+    def _key(self, result: TickResult) -> str:
+        return job_names.known_as(self._table, result.key, result.at_ms)
+
+    def _list_results(self) -> None:
+        """Note the results that have been queued meanwhile."""
+        rows = self._table.rows
+        for number in range(self._listed + 1, rows.results_count + 1):
+            result = rows.results.get(number)
+            if result is not None and (result.read_index or result.fresh):
+                self._later.setdefault(self._key(result), {})[number] = result
+        self._listed = rows.results_count
+
+    # -- the tick of a result ----------------------------------------------------------------------------------------
+
+    async def _judge(self, key: str, result: TickResult, before: Collection[str]) -> list[str]:
+        """Decide whether the tick of a result is stale. Return its roots, as far as its run tells them."""
+        roots = await self._causes(key, result) if result.read_index else []
+        has_run = result.fresh or (result.changed and result.read_index > 0)
+        if not roots and not self._stale(key).stale.ends:
+            return roots
+        job = await self._links.job(key)
+        previous_ms = job and job.bundle.timeline.previous_ms(result.tick_ms)
+        span = JobSpan(key, result.after_ms if previous_ms is None else previous_ms, result.tick_ms)
+        if has_run and set(before) - set(roots):
+            self._edit(StaleEdit(*span))
+        await self._mark(span, roots)
+        if result.changed:
+            self._edit(StaleEdit(key, NEVER, await self._superseded_ms(key)))
+        return roots
+
+    async def _causes(self, key: str, result: TickResult) -> list[str]:
+        """Return the roots of the awaited ticks that are stale, and the jobs whose ticks changed after it read them."""
+        table, roots = self._table, list[str]()
+        for upstream in job_links.upstreams(table, job_of(key)):
+            above, changed = "/".join(upstream), table.changed.get(upstream, 0) > result.read_index
+            if changed or self._stale(above).stale.ends:
+                ticks = await self._links.awaited(key, result.tick_ms, upstream)
+                roots += self._roots(above, ticks)
+                if changed and any(row.changed_index > result.read_index for row in self._runs(upstream, ticks)):
+                    roots.append(above)
+        return list(dict.fromkeys(roots))
+
+    def _runs(self, job: JobKey, ticks: Sequence[int]) -> Iterator[Run | FinishedRow]:
+        rows = self._table.rows
+        run_ids = (run_id for tick_ms in ticks for run_id in self._table.awaiting.runs_of(*job, tick_ms))
+        return filter(None, (rows.runs.get(run_id) or rows.finished.get(run_id) for run_id in run_ids))
+
+    # -- the ticks below it ------------------------------------------------------------------------------------------
+
+    def _has_data_after(self, key: str, after_ms: int) -> bool:
+        """Return whether a job has data that a later tick of an upstream can have outdated. Usually it has none."""
+        states = self._table.rows.records.get(key, _NO_RECORD).states
+        spans = takewhile(lambda span: span.through_ms > after_ms, states.back_from(FOR_EVER))
+        return any(self._with_data(JobSpan(key, max(after_ms, span.after_ms), span.through_ms)).ends for span in spans)
+
+    def _with_data(self, span: JobSpan) -> Ranges:
+        """Return the ticks whose task has done work, and that no later result will judge."""
+        table, found = self._table, Ranges()
+        schedule = table.rows.schedules.get(span.key)
+        if schedule is None or (schedule.off is not None and schedule.off.reason is OffReason.NOT_TAKEN_OVER):
+            return found  # another scheduler reports no repetition, so its ticks would stay stale
+        for after_ms, through_ms, state in table.rows.records.get(span.key, _NO_RECORD).states.within(*span[1:]):
+            if state in _WITH_DATA:
+                found = found.put(Span(after_ms, through_ms, TickState.STALE))
+            for own, row in self._ended(JobSpan(span.key, after_ms, through_ms)) if state in _WITH_SOME else ():
+                found = found.put(own) if row.has_read else found
+        self._list_results()
+        for result in self._later.get(span.key, {}).values() if found.ends else ():
+            if result.tick_ms > span.after_ms and result.after_ms < span.through_ms:
+                found = found.put(Span(result.after_ms, result.tick_ms, TickState.NONE))
+        return found
+
+    def _ended(self, span: JobSpan) -> Iterator[tuple[Span, FinishedRow]]:
+        """Yield the ticks whose newest run has ended and is known, each with the millisecond of the tick."""
+        job = job_of(span.key)
+        for tick_ms in self._table.past.within(job, span.after_ms, span.through_ms):
+            _run_id, row = counting_run(self._table, *job, tick_ms) or ("", None)
+            if isinstance(row, FinishedRow):
+                yield Span(tick_ms - 1, tick_ms, TickState.STALE), row
+
+    async def _reach(self, roots: Sequence[str], span: JobSpan, *, imported: bool) -> list[tuple[int, int]]:
+        """Make those of some ticks stale that have data. Return the spans for which that is new.
+
+        imported: the cause is an import. The order of two imports says nothing about that of their runs.
+        """
+        job = await self._links.job(span.key)
+        assert job is not None
+        timeline, ticks = job.bundle.timeline, self._with_data(span)
+        for own, row in self._ended(span) if imported else ():
+            ticks = ticks.put(own._replace(state=TickState.NONE)) if row.origin is Origin.EXTERNAL else ticks
+        new = []
+        for part in parts(ticks, span.after_ms, span.through_ms):
+            if (bounds := timeline.bounds(*part)) is not None:
+                whole = JobSpan(span.key, timeline.previous_ms(bounds[0]) or part[0], bounds[1])
+                new += await self._mark(whole, roots)
+        return new
+
+    async def _mark(self, span: JobSpan, roots: Sequence[str]) -> list[tuple[int, int]]:
+        """Make ticks stale, except those that a later success has replaced. Return the spans for which that is new."""
+        if not roots:
+            return []
+        self.matters = True
+        first_ms, new = max(span.after_ms, await self._superseded_ms(span.key)), Ranges()
+        for root in roots:
+            known = next((each.ticks for each in self._stale(span.key).stale_by if each.root == root), Ranges())
+            for part in parts(known, span.after_ms, span.through_ms, inside=False):
+                new = new.put(Span(*part, TickState.STALE))
+            self._edit(StaleEdit(span.key, first_ms, span.through_ms, root, stale=True))
+        return list(parts(new, span.after_ms, span.through_ms))
+
+    async def _superseded_ms(self, key: str) -> int:
+        """Return the time up to which a later success has replaced the data of a job; NEVER = it needs all ticks."""
+        job = await self._links.job(key)
+        if job is None or not needed_ticks(job.bundle.job, job.bundle.preset).latest:
+            return NEVER
+        timeline, states = job.bundle.timeline, self._table.rows.records.get(key, _NO_RECORD).states
+        successes = (timeline.bounds(*span[:2]) for span in states.back_from(FOR_EVER) if span[2] is TickState.SUCCESS)
+        newest = next(filter(None, successes), None)
+        return (newest and timeline.previous_ms(newest[1])) or NEVER
+
+    # -- stale ticks, with the edits so far --------------------------------------------------------------------------
+
+    def _stale(self, key: str) -> TickRecord:
+        return self._edited.get(key) or self._table.rows.records.get(key, _NO_RECORD)
+
+    def _roots(self, key: str, ticks: Sequence[int]) -> list[str]:
+        """Return the jobs because of which any of these ticks is stale. ticks: in order."""
+
+        def has_any(ranges: Ranges) -> bool:
+            spans = parts(ranges, ticks[0] - 1, ticks[-1])
+            return any(bisect_right(ticks, after_ms) < bisect_right(ticks, last_ms) for after_ms, last_ms in spans)
+
+        return [each.root for each in self._stale(key).stale_by if ticks and has_any(each.ticks)]
+
+    def _edit(self, edit: StaleEdit) -> None:
+        old = self._stale(edit.key)
+        if edit.after_ms < edit.through_ms and (new := stale_ticks.edited(old, edit)).stale_by != old.stale_by:
+            self._edited[edit.key], self.matters = new, True
+            self.edits.append(edit)

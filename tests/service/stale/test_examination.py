@@ -1,0 +1,248 @@
+"""Which ticks become stale and fresh again, by the run table alone. Most tests examine at once, and only at the end."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from dataclasses import dataclass, field
+
+import pytest
+
+from agent.jobspec.bundle import Bundle
+from agent.leader.timelines import timeline_of
+from agent.runtable import commands as c
+from agent.runtable.apply import Applied
+from agent.runtable.codec import AnyCommand
+from agent.runtable.rows.audit import By
+from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job, JobResources
+from agent.runtable.rows.model import InstanceKind, InstanceState, Reason, RunState, tick_key
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.ticks.stale_ticks import examined
+from agent.service.jobs import job_links
+from agent.service.stale.examination import Examination
+from agent.service.submit.gates import Replayed, Upstreams
+from tests.jobspec.specs import job as spec_of
+from tests.runtable.builders import hook, task
+from tests.runtable.hourly import HOURLY, Hourly, at, hours
+
+WITH_HOOK = (task(), hook("publish", InstanceKind.POST, ("bq2bq",)))
+
+
+@dataclass
+class Jobs(Hourly):
+    """Hourly jobs with windows and dependencies. prompt: the results are examined as soon as they are queued."""
+
+    prompt: bool = False
+    sizes: dict[str, int] = field(default_factory=dict)
+    reads: int = 0
+
+    def add(self, name: str, *upstreams: str, size: int = 1, external: bool = False) -> None:
+        """Apply a job. size: of its window in hours; with 0 it needs only its latest tick."""
+        named = tuple(Dependency(DependencyKind.JOB, project="p", name=each) for each in upstreams)
+        row = Job("n", "0" * 64, "me", "", "0 * * * *", "bq2bq", self.now_ms, named)
+        self.sizes[name] = size
+        assert self.say(c.PutScheduledJobs(self.now_ms, "p", {name: row}, {}, {name: HOURLY}, external)).ok
+
+    def say(self, command: AnyCommand, *, checked: bool = True) -> Applied:
+        if isinstance(command, c.SubmitRun):  # as if each run came from another replay
+            self.table.rows.ticks.pop(tick_key("p", command.job, command.scheduled_at_ms, command.origin), None)
+        applied = super().say(command, checked=checked)
+        if self.prompt and applied.finished:
+            self.examine()
+        return applied
+
+    async def _read(self, project: str, name: str) -> Upstreams:
+        self.reads += 1
+        head = f"version: 2\nname: {name}\nowner: me\nschedule: {{start_date: 2023-01-01, interval: '0 * * * *'}}\n"
+        spec = spec_of(f"{head}task: {{name: shell, window: {{size: {self.sizes[name]}h}}}}")
+        timelines = {key: timeline_of(self.table, *key) for key in job_links.upstreams(self.table, (project, name))}
+        bundle = Bundle(job=spec, project=project, namespace="n", plugins={})
+        return Upstreams(bundle=bundle, keys={}, timelines=timelines, every_ms=1, replayed=Replayed())
+
+    def examine(self) -> Examination:
+        """Examine all results, and store what follows."""
+        after = examined(self.table)
+        found = Examination(self.table, self._read, after)
+
+        async def to_the_end() -> None:
+            while await found.examine_next():
+                pass
+
+        asyncio.run(to_the_end())
+        assert self.say(c.FoundStale(self.now_ms, after, found.through, tuple(found.edits))).ok
+        return found
+
+    def stale(self) -> dict[str, list[int]]:
+        """The stale ticks by job."""
+        self.examine()
+        records = self.table.rows.records.items()
+        return {key.removeprefix("p/"): hours(record.stale) for key, record in records if record.stale.ends}
+
+    def roots(self, job: str) -> dict[str, list[int]]:
+        """The stale ticks of a job by their roots."""
+        self.examine()
+        return {each.root.removeprefix("p/"): hours(each.ticks) for each in self.record(job).stale_by}
+
+    def run_all(self, *ticks: int) -> None:
+        """Run ticks of all jobs in order."""
+        for hour in ticks:
+            for name in self.sizes:
+                self.ran(name, hour)
+
+
+@pytest.fixture(params=[True, False], ids=["prompt", "late"])
+def d(request: pytest.FixtureRequest) -> Jobs:
+    """load -> facts -> week, which reads three hours."""
+    d = Jobs(prompt=request.param)
+    d.begin()
+    d.add("load")
+    d.add("facts", "load")
+    d.add("week", "facts", size=3)
+    return d
+
+
+def test_ticks_that_succeed_in_order_concern_nothing_and_no_job_is_read(d: Jobs) -> None:
+    for hour in (1, 2, 3):
+        d.run_all(hour)
+        assert (d.examine().matters, d.stale(), d.reads) == (False, {}, 0)
+
+
+def test_a_reload_makes_the_ticks_below_it_stale_and_a_repair_in_order_leaves_none(d: Jobs) -> None:
+    d.run_all(1, 2, 3, 4, 5)
+    d.ran("load", 2)
+    assert d.stale() == {"facts": [2], "week": [2, 3, 4]}
+    d.ran("facts", 2)
+    assert (d.roots("facts"), d.roots("week")) == ({}, {"load": [2, 3, 4]})
+    for hour in (2, 3, 4):
+        d.ran("week", hour)
+    assert d.stale() == {}
+
+
+def test_a_run_that_reads_a_stale_tick_is_stale_whether_it_is_new_or_repeated(d: Jobs) -> None:
+    d.run_all(1, 2)
+    assert d.mark_run(d.ran("load", 2)).ok
+    d.ran("week", 2)
+    d.run_all(3, 4, 5)
+    assert d.roots("week") == {"load": [2, 3, 4]}
+
+
+def test_a_tick_that_changes_while_a_task_works_makes_it_stale_and_while_it_waits_does_not(d: Jobs) -> None:
+    d.ran("load", 1)
+    working = d.accept("facts", 1)
+    d.plan()
+    d.ran("load", 1)
+    d.go("bq2bq", None, working)
+    d.ran("week", 1)
+    assert d.stale() == {"facts": [1], "week": [1]}
+    d.clear(working, "bq2bq")
+    d.report("load", 1, RunState.FAILED)
+    d.go("bq2bq", None, working)
+    assert d.stale() == {"week": [1]}
+
+
+def test_a_repeated_hook_changes_no_data_and_makes_none_fresh(d: Jobs) -> None:
+    runs = {"load": d.accept("load", 1, plans=WITH_HOOK)}
+    d.go("bq2bq", None, runs["load"])
+    d.go("publish", Reason.EXIT_CODE, runs["load"])
+    runs["facts"] = d.accept("facts", 1, plans=WITH_HOOK)
+    d.go("bq2bq", None, runs["facts"])
+    d.go("publish", None, runs["facts"])
+    d.clear(runs["load"], "publish")
+    d.go("publish", None, runs["load"])
+    assert d.stale() == {}
+    d.clear(runs["facts"], "publish")
+    d.ran("load", 1)
+    d.go("publish", None, runs["facts"])
+    assert d.stale() == {"facts": [1]}
+
+
+def test_a_mark_makes_no_tick_fresh_and_a_skip_does(d: Jobs) -> None:
+    d.run_all(1)
+    d.ran("load", 1)
+    assert d.mark_run(d.failed("facts", 1), failed=False).ok
+    assert d.mark("bq2bq", InstanceState.SUCCESS, d.accept("week", 1)).ok
+    assert d.stale() == {"facts": [1], "week": [1]}
+    d.go("bq2bq", Reason.EXIT_CODE, d.accept("week", 1, plans=(task(skip_exit_codes=(99,)),)), exit_code=99)
+    assert d.stale() == {"facts": [1]}
+
+
+def test_items_that_were_kept_from_before_a_change_keep_their_tick_stale(d: Jobs) -> None:
+    d.ran("load", 1)
+    run_id = d.accept("facts", 1, plans=(task(at_once=0),))
+    for name in ("bq2bq", "bq2bq.0", "bq2bq.1"):
+        d.go(name, None, run_id)
+    d.go("bq2bq.2", Reason.EXIT_CODE, run_id)
+    d.ran("load", 1)
+    assert (d.state("facts", 1), d.stale()) == (TickState.FAILED, {"facts": [1]})
+    for names, stale in ((("bq2bq.2",), {"facts": [1]}), (("bq2bq.0", "bq2bq.1"), {})):
+        d.clear(run_id, "bq2bq", *names)
+        for name in names:
+            d.go(name, None, run_id)
+        assert (d.state("facts", 1), d.stale()) == (TickState.SUCCESS, stale)
+
+
+def test_of_a_job_that_needs_the_latest_only_the_newest_success_is_stale_and_older_ones_pass_it_on(d: Jobs) -> None:
+    d.add("facts", "load", size=0)
+    d.run_all(1, 2, 3, 4)
+    d.ran("load", 1)
+    assert d.stale() == {"week": [1, 2, 3]}
+    d.ran("load", 4)
+    assert d.stale() == {"facts": [4], "week": [1, 2, 3, 4]}
+    d.run_all(5)
+    assert "facts" not in d.stale()
+
+
+def test_imports_outdate_runs_of_this_cluster_once_and_never_each_other(d: Jobs) -> None:
+    d.add("theirs", "load", external=True)
+    d.report("facts", 1, RunState.SUCCESS)
+    d.report("load", 1, RunState.SUCCESS)
+    d.report("theirs", 2, RunState.SUCCESS)
+    d.ran("load", 2)
+    d.ran("facts", 2)
+    d.report("load", 2, RunState.SUCCESS)
+    assert d.stale() == {}
+    d.report("load", 2, RunState.FAILED)
+    assert d.stale() == {"facts": [2]}
+
+
+def test_a_dismissed_tick_outdates_no_later_run_and_is_stale_again_after_the_next_change(d: Jobs) -> None:
+    d.run_all(1)
+    d.ran("load", 1)
+    d.examine()
+    spans = tuple(c.SeenTicks(key, at(0), at(1), TickState.SUCCESS) for key in ("p/facts", "p/week"))
+    assert d.say(c.DismissTicks(d.now_ms, spans, d.index, "same rows", By(), "p/load")).ok
+    d.run_all(2)
+    assert d.stale() == {}
+    d.ran("load", 1)
+    assert d.stale() == {"facts": [1], "week": [1, 2]}
+
+
+def test_a_result_follows_its_job_through_a_rename(d: Jobs) -> None:
+    d.run_all(1)
+    d.ran("load", 1)
+    d.now_ms += 1
+    row, d.sizes["ingest"] = d.table.rows.jobs["p"]["load"], 1
+    assert d.say(c.RenameJob(d.now_ms, "p", "load", "ingest", row, JobResources(), HOURLY, By())).ok
+    assert d.stale() == {"facts": [1], "week": [1]}
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_in_any_order_of_runs_exactly_the_ticks_that_have_not_read_their_newest_inputs_are_stale(seed: int) -> None:
+    d, chance = Jobs(), random.Random(seed)
+    d.begin()
+    above = {"load": (), "facts": ("load",), "week": ("facts", "load"), "mail": ("week",)}
+    for name, upstreams in above.items():
+        d.add(name, *upstreams, size=2 if name == "week" else 1)
+    ran: dict[tuple[str, int], int] = {}
+
+    def is_stale(name: str, hour: int) -> bool:
+        awaited = ((up, hour - back) for up in above[name] for back in range(d.sizes[name]))
+        return any(ran[tick] > ran[name, hour] or is_stale(*tick) for tick in awaited if tick in ran)
+
+    for step in range(40):
+        tick = chance.choice(list(above)), chance.randint(1, 3)
+        d.ran(*tick)
+        ran[tick] = step
+        if chance.random() < 0.3:
+            found = {(name, hour) for name, ticks in d.stale().items() for hour in ticks}
+            assert found == {tick for tick in ran if is_stale(*tick)}
