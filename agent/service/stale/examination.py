@@ -97,7 +97,7 @@ class Examination:
         if not roots and not self._stale(key).stale.ends:
             return roots
         job = await self._links.job(key)
-        previous_ms = job and job.bundle.timeline.previous_ms(result.tick_ms)
+        previous_ms = None if job is None else job.bundle.timeline.previous_ms(result.tick_ms)
         span = JobSpan(key, result.after_ms if previous_ms is None else previous_ms, result.tick_ms)
         if has_run and set(before) - set(roots):
             self._edit(StaleEdit(*span))

@@ -97,7 +97,7 @@ async def test_stale_ticks_are_dismissed_from_their_root_and_stay_so_under_a_new
         too_many = {"p/week": [(day(0), day(1))] * (SPANS_MAX + 1)}
         assert await code(service.dismissals.dismiss(too_many, WHY)) == "too_large"
         await service.dismissals.dismiss(below, WHY, seen_index=looked, root="p/load")
-        assert await stale(agent, Service(service.context)) == {"p/facts": [3], "p/week": [3]}
+        assert await stale(agent, Service(service.context)) == {"p/facts": [3], "p/week": [3, 4]}
 
 
 @in_loop
