@@ -129,6 +129,8 @@ def _show(
             continue
         click.echo(f"{MARKS.get(job['effect'], ' ')} {job['name']}{_ticks(job['next_tick'])}")
         _show_values(job["changes"])
+        for note in (job.get("schedule") or {}).get("notes", ()):  # an older agent sends none
+            click.echo(f"    {plain(note)}")
         for name, text in job["texts"].items():
             lines = text.splitlines()
             lines = lines[2:] if text.startswith("---") else lines  # the names of the two sides

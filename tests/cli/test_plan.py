@@ -62,6 +62,7 @@ def test_a_plan_tells_what_the_next_apply_changes(ask: Prime, folder: Path) -> N
     assert shown.code == CHANGES
     assert '    schedule.interval: "@daily" -> "0 5 * * *"\n' in shown.out
     assert "\n      +bye\n" in shown.out
+    assert all(f"    {note}\n" in shown.out for note in jobs["greet"]["schedule"]["notes"])
     assert plan(ask, "jobs/greet")[2].keys() == {"greet"}
 
 

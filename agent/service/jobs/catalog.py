@@ -57,6 +57,7 @@ from agent.service.context import ANONYMOUS, Accepted, Caller, Context, JobFile,
 from agent.service.jobs.dependencies import broken_circles, dependency_rows, missing_jobs, refuse_circle, relative_name
 from agent.service.jobs.followed_jobs import follower_notes, follower_warnings
 from agent.service.jobs.job_validation import Scope, invalid, kept_positions, refuse_newer_features, scope_of
+from agent.service.jobs.schedule_changes import schedule_changes
 from agent.service.jobs.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
 from agent.service.jobs.schedule_status import TickFinder
 from agent.service.jobs.schedule_terms import followed_key, terms_of
@@ -296,13 +297,15 @@ class Catalog:
         }
         by_name = dict(zip(names, checked, strict=True))
         empty = await self._newly_empty_windows(project, by_name)
+        jobs, presets = [blob.job for blob in checked], self.project(project).presets
+        changes = await schedule_changes(self._context.replica.table, project, jobs, presets, now_ms)
         before = schedules_before(self._context.replica.table, project, names)
         applied = await self._put(project, rows, by_name, resources, self._context.by(caller), move=move)
         table = self._context.replica.table
         warnings += missing_jobs(table, project, by_name)
         warnings += broken_circles(table, project, by_name) if resources else ()
         warnings += follower_warnings(table, project, by_name, self._ticks)
-        notes = schedule_notes(table, project, before, self._ticks)
+        notes = schedule_notes(table, project, before, self._ticks, changes)
         notes += follower_notes(table, project, names, self._ticks)
         notes += self._notes(empty, reads_queries=bool(resources))
         return Accepted(applied.index, names=tuple(names), warnings=warnings, notes=notes)

@@ -16,6 +16,7 @@ from agent.jobspec.files.job import parse_job
 from agent.jobspec.files.job_dump import plain_job
 from agent.jobspec.files.project import runs_elsewhere
 from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.jobspec import JobSpec
 from agent.leader.due_ticks import Upcoming
 from agent.runtable.rows.catalog_rows import Job, Namespace, Project
 from agent.runtable.rows.model import TableImage
@@ -25,6 +26,7 @@ from agent.service.context import Context, JobFile
 from agent.service.jobs.catalog import JOBS_AT_A_TIME, Catalog, check_assets, check_name
 from agent.service.jobs.dependency_plans import DependencyPlanView, draft_of, plan_dependencies
 from agent.service.jobs.job_validation import Scope, invalid, scope_of
+from agent.service.jobs.schedule_changes import ScheduleChangeView, schedule_changes
 from agent.service.jobs.schedule_status import TickFinder
 from agent.service.jobs.schedule_terms import terms_of
 from agent.service.run_diff import NO_TEXT, unified
@@ -67,6 +69,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     - `changes`: the values that differ.
     - `texts`: unified diffs of assets and of values with several lines.
     - `next_tick`: null if the schedule does not change.
+    - `schedule`: what the change means for the job's ticks; null if it had no schedule, or they stay the same.
     - `draft`: for the plan of dependencies. Its content is not specified.
     """
 
@@ -76,6 +79,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     texts: dict[str, str]
     next_tick: NextTickChangeView | None
     draft: bytes
+    schedule: ScheduleChangeView | None = None
 
 
 class JobPlans:
@@ -119,9 +123,11 @@ class JobPlans:
         )
         now = moment(self._context.now_ms())
         plans: list[PlannedJobView] = []
+        jobs: list[JobSpec] = []
         for first in range(0, len(files), JOBS_AT_A_TIME):
             batch = files[first : first + JOBS_AT_A_TIME]
             blobs = await self._context.renderer.in_thread(project, _read, batch)
+            jobs += (blob.job for blob in blobs)
             drafts = await self._context.renderer.in_thread(project, _drafts, scope, batch, blobs, now)
             rows = {blob.job.name: self._catalog.applied(project, blob.job.name) for blob in blobs}
             applied = await self._catalog.job_blobs([job for job in rows.values() if job is not None])
@@ -130,7 +136,9 @@ class JobPlans:
                 effect, changes, texts = await self._compare(project, namespace, file, blob, before, applied)
                 next_tick = self._next_tick(project, blob, before, external=external)
                 plans.append(PlannedJobView(blob.job.name, effect, changes, texts, next_tick, draft))
-        return plans
+        table = self._context.replica.table
+        changed = await schedule_changes(table, project, jobs, scope.presets, self._context.now_ms())
+        return [msgspec.structs.replace(plan, schedule=changed.get(plan.name)) for plan in plans]
 
     async def dependencies(
         self, project: str, drafts: Sequence[bytes], deleted: Collection[str] = ()

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from itertools import groupby
+from collections.abc import Container, Iterator, Mapping, Sequence
+from itertools import groupby, islice
 from operator import itemgetter
 from typing import Final
 
@@ -13,6 +13,7 @@ from agent.runtable.rows.schedule_rows import OffReason, Schedule
 from agent.runtable.table import Table
 from agent.runtable.ticks import schedule_ticks
 from agent.runtable.ticks.schedules import key_of
+from agent.service.jobs.schedule_changes import ScheduleChangeView
 from agent.service.jobs.schedule_status import TickFinder, count_ticks
 from agent.util.text import listed
 from agent.util.timestamps import timestamp
@@ -30,8 +31,31 @@ def schedules_before(table: Table, project: str, names: Sequence[str]) -> Before
     return {name: table.rows.schedules.get(key_of(project, name)) if name in jobs else None for name in names}
 
 
-def schedule_notes(table: Table, project: str, before: Before, finder: TickFinder) -> tuple[str, ...]:
-    """Return notes about the schedules of jobs that were just applied."""
+def schedule_notes(
+    table: Table, project: str, before: Before, finder: TickFinder, changes: Mapping[str, ScheduleChangeView]
+) -> tuple[str, ...]:
+    """Return notes about the schedules of jobs that were just applied. changes: of those whose ticks have changed."""
+    return (*_of_changes(changes), *_of_schedules(table, project, before, finder, changes))
+
+
+def _of_changes(changes: Mapping[str, ScheduleChangeView]) -> Iterator[str]:
+    """Yield the notes of changed schedules, each once for all jobs that have it. Those with a replay come last."""
+    boundaries: dict[str, list[str]] = {}
+    for name, change in changes.items():
+        boundaries.setdefault(change.notes[0], []).append(name)
+    for text, names in islice(boundaries.items(), NAMED_MAX):
+        yield f"{_named(names)}: {text}"
+    if others := [name for names in islice(boundaries.values(), NAMED_MAX, None) for name in names]:
+        yield f"more changed schedules, whose next ticks `schedule list` shows: {_named(others)}"
+    replayed = [name for name, change in changes.items() if change.replays]
+    yield from (f"{name}: {text}" for name in replayed[:NAMED_MAX] for text in changes[name].notes[1:])
+    if replayed[NAMED_MAX:]:
+        yield f"more jobs with past ticks that only a replay runs, as `job ticks` shows: {_named(replayed[NAMED_MAX:])}"
+
+
+def _of_schedules(
+    table: Table, project: str, before: Before, finder: TickFinder, changed: Container[str]
+) -> tuple[str, ...]:
     jobs = table.rows.jobs.get(project, {})
     scheduled = [name for name in before if name in jobs and jobs[name].interval]
     if not scheduled:
@@ -50,7 +74,8 @@ def schedule_notes(table: Table, project: str, before: Before, finder: TickFinde
         )
     if disabled:
         notes.append(f"disabled schedules, which `job enable` starts again: {_named(disabled)}")
-    return (*first_ticks(table, project, [name for name in rows if _is_new(before[name], rows[name])], finder), *notes)
+    new = [name for name in rows if _is_new(before[name], rows[name])]
+    return (*first_ticks(table, project, new, finder, changed), *notes)
 
 
 def _is_new(before: Schedule | None, row: Schedule) -> bool:
@@ -59,8 +84,13 @@ def _is_new(before: Schedule | None, row: Schedule) -> bool:
     )
 
 
-def first_ticks(table: Table, project: str, names: Sequence[str], finder: TickFinder) -> tuple[str, ...]:
-    """Return notes about the first ticks of schedules that are new, or were just changed or enabled."""
+def first_ticks(
+    table: Table, project: str, names: Sequence[str], finder: TickFinder, reported: Container[str] = ()
+) -> tuple[str, ...]:
+    """Return notes about the first ticks of schedules that are new, or were just changed or enabled.
+
+    reported: jobs whose first tick another note has.
+    """
     rows = _rows(table, project, names)
     obstacles: dict[str, list[str]] = {}
     for name, row in rows.items():
@@ -80,7 +110,9 @@ def first_ticks(table: Table, project: str, names: Sequence[str], finder: TickFi
         if behind:
             notes.append(f"past ticks get runs too, because of catch_up, as those of {', '.join(behind[:NAMED_MAX])}")
     else:
-        notes += _of_each(running, {name: first_ms(name) for name in running}, table.rows.time_ms)
+        notes += _of_each(
+            running, {name: first_ms(name) for name in running if name not in reported}, table.rows.time_ms
+        )
     behind = [name for name, row in running.items() if _goes_on(row, marks[name], finder)]
     if behind:
         notes.append(

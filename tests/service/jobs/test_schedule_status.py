@@ -59,7 +59,7 @@ def test_the_last_tick_is_known_after_a_change_too_if_it_was_missed() -> None:
 def test_during_an_upgrade_a_note_says_that_schedules_do_not_run() -> None:
     table = Table(TableImage(level=2))
     before = schedules_before(table, "p", ["job"])
-    assert schedule_notes(table, "p", before, TickFinder()) == ()
+    assert schedule_notes(table, "p", before, TickFinder(), {}) == ()
     table.rows.jobs["p"] = {"job": Job("n", "", "me", "", "@daily", "shell", 0)}
-    (note,) = schedule_notes(table, "p", before, TickFinder())
+    (note,) = schedule_notes(table, "p", before, TickFinder(), {})
     assert ("older release" in note, note.endswith(" job")) == (True, True)
