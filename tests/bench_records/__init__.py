@@ -1,0 +1,1 @@
+"""The benchmark of tick records (`make bench-records`)."""
