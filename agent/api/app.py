@@ -31,7 +31,7 @@ from agent.api.routes import (
     tests,
     tick_records,
 )
-from agent.api.routes.last_lines import LAST_LINES, LastLines
+from agent.api.routes import problems as problem_routes
 from agent.api.row_watchers import ROW_WATCHERS, RowWatchers
 from agent.api.server import agent_origins, auth, console, problems, sse
 from agent.api.server.openapi import document
@@ -80,7 +80,7 @@ def build_app(context: ApiContext) -> web.Application:
     for key in (sse.FOLLOWERS, sse.WAITING):
         app.on_shutdown.append(app[key].close)
     app[ROW_WATCHERS] = RowWatchers(context.service.context.replica)
-    app[LAST_LINES] = LastLines(context)
+    problem_routes.read_logs(app, context)
     app[runs.LISTS] = Shares(runs.LISTS_MAX)
     app[LATE_BODY] = _check_again
     app[LARGE] = Shares(LARGE_BODIES_MAX)
@@ -153,6 +153,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     *run_plans.ROUTES,
     *pipelines.ROUTES,
     *replays.ROUTES,
+    *problem_routes.ROUTES,
     *pools.ROUTES,
     *tests.ROUTES,
     *logs.ROUTES,

@@ -24,12 +24,16 @@ from agent.runtable.rows.model import INSTANCE_FINAL
 from agent.runtable.rows.schedule_rows import MissedReason
 from agent.runtable.views import statistics
 from agent.service.jobs.schedule_statistics import ScheduleStatistics
+from agent.service.problems.open_ticks import OpenKind
+from agent.service.problems.problems import Problems
+from agent.service.problems.survey import total
 from agent.store.mirrored_rows import MirrorStatus
 from agent.worker import engine_retry
 from agent.worker.worker import Worker
 from consensus.messages import NONE
 
 SLICE_RUNS: Final = 250  # counting them takes a millisecond
+TICKS_SHARE: Final = 100  # open ticks are counted anew only so often that it costs 1 % of a processor
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"  # the format of `generate_latest`
 Values = float | Mapping[Any, float]  # a single value, or values by a tuple of labels
 Measurement = tuple[str, Values]
@@ -47,10 +51,17 @@ async def render(context: ApiContext) -> tuple[bytes, str]:
     replica, schedules = context.service.context.replica, context.service.schedules.statistics
     tally = await _count_runs(replica)
     await schedules.read(replica.table, replica.clock.now_ms())
+    ticks = await _ticks(context.service.problems)
     scraped = _Scrape(
         [
             _family(name, values)
-            for name, values in (*_agent_values(context, mirror), *_runs(tally), *_schedules(replica, schedules), *disk)
+            for name, values in (
+                *_agent_values(context, mirror),
+                *_runs(tally),
+                *_schedules(replica, schedules),
+                *ticks,
+                *disk,
+            )
         ]
     )
     return await asyncio.to_thread(context.metrics.text, scraped), CONTENT_TYPE
@@ -158,6 +169,16 @@ def _schedules(replica: Replica, schedules: ScheduleStatistics) -> Iterator[Meas
     yield "prime_schedule_lag_seconds", schedules.lag_ms(now_ms) / 1000
     yield "prime_schedule_next_tick_timestamp_seconds", {(): next_ms / 1000} if next_ms is not None else {}
     yield "prime_ticks_missed_total", _by_label({reason: missed.get(reason, 0) for reason in MissedReason})
+
+
+async def _ticks(problems: Problems) -> list[Measurement]:
+    if not problems.available:
+        return [("prime_ticks_open", {}), ("prime_ticks_stale", {})]
+    census = await problems.census(share=TICKS_SHARE)
+    return [
+        ("prime_ticks_open", _by_label({kind: census.kinds[kind] for kind in OpenKind})),
+        ("prime_ticks_stale", sum(map(total, census.stale.values()))),
+    ]
 
 
 def _table(replica: Replica) -> Iterator[Measurement]:

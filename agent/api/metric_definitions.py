@@ -171,6 +171,13 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
             "prime_schedule_next_tick_timestamp_seconds", "Time of the next tick of any schedule. Missing without one."
         ),
         Metric(
+            "prime_ticks_open",
+            "Open ticks, as in `prime problems`: failed, cancelled, missed, upstream_failed, overdue, blocked, "
+            "repairing. Missing below feature level 5.",
+            ("kind",),
+        ),
+        Metric("prime_ticks_stale", "Successful ticks whose input has changed since. Missing below feature level 5."),
+        Metric(
             "prime_ticks_missed_total",
             "Ticks that got no run: outage, late, disabled, restored, replayed, imported, invalid.",
             ("reason",),

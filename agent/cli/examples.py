@@ -36,6 +36,12 @@ EXAMPLES: Final = {
     "run retry": ("prime run retry 9a1f", "prime run retry 9a1f --latest         # with the job as it is applied now"),
     "run clear": ("prime run clear 9a1f --task --downstream", "prime run clear --job load --from 2026-01-01 --dry-run"),
     "run mark": ('prime run mark 9a1f success --reason "imported the file by hand"',),
+    "problems": ("prime problems", "prime problems --job report", "prime problems --check -o json"),
+    "problems dismiss": (
+        'prime problems dismiss --problem 3f9a1c2e --reason "the source has no data for that day"',
+        'prime problems dismiss load --until 2026-01-05 --reason "loaded by hand"',
+        'prime problems dismiss load --stale --reason "the reload has changed no rows"',
+    ),
     "replay create": (
         "prime replay create load 2026-01-01 2026-01-31 --dry-run",
         "prime replay create load 2026-01-01 2026-01-31 --wait",

@@ -21,6 +21,7 @@ COMMANDS: Final = {
     "init": ("agent.cli.init:init", "Create a project folder with a job and its test"),
     "job": ("agent.cli.job:job", "Check, apply and run jobs"),
     "run": ("agent.cli.run:run", "Show, cancel and retry runs"),
+    "problems": ("agent.cli.problems:problems", "Show what is wrong, and what repairs it"),
     "schedule": ("agent.cli.schedule:schedule", "When jobs run: states and ticks"),
     "test": ("agent.cli.test:test", "Test the jobs of a project folder"),
     "open": ("agent.cli.open:open_console", "Open the web console in the browser"),

@@ -31,6 +31,7 @@ from agent.cli.completion import applied_jobs, instances, run_ids, runs_and_jobs
 from agent.cli.import_run import import_run
 from agent.cli.lazy import LazyGroup
 from agent.cli.named_run import IDS, on_a_run, run_argument, stripped
+from agent.cli.problems import show_outlook
 
 if TYPE_CHECKING:
     from agent.client import Client
@@ -566,6 +567,7 @@ def explain(client: Client, run_id: str) -> None:
 
 
 def _show_explained(response: dict[str, Any], run_id: str) -> None:
+    show_outlook(response.get("outlook"))  # older agents send none
     if not response["explanations"]:
         formatting.note("this run was imported: another scheduler ran it and reported how it ended")
     rows = [

@@ -27,6 +27,8 @@ from agent.service.jobs.schedules import Schedules
 from agent.service.notifications import Notifications
 from agent.service.pipelines import Pipelines
 from agent.service.pools import Pools
+from agent.service.problems.dismissing import Dismissing
+from agent.service.problems.outlooks import Outlooks
 from agent.service.problems.problems import Problems
 from agent.service.queries import Page, Queries
 from agent.service.run_specs import RunSpecs
@@ -56,7 +58,7 @@ class Service:
         self.job_plans = JobPlans(context, self.catalog)
         self.stale = StaleTicks(context, self.catalog)
         self.queries = Queries(context)
-        self.problems = Problems(context, self.catalog)
+        self.problems = Problems(context, self.catalog, self.stale)
         self.runs = Runs(context, self.catalog, self.queries)
         self.run_actions = RunActions(context, self.queries)
         self.repairs = Repairs(context, self.catalog, self.queries, self.runs)
@@ -71,7 +73,9 @@ class Service:
         self.tick_alerts = TickAlerts(context, self.catalog, self.runs)
         self.schedules = Schedules(context, self.catalog, self.queries)
         self.day_grids = DayGrids(context, self.catalog, self.schedules, self.problems)
-        self.board = JobBoard(context)
+        self.outlooks = Outlooks(self.problems)
+        self.dismissing = Dismissing(self.problems, self.dismissals, self.stale)
+        self.board = JobBoard(context, self.problems)
         self.job_grids = JobGrids(context, self.catalog, self.queries)
         self.job_search = JobSearch(self.board, self.catalog)
-        self.overviews = Overviews(context, self.board, self.queries)
+        self.overviews = Overviews(context, self.board, self.queries, self.problems)

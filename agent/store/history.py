@@ -215,6 +215,11 @@ class History:
         with self._read() as sql:
             return history_summaries.newest(sql, jobs, limit, before_ms)
 
+    def durations(self, jobs: Iterable[tuple[str, str]], limit: int) -> Sequence[Sequence[int]]:
+        """See `history_summaries.durations`."""
+        with self._read() as sql:
+            return history_summaries.durations(sql, jobs, limit)
+
     def summaries_after(self, position: Position, limit: int) -> _Summaries:
         """See `history_summaries.after`."""
         with self._read() as sql:

@@ -42,6 +42,15 @@ def newest(
     return [RunSummary(*row) for key in jobs for row in sql.execute(statement, (*key, end_ms, limit))]
 
 
+def durations(sql: sqlite3.Connection, jobs: Iterable[tuple[str, str]], limit: int) -> list[list[int]]:
+    """Return how many milliseconds the newest successful runs of each job took, `limit` of each."""
+    statement = (
+        "SELECT finished_at_ms - started_at_ms FROM finished_run WHERE latest = 1 AND project = ? AND job = ? "
+        "AND state = 'success' ORDER BY created_at_ms DESC, run_id DESC LIMIT ?"
+    )
+    return [[took for (took,) in sql.execute(statement, (*key, limit)) if took is not None] for key in jobs]
+
+
 def after(sql: sqlite3.Connection, position: Position, limit: int) -> list[RunSummary]:
     """Return the runs that ended after a position, in order."""
     rows = sql.execute(

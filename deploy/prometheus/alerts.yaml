@@ -163,9 +163,19 @@ groups:
         annotations:
           summary: "Ticks of schedules got no run ({{ $labels.reason }})"
           description: >-
-            After an outage, jobs without `catch_up` run for their latest tick only. `prime job show JOB --ticks` shows
-            the ticks of a job, and `prime replay create` runs them.
+            After an outage, jobs without `catch_up` run for their latest tick only. `prime problems` shows the ticks
+            that are still needed, and `prime repair` runs them.
           runbook: docs/monitoring.md#primeticksmissed
+      - alert: PrimeTicksOpen
+        expr: sum without (kind) (max without (instance) (prime_ticks_open)) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} ticks lack their data"
+          description: >-
+            They have failed, were cancelled or missed, are overdue, or wait for such a tick. `prime problems` shows the
+            causes and the commands that repair them. The alert ends when each tick has succeeded or was dismissed.
+          runbook: docs/monitoring.md#primeticksopen
       - alert: PrimeWorkWaits
         expr: max without (instance) (prime_instances_ready_age_seconds) > 900
         for: 5m

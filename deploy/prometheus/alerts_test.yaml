@@ -35,6 +35,8 @@ tests:
       - {series: 'prime_schedule_lag_seconds{cluster="well"}', values: 300+0x120}
       - {series: 'prime_ticks_missed_total{cluster="well",reason="late"}', values: 7+0x120}
       - {series: 'prime_ticks_missed_total{cluster="well",reason="disabled"}', values: 0+9x120}
+      - {series: 'prime_ticks_open{cluster="well",kind="failed"}', values: 0x110 1x10}
+      - {series: 'prime_ticks_stale{cluster="well"}', values: 9+0x120}
       - {series: 'prime_instances_ready_age_seconds{cluster="well"}', values: 900+0x120}
       - {series: 'prime_instances_ready{cluster="well",reason="agent"}', values: 0+0x120}
       - {series: 'prime_instances_ready{cluster="well",reason="slot"}', values: 9+0x120}
@@ -81,6 +83,7 @@ tests:
       - {series: 'prime_table_rows_limit{cluster="PrimeLimitNear",kind="runs"}', values: 100+0x120}
       - {series: 'prime_schedule_lag_seconds{cluster="PrimeTicksWait"}', values: 301+0x120}
       - {series: 'prime_ticks_missed_total{cluster="PrimeTicksMissed",reason="outage"}', values: 0x110 1x10}
+      - {series: 'prime_ticks_open{cluster="PrimeTicksOpen",kind="failed"}', values: 2+0x120}
       - {series: 'prime_instances_ready_age_seconds{cluster="PrimeWorkWaits"}', values: 901+0x120}
       - {series: 'prime_instances_ready{cluster="PrimeNoAgentFits",reason="agent"}', values: 1+0x120}
       - {series: 'prime_instances{cluster="PrimeWorkUnknown",state="unknown"}', values: 1+0x120}
@@ -118,6 +121,7 @@ tests:
           - {labels: '{alertname="PrimeLimitNear", cluster="PrimeLimitNear"}', value: 1}
           - {labels: '{alertname="PrimeTicksWait", cluster="PrimeTicksWait"}', value: 1}
           - {labels: '{alertname="PrimeTicksMissed", cluster="PrimeTicksMissed"}', value: 1}
+          - {labels: '{alertname="PrimeTicksOpen", cluster="PrimeTicksOpen"}', value: 1}
           - {labels: '{alertname="PrimeWorkWaits", cluster="PrimeWorkWaits"}', value: 1}
           - {labels: '{alertname="PrimeNoAgentFits", cluster="PrimeNoAgentFits"}', value: 1}
           - {labels: '{alertname="PrimeWorkUnknown", cluster="PrimeWorkUnknown"}', value: 1}

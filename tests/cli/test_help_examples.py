@@ -27,7 +27,7 @@ def test_an_example_is_a_valid_command(path: str, line: str, tmp_path: Path, mon
     assert " ".join(words).startswith(path)
     command: click.Command = cli
     context = click.Context(cli, info_name="prime")
-    while isinstance(command, click.Group):
+    while isinstance(command, click.Group) and words and not words[0].startswith("-"):
         name, found, words = command.resolve_command(context, words)
         assert found is not None
         command = found

@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Final
 
 from aiohttp import web
 
 from agent.api import views
-from agent.api.routes.last_lines import LAST_LINES
 from agent.api.schemas import board_schema as b
 from agent.api.server.routing import Route, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import Run
-from agent.service.board.job_board import JobRow, JobState, RecentRun
+from agent.service.board.job_board import JobRow, RecentRun
 from agent.service.board.job_search import JobFilter
-from agent.service.board.overview import FailedJob, Step, Trouble
+from agent.service.board.overview import FailedJob, Step
+from agent.service.board.troubles import Trouble
 from agent.util.timestamps import moment
 
 
@@ -46,6 +45,7 @@ def _job(row: JobRow, labels: dict[str, str], now_ms: int) -> b.JobStateView:
         state=row.state,
         schedule=views.schedule(row.schedule, now_ms) if row.schedule is not None else None,
         failures=row.failures,
+        open_ticks=row.open_ticks,
         median_seconds=_seconds(row.median_ms),
         runs=[
             b.RecentRunView(
@@ -73,36 +73,36 @@ async def _overview(request: web.Request, sent: b.OverviewQuery) -> b.OverviewAn
         context.service.catalog.project(project)
     newest = context.service.context.replica.applied_index if sent.consistent else sent.min_index
     found = await context.service.overviews.of(project, newest)
-    failed = [trouble.run for trouble in found.troubles if trouble.kind is JobState.FAILED and trouble.run is not None]
-    outputs = await request.app[LAST_LINES].of([*failed, *(failure.run for failure in found.failures)])
     return b.OverviewAnswer(
         counts={state.value: count for state, count in found.counts.items()},
         recently_failed=found.recently_failed,
-        attention=[_trouble(trouble, outputs) for trouble in found.troubles],
+        attention=list(map(_trouble, found.troubles)),
         attention_count=found.trouble_count,
         activity=list(map(_step, found.steps)),
         running=[_active(run, median_ms) for run, median_ms in found.running],
         next=list(map(_next, found.next)),
-        failures=[_failed(failure, outputs) for failure in found.failures],
+        failures=list(map(_failed, found.failures)),
+        open_ticks=found.open_ticks,
         meta=views.meta(context),
     )
 
 
-def _trouble(trouble: Trouble, outputs: Mapping[str, str]) -> b.TroubleView:
+def _trouble(trouble: Trouble) -> b.TroubleView:
     row = trouble.row
     return b.TroubleView(
         kind=trouble.kind,
         project=row.project,
         namespace=row.job.namespace,
         job=row.name,
-        run=trouble.run.id if trouble.run is not None else None,
+        run=trouble.run_id or None,
         instance=trouble.instance,
         why=trouble.why,
-        output=outputs.get(trouble.run.id, "") if trouble.run is not None else "",
+        output=trouble.output,
         since=views.maybe(trouble.since_ms),
         until=views.maybe(trouble.until_ms),
         failures=row.failures,
         blocks=list(trouble.blocks),
+        open_ticks=row.open_ticks,
     )
 
 
@@ -136,7 +136,7 @@ def _next(row: JobRow) -> b.NextTickView:
     return b.NextTickView(project=row.project, namespace=row.job.namespace, job=row.name, at=at)
 
 
-def _failed(failed: FailedJob, outputs: Mapping[str, str]) -> b.FailedJobView:
+def _failed(failed: FailedJob) -> b.FailedJobView:
     run = failed.run
     return b.FailedJobView(
         project=run.project,
@@ -146,7 +146,7 @@ def _failed(failed: FailedJob, outputs: Mapping[str, str]) -> b.FailedJobView:
         scheduled_at=moment(run.scheduled_at_ms),
         count=failed.count,
         why=failed.why,
-        output=outputs.get(run.id, ""),
+        output=failed.output,
         recovered=failed.recovered,
     )
 

@@ -372,6 +372,7 @@ async def _explain(request: web.Request, _parameters: s.ReadQuery) -> r.ExplainA
         progress=None if run.final else progress_of(run, context.service.context.now_ms()),
         events=[views.event(event) for event in events],
         events_forgotten=is_forgotten(run, events),
+        outlook=await context.service.outlooks.of(run),
     )
 
 

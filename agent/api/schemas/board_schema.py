@@ -56,7 +56,9 @@ class JobStateView(View, frozen=True):
     - `state`: the most urgent of these. `failed`, `upstream_failed`: the last run ended like this, and its tick has
       not succeeded since. `late`: a tick has had no run for 5 minutes, or a run that can start has not started for 5
       minutes. `waiting`: a run waits for dependencies. `running`, `queued`. Otherwise the state of the last run,
-      `disabled` for a disabled schedule, or `none`.
+      `disabled` for a disabled schedule, or `none`. An open tick counts as well, however old it is; one that is
+      missed or overdue as `late`.
+    - `open_ticks`: their number, as in `GET /api/v1/problems`.
     - `failures`: how many of its last runs have failed in a row, at most 20.
     - `median_seconds`: the usual duration of a successful run, null if there was none lately.
     - `runs`: the newest 20, oldest first, without those of replays.
@@ -72,6 +74,7 @@ class JobStateView(View, frozen=True):
     state: JobState
     schedule: ScheduleView | None
     failures: int
+    open_ticks: int
     median_seconds: float | None
     runs: list[RecentRunView]
 
@@ -101,13 +104,14 @@ class OverviewQuery(ReadQuery, frozen=True):
 class TroubleView(View, frozen=True):
     """A job that needs attention.
 
-    - `kind`: its state: `failed`, `upstream_failed`, `late`, or `waiting` for something that has failed.
+    - `kind`: `failed`, `upstream_failed`, `cancelled`, `late`, `waiting` for an open tick, or `running` again.
     - `run`: null if the tick has no run.
     - `instance`: the instance that failed or cannot start, "" for the run itself.
     - `output`: the last line of the failed attempt's stderr, or of its stdout if stderr is empty. "" if not available.
     - `since`: the first failed tick, or the late tick.
     - `until`: when the run gives up waiting.
     - `blocks`: names of jobs whose runs wait for this one.
+    - `open_ticks`: 0 = it is in no problem of `GET /api/v1/problems`, like a failed manual run.
     """
 
     kind: JobState
@@ -122,6 +126,7 @@ class TroubleView(View, frozen=True):
     until: datetime | None
     failures: int
     blocks: list[str]
+    open_ticks: int
 
 
 class StepView(View, frozen=True):
@@ -158,7 +163,7 @@ class NextTickView(View, frozen=True):
 
 
 class FailedJobView(View, frozen=True):
-    """The failures of a job in the last 24 hours. `run` is the newest. `recovered`: the job is well again.
+    """The failures of a job in the last 24 hours. `run` is the newest. `recovered`: it is well, with no open tick.
 
     `output` is as in `TroubleView`.
     """
@@ -181,6 +186,7 @@ class OverviewAnswer(View, frozen=True):
     - `attention`: the jobs that need attention, the most urgent first; at most 50 of `attention_count`.
     - `activity`: the last 24 hours and the next 6.
     - `running`, `next`, `failures`: at most 8 each.
+    - `open_ticks`: their number. Each job that has one needs attention.
     """
 
     counts: dict[str, int]
@@ -191,6 +197,7 @@ class OverviewAnswer(View, frozen=True):
     running: list[ActiveRunView]
     next: list[NextTickView]
     failures: list[FailedJobView]
+    open_ticks: int
     meta: MetaView
 
 

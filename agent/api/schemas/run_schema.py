@@ -22,6 +22,7 @@ from agent.api.schemas.schema import (
 )
 from agent.runtable.rows.model import Origin, RunState
 from agent.runtable.views.run_progress import Progress
+from agent.service.problems.problem_views import OutlookView
 
 
 class GivenBody(Request, frozen=True):
@@ -474,6 +475,7 @@ class ExplainAnswer(View, frozen=True):
     - `events`, `events_forgotten`: as in `RunDetailAnswer`.
     - `gates`: what the run waits for before it starts.
     - `progress`: what the run does now, like `state` in `RecentRunView`. Null if it has ended.
+    - `outlook`: its root cause and expected end. Null if it has succeeded, and below feature level 5.
     """
 
     run: RunView
@@ -482,6 +484,7 @@ class ExplainAnswer(View, frozen=True):
     events_forgotten: bool
     gates: list[GateExplanationView] = []
     progress: Progress | None = None
+    outlook: OutlookView | None = None
 
 
 class RunsQuery(ReadQuery, frozen=True):

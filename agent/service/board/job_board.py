@@ -19,11 +19,15 @@ from weakref import ref
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.model import RUN_FAILED, Origin, Run, RunState
 from agent.runtable.rows.schedule_rows import OffReason
+from agent.runtable.rows.tick_rows import Ranges, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_runs import tick_run
 from agent.runtable.views.run_progress import LATE_MS, Progress, late_from_ms, progress_of
 from agent.service.context import Context
 from agent.service.jobs.schedule_status import INVALID, ScheduleStatus, TickFinder
+from agent.service.problems.open_ticks import OpenKind
+from agent.service.problems.problems import Problems
+from agent.service.problems.survey import Census, total
 from agent.store.history import START, HistoryGap
 from agent.store.history_summaries import RunSummary
 
@@ -36,7 +40,7 @@ JobKey = tuple[str, str]
 
 
 class JobState(StrEnum):
-    """The state of a job, the most urgent first: of its unfinished runs and of the last one that has ended."""
+    """The state of a job, the most urgent first: of its open ticks, its unfinished runs and its last ended one."""
 
     FAILED = "failed"
     UPSTREAM_FAILED = "upstream_failed"
@@ -53,6 +57,17 @@ class JobState(StrEnum):
 
 ATTENTION: Final = frozenset({JobState.FAILED, JobState.UPSTREAM_FAILED, JobState.LATE})
 URGENCY: Final = {state: number for number, state in enumerate(JobState)}
+STATES: Final = {
+    OpenKind.FAILED: JobState.FAILED,
+    OpenKind.CANCELLED: JobState.CANCELLED,
+    OpenKind.MISSED: JobState.LATE,
+    OpenKind.UPSTREAM_FAILED: JobState.UPSTREAM_FAILED,
+    OpenKind.OVERDUE: JobState.LATE,
+    OpenKind.BLOCKED: JobState.WAITING,
+    OpenKind.REPAIRING: JobState.RUNNING,
+}
+"""The state of a job with such an open tick."""
+_QUIET: Final = frozenset({JobState.SUCCESS, JobState.SKIPPED, JobState.DISABLED, JobState.NONE})
 OFF: Final = frozenset({OffReason.OPERATOR.value, OffReason.NOT_TAKEN_OVER.value})
 
 
@@ -79,6 +94,7 @@ class JobRow:
         median_ms: the usual duration of a successful run.
         changes_ms: when the row changes although nothing else does, None = never.
         recently_failed: one of its newest runs has failed, whatever came afterwards.
+        open_ticks: their number.
     """
 
     project: str
@@ -91,6 +107,7 @@ class JobRow:
     median_ms: int | None = None
     changes_ms: int | None = None
     recently_failed: bool = False
+    open_ticks: int = 0
 
 
 Board = Mapping[JobKey, JobRow]
@@ -114,25 +131,31 @@ class JobBoard:
         changes: how many times rows were changed.
     """
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, problems: Problems) -> None:
         """Create an empty board. It reads nothing until it is used."""
-        self._context = context
+        self._context, self._problems = context, problems
         self.changes = 0
         self._rows: dict[JobKey, JobRow] = {}
         self._ended: dict[JobKey, list[RecentRun]] = {}  # oldest first
         self._seen: _Seen | None = None
+        self._census: Census | None = None
+        self._open: dict[JobKey, tuple[JobState, int]] = {}  # by its open ticks, and their number
+        self._dismissed: dict[JobKey, Ranges] = {}
         self._ticks = TickFinder()
         self._reading = asyncio.Lock()
 
-    async def read(self) -> Board:
-        """Return the rows of all applied jobs as they are now."""
+    async def read(self, min_index: int = 0) -> Board:
+        """Return the rows of all applied jobs as they are now. min_index: as for `Problems.census`."""
         async with self._reading:
             changed = await self._follow()
+            reopened = await self._follow_ticks(min_index)
             now_ms, rows = self._context.now_ms(), self._context.replica.table.rows
             if changed is None:
                 self._rows = {}
                 changed = self._applied()
-            changed |= {key for key, row in self._rows.items() if row.changes_ms and row.changes_ms <= now_ms}
+            changed |= reopened | {
+                key for key, row in self._rows.items() if row.changes_ms and row.changes_ms <= now_ms
+            }
             self.changes += bool(changed)
             for number, (project, name) in enumerate(changed, 1):
                 job = rows.jobs.get(project, {}).get(name)
@@ -182,6 +205,24 @@ class JobBoard:
         for run in leaving:
             self._add(_summary(run))
         self._seen = now
+        return changed
+
+    async def _follow_ticks(self, min_index: int) -> set[JobKey]:
+        """Return the jobs whose open or dismissed ticks have changed since the last call."""
+        census = await self._problems.census(min_index) if self._problems.available else None
+        if census is None or census is self._census:
+            return set()
+        records = self._context.replica.table.rows.records
+        dismissed = {_key(key): record.dismissed for key, record in records.items() if record.dismissed.ends}
+        await asyncio.sleep(0)
+        opened = {
+            _key(key): (min((STATES[ticks.kind] for ticks in of_job), key=URGENCY.__getitem__), total(of_job))
+            for key, of_job in census.open.items()
+        }
+        await asyncio.sleep(0)
+        changed = {key for key in opened.keys() | self._open.keys() if opened.get(key) != self._open.get(key)}
+        changed |= {key for key, ranges in dismissed.items() if ranges != self._dismissed.get(key)}
+        self._census, self._open, self._dismissed = census, opened, dismissed
         return changed
 
     def _applied(self) -> set[JobKey]:
@@ -251,22 +292,25 @@ class JobBoard:
             for run in ended
             if run.state == RunState.SUCCESS and run.finished_at_ms is not None and run.started_at_ms is not None
         ]
-        counted = [run for run in ended if run.state not in RUN_FAILED or not _is_repaired(table, project, name, run)]
+        counted = [run for run in ended if run.state not in RUN_FAILED or not _is_closed(table, project, name, run)]
         runs = tuple([*ended, *(_recent(run, progress) for run, progress in going)][-RECENT:])
         times = [late_from_ms(run) for run in open_runs]
         if status is not None:
             times += [status.next_ms, None if status.due_ms is None else status.due_ms + LATE_MS]
+        state = _state(counted, [progress for _run, progress in going], status, now_ms)
+        by_ticks, open_ticks = self._open.get((project, name), (state, 0))
         return JobRow(
             project,
             name,
             job,
-            _state(counted, [progress for _run, progress in going], status, now_ms),
+            by_ticks if state in _QUIET else min(state, by_ticks, key=URGENCY.__getitem__),
             status,
             runs,
             _failures(counted),
             round(statistics.median(took)) if took else None,
             min((at_ms for at_ms in times if at_ms is not None and at_ms > now_ms), default=None),
             any(run.state in RUN_FAILED for run in runs),
+            open_ticks,
         )
 
 
@@ -299,10 +343,13 @@ def _recent(run: Run, progress: Progress) -> RecentRun:
     return RecentRun(run.id, run.scheduled_at_ms, run.created_at_ms, progress, run.started_at_ms, None)
 
 
-def _is_repaired(table: Table, project: str, name: str, run: RecentRun) -> bool:
-    """Return whether another run of the same tick has succeeded, such as that of a replay."""
-    newest = tick_run(table, project, name, run.scheduled_at_ms)
-    return newest is not None and newest[0] != run.id and newest[1] == RunState.SUCCESS
+def _is_closed(table: Table, project: str, name: str, run: RecentRun) -> bool:
+    """Return whether the tick of a failed run has succeeded with another run, or was dismissed."""
+    run_id, state = tick_run(table, project, name, run.scheduled_at_ms) or ("", None)
+    if state is None or state is RunState.SUCCESS:
+        return state is not None and run_id != run.id
+    record = table.rows.records.get(f"{project}/{name}")
+    return record is not None and record.dismissed.at(run.scheduled_at_ms) is not TickState.NONE
 
 
 def _failures(ended: list[RecentRun]) -> int:

@@ -9,9 +9,9 @@ from agent.errors import Refusal
 from agent.runtable.indexes.listing import key_of
 from agent.runtable.rows.model import RUN_FAILED, InstanceKind, Run
 from agent.runtable.views.run_progress import progress_of
-from agent.service.board.overview import cause
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
+from agent.service.problems.run_causes import cause
 from agent.service.queries import LIST_MAX, Queries
 from agent.store.history import RunFilter, encode_cursor
 

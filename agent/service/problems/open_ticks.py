@@ -22,6 +22,7 @@ from agent.runtable.rows.model import (
     Origin,
     Run,
 )
+from agent.runtable.rows.replay_rows import Replay, ReplayJob
 from agent.runtable.rows.schedule_rows import SETTLED_ELSEWHERE, MissedReason, OffReason, Schedule
 from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, TickRecord, TickState
 from agent.runtable.table import Table
@@ -66,7 +67,7 @@ KINDS: Final = {
     TickState.OVERLAP_SKIPPED: OpenKind.MISSED,
 }
 """The states of ticks that have ended without their data."""
-_ON_PURPOSE: Final = frozenset({TickState.DISABLED, TickState.OVERLAP_SKIPPED})  # open with an incremental window
+ON_PURPOSE: Final = frozenset({TickState.DISABLED, TickState.OVERLAP_SKIPPED})  # open with an incremental window
 _CANDIDATES: Final = UNFINISHED | KINDS.keys()
 _WORKED: Final = frozenset({AttemptState.SUCCESS, AttemptState.SKIPPED})
 
@@ -116,6 +117,7 @@ class OpenTickFinder:
         self.timelines = Timelines(table)
         self._needs = needs
         self._upcoming = Upcoming()
+        self._replayed: dict[str, list[tuple[Replay, ReplayJob, int | None]]] | None = None
         self._succeeded: dict[str, int] = {}
         self._own: dict[str, tuple[list[OpenTicks], list[Ticks]]] = {}
         self._unfinished: dict[tuple[str, int], Unfinished] = {}
@@ -195,7 +197,7 @@ class OpenTickFinder:
         states = record.states
         last_success = len(states.states) - 1 - (*states.states[::-1], TickState.SUCCESS).index(TickState.SUCCESS)
         for place, state in enumerate(states.states) if not _CANDIDATES.isdisjoint(states.states) else ():
-            if state not in _CANDIDATES or (state in _ON_PURPOSE and not needs.incremental):
+            if state not in _CANDIDATES or (state in ON_PURPOSE and not needs.incremental):
                 continue
             after_ms, through_ms = states.ends[place - 1] if place else NEVER, states.ends[place]
             older = place < last_success and through_ms < self.succeeded_ms(key)
@@ -279,15 +281,26 @@ class OpenTickFinder:
 
     def holds(self, run: Run | None, ticks: Ticks) -> bool:
         """Return whether awaited ticks without an unfinished run are open, or will never let a run start."""
-        if is_stuck(ticks) and not (run is not None and self._is_coming(run.replay, ticks)):
+        if is_stuck(ticks) and not (run is not None and run.replay and self.replay_of(ticks)):
             return True
         return any(one.first_ms <= ticks.last_ms and ticks.first_ms <= one.last_ms for one in self.ended(ticks.key))
 
-    def _is_coming(self, replay_id: str, ticks: Ticks) -> bool:
-        """Return whether a replay is about to run these ticks."""
-        replay = self.table.rows.replays.get(replay_id)
-        position = replay.plan.position(*job_of(ticks.key)) if replay is not None and replay.goes_on else None
-        return replay is not None and position is not None and replay.plan.jobs[position].has(ticks.last_ms)
+    def replay_of(self, ticks: Ticks) -> str | None:
+        """Return the replay that runs the last of some ticks, or is about to."""
+        run = self.tick(ticks).run if ticks.state in UNFINISHED else None
+        if run is not None and run.replay:
+            return run.replay
+        if self._replayed is None:
+            self._replayed = {}
+            for replay in filter(lambda each: each.goes_on, self.table.rows.replays.values()):
+                for job, progress in zip(replay.plan.jobs, replay.progress, strict=True):
+                    self._replayed.setdefault(f"{job.project}/{job.job}", []).append((replay, job, progress.cursor))
+        found = (
+            replay.id
+            for replay, job, cursor in self._replayed.get(ticks.key, ())
+            if job.has(ticks.last_ms) and replay.plan.comes_after(ticks.last_ms, cursor)
+        )
+        return next(found, None)
 
     def _is_closed(self, ticks: Ticks) -> bool:
         key, tick_ms = ticks.key, ticks.last_ms
@@ -313,8 +326,12 @@ class OpenTickFinder:
         """Return the same ticks of the job that a job runs after, as far as they have no success."""
         row = self.table.rows.schedules.get(ticks.key)
         key = job_names.meant(self.table, row.terms.after) if row is not None and row.terms.after else ""
+        return self.unsuccessful(key, ticks.first_ms, ticks.last_ms)
+
+    def unsuccessful(self, key: str, first_ms: int, last_ms: int) -> list[Ticks]:
+        """Return the ticks of a job between two that have no success, open or not. Each unfinished one is alone."""
         found = []
-        for span in self.table.rows.records.get(key, TickRecord()).states.within(ticks.first_ms - 1, ticks.last_ms):
+        for span in self.table.rows.records.get(key, TickRecord()).states.within(first_ms - 1, last_ms):
             above = self.timelines.within(key, *span) if span.state in _CANDIDATES else None
             if above is not None and span.state in UNFINISHED:
                 found += [one_tick(key, at, span.state) for at in self.timelines.newest(above, UNFINISHED_MAX)]

@@ -1,21 +1,67 @@
-"""The use case: what is wrong, and what repairs it."""
+"""The use case: what is wrong, and what repairs it. Every list, page and metric of open ticks comes from here."""
 
 from __future__ import annotations
 
+import asyncio
+import time
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import Final, Generic, TypeVar
+
 from agent.errors import Refusal
 from agent.runtable import levels
-from agent.service.context import Context
+from agent.service.context import Context, not_found
 from agent.service.jobs.catalog import Catalog
+from agent.service.problems.changed_jobs import ChangedJobs
+from agent.service.problems.endings import EndedRun, Endings
+from agent.service.problems.expected_ends import UsualDurations
 from agent.service.problems.job_needs import JobNeeds
 from agent.service.problems.open_ticks import OpenTickFinder
+from agent.service.problems.pacing import Steps, paced
+from agent.service.problems.problem_views import ProblemReport
+from agent.service.problems.reports import Reports, Scope, open_below
+from agent.service.problems.survey import Census, Survey, follow, group, stale_id, take_census
+from agent.service.problems.tick_ranges import Ticks
+from agent.service.problems.wait_graph import WaitGraph
+from agent.service.stale.stale_ticks import StaleTicks
+
+SHARE: Final = 20  # a result is used again for so many times as long as it took, so it costs 5 % of a processor
+KEPT_S: Final = 1.0  # and for so long while nothing changes; deadlines pass without a change
+CHEAP_S: Final = 0.02  # a result that took less is made anew after each change
+PATIENCE_S: Final = 1.0  # a list waits no longer for causes
+READS_MAX: Final = 200  # runs that a list waits for
+ACTION_PATIENCE_S: Final = 20.0  # the same for an action on a group, which needs all causes
+ROUNDS_MAX: Final = 3  # the cause of one run can lead to another run
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class _Kept(Generic[T]):
+    """A result to use again. seen: the log index and the number of causes before. took_s: processor time."""
+
+    result: T
+    seen: tuple[int, int]
+    at_s: float
+    took_s: float
+
+    def serves(self, now: tuple[int, int], min_index: int, share: int) -> bool:
+        age_s = time.monotonic() - self.at_s
+        unchanged = self.seen == now and age_s < KEPT_S
+        return unchanged or (self.seen[0] >= min_index and self.took_s > CHEAP_S and age_s < share * self.took_s)
 
 
 class Problems:
-    """The open and the stale ticks of all jobs."""
+    """The open and the stale ticks of all jobs. Below their level its methods raise Refusal("feature_level")."""
 
-    def __init__(self, context: Context, catalog: Catalog) -> None:
-        self._context = context
+    def __init__(self, context: Context, catalog: Catalog, stale: StaleTicks) -> None:
+        self._context, self._catalog, self._stale = context, catalog, stale
         self._needs = JobNeeds(context, catalog)
+        self.endings = Endings(context)
+        self.reports = Reports(UsualDurations(context), ChangedJobs(context, catalog))
+        self._census: _Kept[Census] | None = None
+        self._survey: _Kept[Survey] | None = None
+        self._counting, self._surveying = asyncio.Lock(), asyncio.Lock()
 
     @property
     def available(self) -> bool:
@@ -23,9 +69,140 @@ class Problems:
         return self._context.replica.table.rows.level >= levels.OPEN_TICKS
 
     async def finder(self) -> OpenTickFinder:
-        """Return the finder of open ticks for one request. Raises Refusal("feature_level")."""
+        """Return the finder of open ticks for one request."""
         if not self.available:
             text = f"open ticks need feature level {levels.OPEN_TICKS}; upgrade all agents of the cluster first"
             raise Refusal("feature_level", text, 409)
         needs = await self._needs.read()
         return OpenTickFinder(self._context.replica.table, needs, self._context.now_ms())
+
+    async def census(self, min_index: int = 0, share: int = SHARE) -> Census:
+        """Return the open and the stale ticks, without causes. However many ask, they are found only now and then.
+
+        Args:
+            min_index: the log index that it must include.
+            share: a result is used again for so many times as long as it took.
+        """
+        async with self._counting:
+            seen = self._context.replica.applied_index, 0
+            if self._census is None or not self._census.serves(seen, min_index, share):
+                began_s = time.thread_time()
+                census = await paced(take_census(await self.finder(), seen[0]))
+                self._census = _Kept(census, seen, time.monotonic(), time.thread_time() - began_s)
+            return self._census.result
+
+    async def survey(self, min_index: int = 0, patience_s: float = PATIENCE_S, reads: int = READS_MAX) -> Survey:
+        """Return the open ticks with their roots and groups.
+
+        Args:
+            min_index: as for `census`.
+            patience_s, reads: for how long, and for how many runs, it waits for causes that are not read yet.
+        """
+        until_s = time.monotonic() + patience_s
+        survey = await self._surveyed(min_index, fresh=False)
+        for _ in range(ROUNDS_MAX):
+            wanted, read = most_urgent(survey.graph), self.endings.count
+            await self.endings.read(wanted, reads, until_s - time.monotonic())
+            if not wanted or self.endings.count == read:
+                break
+            survey = await self._surveyed(min_index, fresh=True, census=survey.census)
+            reads -= len(wanted)
+        return survey
+
+    async def _surveyed(self, min_index: int, *, fresh: bool, census: Census | None = None) -> Survey:
+        """Return a survey with the causes that are known. fresh: with all of them, also if that costs more."""
+        async with self._surveying:
+            read = self.endings.count
+            now = self._context.replica.applied_index, read
+            if self._survey is not None and self._survey.serves(now, min_index, 0 if fresh else SHARE):
+                return self._survey.result
+            began_s = time.thread_time()
+            census = census or await self.census(min_index)
+            graph, nodes, roots = await paced(follow(census, self.endings))
+            survey = Survey(census, graph, nodes, *await paced(group(graph, roots)), len(graph.unread))
+            self._survey = _Kept(survey, (census.index, read), time.monotonic(), time.thread_time() - began_s)
+            return survey
+
+    async def report(self, scope: Scope, only: str | None = None, limit: int = 20, min_index: int = 0) -> ProblemReport:
+        """Return what is wrong with some jobs. Raises Refusal for an unknown project, namespace, job or problem.
+
+        Args:
+            only: the id of the one group to show.
+            limit: groups of each sort.
+            min_index: a log index that this agent has applied, which it must include; 0 = none.
+        """
+        self.check(scope)
+        survey = await self.survey(await self.newest_index() if min_index else 0)
+        _check_ids(survey, () if only is None else (only,))
+        return await self.reports.of(survey, scope, only, limit)
+
+    async def newest_index(self) -> int:
+        """Return the present log index, once the stale ticks follow from all results so far."""
+        await self._stale.catch_up()
+        return self._context.replica.applied_index
+
+    def check(self, scope: Scope) -> None:
+        """Raise Refusal if no applied job has these names. An empty list would say that all is well."""
+        projects = [scope.project] if scope.project is not None else self._catalog.projects()
+        namespaces = {name for project in projects for name in self._catalog.project(project).namespaces}
+        if scope.namespace is not None and scope.namespace not in namespaces:
+            raise not_found("unknown_namespace", "namespace", scope.namespace, namespaces)
+        jobs = [self._context.replica.table.rows.jobs.get(project, {}) for project in projects]
+        if scope.job is not None and not any(scope.job in named for named in jobs):
+            raise not_found("unknown_job", "job", scope.job, (name for named in jobs for name in named))
+
+    async def complete(self, ids: Collection[str] = ()) -> Survey:
+        """Return the present survey with all causes. Raises Refusal("unknown_problem", "causes_unread").
+
+        ids: of groups that it must have.
+        """
+        index = await self.newest_index()
+        survey = await self.survey(index, 0, 0)
+        if survey.unread and not (ids and {*ids} <= {*map(stale_id, survey.census.stale_by)}):
+            survey = await self.survey(index, ACTION_PATIENCE_S, ROUNDS_MAX * survey.unread + READS_MAX)
+            if survey.unread:
+                text = f"the causes of {survey.unread} failed ticks are still being read; try again, or select by job"
+                raise Refusal("causes_unread", text, 503, retry_after_s=5)
+        _check_ids(survey, ids)
+        return survey
+
+    async def select(self, ids: Collection[str] = (), match: str = "") -> dict[str, list[Ticks]]:
+        """Return the ticks of some groups by job: open roots with the open ticks that they hold up, or stale ticks.
+
+        match: also the roots whose own cause has this text, in any case. Raises Refusal as `complete`.
+        """
+        survey = await self.complete(ids if not match else ())
+        _check_ids(survey, ids)
+        roots = await paced(_roots(survey, ids, match.casefold()))
+        found: dict[str, list[Ticks]] = {}
+        for number in (*roots, *await paced(open_below(survey.graph, roots))):
+            node = survey.graph.nodes[number]
+            if node.kind is not None:
+                found.setdefault(node.ticks.key, []).append(node.ticks)
+        for root, by_job in survey.census.stale_by.items():
+            for key, ticks in by_job.items() if stale_id(root) in ids else ():
+                found.setdefault(key, []).extend(ticks)
+        return found
+
+
+def most_urgent(graph: WaitGraph) -> list[EndedRun]:
+    """Return the runs that a graph lacks: first the newest of each range, because older ones can borrow its cause."""
+    return sorted(graph.unread, key=graph.unread.__getitem__)
+
+
+def _roots(survey: Survey, ids: Collection[str], text: str) -> Steps[Sequence[int]]:
+    found = []
+    for number, its_group in survey.group_of.items():
+        cause = survey.graph.cause(number)
+        if its_group.id in ids or (text and text in f"{cause.why}: {cause.output}".casefold()):
+            found.append(number)
+        yield
+    return found
+
+
+def _check_ids(survey: Survey, ids: Collection[str]) -> None:
+    known = {*survey.groups, *map(stale_id, survey.census.stale_by)} if ids else ()
+    for each in ids:
+        if each not in known:
+            text = f"there is no problem {each!r}: it is over, or has another id now; `prime problems` lists them"
+            raise Refusal("unknown_problem", text, 404)

@@ -69,11 +69,19 @@ class Timelines:
             return (ticks.last_ms, ticks.first_ms)[: min(count, ticks.count)]
         return _newest(self.of(ticks.key), ticks.first_ms, ticks.last_ms, count)
 
+    def before_ms(self, key: str, tick_ms: int) -> int:
+        """Return where the span of a tick begins."""
+        try:
+            found = self.of(key).previous_ms(tick_ms)
+        except ValueError:  # this host does not know the time zone
+            found = None
+        return tick_ms - 1 if found is None else found
+
     def deadline_ms(self, key: str, tick_ms: int) -> int | None:
         """Return the earliest deadline that the job has for a tick, or None."""
         row = self._table.rows.schedules.get(key)
-        parts = self.of(key).parts if row is not None and row.terms.deadlines else ()
-        return _deadline_ms(tick_ms, row.terms.deadlines, parts[-1].spec.location) if row and parts else None
+        rules = row.terms.deadlines if row is not None else ()
+        return _deadline_ms(tick_ms, rules, self.of(key).location) if rules else None
 
 
 @lru_cache(maxsize=KEPT_MAX)

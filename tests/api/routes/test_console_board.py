@@ -89,7 +89,7 @@ async def test_a_board_that_follows_the_changes_equals_a_new_one(tmp_path: Path)
         for run in (await agent.ok("GET", "/api/v1/runs?limit=100"))["runs"]:
             await agent.ended(run["id"])
         await agent.ok("DELETE", f"{P}/namespaces/m/jobs/z-job")
-        new = job_board.JobBoard(agent.service.context)
+        new = job_board.JobBoard(agent.service.context, agent.service.problems)
         assert await followed.read() == await new.read()
         shown = {name: len(row.runs) for (_project, name), row in (await new.read()).items()}
         assert shown == {"a-job": 16, "b-job": 15}

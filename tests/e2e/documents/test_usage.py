@@ -32,6 +32,10 @@ def test_a_program_starts_a_run(agents: Agents, shell: Shell) -> None:
     follow(document("docs/reference/api.md").replace("localhost:9100", agents.address), shell)
 
 
+def test_a_failure_is_found_repaired_and_dismissed(empty: Shell) -> None:
+    follow(document("docs/failed.md"), empty)
+
+
 def test_a_plugin_is_written_and_used(empty: Shell) -> None:
     follow(document("docs/plugins.md"), empty)
 

@@ -1,0 +1,123 @@
+"""Routes for open and stale ticks, grouped by cause, and for their dismissal."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Annotated, Final
+
+import msgspec
+from aiohttp import web
+
+from agent.api import views
+from agent.api.context import ApiContext
+from agent.api.routes.logs import last_lines
+from agent.api.schemas import schema as s
+from agent.api.server.auth import caller
+from agent.api.server.routing import Route, context_of
+from agent.runtable.rows.catalog_rows import Role
+from agent.service.problems.dismissing import DismissalView, DismissRequest
+from agent.service.problems.problem_views import ProblemReport
+from agent.service.problems.reports import Scope
+from agent.util.timestamps import milliseconds
+
+Names = Annotated[tuple[s.Name, ...], msgspec.Meta(max_length=1000)]
+
+
+class ProblemsQuery(s.ReadQuery, frozen=True):
+    """Whose problems. Default: those of all jobs.
+
+    - `problem`: the id of one group. Its lists then have up to 1,000 jobs, and else 10.
+    - `limit`: of the groups of open ticks, and of those of stale ticks.
+    """
+
+    project: s.Name | None = None
+    namespace: s.Name | None = None
+    job: s.Name | None = None
+    problem: s.Name | None = None
+    limit: Annotated[int, msgspec.Meta(ge=1, le=200)] = 20
+
+
+class ProblemsAnswer(ProblemReport, frozen=True, kw_only=True):
+    __doc__ = ProblemReport.__doc__
+
+    meta: s.MetaView
+
+
+class DismissBody(s.Request, frozen=True):
+    """Which ticks need no repair, and why. Either `problems`, or `project` with any of the keys after it.
+
+    - `problems`: ids of groups. It means their roots and the ticks that nothing else holds up, or their stale ticks.
+    - `namespace`, `jobs`: their open ticks.
+    - `since`, `until`: only ticks in this period, both included.
+    - `stale`: the ticks that are stale because of these ticks, in place of open ones.
+    - `seen`: the `index` of the list that the user has seen. A newer result of one of the ticks refuses the request.
+    """
+
+    reason: s.Words = ""
+    problems: Names = ()
+    project: s.Name | None = None
+    namespace: s.Name | None = None
+    jobs: Names = ()
+    since: s.Moment | None = None
+    until: s.Moment | None = None
+    stale: bool = False
+    seen: Annotated[int, msgspec.Meta(ge=0, le=2**53)] | None = None
+    dry_run: bool = False
+
+
+def read_logs(app: web.Application, context: ApiContext) -> None:
+    """Let the service read the logs of failed runs, for as long as the application runs."""
+    endings = context.service.problems.endings
+    endings.read_output = partial(last_lines, context)
+
+    async def close(_app: web.Application) -> None:
+        await endings.close()
+
+    app.on_cleanup.append(close)
+
+
+async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
+    context = context_of(request)
+    newest = context.service.context.replica.applied_index if sent.consistent else sent.min_index
+    scope = Scope(sent.project, sent.namespace, sent.job)
+    report = await context.service.problems.report(scope, sent.problem, sent.limit, newest)
+    return ProblemsAnswer(**msgspec.structs.asdict(report), meta=views.meta(context))
+
+
+async def _dismiss(request: web.Request, sent: DismissBody) -> DismissalView:
+    service = context_of(request).service
+    await service.queries.catch_up("list of open ticks that is certainly the newest")
+    wanted = DismissRequest(
+        problems=sent.problems,
+        project=sent.project,
+        namespace=sent.namespace,
+        jobs=sent.jobs,
+        since_ms=None if sent.since is None else milliseconds(sent.since),
+        until_ms=None if sent.until is None else milliseconds(sent.until),
+        stale=sent.stale,
+        seen=sent.seen,
+        dry_run=sent.dry_run,
+    )
+    return await service.dismissing.dismiss(wanted, caller(request).stating(sent.reason))
+
+
+ROUTES: Final = (
+    Route(
+        method="GET",
+        path="/api/v1/problems",
+        name="listProblems",
+        summary="Open and stale ticks by their cause, with what they block and the command that repairs them",
+        role=Role.VIEWER,
+        handler=_list,
+        refusals=(404, 409),
+    ),
+    Route(
+        method="POST",
+        path="/api/v1/problems/dismiss",
+        name="dismissTicks",
+        summary="Declare that open or stale ticks need no repair",
+        role=Role.USER,
+        handler=_dismiss,
+        refusals=(404, 409, 413, 422),
+    ),
+)

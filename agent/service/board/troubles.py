@@ -1,0 +1,154 @@
+"""Why a job needs attention: for its open ticks, or else for a run that is no tick or that cannot start."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from itertools import islice
+from typing import Final
+
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
+from agent.runtable.rows.model import INSTANCE_FINAL, RUN_FAILED, Run
+from agent.runtable.table import Table
+from agent.runtable.views.explain import explain
+from agent.runtable.views.run_progress import Progress
+from agent.service.board.job_board import STATES, JobRow, JobState
+from agent.service.problems.endings import EndedRun, Endings
+from agent.service.problems.open_ticks import OpenKind
+from agent.service.problems.pacing import Steps
+from agent.service.problems.reports import cause_of
+from agent.service.problems.survey import Survey
+from agent.service.problems.tick_ranges import UNFINISHED, job_of
+from agent.service.problems.wait_graph import UNREAD, WaitGraph
+from agent.service.problems.waits import holders_of, is_stuck
+from agent.util.timestamps import timestamp
+
+BLOCKED_MAX: Final = 20  # jobs that one job keeps waiting
+STEPS_MAX: Final = 2000  # ticks that are looked at above or below one job (P12)
+_URGENCY: Final[dict[OpenKind | None, int]] = {kind: place for place, kind in enumerate(OpenKind)}
+
+
+@dataclass(frozen=True, slots=True)
+class Trouble:
+    """A job that needs attention.
+
+    Attributes:
+        run_id: "" = there is no run, or none is known.
+        instance: the one that failed or waits, "" = none.
+        since_ms: of the first failure, or when it was due.
+        until_ms: when it gives up waiting.
+        blocks: the jobs that wait for it.
+        output: the last line of the failed attempt.
+    """
+
+    row: JobRow
+    kind: JobState
+    run_id: str
+    instance: str
+    why: str
+    since_ms: int | None
+    until_ms: int | None = None
+    blocks: tuple[str, ...] = ()
+    output: str = ""
+
+
+def of_open_ticks(row: JobRow, survey: Survey) -> Steps[Trouble | None]:
+    """Explain a job by the newest of its most urgent open ticks. None: the survey has none."""
+    graph, numbers = survey.graph, survey.nodes.get(f"{row.project}/{row.name}")
+    if not numbers:
+        return None
+    number = root = min(reversed(numbers), key=lambda each: _URGENCY[graph.nodes[each].kind])
+    for _ in range(STEPS_MAX):
+        if not graph.nodes[root].above:
+            break
+        root = graph.nodes[root].above[0]
+    yield
+    node, cause = graph.nodes[number], cause_of(graph, root)
+    tick = graph.finder.tick(node.ticks) if node.ticks.state in UNFINISHED else None
+    why = cause.why
+    if root != number:
+        above = graph.nodes[root].ticks
+        waits = "waits for" if tick is not None else "could not start because of"
+        why = f"{waits} {job_of(above.key)[1]} of {timestamp(above.last_ms)}: {why}"
+    due_ms = tick.due_ms if tick is not None else None
+    if due_ms is not None and due_ms <= graph.finder.now_ms:
+        why = f"was due at {timestamp(due_ms)}; {why}"
+    assert node.kind is not None
+    return Trouble(
+        row,
+        STATES[node.kind],
+        node.run_id,
+        cause.instance if root == number else "",
+        why,
+        graph.nodes[numbers[0]].ticks.first_ms,
+        _gives_up_ms(tick.run) if tick is not None and tick.run is not None else None,
+        _held_up(graph, numbers),
+        cause.output,
+    )
+
+
+def _gives_up_ms(run: Run) -> int | None:
+    times = (*(gate.due_ms for gate in run.gates), *(instance.until_ms for instance in run.instances))
+    return min(filter(None, times), default=None)
+
+
+def _held_up(graph: WaitGraph, numbers: list[int]) -> tuple[str, ...]:
+    """Return the nearest other jobs below some nodes."""
+    todo, seen = list(numbers), set(numbers)
+    jobs = {graph.nodes[numbers[0]].ticks.key: None}
+    for number in islice(todo, STEPS_MAX):  # grows in the loop
+        for other in islice(graph.under(number), STEPS_MAX):
+            if other not in seen and len(jobs) <= BLOCKED_MAX:
+                seen.add(other)
+                todo.append(other)
+                jobs[graph.nodes[other].ticks.key] = None
+    return tuple(job_of(key)[1] for key in islice(jobs, 1, None))
+
+
+def last_failure(row: JobRow) -> EndedRun | None:
+    """Return the run because of which a job has failed, or None."""
+    failed = next((run for run in reversed(row.runs) if run.state in RUN_FAILED), None)
+    return (failed.id, failed.finished_at_ms) if failed is not None and row.failures else None
+
+
+def of_last_run(table: Table, row: JobRow, endings: Endings) -> Trouble:
+    """Explain a job without open ticks whose state needs attention."""
+    waiting = (table.rows.runs[run_id] for run_id in table.awaiting.waiters_of_jobs([(row.project, row.name)]))
+    blocks, last = tuple(islice(dict.fromkeys(run.job for run in waiting), BLOCKED_MAX)), last_failure(row)
+    if row.state is JobState.LATE:
+        return _late(table, row, blocks)
+    if last is None:  # no run can be made of the job
+        status = row.schedule
+        return Trouble(row, row.state, "", "", status.message if status else "", status.since_ms if status else None)
+    failed = [run for run in row.runs if run.state in RUN_FAILED]
+    since_ms, ending = failed[-min(row.failures, len(failed))].scheduled_at_ms, endings.get(last)
+    if ending is None:
+        return Trouble(row, row.state, last[0], "", UNREAD, since_ms, None, blocks)
+    if not ending.how:
+        why = f"retention has deleted the record of run {last[0]}, or this agent does not have it yet"
+        return Trouble(row, row.state, "", "", why, since_ms, None, blocks)
+    return Trouble(row, row.state, last[0], ending.instance, ending.why, since_ms, None, blocks, ending.output)
+
+
+def _late(table: Table, row: JobRow, blocks: tuple[str, ...]) -> Trouble:
+    """Explain a run that could have started, or a tick without a run."""
+    late = next((run for run in row.runs if run.state == Progress.LATE), None)
+    run = table.rows.runs.get(late.id) if late is not None else None
+    if run is None:
+        due_ms = row.schedule.due_ms if row.schedule is not None else None
+        return Trouble(row, row.state, "", "", "its tick has no run yet", due_ms, None, blocks)
+    waits = next(each for each in explain(table, run) if each.state not in INSTANCE_FINAL)
+    until_ms = waits.until_ms or run.start_due_ms
+    return Trouble(row, row.state, run.id, waits.instance, waits.why, run.scheduled_at_ms, until_ms, blocks)
+
+
+def of_unrecorded_wait(table: Table, row: JobRow) -> Trouble | None:
+    """Explain a run that no tick record has, if it waits for something that only an operator can end."""
+    recorded = f"{row.project}/{row.name}" in table.rows.records
+    for run in (table.rows.runs.get(recent.id) for recent in row.runs if recent.state == Progress.WAITING):
+        if run is None or (recorded and run.origin in TICK_ORIGINS):
+            continue
+        stuck = next(filter(is_stuck, holders_of(table, run)), None)
+        if stuck is not None:
+            why = f"waits for {job_of(stuck.key)[1]} of {timestamp(stuck.last_ms)}: {stuck.state.replace('_', ' ')}"
+            return Trouble(row, row.state, run.id, "", why, run.scheduled_at_ms, _gives_up_ms(run))
+    return None

@@ -1,0 +1,71 @@
+"""The deadlines that a problem endangers: of its own ticks, and of the next ticks of the jobs below them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from agent.runtable.ticks import job_names
+from agent.service.jobs import job_links
+from agent.service.problems.open_ticks import OpenTickFinder
+from agent.service.problems.pacing import Steps
+from agent.service.problems.tick_ranges import UNFINISHED, job_of
+from agent.service.problems.wait_graph import WaitGraph
+
+AHEAD_MS: Final = 24 * 3_600_000  # how far ticks that are not due yet are looked at
+JOBS_MAX: Final = 500  # below one problem whose next ticks are looked at (P12)
+
+
+class Deadline(NamedTuple):
+    """The deadline of a tick.
+
+    Attributes:
+        node: the tick's own, or that for which it will wait.
+        coming: the ticks (job, time) from there down to this one, which are not due yet.
+    """
+
+    key: str
+    tick_ms: int
+    due_ms: int
+    node: int
+    coming: tuple[tuple[str, int], ...] = ()
+
+
+def deadlines_of(graph: WaitGraph, newest: Mapping[str, int]) -> Steps[list[Deadline]]:
+    """Return a deadline for each job that has one: those to come first. newest: by job, the last node in a problem."""
+    finder, found = graph.finder, list[Deadline]()
+    todo = []
+    for key, number in newest.items():
+        ticks = graph.nodes[number].ticks
+        own_ms = finder.tick(ticks).due_ms if ticks.state in UNFINISHED else None
+        due_ms = own_ms or finder.timelines.deadline_ms(key, ticks.last_ms)
+        if due_ms is not None:
+            found.append(Deadline(key, ticks.last_ms, due_ms, number))
+        todo.append(Deadline(key, ticks.last_ms, 0, number))
+        yield
+    seen = set(newest)
+    for above in todo:  # grows in the loop
+        for key in _below(finder, above.key) if len(seen) < len(newest) + JOBS_MAX else ():
+            tick_ms = None if key in seen else _next_awaiting(finder, key, above.tick_ms)
+            if tick_ms is not None:
+                seen.add(key)
+                due_ms = finder.timelines.deadline_ms(key, tick_ms)
+                todo.append(Deadline(key, tick_ms, due_ms or 0, above.node, (*above.coming, (key, tick_ms))))
+                found += todo[-1:] if due_ms is not None else ()
+            yield
+    return sorted(found, key=lambda one: (one.due_ms <= finder.now_ms, abs(one.due_ms - finder.now_ms), one.key))
+
+
+def _below(finder: OpenTickFinder, key: str) -> list[str]:
+    table = finder.table
+    return [*map("/".join, job_links.downstreams(table, job_of(key))), *job_names.followers_of(table, key)]
+
+
+def _next_awaiting(finder: OpenTickFinder, key: str, upstream_ms: int) -> int | None:
+    """Return the first tick of a job at or after a tick above it, if that is soon but not due yet."""
+    row = finder.table.rows.schedules.get(key)
+    try:
+        tick_ms = finder.timelines.of(key).next_ms(upstream_ms - 1) if row is not None and row.runs else None
+    except ValueError:  # this host does not know the time zone
+        return None
+    return tick_ms if tick_ms is not None and finder.now_ms < tick_ms <= finder.now_ms + AHEAD_MS else None

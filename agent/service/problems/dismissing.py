@@ -1,0 +1,203 @@
+"""Which ticks a dismissal means: those of groups, those of jobs in a period, or the stale ones from a root."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import product
+from typing import Final
+
+import msgspec
+
+from agent.errors import Refusal
+from agent.runtable.rows.model import NEVER
+from agent.runtable.rows.tick_rows import FOR_EVER, TickState
+from agent.service.actions.dismissals import Dismissals
+from agent.service.context import Caller
+from agent.service.problems.open_ticks import OpenTickFinder
+from agent.service.problems.pacing import Steps, paced
+from agent.service.problems.problem_views import JobTicksView, ticks_view
+from agent.service.problems.problems import Problems
+from agent.service.problems.reports import Scope, open_below
+from agent.service.problems.survey import Census, Survey, stale_id, total
+from agent.service.problems.tick_ranges import UNFINISHED, Ticks
+from agent.service.problems.wait_graph import reach
+from agent.service.stale.stale_ticks import StaleTicks
+
+LISTED_MAX: Final = 100  # jobs (P12)
+
+Chosen = dict[str, list[tuple[Ticks, str]]]
+"""By job: ticks, each with its kind."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DismissRequest:
+    """What to dismiss: groups, or ticks of jobs.
+
+    Attributes:
+        since_ms, until_ms: the first and the last tick of the jobs.
+        stale: the jobs are roots, and the ticks that are stale because of them are meant.
+        seen: the log index of the list that the operator has seen.
+    """
+
+    problems: Sequence[str] = ()
+    project: str | None = None
+    namespace: str | None = None
+    jobs: Sequence[str] = ()
+    since_ms: int | None = None
+    until_ms: int | None = None
+    stale: bool = False
+    seen: int | None = None
+    dry_run: bool = False
+
+
+class DismissalView(msgspec.Struct, frozen=True, kw_only=True):
+    """What was dismissed, or would be.
+
+    - `dismissed`: one entry for each job, at most 100 of `jobs`.
+    - `unfinished`: how many of the `ticks` have not ended. They are open again if they end without a success.
+    - `still_blocked`: open ticks that the dismissed ones hold up. A dismissal meets no dependency.
+    - `index`: the log index of the dismissal; in a dry run that of the list, for `seen`.
+    """
+
+    dismissed: list[JobTicksView]
+    jobs: int
+    ticks: int
+    unfinished: int
+    still_blocked: int
+    index: int
+
+
+class Dismissing:
+    """The use case."""
+
+    def __init__(self, problems: Problems, dismissals: Dismissals, stale: StaleTicks) -> None:
+        self._problems, self._dismissals, self._stale = problems, dismissals, stale
+
+    async def dismiss(self, request: DismissRequest, caller: Caller) -> DismissalView:
+        """Dismiss ticks. Raises Refusal, also as `Problems.complete` and `Dismissals.dismiss`."""
+        _check(request, caller)
+        scopes = [Scope(request.project, request.namespace, job) for job in request.jobs or (None,)]
+        for scope in scopes:
+            self._problems.check(scope)
+        if request.problems:
+            survey = await self._problems.complete(request.problems)
+            roots = [root for root in survey.census.stale_by if stale_id(root) in request.problems]
+            chosen = await paced(_of_groups(survey, request.problems))
+        else:
+            survey = await self._problems.survey(await self._problems.newest_index())
+            roots = _named(survey.census, scopes, survey.census.stale_by) if request.stale else []
+            chosen = {} if request.stale else await paced(_of_jobs(survey.census, scopes, request))
+        finder, index = survey.census.finder, survey.census.index
+        parts = {"": chosen} | {root: await self._stale_from(survey.census, root, request) for root in roots}
+        seen = index if request.seen is None else min(index, request.seen)
+        for root, part in parts.items() if not request.dry_run else ():
+            if part:
+                spans = await paced(_spans(finder, part))
+                index = (await self._dismissals.dismiss(spans, caller, seen_index=seen, root=root)).index
+        return await paced(_view(survey, parts.values(), index))
+
+    async def _stale_from(self, census: Census, root: str, request: DismissRequest) -> Chosen:
+        """Return the ticks that are stale because of a job's ticks in the period of a request."""
+        if request.since_ms is None and request.until_ms is None:
+            return {key: [(ticks, TickState.STALE) for ticks in found] for key, found in census.stale_by[root].items()}
+        after_ms = NEVER if request.since_ms is None else request.since_ms - 1
+        through_ms = census.finder.now_ms if request.until_ms is None else request.until_ms
+        return await paced(_stale_within(census, root, await self._stale.below(root, after_ms, through_ms)))
+
+
+def _check(request: DismissRequest, caller: Caller) -> None:
+    by_job = request.jobs or request.namespace is not None or request.project is not None
+    period = request.since_ms is not None or request.until_ms is not None
+    if not caller.why.strip() and not request.dry_run:
+        raise Refusal("invalid", "reason: expected a text that says why these ticks need no repair", 422)
+    if request.problems and (by_job or period):
+        raise Refusal("invalid", "expected either problems, or a project with jobs and a period, got both", 422)
+    if not request.problems and (request.project is None or not (request.jobs or request.namespace or period)):
+        raise Refusal("invalid", "expected problems, or a project with jobs, a namespace or a period", 422)
+    if request.since_ms is not None and request.until_ms is not None and request.since_ms > request.until_ms:
+        raise Refusal("invalid", "since: expected a time that is not after `until`", 422)
+
+
+def _named(census: Census, scopes: Sequence[Scope], keys: Iterable[str]) -> list[str]:
+    names, scope = {each.job for each in scopes}, Scope(scopes[0].project, scopes[0].namespace)
+    found = (key for key in keys if scope.has(census.finder.table, key))
+    return [key for key in found if None in names or key.partition("/")[2] in names]
+
+
+def _of_groups(survey: Survey, ids: Sequence[str]) -> Steps[Chosen]:
+    """Return the roots of groups, and the ticks that nothing else holds up."""
+    graph, chosen = survey.graph, Chosen()
+    roots = [number for number, group in survey.group_of.items() if group.id in ids]
+    others = (number for number, group in survey.group_of.items() if group.id not in ids)
+    kept = set((yield from reach(others, graph.under)))
+    for number in (*roots, *(yield from open_below(graph, roots))):
+        node = graph.nodes[number]
+        if node.kind is not None and number not in kept:
+            chosen.setdefault(node.ticks.key, []).append((node.ticks, node.kind))
+        yield
+    return chosen
+
+
+def _of_jobs(census: Census, scopes: Sequence[Scope], request: DismissRequest) -> Steps[Chosen]:
+    chosen = Chosen()
+    for key in _named(census, scopes, census.open):
+        for ticks in census.open[key]:
+            if (part := _in_period(census.finder, ticks, request)) is not None:
+                chosen.setdefault(key, []).append((part, ticks.kind))
+        yield
+    return chosen
+
+
+def _stale_within(census: Census, root: str, spans: Mapping[str, list[tuple[int, int]]]) -> Steps[Chosen]:
+    chosen = Chosen()
+    for key, of_job in census.stale_by[root].items():
+        for ticks, (after_ms, through_ms) in product(of_job, spans.get(key, ())):
+            times = max(after_ms, ticks.first_ms - 1), min(through_ms, ticks.last_ms)
+            if (part := census.finder.timelines.within(key, *times, ticks.state)) is not None:
+                chosen.setdefault(key, []).append((part, TickState.STALE))
+            yield
+    return chosen
+
+
+def _in_period(finder: OpenTickFinder, ticks: Ticks, request: DismissRequest) -> Ticks | None:
+    first_ms = max(ticks.first_ms, NEVER if request.since_ms is None else request.since_ms)
+    last_ms = min(ticks.last_ms, FOR_EVER if request.until_ms is None else request.until_ms)
+    if (first_ms, last_ms) == (ticks.first_ms, ticks.last_ms):
+        return ticks
+    return finder.timelines.within(ticks.key, first_ms - 1, last_ms, ticks.state)
+
+
+def _spans(finder: OpenTickFinder, chosen: Chosen) -> Steps[dict[str, list[tuple[int, int]]]]:
+    """Return the spans of some ticks. Those of successive ticks are one, so that they take one range of the record."""
+    found: dict[str, list[tuple[int, int]]] = {}
+    for key, of_job in chosen.items():
+        spans = found[key] = []
+        for ticks, _kind in sorted(of_job, key=lambda each: each[0].first_ms):
+            after_ms = finder.timelines.before_ms(key, ticks.first_ms)
+            spans.append((spans.pop()[0] if spans and spans[-1][1] == after_ms else after_ms, ticks.last_ms))
+            yield
+    return found
+
+
+def _view(survey: Survey, parts: Iterable[Chosen], index: int) -> Steps[DismissalView]:
+    by_job: dict[str, dict[Ticks, str]] = {}
+    for part in parts:
+        for key, of_job in part.items():
+            by_job.setdefault(key, {}).update(of_job)
+    graph, own = survey.graph, list[int]()
+    for key, kinds in by_job.items():
+        for number in survey.nodes.get(key, ()):
+            tick_ms = graph.nodes[number].ticks.last_ms
+            own += [number] if any(ticks.first_ms <= tick_ms <= ticks.last_ms for ticks in kinds) else []
+            yield
+    below = yield from open_below(graph, own)
+    table, listed = survey.census.finder.table, sorted(by_job.items())[:LISTED_MAX]
+    return DismissalView(
+        dismissed=[ticks_view(table, kinds, kinds[max(kinds, key=lambda one: one.last_ms)]) for _key, kinds in listed],
+        jobs=len(by_job),
+        ticks=sum(map(total, by_job.values())),
+        unfinished=total(ticks for kinds in by_job.values() for ticks in kinds if ticks.state in UNFINISHED),
+        still_blocked=total(graph.nodes[number].ticks for number in below),
+        index=index,
+    )

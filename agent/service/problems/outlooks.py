@@ -1,0 +1,117 @@
+"""The root cause and the expected end of one run, for `run explain`."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from typing import Final
+
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
+from agent.runtable.rows.gate_rows import GateKind
+from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Run
+from agent.runtable.ticks import job_names
+from agent.runtable.ticks.tick_runs import tick_run
+from agent.service.problems.open_ticks import KINDS, OpenTickFinder
+from agent.service.problems.pacing import Steps, paced
+from agent.service.problems.problem_views import OutlookView, RootCauseView
+from agent.service.problems.problems import PATIENCE_S, READS_MAX, Problems, most_urgent
+from agent.service.problems.remedies import remedy_of
+from agent.service.problems.reports import cause_of, node_view, open_below
+from agent.service.problems.survey import Group, Survey
+from agent.service.problems.tick_ranges import job_of, one_tick
+from agent.service.problems.wait_graph import WaitGraph, reach
+from agent.service.problems.waits import holders_of, is_stuck
+from agent.util.timestamps import moment
+
+ROOTS_MAX: Final = 5  # (P12)
+
+
+class Outlooks:
+    """The use case."""
+
+    def __init__(self, problems: Problems) -> None:
+        self._problems = problems
+
+    async def of(self, run: Run) -> OutlookView | None:
+        """Return the outlook of a run. None: it has succeeded, or the cluster has no tick records."""
+        if not self._problems.available or (run.final and run.state not in RUN_UNSUCCESSFUL):
+            return None
+        finder, endings, until_s = await self._problems.finder(), self._problems.endings, time.monotonic() + PATIENCE_S
+        while True:
+            graph = WaitGraph(finder, endings)
+            awaited, above = await paced(_starts(graph, run))
+            reached = await paced(reach(above, graph.above))
+            run_ids = {graph.nodes[number].run_id for number in reached}
+            unread = [each for each in most_urgent(graph) if each[0] in run_ids]
+            if not unread or time.monotonic() > until_s:
+                break
+            await endings.read(unread, READS_MAX, until_s - time.monotonic())
+        roots = _newest_of_each_job(graph, [number for number in reached if not graph.above(number)])
+        ends = await self._problems.reports.ends(graph, [*awaited, *roots[:ROOTS_MAX]], [f"{run.project}/{run.job}"])
+        in_pipeline = any(gate.waits and gate.plan.kind is GateKind.RUN for gate in run.gates)
+        end = None if run.final or in_pipeline else ends.of_run(run, (ends.of_node[number] for number in awaited))
+        shown = []
+        for number in roots[:ROOTS_MAX]:
+            cause = cause_of(graph, number)
+            problem, command = await self._problem_of(graph, number)
+            ticks = node_view(graph, [number], ends.of_node[number])
+            shown.append(
+                RootCauseView(ticks=ticks, why=cause.why, output=cause.output, problem=problem, command=command)
+            )
+        return OutlookView(
+            roots=shown,
+            root_count=len(roots),
+            expected_end=None if end is None else moment(end.at_ms),
+            if_repaired=end is not None and end.if_repaired,
+        )
+
+    async def _problem_of(self, graph: WaitGraph, number: int) -> tuple[str | None, str]:
+        """Return the id and the command of the group that has a root."""
+        root = graph.nodes[number]
+        if root.kind is None and not is_stuck(root.ticks):
+            return None, ""
+        survey = await self._problems.survey()
+        found = await paced(_group_with(survey, root.ticks.key, root.ticks.last_ms))
+        if found is None:
+            return None, ""
+        below = await paced(open_below(survey.graph, found.roots))
+        return found.id, (await paced(remedy_of(survey, found, below))).command
+
+
+def _starts(graph: WaitGraph, run: Run) -> Steps[tuple[Sequence[int], Sequence[int]]]:
+    """Return the nodes that a run waits for, and those at which the way to its roots begins."""
+    finder = graph.finder
+    if run.final:
+        return (), _own_node(graph, finder, run)
+    holders = holders_of(finder.table, run)
+    for ticks in holders:
+        yield from graph.prepare(ticks)
+    return graph.of_waits(holders, run)
+
+
+def _own_node(graph: WaitGraph, finder: OpenTickFinder, run: Run) -> Sequence[int]:
+    """Return the node of a run that has ended, if it stands for an open tick."""
+    table, tick_ms = finder.table, run.scheduled_at_ms
+    key = job_names.known_as(table, f"{run.project}/{run.job}", run.created_at_ms)
+    newest = tick_run(table, *job_of(key), tick_ms) if run.origin in TICK_ORIGINS else None
+    state = next((ticks.state for ticks in finder.ended(key) if ticks.first_ms <= tick_ms <= ticks.last_ms), None)
+    if newest is None or newest[0] != run.id or state is None or state not in KINDS:
+        return ()
+    return graph.of_ticks(one_tick(key, tick_ms, state))
+
+
+def _newest_of_each_job(graph: WaitGraph, roots: list[int]) -> list[int]:
+    """Return one root for each job, those that need an operator first."""
+    nodes = graph.nodes
+    roots = sorted(roots, key=lambda number: (is_stuck(nodes[number].ticks), nodes[number].ticks.last_ms))
+    newest = {nodes[number].ticks.key: number for number in roots}
+    return sorted(newest.values(), key=lambda number: (not is_stuck(nodes[number].ticks), nodes[number].ticks.key))
+
+
+def _group_with(survey: Survey, key: str, tick_ms: int) -> Steps[Group | None]:
+    for number, found in survey.group_of.items():
+        ticks = survey.graph.nodes[number].ticks
+        if ticks.key == key and ticks.first_ms <= tick_ms <= ticks.last_ms:
+            return found
+        yield
+    return None

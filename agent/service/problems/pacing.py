@@ -1,0 +1,28 @@
+"""Long computations on the event loop, in slices."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Generator
+from typing import Final, TypeAlias, TypeVar
+
+SLICE_S: Final = 0.004  # before other work gets its turn
+
+T = TypeVar("T")
+Steps: TypeAlias = Generator[None, None, T]
+"""A computation that can be interrupted at each `yield`. The run table may change there."""
+
+
+async def paced(steps: Steps[T]) -> T:
+    """Return the result of a computation, and let the event loop work in between."""
+    until_s = time.monotonic() + SLICE_S
+    try:
+        while True:
+            next(steps)
+            if time.monotonic() > until_s:
+                await asyncio.sleep(0)
+                until_s = time.monotonic() + SLICE_S
+    except StopIteration as end:
+        result: T = end.value
+        return result

@@ -1,0 +1,174 @@
+"""What clients receive about problems. Names, fields and docstrings are part of the API."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime
+
+import msgspec
+
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.table import Table
+from agent.service.problems.tick_ranges import Ticks, job_of
+from agent.util.timestamps import moment
+
+
+class JobTicksView(msgspec.Struct, frozen=True, kw_only=True):
+    """Some ticks of a job: `count` of those from `first` to `last`. The other keys describe the last one.
+
+    - `kind`: `failed`, `cancelled`, `missed`, `upstream_failed`, `overdue` (unfinished after its deadline), `blocked`
+      (it waits for an open tick, or for a closed one without a success), `repairing` (it runs again), `stale`, or
+      `unfinished` (not open).
+    - `state`: as in the job's tick record.
+    - `run`: null if it has none, or none is known.
+    - `closed`: it has no success and is not open, but holds up open ticks.
+    - `changed`: the applied job differs from that of its run. Only for the first roots of a problem.
+    - `expected_end`: null without enough history, or if it waits for something outside the cluster.
+    - `if_repaired`: that end assumes a repair that starts now.
+    """
+
+    project: str
+    namespace: str
+    job: str
+    first: datetime
+    last: datetime
+    count: int
+    kind: str
+    state: TickState
+    run: str | None = None
+    closed: bool = False
+    changed: bool = False
+    expected_end: datetime | None = None
+    if_repaired: bool = False
+
+
+class DeadlineView(msgspec.Struct, frozen=True, kw_only=True):
+    """The deadline of a tick that a problem holds up, or will. `expected_end`, `if_repaired`: as in `JobTicksView`."""
+
+    project: str
+    namespace: str
+    job: str
+    tick: datetime
+    due: datetime
+    passed: bool
+    expected_end: datetime | None
+    if_repaired: bool
+
+
+class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
+    """The ticks that have one cause (`roots`), and the open ticks that they hold up (`blocks`).
+
+    The lists have one entry for each job, and are cut. The numbers are of the whole.
+
+    - `id`: derived from the cause. Requests that repair or dismiss take it.
+    - `kind`: of the roots, as in `JobTicksView`.
+    - `why`, `instance`, `output`: of the first root. `output` is the last line of its failed attempt, "" if unknown.
+    - `since`: the oldest of the root ticks.
+    - `deadlines`: those to come, the next first; then those that have passed.
+    - `changed_jobs`: how many of the listed roots have `changed`.
+    - `replay`: a repair or replay that is under way for one of the roots.
+    - `repairable`: a repair of this `id` has ticks to run, with the options in `repair_options` (`stale`, `older`).
+    - `command`: what to type, "" if only waiting helps. `advice`: what to know before that.
+    """
+
+    id: str
+    kind: str
+    why: str
+    output: str
+    instance: str
+    since: datetime
+    roots: list[JobTicksView]
+    root_jobs: int
+    root_ticks: int
+    blocks: list[JobTicksView]
+    blocked_jobs: int
+    blocked_ticks: int
+    deadlines: list[DeadlineView]
+    deadline_count: int
+    changed_jobs: int
+    replay: str | None
+    repairable: bool
+    repair_options: list[str]
+    command: str
+    advice: list[str]
+
+
+class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
+    """The ticks that are stale because one job above them ran again, or was marked as failed. `ticks` is cut."""
+
+    id: str
+    project: str
+    namespace: str
+    job: str
+    ticks: list[JobTicksView]
+    stale_jobs: int
+    stale_ticks: int
+    command: str
+
+
+class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
+    """What is wrong.
+
+    - `open_ticks`, `open_jobs`, `stale_ticks`: of the selected jobs.
+    - `problems`, `stale`: the groups that concern these jobs, the most urgent first, each as a whole. `problem_count`
+      and `stale_count` are their numbers before the limit.
+    - `unread`: failed ticks whose cause is still being read. Their groups can change; ask again.
+    - `index`: the log index that the report includes.
+    """
+
+    open_ticks: int
+    open_jobs: int
+    stale_ticks: int
+    problems: list[ProblemGroupView]
+    problem_count: int
+    stale: list[StaleGroupView]
+    stale_count: int
+    unread: int
+    index: int
+
+
+class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):
+    """A tick at the top of what a run waits for, or has ended for. `problem`: the id of its group, if it has one."""
+
+    ticks: JobTicksView
+    why: str
+    output: str
+    problem: str | None
+    command: str
+
+
+class OutlookView(msgspec.Struct, frozen=True, kw_only=True):
+    """Where the trouble of a run begins, and when it will probably end.
+
+    - `roots`: at most 5 of `root_count`. A run that has failed is its own root while its tick is open.
+    - `expected_end`, `if_repaired`: as in `JobTicksView`. Null for a run that has ended.
+    """
+
+    roots: list[RootCauseView]
+    root_count: int
+    expected_end: datetime | None
+    if_repaired: bool
+
+
+def namespace_of(table: Table, key: str) -> str:
+    """Return the namespace of a job; "" if it is not applied."""
+    project, name = job_of(key)
+    job = table.rows.jobs.get(project, {}).get(name)
+    return "" if job is None else job.namespace
+
+
+def ticks_view(table: Table, ranges: Iterable[Ticks], kind: str) -> JobTicksView:
+    """Return ranges of one job as one entry."""
+    found = list(ranges)
+    last = max(found, key=lambda ticks: ticks.last_ms)
+    project, job = job_of(last.key)
+    return JobTicksView(
+        project=project,
+        namespace=namespace_of(table, last.key),
+        job=job,
+        first=moment(min(ticks.first_ms for ticks in found)),
+        last=moment(last.last_ms),
+        count=sum(ticks.count for ticks in found),
+        kind=kind,
+        state=last.state,
+    )

@@ -1,0 +1,126 @@
+"""The command that ends a problem, and what an operator should know before typing it."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from itertools import starmap
+from typing import Final
+
+from agent.runtable.rows.schedule_rows import OffReason
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.views.explain_gates import replay_command
+from agent.service.problems.open_ticks import OpenKind, OpenTickFinder
+from agent.service.problems.pacing import Steps
+from agent.service.problems.survey import Group, Survey
+from agent.service.problems.tick_ranges import Ticks, job_of
+from agent.service.problems.wait_graph import Node
+from agent.service.problems.waits import is_stuck
+from agent.util.timestamps import timestamp
+
+NAMED_MAX: Final = 3  # ticks in a command
+_NAMED: Final = frozenset(
+    {
+        TickState.CANCELLED,
+        TickState.CANCELLED_AFTER_TASK,
+        TickState.OVERLAP_CANCELLED,
+        TickState.RESTORED,
+        TickState.LATE,
+        TickState.STARTED_LATE,
+        TickState.FAILED_ELSEWHERE,
+        TickState.LOST,
+    }
+)
+_RISKS: Final = {
+    "older": "--older runs ticks after a later one; leave it out if each run replaces all data",
+    "stale": "--stale runs tasks again that have succeeded; a load that appends doubles its rows",
+}
+
+
+@dataclass(slots=True)
+class Remedy:
+    """What to do about a problem. See `ProblemGroupView`."""
+
+    command: str = ""
+    repairable: bool = False
+    options: list[str] = field(default_factory=list)
+    advice: list[str] = field(default_factory=list)
+    replay: str | None = None
+
+
+def repair_command(group_id: str, *options: str) -> str:
+    """Return the command that repairs a group."""
+    return " ".join(("prime repair --problem", group_id, *options))
+
+
+def remedy_of(survey: Survey, group: Group, below: Sequence[int]) -> Steps[Remedy]:
+    """Return what to do about a group. below: the nodes that its roots hold up."""
+    graph, finder, remedy = survey.graph, survey.census.finder, Remedy()
+    if group.closed:
+        return _for_closed(finder, graph.nodes[group.roots[-1]])
+    named, stopped, options = list[Ticks](), dict[str, None](), set[str]()
+    for place, number in enumerate((*group.roots, *below)):
+        node = graph.nodes[number]
+        ticks, is_root = node.ticks, place < len(group.roots)
+        replay = finder.replay_of(ticks) if is_root or node.kind is OpenKind.UPSTREAM_FAILED else None
+        remedy.replay = remedy.replay or replay
+        if node.kind is not None and is_stuck(ticks) and replay is None and (is_root or remedy.replay is None):
+            remedy.repairable = True
+            named += [ticks] if ticks.state in _NAMED else []
+            if node.older and finder.needs(*job_of(ticks.key)).by_window:
+                options.add("older")
+            if ticks.state is TickState.MARKED_FAILED:
+                options.add("stale")
+            if is_root and _has_stopped(finder, ticks.key):
+                stopped[ticks.key] = None
+        yield
+    remedy.options = sorted(options)
+    if remedy.repairable:
+        _complete(remedy, group, finder, named, list(stopped))
+    elif remedy.replay is not None:
+        remedy.advice.append(f"a repair is under way: `prime replay show {remedy.replay}`")
+    return remedy
+
+
+def _complete(remedy: Remedy, group: Group, finder: OpenTickFinder, named: list[Ticks], stopped: list[str]) -> None:
+    options = [f"--{option}" for option in remedy.options]
+    remedy.advice += map(_RISKS.__getitem__, remedy.options)
+    if sum(ticks.count for ticks in named) > NAMED_MAX:
+        remedy.advice.append("a repair runs these ticks only if you name them; its plan lists them")
+    elif named:
+        times = ((ticks.key, at_ms) for ticks in named for at_ms in finder.timelines.newest(ticks, NAMED_MAX)[::-1])
+        options += starmap(_tick_option, times)
+        remedy.advice.append("--tick confirms that it is safe to run this tick")
+    if stopped:
+        project, job = job_of(stopped[0])
+        more = f", as have {len(stopped) - 1} more" if len(stopped) > 1 else ""
+        remedy.advice.append(f"the schedule of {job} has disabled itself{more}: `prime job enable {job} -p {project}`")
+    remedy.command = repair_command(group.id, *options)
+
+
+def _has_stopped(finder: OpenTickFinder, key: str) -> bool:
+    row = finder.table.rows.schedules.get(key)
+    return row is not None and row.off is not None and row.off.reason is OffReason.FAILURES
+
+
+def _for_closed(finder: OpenTickFinder, node: Node) -> Remedy:
+    """Return what lets runs go on that wait for closed ticks."""
+    ticks, (project, job) = node.ticks, job_of(node.ticks.key)
+    give_up = f"prime run import {job} --project {project} --at {timestamp(ticks.last_ms)} --state success"
+    if node.run_id:
+        give_up = f"prime run mark {node.run_id} success --reason 'its data is not needed'"
+    if job not in finder.table.rows.jobs.get(project, ()):
+        return Remedy(advice=[f"{job} is not applied: apply it again, or cancel the runs that wait for it"])
+    if finder.is_superseded(ticks.key, ticks.last_ms):
+        advice = f"a later tick of {job} has succeeded; with `behavior.needs_ticks: latest` in its file, none waits"
+        return Remedy(give_up, advice=[advice])
+    dismissed = finder.is_dismissed(ticks.key, ticks.last_ms)
+    advice = f"the tick {'was dismissed' if dismissed else 'is not open'}; to go on without its data: `{give_up}`"
+    if dismissed and ticks.count == 1:
+        return Remedy(f"prime repair {_tick_option(ticks.key, ticks.last_ms)}", advice=[advice])
+    return Remedy(replay_command(ticks.key, ticks.first_ms, ticks.last_ms), advice=[advice])
+
+
+def _tick_option(key: str, tick_ms: int) -> str:
+    return f"--tick {shlex.quote(f'{key}@{timestamp(tick_ms)}')}"

@@ -1,0 +1,233 @@
+"""The groups of a survey as clients see them: with what they block, their deadlines, expected ends and commands."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import islice
+from typing import Final
+
+from msgspec.structs import replace
+
+from agent.runtable.rows.model import Run
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.table import Table
+from agent.runtable.views.explain import explain
+from agent.service.problems import problem_views as v
+from agent.service.problems.changed_jobs import ChangedJobs
+from agent.service.problems.deadlines import Deadline, deadlines_of
+from agent.service.problems.endings import Ending
+from agent.service.problems.expected_ends import End, ExpectedEnds, UsualDurations
+from agent.service.problems.pacing import Steps, paced
+from agent.service.problems.remedies import remedy_of, repair_command
+from agent.service.problems.survey import Group, Survey, kind_of, stale_id, total
+from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
+from agent.service.problems.wait_graph import WaitGraph, reach
+from agent.service.problems.waits import is_stuck
+from agent.util.timestamps import moment
+
+LISTED: Final = 10  # jobs in each list of a group (P12)
+LISTED_OF_ONE: Final = 1000  # the same if one group is asked for
+COMPARED_MAX: Final = 10  # roots of a group whose job is compared with the applied one
+
+
+@dataclass(frozen=True, slots=True)
+class Scope:
+    """The jobs that a request is about. None = any."""
+
+    project: str | None = None
+    namespace: str | None = None
+    job: str | None = None
+
+    def has(self, table: Table, key: str) -> bool:
+        """Return whether a job is one of them."""
+        project, name = job_of(key)
+        named = self.project in (None, project) and self.job in (None, name)
+        return named and (self.namespace is None or self.namespace == v.namespace_of(table, key))
+
+
+class Reports:
+    """The views of surveys."""
+
+    def __init__(self, durations: UsualDurations, changed: ChangedJobs) -> None:
+        self._durations, self._changed = durations, changed
+
+    async def of(self, survey: Survey, scope: Scope, only: str | None, limit: int) -> v.ProblemReport:
+        """Return what is wrong with some jobs. only: the id of the one group to show. limit: of groups."""
+        census, listed = survey.census, LISTED if only is None else LISTED_OF_ONE
+        table = census.finder.table
+        keys = [key for key in census.open if scope.has(table, key)]
+        groups = [group for group in await paced(groups_above(survey, keys)) if only in (None, group.id)]
+        stale = [
+            (root, by_job)
+            for root, by_job in census.stale_by.items()
+            if only in (None, stale_id(root)) and any(scope.has(table, key) for key in (root, *by_job))
+        ]
+        most = heapq.nsmallest(limit, stale, key=lambda each: (-len(each[1]), each[0]))
+        return v.ProblemReport(
+            open_ticks=sum(total(census.open[key]) for key in keys),
+            open_jobs=len(keys),
+            stale_ticks=sum(total(ticks) for key, ticks in census.stale.items() if scope.has(table, key)),
+            problems=[
+                await self._problem(survey, group, listed)
+                for group in heapq.nsmallest(limit, groups, key=lambda group: group.order)
+            ],
+            problem_count=len(groups),
+            stale=[await paced(_stale(table, root, by_job, listed)) for root, by_job in most],
+            stale_count=len(stale),
+            unread=survey.unread,
+            index=census.index,
+        )
+
+    async def ends(self, graph: WaitGraph, numbers: Iterable[int], more_jobs: Iterable[str] = ()) -> ExpectedEnds:
+        """Return the expected ends of some nodes. more_jobs: whose durations are needed too."""
+        wanted = list(numbers)
+        above = await paced(reach(wanted, graph.awaited))
+        usual = await self._durations.of({*(graph.nodes[number].ticks.key for number in above), *more_jobs})
+        ends = ExpectedEnds(graph, usual)
+        await paced(ends.compute(wanted))
+        return ends
+
+    async def _problem(self, survey: Survey, group: Group, listed: int) -> v.ProblemGroupView:
+        graph = survey.graph
+        below = await paced(open_below(graph, group.roots))
+        roots, blocks = await paced(_by_job(graph, group.roots)), await paced(_by_job(graph, below))
+        remedy = await paced(remedy_of(survey, group, below))
+        newest = {key: numbers[-1] for key, numbers in (*roots.items(), *blocks.items())}
+        deadlines = await paced(deadlines_of(graph, newest))
+        first = heapq.nsmallest(listed, roots.values(), key=lambda numbers: _order(graph, numbers))
+        nearest, urgent = list(islice(blocks.values(), listed)), deadlines[:listed]
+        ends = await self.ends(
+            graph,
+            [*(numbers[-1] for numbers in (*first, *nearest)), *(deadline.node for deadline in urgent)],
+            (key for deadline in urgent for key, _tick_ms in deadline.coming),
+        )
+        shown = await paced(_views(graph, first, ends))
+        for place, numbers in enumerate(first[:COMPARED_MAX]):
+            node = graph.nodes[numbers[-1]]
+            if node.ending is not None and await self._changed.since(node.ticks.key, node.ending):
+                shown[place] = replace(shown[place], changed=True)
+        cause = cause_of(graph, first[0][-1])
+        return v.ProblemGroupView(
+            id=group.id,
+            kind=group.kind,
+            why=cause.why,
+            output=cause.output,
+            instance=cause.instance,
+            since=moment(min(graph.nodes[numbers[0]].ticks.first_ms for numbers in roots.values())),
+            roots=shown,
+            root_jobs=len(roots),
+            root_ticks=group.ticks,
+            blocks=await paced(_views(graph, nearest, ends)),
+            blocked_jobs=len(blocks),
+            blocked_ticks=total(graph.nodes[number].ticks for number in below),
+            deadlines=[_deadline(graph, deadline, ends) for deadline in urgent],
+            deadline_count=len(deadlines),
+            changed_jobs=sum(root.changed for root in shown),
+            replay=remedy.replay,
+            repairable=remedy.repairable,
+            repair_options=remedy.options,
+            command=remedy.command,
+            advice=remedy.advice,
+        )
+
+
+def groups_above(survey: Survey, keys: Sequence[str]) -> Steps[list[Group]]:
+    """Return the groups because of which ticks of these jobs are open."""
+    if len(keys) == len(survey.nodes):
+        return list(survey.groups.values())
+    above = yield from reach((number for key in keys for number in survey.nodes[key]), survey.graph.above)
+    return list(
+        {survey.group_of[number].id: survey.group_of[number] for number in above if number in survey.group_of}.values()
+    )
+
+
+def open_below(graph: WaitGraph, roots: Sequence[int]) -> Steps[list[int]]:
+    """Return the open nodes that some roots hold up, the nearest first."""
+    found = yield from reach(roots, graph.under)
+    return [number for number in found[len(roots) :] if graph.nodes[number].kind is not None]
+
+
+def cause_of(graph: WaitGraph, number: int) -> Ending:
+    """Return the cause of a root. For an unfinished run it has more details than that by which roots are grouped."""
+    node, cause = graph.nodes[number], graph.cause(number)
+    run = graph.finder.table.rows.runs.get(node.run_id) if node.ticks.state in UNFINISHED else None
+    return cause if run is None or any(gate.waits for gate in run.gates) else _with_details(graph, run, cause)
+
+
+def _with_details(graph: WaitGraph, run: Run, cause: Ending) -> Ending:
+    going = {instance.plan.name for instance in run.instances if not instance.final}
+    first = next((each for each in explain(graph.finder.table, run) if each.instance in going), None)
+    return cause if first is None else replace(cause, instance=first.instance, why=f"{cause.why} ({first.why})")
+
+
+def node_view(graph: WaitGraph, numbers: Sequence[int], end: End | None) -> v.JobTicksView:
+    """Return nodes of one job, oldest first, as one entry. end: of the last one."""
+    last = graph.nodes[numbers[-1]]
+    return replace(
+        v.ticks_view(graph.finder.table, (graph.nodes[number].ticks for number in numbers), kind_of(last)),
+        run=last.run_id or None,
+        closed=last.kind is None and is_stuck(last.ticks),
+        expected_end=None if end is None else moment(end.at_ms),
+        if_repaired=end is not None and end.if_repaired,
+    )
+
+
+def _views(graph: WaitGraph, jobs: Iterable[Sequence[int]], ends: ExpectedEnds) -> Steps[list[v.JobTicksView]]:
+    found = []
+    for numbers in jobs:
+        found.append(node_view(graph, numbers, ends.of_node[numbers[-1]]))
+        yield
+    return found
+
+
+def _by_job(graph: WaitGraph, numbers: Iterable[int]) -> Steps[dict[str, list[int]]]:
+    """Return nodes by their job, each job's oldest first."""
+    found: dict[str, list[int]] = {}
+    for number in numbers:
+        found.setdefault(graph.nodes[number].ticks.key, []).append(number)
+        yield
+    for of_job in found.values():
+        of_job.sort(key=lambda number: graph.nodes[number].ticks.last_ms)
+        yield
+    return found
+
+
+def _order(graph: WaitGraph, numbers: Sequence[int]) -> tuple[bool, str]:
+    """Return the place of a job among the roots of a group: those that hold up others first."""
+    return not any(map(graph.under, numbers)), graph.nodes[numbers[0]].ticks.key
+
+
+def _deadline(graph: WaitGraph, deadline: Deadline, ends: ExpectedEnds) -> v.DeadlineView:
+    end, (project, job) = ends.of_node[deadline.node], job_of(deadline.key)
+    for key, tick_ms in deadline.coming:
+        end = ends.after(key, tick_ms, [end])
+    return v.DeadlineView(
+        project=project,
+        namespace=v.namespace_of(graph.finder.table, deadline.key),
+        job=job,
+        tick=moment(deadline.tick_ms),
+        due=moment(deadline.due_ms),
+        passed=deadline.due_ms <= graph.finder.now_ms,
+        expected_end=None if end is None else moment(end.at_ms),
+        if_repaired=end is not None and end.if_repaired,
+    )
+
+
+def _stale(table: Table, root: str, by_job: Mapping[str, list[Ticks]], listed: int) -> Steps[v.StaleGroupView]:
+    project, job = job_of(root)
+    shown = []
+    for key in heapq.nsmallest(listed, by_job):
+        shown.append(v.ticks_view(table, by_job[key], TickState.STALE))
+        yield
+    return v.StaleGroupView(
+        id=stale_id(root),
+        project=project,
+        namespace=v.namespace_of(table, root),
+        job=job,
+        ticks=shown,
+        stale_jobs=len(by_job),
+        stale_ticks=sum(map(total, by_job.values())),
+        command=repair_command(stale_id(root), "--stale"),
+    )

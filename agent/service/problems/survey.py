@@ -1,0 +1,159 @@
+"""All open and stale ticks of the cluster at one time, and their roots grouped by cause."""
+
+from __future__ import annotations
+
+import hashlib
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Final
+
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.ticks import job_names
+from agent.service.problems.cause_patterns import common_patterns
+from agent.service.problems.endings import Endings
+from agent.service.problems.open_ticks import KINDS, OpenKind, OpenTickFinder, OpenTicks
+from agent.service.problems.pacing import Steps
+from agent.service.problems.tick_ranges import Ticks, job_of
+from agent.service.problems.wait_graph import APART_MAX, Node, WaitGraph, reach
+from agent.service.problems.waits import is_stuck
+
+APART_TOTAL: Final = 20_000  # ticks with a cause of their own, beyond one for each range (P12)
+ID_CHARACTERS: Final = 8
+UNFINISHED_KIND: Final = "unfinished"  # of roots that are not open themselves
+_URGENCY: Final = {kind: place for place, kind in enumerate((*OpenKind, UNFINISHED_KIND))}
+
+
+@dataclass(frozen=True, slots=True)
+class Census:
+    """The open and the stale ticks, by `project/job`.
+
+    Attributes:
+        index: the log index that it includes.
+        stale_by: the same stale ticks by their root, then by job.
+        kinds: the number of open ticks.
+    """
+
+    finder: OpenTickFinder
+    index: int
+    open: dict[str, list[OpenTicks]]
+    stale: dict[str, list[Ticks]]
+    stale_by: dict[str, dict[str, list[Ticks]]]
+    kinds: Counter[OpenKind] = field(default_factory=Counter)
+
+
+@dataclass(slots=True)
+class Group:
+    """The roots with one cause.
+
+    Attributes:
+        kind: why they are open, or would be; UNFINISHED_KIND if they only take their time.
+        closed: they have ended and are not open, but hold up open ticks.
+    """
+
+    id: str
+    kind: str
+    closed: bool
+    roots: list[int] = field(default_factory=list)
+    ticks: int = 0
+    blocks: bool = False
+
+    @property
+    def order(self) -> tuple[int, bool, int, str]:
+        """Its place in a list, the most urgent first."""
+        return _URGENCY[self.kind], not self.blocks, -self.ticks, self.id
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """A census with its graph.
+
+    Attributes:
+        nodes: those of the open ticks, by job.
+        groups, group_of: by id, and by root.
+        unread: how many runs have a cause that is not read yet.
+    """
+
+    census: Census
+    graph: WaitGraph
+    nodes: dict[str, list[int]]
+    groups: dict[str, Group]
+    group_of: dict[int, Group]
+    unread: int
+
+
+def total(ticks: Iterable[Ticks]) -> int:
+    """Return the number of ticks in some ranges."""
+    return sum(each.count for each in ticks)
+
+
+def id_of(*cause: str) -> str:
+    """Return the id of a group. It is the same on every agent, for as long as the group has this cause."""
+    return hashlib.sha256("\0".join(cause).encode(errors="replace")).hexdigest()[:ID_CHARACTERS]
+
+
+def stale_id(root: str) -> str:
+    """Return the id of the ticks that are stale because of a job."""
+    return id_of(TickState.STALE, root)
+
+
+def take_census(finder: OpenTickFinder, index: int) -> Steps[Census]:
+    """Return the open and the stale ticks of all jobs."""
+    census, table = Census(finder, index, {}, {}, {}), finder.table
+    for key, record in list(table.rows.records.items()):
+        project, job = job_of(key)
+        for ticks in finder.going(key):
+            yield from finder.decide(finder.tick(ticks))
+        if found := finder.open_ticks(project, job):
+            census.open[key] = found
+        for each in found:
+            census.kinds[each.kind] += each.count
+        if record.stale.ends and (stale := finder.stale_ticks(project, job)):
+            census.stale[key] = stale
+            for by in record.stale_by:
+                if stale := finder.stale_ticks(project, job, by.ticks):
+                    census.stale_by.setdefault(job_names.meant(table, by.root), {}).setdefault(key, []).extend(stale)
+        yield
+    return census
+
+
+def follow(census: Census, endings: Endings) -> Steps[tuple[WaitGraph, dict[str, list[int]], list[int]]]:
+    """Return the graph of a census, the nodes of each job's open ticks, and the roots."""
+    ranges = sum(map(len, census.open.values()))
+    graph = WaitGraph(census.finder, endings, min(APART_MAX, APART_TOTAL // max(1, ranges)))
+    nodes = {}
+    for key, open_ticks in census.open.items():
+        nodes[key] = graph.of_job(key, open_ticks)
+        yield
+    reached = yield from reach((number for numbers in nodes.values() for number in numbers), graph.above)
+    return graph, nodes, [number for number in reached if not graph.nodes[number].above]
+
+
+def group(graph: WaitGraph, roots: list[int]) -> Steps[tuple[dict[str, Group], dict[int, Group]]]:
+    """Return the groups of some roots, by id and by root."""
+    lines, heads = [], []
+    for number in roots:
+        node, cause = graph.nodes[number], graph.cause(number)
+        lines.append((job_of(node.ticks.key)[1], cause.output if cause.explains else cause.how))
+        heads.append((kind_of(node), node.kind is None and is_stuck(node.ticks), cause.how if cause.explains else ""))
+        yield
+    patterns = yield from common_patterns(lines)
+    by_cause: dict[object, Group] = {}
+    group_of = {}
+    for number, head, pattern in zip(roots, heads, patterns, strict=True):
+        found = by_cause.get((head, pattern))
+        if found is None:
+            found = by_cause[head, pattern] = Group(id_of(*map(str, head), *pattern), head[0], head[1])
+        found.roots.append(number)
+        found.ticks += graph.nodes[number].ticks.count
+        found.blocks = found.blocks or number in graph.below
+        group_of[number] = found
+        yield
+    return {found.id: found for found in by_cause.values()}, group_of
+
+
+def kind_of(node: Node) -> str:
+    """Return why some ticks are open, or would be if they were not closed."""
+    if node.kind is not None or not is_stuck(node.ticks):
+        return node.kind or UNFINISHED_KIND
+    return KINDS.get(node.ticks.state, OpenKind.MISSED)

@@ -1,0 +1,269 @@
+"""The waits between ticks, followed up to their roots, and the cause of each root."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final
+
+import msgspec
+
+from agent.runtable.rows.gate_rows import GateKind
+from agent.runtable.rows.model import Run
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.runs.past import tick_before
+from agent.runtable.ticks import job_names
+from agent.runtable.ticks.tick_runs import tick_run
+from agent.runtable.views.run_progress import Progress, progress_of
+from agent.service.problems.endings import EndedRun, Ending, Endings
+from agent.service.problems.open_ticks import KINDS, ON_PURPOSE, OpenKind, OpenTickFinder, OpenTicks
+from agent.service.problems.pacing import Steps
+from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of, one_tick
+from agent.service.problems.waits import is_stuck
+
+APART_MAX: Final = 100  # the newest ticks of a range have their own cause; older ones share the last of these (P12)
+UNREAD: Final = "the cause is still being read"
+_GONE: Final = "its run is no longer kept"
+_WITHOUT_RECORD: Final = {
+    TickState.NONE: "no run yet",
+    TickState.FORGOTTEN: "the tick record has no result",
+    TickState.FAILED_ELSEWHERE: "another scheduler has reported a failure",
+    TickState.STARTED_LATE: "could not start within behavior.start_within",
+    TickState.LATE: "could not start within behavior.start_within",
+    TickState.OVERLAP_SKIPPED: "skipped by behavior.overlap",
+    TickState.OVERLAP_CANCELLED: "cancelled by behavior.overlap",
+    TickState.OUTAGE: "the cluster could not create the run in time",
+    TickState.DISABLED: "the schedule is disabled or was",
+    TickState.RESTORED: "the cluster was restored, and may have run it before",
+    TickState.INVALID: "no run can be made of the job",
+}
+_WITH_RUN: Final = KINDS.keys() - _WITHOUT_RECORD.keys() - {TickState.FOLLOWED_FAILED}
+
+
+class Node(msgspec.Struct, gc=False):
+    """Ticks in the graph. Nodes refer to each other by their numbers.
+
+    Attributes:
+        kind: None = they are not open.
+        run_id: of the last tick; "" = none is known.
+        ending: of that run, or of the next later one that is known.
+        awaited: what they wait for, or have ended for. None = not looked at yet.
+        above: those of `awaited` that are at fault. A node without any is a root.
+    """
+
+    ticks: Ticks
+    kind: OpenKind | None
+    run_id: str = ""
+    ending: Ending | None = None
+    older: bool = False
+    awaited: tuple[int, ...] | None = None
+    above: tuple[int, ...] = ()
+
+
+class WaitGraph:
+    """The graph. It grows upwards from the ticks that are added.
+
+    Attributes:
+        unread: the runs whose endings it lacks, with the place of each among the ticks of its range, the newest first.
+    """
+
+    def __init__(self, finder: OpenTickFinder, endings: Endings, apart: int = APART_MAX) -> None:
+        """Create an empty graph. apart: how many ticks of a range get a node of their own."""
+        self.finder, self._endings, self._apart = finder, endings, apart
+        self.nodes: list[Node] = []
+        self.below: dict[int, list[int]] = {}
+        self.unread: dict[EndedRun, int] = {}
+        self._ended: dict[str, tuple[list[int], list[int]]] = {}  # by job: its open nodes, and their last ticks
+        self._others: dict[Ticks, tuple[int, ...]] = {}
+
+    def of_job(self, key: str, open_ticks: Iterable[OpenTicks]) -> list[int]:
+        """Return the nodes of all open ticks of a job, oldest first."""
+        going = [
+            number
+            for ticks in open_ticks
+            if ticks.state in UNFINISHED
+            for number in self.of_ticks(one_tick(key, ticks.last_ms, ticks.state))
+        ]
+        ended = self._open_ended(key)[0]
+        return sorted([*ended, *going], key=lambda number: self.nodes[number].ticks.last_ms) if going else ended
+
+    def prepare(self, ticks: Ticks) -> Steps[None]:
+        """Do in steps what `of_ticks` might do at once for a long chain of waits."""
+        if ticks.state in UNFINISHED:
+            yield from self.finder.decide(self.finder.tick(ticks))
+
+    def of_ticks(self, ticks: Ticks) -> Sequence[int]:
+        """Return the nodes that have some ticks, open or not."""
+        found = self._others.get(ticks)
+        if found is None:
+            found = self._others[ticks] = tuple(self._cover(ticks))
+        return found
+
+    def of_waits(self, holders: Iterable[Ticks], run: Run | None) -> tuple[tuple[int, ...], tuple[int, ...]]:
+        """Return the nodes of the ticks that a run waits for, and those of them that are at fault."""
+        awaited, faulty = dict[int, None](), dict[int, None]()
+        for ticks in holders:
+            stuck = ticks.state not in UNFINISHED and is_stuck(ticks) and self.finder.holds(run, ticks)
+            for number in self.of_ticks(ticks):
+                awaited[number] = None
+                if stuck or self.nodes[number].kind is not None:
+                    faulty[number] = None
+        return tuple(awaited), tuple(faulty or awaited)
+
+    def awaited(self, number: int) -> tuple[int, ...]:
+        """Return all that a node waits for."""
+        node = self.nodes[number]
+        if node.awaited is None:
+            node.awaited, node.above = self._waits_of(node)
+            for above in node.above:
+                self.below.setdefault(above, []).append(number)
+        return node.awaited
+
+    def above(self, number: int) -> tuple[int, ...]:
+        """Return the nodes because of which a node waits, or has ended."""
+        self.awaited(number)
+        return self.nodes[number].above
+
+    def under(self, number: int) -> Sequence[int]:
+        """Return the nodes that a node holds up, among those that were followed."""
+        return self.below.get(number, ())
+
+    def cause(self, number: int) -> Ending:
+        """Return why a root has no success."""
+        node = self.nodes[number]
+        state, ending = node.ticks.state, node.ending
+        if state in UNFINISHED:
+            why = self._doing(node)
+        elif state in _WITH_RUN and ending is not None and ending.how:
+            if not ending.awaited and ending.previous_ms is None:
+                return ending
+            why = "could not start, and nothing holds it up any more"
+            return Ending(ending.why, why)
+        elif state in _WITH_RUN:
+            why = UNREAD if ending is None and node.run_id else _GONE
+        else:
+            why = _WITHOUT_RECORD.get(state, "the tick that it runs after had failed")
+        return Ending(why, why)
+
+    def _doing(self, node: Node) -> str:
+        run = self.finder.tick(node.ticks).run
+        if run is None:
+            return _WITHOUT_RECORD[TickState.NONE]
+        if node.kind is OpenKind.REPAIRING:
+            return "runs again"
+        progress = progress_of(run, self.finder.now_ms)
+        if progress is not Progress.WAITING:
+            return "still running" if progress is Progress.RUNNING else "waits for its turn to start"
+        requests = (f"http {gate.plan.name}" for gate in run.gates if gate.waits and gate.plan.kind is GateKind.HTTP)
+        sensors = (one.plan.name for one in run.instances if one.plan.sensor is not None and not one.final)
+        return f"waits for {next(requests, None) or next(sensors, 'its dependencies')}"
+
+    # -- nodes ---------------------------------------------------------------------------------------------------------
+
+    def _add(self, node: Node) -> int:
+        self.nodes.append(node)
+        return len(self.nodes) - 1
+
+    def _open_ended(self, key: str) -> tuple[list[int], list[int]]:
+        found = self._ended.get(key)
+        if found is None:
+            numbers = [
+                number
+                for ticks in self.finder.ended(key)
+                for number in self._split(ticks, ticks.kind, older=ticks.older)
+            ]
+            found = self._ended[key] = numbers, [self.nodes[number].ticks.last_ms for number in numbers]
+        return found
+
+    def _cover(self, ticks: Ticks) -> Iterator[int]:
+        if ticks.state in UNFINISHED:
+            tick = self.finder.unfinished(ticks)
+            yield self._add(Node(ticks, tick.kind, tick.run.id if tick.run is not None else ""))
+            return
+        numbers, lasts = self._open_ended(ticks.key)
+        after_ms = ticks.first_ms - 1
+        for place in range(bisect_left(lasts, ticks.first_ms), len(numbers)):
+            own = self.nodes[numbers[place]].ticks
+            if own.first_ms > ticks.last_ms:
+                break
+            yield from self._closed(ticks, after_ms, own.first_ms - 1)
+            yield numbers[place]
+            after_ms = own.last_ms
+        yield from self._closed(ticks, after_ms, ticks.last_ms)
+
+    def _closed(self, ticks: Ticks, after_ms: int, through_ms: int) -> Sequence[int]:
+        """Return nodes for a part of some awaited ticks that has no open one."""
+        whole = after_ms < ticks.first_ms and through_ms >= ticks.last_ms
+        part = ticks if whole else self.finder.timelines.within(ticks.key, after_ms, through_ms, ticks.state)
+        if part is None:
+            return ()
+        older = part.last_ms < self.finder.succeeded_ms(part.key)
+        return self._split(part, None, older=older) if whole else self.of_ticks(part)
+
+    def _split(self, ticks: Ticks, kind: OpenKind | None, *, older: bool) -> list[int]:
+        """Add nodes for a range, oldest first: one for each of its newest ticks, if these can differ in their cause."""
+        key, state, timelines = ticks.key, ticks.state, self.finder.timelines
+        if state not in _WITH_RUN and state is not TickState.FOLLOWED_FAILED:
+            return [self._add(Node(ticks, kind, older=older))]
+        times = timelines.newest(ticks, self._apart + 1) or (ticks.last_ms,)
+        numbers, ending = [], None
+        for place, tick_ms in enumerate(times):
+            own = one_tick(key, tick_ms, state)
+            if place == len(times) - 1:
+                own = Ticks(key, ticks.first_ms, tick_ms, ticks.count - place, state)
+            run_id, found = self._ending(key, tick_ms, place) if state in _WITH_RUN else ("", None)
+            ending = found if found is not None and (found.how or ending is None) else ending
+            numbers.append(self._add(Node(own, kind, run_id, ending, older)))
+        return numbers[::-1]
+
+    def _ending(self, key: str, tick_ms: int, place: int) -> tuple[str, Ending | None]:
+        table = self.finder.table
+        run_id, _state = tick_run(table, *job_of(key), tick_ms) or ("", None)
+        row = table.rows.finished.get(run_id)
+        if row is None:
+            return "", None
+        ending = self._endings.get((run_id, row.finished_at_ms))
+        if ending is None:
+            self.unread[run_id, row.finished_at_ms] = place
+        return run_id, ending
+
+    # -- waits ---------------------------------------------------------------------------------------------------------
+
+    def _waits_of(self, node: Node) -> tuple[tuple[int, ...], tuple[int, ...]]:
+        state = node.ticks.state
+        if state in UNFINISHED:
+            tick = self.finder.tick(node.ticks)
+            return self.of_waits(tick.holders, tick.run)
+        if state is TickState.FOLLOWED_FAILED:
+            return self.of_waits(self.finder.followed(node.ticks), None)
+        if state is not TickState.UPSTREAM_FAILED or node.ending is None:
+            return (), ()
+        awaited, _above = self.of_waits(self._ended_for(node, node.ending), None)
+        return awaited, tuple(number for number in awaited if self._is_faulty(self.nodes[number]))
+
+    @staticmethod
+    def _is_faulty(node: Node) -> bool:
+        return node.kind is not None or (is_stuck(node.ticks) and node.ticks.state not in ON_PURPOSE)
+
+    def _ended_for(self, node: Node, ending: Ending) -> Iterator[Ticks]:
+        """Yield the ticks for which a run has ended as upstream_failed, as far as they still have no success."""
+        table, key, tick_ms = self.finder.table, node.ticks.key, node.ticks.first_ms
+        if ending.previous_ms is not None:
+            before = tick_before(table, *job_of(key), tick_ms, min(ending.previous_ms, tick_ms - 1))
+            if before is not None and not before.done:
+                yield one_tick(key, before.tick_ms, before.state)
+        for upstream, first_ms, last_ms in ending.awaited:
+            yield from self.finder.unsuccessful(job_names.meant(table, upstream), first_ms, last_ms)
+
+
+def reach(starts: Iterable[int], edges: Callable[[int], Iterable[int]]) -> Steps[list[int]]:
+    """Return some nodes and all that edges lead to from them, the nearest first."""
+    found = list(dict.fromkeys(starts))
+    seen = set(found)
+    for number in found:  # grows in the loop
+        for other in edges(number):
+            if other not in seen:
+                seen.add(other)
+                found.append(other)
+        yield
+    return found
