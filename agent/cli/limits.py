@@ -18,7 +18,7 @@ OF: Final = {
     "runs_max": "unfinished runs",
     "held_max": "waiting runs of one job (max_active_runs)",
     "bytes_max": "size of the run table",
-    "finished_max": "finished runs that others can depend on",
+    "finished_max": "finished runs in the run table",
     "finished_keep": "how long these are kept",
     "requests_max": "stored keys of requests",
     "request_keep": "how long these are kept, at least",

@@ -309,6 +309,23 @@ def test_the_next_leader_goes_on_and_an_apply_in_between_changes_no_earlier_tick
     assert line.shown() == MOVED
 
 
+@pytest.mark.parametrize("fills_first", [True, False])
+def test_a_restored_cluster_keeps_the_results_and_gives_no_run_to_later_ticks(
+    line: Upgrading, fills_first: bool
+) -> None:
+    line.days(SUCCESS, FAILED)
+    line.upgrade()
+    assert not fills_first or line.fill()
+    line.driver.table = Table.load([line.driver.table.dump()])
+    lose_history(line)
+    line.sleep("03-05 12:00")
+    assert line.say(c.NextGeneration(line.driver.now_ms)).ok
+    line.elect()
+    line.settle()
+    assert line.fill()
+    assert line.shown() == [("03-02 02", 1, "success"), ("03-03 02", 1, "failed"), ("03-04 02", 2, "restored")]
+
+
 def test_a_damaged_run_in_the_history_holds_up_only_its_job_and_those_after_it(line: Upgrading, tmp_path: Path) -> None:
     line.apply("k", "", after="p/j")
     line.apply("l", DAILY)

@@ -19,7 +19,7 @@ import time
 import urllib.request
 from collections.abc import Iterator
 from contextlib import closing
-from datetime import datetime
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
@@ -28,6 +28,8 @@ import pytest
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
 from tests.e2e.chaos.site import wall_clock
+from tests.times import time_at
+from tests.waiting import until
 
 FIRST: Final = "014e1ae"
 RELEASES: Final = sorted(path.parent.name for path in Path(__file__).parent.glob("*/data.tar.gz"))
@@ -233,6 +235,14 @@ def test_a_retry_runs_the_item_that_failed_in_the_release(agent: AgentProcess, r
     run = agent.wait_final(run_id)
     assert run["state"] == "success"
     assert [len(one["attempts"]) for one in run["instances"]] == [1, 1, 2, 1]
+
+
+@pytest.mark.parametrize("root", ["0.4.0", "0.5.0"], indirect=True)
+def test_the_ticks_that_the_release_has_replayed_are_the_only_successes_in_the_record(agent: AgentProcess):
+    route = "/api/v1/projects/compat/jobs/compat.no-window/record"
+    until(lambda: agent.client().get(route)["complete"])
+    ranges = [one for one in agent.client().get(route)["ranges"] if one["state"] == "success"]
+    assert [(time_at(one, "first"), one["count"]) for one in ranges] == [(datetime(2026, 3, 3, 2, tzinfo=UTC), 4)]
 
 
 @pytest.mark.parametrize("root", [FIRST], indirect=True)
