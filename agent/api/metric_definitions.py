@@ -179,7 +179,7 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
         Metric("prime_ticks_stale", "Successful ticks whose input has changed since. Missing below feature level 5."),
         Metric(
             "prime_ticks_missed_total",
-            "Ticks that got no run: outage, late, disabled, restored, replayed, imported, invalid.",
+            "Ticks that got no run: outage, late, disabled, restored, replayed, imported, invalid, failures.",
             ("reason",),
         ),
     ),

@@ -45,7 +45,7 @@ STUCK_MAX: Final = 16  # runs of a schedule that catches up may wait for failed 
 ERROR_MS: Final = 3_600_000  # before the next look at a schedule whose ticks cannot be computed
 RESTART_S: Final = 5.0
 WAIT_MAX_S: Final = 60.0  # after this time, a wall clock that was set forward is noticed
-SILENT: Final = frozenset({MissedReason.DISABLED})  # a user has disabled the schedule
+SILENT: Final = frozenset({MissedReason.DISABLED, MissedReason.FAILURES})  # users know that the schedule was disabled
 HOPELESS: Final = frozenset({"duplicate", "exists", "invalid", "too_many_gates", "unknown_run"})
 """Codes with which the table refuses a run however often it is proposed."""
 

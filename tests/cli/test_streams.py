@@ -183,6 +183,7 @@ job plan
 job apply
 job disable greet --reason why
 job show greet --ticks
+job ticks greet
 job enable greet
 job rename nobody somebody
 job delete nobody

@@ -158,6 +158,16 @@ def test_missed_ticks_have_their_reason_unless_they_got_a_run_otherwise() -> Non
     assert awaited_tick_states(line.driver.table, gate(day(2), day(5))) == ["failed"]
 
 
+def test_ticks_of_a_schedule_that_disabled_itself_are_still_needed_when_it_is_enabled() -> None:
+    line = daily(disable_after=1)
+    days(line, FAILED, FAILED)
+    before = shown(line)
+    line.enable("j")
+    line.settle()
+    assert shown(line) == before == [("03-02 02", 1, "failed"), ("03-03 02", 1, "failures")]
+    assert awaited_tick_states(line.driver.table, gate(day(3))) == ["failed"]
+
+
 def test_a_report_does_not_hide_an_unfinished_run_and_a_future_one_covers_no_other_tick() -> None:
     line = daily()
     days(line, None)

@@ -19,6 +19,7 @@ from agent.util.timestamps import milliseconds, moment
 async def _record(request: web.Request, parameters: c.RecordQuery) -> c.RecordAnswer:
     context, project, job = context_of(request), request.match_info["project"], request.match_info["job"]
     since_ms, until_ms = (None if at is None else milliseconds(at) for at in (parameters.since, parameters.until))
+    await context.service.stale.catch_up()
     ranges, more = context.service.schedules.record(project, job, since_ms, until_ms, parameters.limit)
     rows = context.service.context.replica.table.rows
     record, terms = rows.records[f"{project}/{job}"], rows.schedules[f"{project}/{job}"].terms
@@ -63,6 +64,7 @@ async def _days(request: web.Request, asked: c.DaysQuery) -> c.DaysAnswer:
     wanted = JobFilter(
         project=asked.project, namespace=asked.namespace, search=asked.search, only_problems=asked.only_problems
     )
+    await context.service.stale.catch_up()
     jobs, next_cursor = await context.service.day_grids.page(days, wanted, asked.limit, asked.cursor)
     return c.DaysAnswer(days=days, jobs=jobs, next_cursor=next_cursor, meta=views.meta(context))
 

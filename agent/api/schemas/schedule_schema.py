@@ -103,7 +103,7 @@ class TickView(View, frozen=True):
     - `run`: the id of the run, null if there is none.
     - `state`: the state of the run, or `missed`.
     - `reason`: of a run as in the run. Of missed ticks: `outage`, `late`, `disabled`, `restored`, `replayed`,
-      `imported`, `invalid`, `followed_failed`, `followed_skipped`.
+      `imported`, `invalid`, `failures`, `followed_failed`, `followed_skipped`.
     """
 
     first: datetime

@@ -31,7 +31,7 @@ from agent.runtable.ticks.awaited_ticks import NoRun, missed_range
 from agent.runtable.ticks.tick_runs import tick_run
 from agent.util.timestamps import timestamp
 
-SILENT: Final = SETTLED_ELSEWHERE | {MissedReason.DISABLED}
+SILENT: Final = SETTLED_ELSEWHERE | {MissedReason.DISABLED, MissedReason.FAILURES}
 
 
 def missed(table: Table, cmd: c.ScheduleTicks) -> None:

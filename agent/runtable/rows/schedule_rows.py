@@ -104,6 +104,7 @@ class MissedReason(StrEnum):
     REPLAYED = "replayed"  # a replay runs it, or has
     IMPORTED = "imported"  # another scheduler has run it
     INVALID = "invalid"  # no run can be made of the job
+    FAILURES = "failures"  # the schedule had disabled itself, so the tick is still needed
 
 
 SETTLED_ELSEWHERE: Final = frozenset({MissedReason.REPLAYED, MissedReason.IMPORTED})

@@ -51,6 +51,7 @@ class TickState(StrEnum):
     DISABLED = "disabled"
     RESTORED = "restored"
     INVALID = "invalid"
+    FAILURES = "failures"
 
     # Of a job with `schedule.after`, by the tick that it follows.
     FOLLOWING = "following"  # that one is unfinished
@@ -63,7 +64,9 @@ class TickState(StrEnum):
     STALE = "stale"
 
 
-MISSED: Final = frozenset({TickState.OUTAGE, TickState.LATE, TickState.DISABLED, TickState.RESTORED, TickState.INVALID})
+MISSED: Final = frozenset(
+    {TickState.OUTAGE, TickState.LATE, TickState.DISABLED, TickState.RESTORED, TickState.INVALID, TickState.FAILURES}
+)
 FOLLOWED: Final = frozenset({TickState.FOLLOWING, TickState.DUE, TickState.FOLLOWED_FAILED, TickState.FOLLOWED_SKIPPED})
 WITHOUT_RUN: Final = MISSED | FOLLOWED | {TickState.NONE}
 

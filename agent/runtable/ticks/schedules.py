@@ -127,7 +127,9 @@ def _edited(table: Table, old: Schedule, terms: ScheduleTerms) -> Schedule:
 def _resumed(table: Table, key: str, row: Schedule) -> Schedule:
     """Return a schedule that runs again: what was due meanwhile gets its run only if the job catches up."""
     row = replace(row, failures=0)
-    return row if row.terms.timetable.catch_up else _skip(table, key, row, table.rows.time_ms, MissedReason.DISABLED)
+    by_itself = row.off is not None and row.off.reason is OffReason.FAILURES and key in table.rows.records
+    reason = MissedReason.FAILURES if by_itself else MissedReason.DISABLED
+    return row if row.terms.timetable.catch_up else _skip(table, key, row, table.rows.time_ms, reason)
 
 
 def _skip(table: Table, key: str, row: Schedule, until_ms: int, reason: MissedReason) -> Schedule:

@@ -41,6 +41,7 @@ MEANING: Final[dict[str, str]] = {
     TickState.OUTAGE: "no run: the cluster could not create it in time",
     TickState.LATE: "no run: it would have started too late",
     TickState.DISABLED: "no run: the schedule was disabled",
+    TickState.FAILURES: "no run: the schedule had disabled itself (behavior.disable_after)",
     TickState.RESTORED: "no run: the cluster was restored, and may have run it before",
     TickState.INVALID: "no run: none could be made of the job",
     TickState.FOLLOWING: "no run yet: the job that it runs after has not ended",
@@ -125,9 +126,15 @@ def _undecided(rows: Sequence[Schedule], span: Span) -> Iterator[tuple[int, int,
     """Yield the parts of a span without a state, each with the reason that one of these schedules gives."""
     elsewhere = any(row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER for row in rows)
     since_ms = min(max(span.after_ms, *(row.since_ms for row in rows)), span.through_ms)
-    off = any(row.off is not None or row.terms.obstacle for row in rows)
     yield span.after_ms, since_ms, ELSEWHERE if elsewhere else EARLIER
-    yield since_ms, span.through_ms, ELSEWHERE if elsewhere else TickState.DISABLED if off else TickState.NONE
+    yield since_ms, span.through_ms, ELSEWHERE if elsewhere else next(filter(None, map(_stopped, rows)), TickState.NONE)
+
+
+def _stopped(row: Schedule) -> TickState | None:
+    """Return why a schedule gives no runs now, or None."""
+    if row.off is not None:
+        return TickState.FAILURES if row.off.reason is OffReason.FAILURES else TickState.DISABLED
+    return TickState.INVALID if row.terms.obstacle else None
 
 
 def _ticks(timeline: Timeline, after_ms: int, through_ms: int, *, own: bool) -> tuple[int, int, int] | None:

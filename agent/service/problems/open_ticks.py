@@ -62,6 +62,7 @@ KINDS: Final = {
     TickState.OUTAGE: OpenKind.MISSED,
     TickState.LATE: OpenKind.MISSED,
     TickState.RESTORED: OpenKind.MISSED,
+    TickState.FAILURES: OpenKind.MISSED,
     TickState.INVALID: OpenKind.MISSED,
     TickState.DISABLED: OpenKind.MISSED,
     TickState.OVERLAP_SKIPPED: OpenKind.MISSED,

@@ -34,6 +34,7 @@ _WITHOUT_RECORD: Final = {
     TickState.OVERLAP_CANCELLED: "cancelled by behavior.overlap",
     TickState.OUTAGE: "the cluster could not create the run in time",
     TickState.DISABLED: "the schedule is disabled or was",
+    TickState.FAILURES: "the schedule had disabled itself after failures",
     TickState.RESTORED: "the cluster was restored, and may have run it before",
     TickState.INVALID: "no run can be made of the job",
 }
