@@ -57,7 +57,8 @@ def repeat(table: Table, cmd: c.RepeatRun) -> Effect:
         replays.run_replaced(table, cmd.repeats, row)
         if rows.level >= levels.NEVER_TWICE:
             rows.finished[cmd.repeats] = replace(row, replaced=True)
-    if run.origin is Origin.SCHEDULE or (run.origin is Origin.REPLAY and row is not None):
+    counted = _tick_of(run) in rows.ticks if rows.level >= levels.TICK_RECORDS else row is not None
+    if run.origin is Origin.SCHEDULE or (run.origin is Origin.REPLAY and counted):
         rows.ticks[_tick_of(run)] = run.run_id  # a replay still counts a run that the table has forgotten
     new.repeats, new.alarms = cmd.repeats, cmd.alarms[-ALARMS_MAX:]
     what = f"retry {cmd.repeats} with the job as it is applied now{', assumed stopped' if cmd.assume_stopped else ''}"

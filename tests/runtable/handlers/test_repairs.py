@@ -280,3 +280,19 @@ def test_a_manual_run_stays_replaced_after_the_run_in_its_place_has_ended(driver
     driver.go("bq2bq", run_id="r2")
     assert driver.retry("r1").code == "run_replaced"
     assert repeat(driver, "r1", "r3").ok
+
+
+def test_a_replay_counts_a_forgotten_run_once_however_often_its_tick_is_repeated() -> None:
+    driver = Replaying(level=NEWEST)
+    driver.found()
+    driver.create(plan_of(1))
+    driver.work(0)
+    old = driver.run_id(0)
+    driver.submit(run_id="r1")
+    driver.say(c.SetLimits(driver.now_ms, Limits(finished_max=1)))
+    driver.go("bq2bq", FAILED)
+    for new in ("second", "third"):
+        assert repeat(driver, old, new).ok
+        driver.go("bq2bq", FAILED, new)
+        old = new
+    assert driver.replay().counts == {RunState.FAILED: 1}
