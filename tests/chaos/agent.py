@@ -22,6 +22,7 @@ from agent.leader import dispatcher as leader_module
 from agent.leader.dispatcher import lead
 from agent.leader.http_sensors import HttpGates
 from agent.leader.notifier import Notifier
+from agent.leader.record_fills import run_record_fills
 from agent.leader.replay_scheduler import run_replays
 from agent.leader.scheduler import run_schedules
 from agent.leases.manager import Leases
@@ -191,6 +192,8 @@ class AgentProcess:
         return [
             run_replays(self.replica, self.service.replays.gates_of),
             run_schedules(self.replica, self.service.scheduled_runs),
+            run_record_fills(self.replica, context.load),
+            self.service.stale.run_forever(),
             HttpGates(self.replica, context.renderer, context.fetch_missing).run_forever(),
             Notifier(self.replica, context.renderer, context.load).run_forever(),
         ]

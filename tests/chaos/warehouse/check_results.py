@@ -12,6 +12,8 @@ from tests.chaos.warehouse.timetables import ms_of, short
 GREEN: Final = "what is shown as successful is in the warehouse"
 GAPS: Final = "each gap in the warehouse is shown"
 
+Shown = dict[tuple[str, int], Any]  # the range of the tick record, by table and tick
+
 
 async def check_runs(model: Model, api: Api) -> None:
     """Raise Wrong for a successful run that has not written all its data."""
@@ -36,13 +38,24 @@ class Records:
 
     async def look(self) -> None:
         """Raise Wrong unless the records have exactly the ticks of the model, and agree with the data."""
-        model, now = self._model, self._model.now()
+        model = self._model
         active = [*await self._api.runs(state="queued"), *await self._api.runs(state="running")]
         unfinished = {(model.named(run["job"]).table, ms_of(run["scheduled_at"])) for run in active}
-        for job in model.jobs.values():
-            if not job.paused(now, NEVER, "deleted"):
-                for tick, shown in (await ticks_of(model, self._api, job)).items():
-                    await self._check(job.table, tick, shown["state"], (job.table, tick) in unfinished)
+        shown = await ticks_of(model, self._api)
+        for (table, tick), one in shown.items():
+            await self._check(table, tick, one["state"], (table, tick) in unfinished)
+            if one["state"] == "success" and not one["stale"]:
+                self._check_fresh(model.jobs[table], tick, shown)
+
+    def _check_fresh(self, job: Job, tick: int, shown: Shown) -> None:
+        never_stale = job.paused(-NEVER, NEVER, "external", "deleted") or not all(
+            spec.needs_all and (spec.needs, spec.window) == (job.spec.needs, job.spec.window)
+            for _since, spec in job.versions
+        )
+        newer = "" if never_stale or self._model.dismissed else outdated_input(self._model, job.table, tick, shown)
+        if newer:
+            text = f"{job.table}[{short(tick)}] has not read the newest {newer}, and is not stale"
+            raise Wrong("outdated data is shown", text, job.table, *job.spec.upstreams)
 
     async def _check(self, table: str, tick: int, state: str, is_unfinished: bool) -> None:
         is_there, name = self._model.partition(table, tick).is_there, f"{table}[{short(tick)}]"
@@ -57,8 +70,30 @@ class Records:
             self._explained.add((table, tick, state))
 
 
-async def ticks_of(model: Model, api: Api, job: Job) -> dict[int, Any]:
-    """Return the range of a job's record for each of its past ticks. Raises Wrong if the record has other ticks."""
+def outdated_input(model: Model, table: str, tick: int, shown: Shown) -> str:
+    """Return a successful input that was written after a tick had read it, or ""."""
+    load = model.partition(table, tick).last
+    if load is None or load.vouched:
+        return ""
+    for item in sorted(load.loaded):
+        for key, written in load.read[item].items():
+            is_newer = model.partition(*key).written > written
+            if (
+                is_newer
+                and not model.jobs[key[0]].paused(-NEVER, NEVER, "deleted")
+                and shown[key]["state"] == "success"
+            ):
+                return f"{key[0]}[{short(key[1])}]"
+    return ""
+
+
+async def ticks_of(model: Model, api: Api) -> Shown:
+    """Return what prime shows of the past ticks of all applied jobs. Raises Wrong if it has other ticks."""
+    applied = [job for job in model.jobs.values() if not job.paused(model.now(), NEVER, "deleted")]
+    return {(job.table, tick): one for job in applied for tick, one in (await _record(model, api, job)).items()}
+
+
+async def _record(model: Model, api: Api, job: Job) -> dict[int, Any]:
     past, found = model.between(job.table, -NEVER, model.now()), {}
     tables = [job.table, *(spec.after for _since, spec in job.versions)]
     for shown in (await api("getTickRecord", {"limit": 1000}, job=job.name))["ranges"]:

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from tests.chaos.warehouse.api import Api
 from tests.chaos.warehouse.model import NEVER, Load, Model, Wrong
-from tests.chaos.warehouse.specs import Need, Spec
+from tests.chaos.warehouse.specs import Need
 from tests.chaos.warehouse.timetables import MINUTE, ms_of, short
 
 
@@ -119,6 +119,13 @@ class Start:
 
     # -- its inputs --------------------------------------------------------------------------------------------------
 
+    async def followed(self) -> None:
+        """A job with `after` gets its run when the tick that it follows has succeeded."""
+        after = self._job.spec_at(self._load.tick).after
+        is_early = after and self._model.partition(after, self._load.tick).since > self._load.began
+        if is_early and _is_scheduled(await self._run()):
+            raise self._wrong(INPUTS, f"starts before the tick of {after} that it follows", after)
+
     async def inputs(self) -> None:
         """A task starts after its inputs, unless its job or its replay allows otherwise."""
         model, load, spec = self._model, self._load, self._spec
@@ -129,8 +136,6 @@ class Start:
             if need.rule != "all_done" and model.partition(need.table, tick).since > load.began
         ]
         outside = (spec.command and not load.ready) or (spec.door and (load.table, load.tick) not in model.opened)
-        if spec.after and model.partition(spec.after, load.tick).since > load.began:
-            await self._unless_replayed(spec)
         if not (missing or outside):
             return
         replay, run = await self._replay(), await self._run()
@@ -141,10 +146,6 @@ class Start:
         for need, tick in missing:
             if not await self._may_lack(need, tick, run):
                 raise self._wrong(INPUTS, f"starts without {need.table}[{short(tick)}]", need.table)
-
-    async def _unless_replayed(self, spec: Spec) -> None:
-        if self._load.run not in self._model.manual and _is_scheduled(await self._run()):
-            raise self._wrong(INPUTS, f"starts before the tick of {spec.after} that it follows", spec.after)
 
     async def _may_lack(self, need: Need, tick: int, run: Any) -> bool:
         """Return whether a run may start without the data of a tick (docs/dependencies.md)."""
@@ -181,4 +182,10 @@ def check_limit(model: Model, load: Load) -> None:
 
 
 INPUTS: Final = "no task runs before its inputs"
-OF_TICKS: Final[list[Callable[[Start], Awaitable[None]]]] = [Start.tick, Start.version, Start.window, Start.past]
+OF_TICKS: Final[list[Callable[[Start], Awaitable[None]]]] = [
+    Start.tick,
+    Start.version,
+    Start.window,
+    Start.past,
+    Start.followed,
+]

@@ -6,7 +6,7 @@ import math
 from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from tests.chaos.warehouse.specs import Spec
@@ -81,7 +81,7 @@ class Load:
         vouched: an operator has said so.
         ready: its command has succeeded, or an operator has said so.
         working: the number of its task's attempts that run now.
-        read: when each of its inputs was written, as its task last saw them.
+        read: for each value, when the inputs that it has read were written.
     """
 
     run: str
@@ -96,7 +96,7 @@ class Load:
     vouched: bool = False
     ready: bool = False
     working: int = 0
-    read: dict[tuple[str, int], int] = field(default_factory=dict)
+    read: dict[str, dict[tuple[str, int], int]] = field(default_factory=dict)
 
     def __str__(self) -> str:
         return f"{self.table}[{short(self.tick)}] (run {self.run[:6]})"
@@ -111,6 +111,7 @@ class Partition:
         since: when it was first complete, or was said to be.
         written: when a task last completed it.
         last: the run that has touched it last; None after a report of another scheduler.
+        kept: the work that a repair takes over into the next run.
         skipped: a run of it was skipped, and a user has started that run again.
     """
 
@@ -118,6 +119,7 @@ class Partition:
     since: float = NEVER
     written: int = 0
     last: Load | None = None
+    kept: Load | None = None
     skipped: bool = False
     loads: list[Load] = field(default_factory=list)
 
@@ -135,6 +137,7 @@ class Model:
         manual: the runs that stand for no tick, and whether each waits for its dependencies.
         replays: each as prime has accepted it, by id. prime forgets them earlier than their runs.
         unchecked: the runs that may end as a success without their data.
+        dismissed: whether a user has dismissed stale ticks, which then look fresh.
         opened: when the HTTP dependency of a tick was first met.
     """
 
@@ -147,6 +150,7 @@ class Model:
         self.replays: dict[str, Any] = {}
         self.unchecked: dict[str, None] = {}
         self.opened: dict[tuple[str, int], int] = {}
+        self.dismissed = False
         self.counts: Counter[str] = Counter()
         self._partitions: dict[tuple[str, int], Partition] = {}
         self._ticks: dict[str, list[int]] = {}
@@ -214,10 +218,14 @@ class Model:
         return self._partitions.setdefault((table, tick), Partition())
 
     def load(self, run: str, table: str, tick: int) -> Load:
-        """Return the work of a run, which is none at first."""
-        return self.loads.setdefault(run, Load(run, table, tick))
+        """Return the work of a run. At first it has none, or what a repair has kept."""
+        if run not in self.loads:
+            partition = self.partition(table, tick)
+            self.loads[run] = replace(partition.kept, run=run) if partition.kept else Load(run, table, tick)
+            partition.kept = None
+        return self.loads[run]
 
-    def touch(self, load: Load) -> None:
+    def touch(self, load: Load, *, written: bool = False) -> None:
         """Note that the task of a run has started or ended, or that an operator has vouched for it."""
         if load.run in self.manual:
             return
@@ -225,7 +233,7 @@ class Model:
         partition.last, partition.tried = load, min(partition.tried, load.began)
         if load.complete or load.vouched:
             partition.since = min(partition.since, self.now())
-        if load.complete:
+        if written:
             partition.written = self.now()
         if not any(known is load for known in partition.loads):
             partition.loads.append(load)

@@ -78,20 +78,20 @@ def _results_stay_with_the_name() -> list[Patch]:
 
 MUTANTS: Final = {
     "a gate knows only remembered runs": Mutant(_gates_without_the_record, "which has succeeded", 0),
-    "past ticks are those of the present timetable": Mutant(_only_the_present_timetable, "no tick of that job", 0),
+    "past ticks are those of the present timetable": Mutant(_only_the_present_timetable, "no tick of that job", 1),
     "an incremental window forgets the old timetable": Mutant(
         lambda: [(intervals, "_by_timeline", _nothing)], "incremental windows meet", 1
     ),
-    "a rename leaves the results behind": Mutant(_results_stay_with_the_name, "which was tried", 8),
+    "a rename leaves the results behind": Mutant(_results_stay_with_the_name, "which was tried", 5),
     "a tick does not take the result that it follows": Mutant(
-        lambda: [(awaited_ticks, "_FOLLOWED", {})], "that it follows is", 0
+        lambda: [(awaited_ticks, "_FOLLOWED", {})], "that it follows is", 10
     ),
     "the past passes over a tick that is to come": Mutant(
-        lambda: [(past, "_PASSED_OVER", past._PASSED_OVER | {TickState.FOLLOWING})], "is still to come", 0
+        lambda: [(past, "_PASSED_OVER", past._PASSED_OVER | {TickState.FOLLOWING})], "is still to come", 14
     ),
     "a clear keeps the old list": Mutant(lambda: [(items, "cleared", _nothing)], "is a success", 0),
     "a command keeps the place of its run": Mutant(
-        lambda: [(Places, "is_lent", _nothing), (Places, "is_lent_to", _nothing)], "waits for the place", 0
+        lambda: [(Places, "is_lent", _nothing), (Places, "is_lent_to", _nothing)], "waits for the place", 7
     ),
     "a clear passes over items": Mutant(_downstream_without_items, "is a success", 0),
 }

@@ -14,6 +14,13 @@ from tests.chaos.warehouse.timetables import Timetable
 ZONES: Final = ("UTC", "UTC", "Europe/Berlin", "America/New_York", "Asia/Kolkata")
 HOURS: Final = (0, *range(3, 24))
 POOL: Final = "warehouse"
+SHARES: Final = {  # of the jobs with a feature. A project has little or much of each, so that rare pairs meet
+    "after": (0.15, 0.6),
+    "past": (0.15, 0.7),
+    "catch_up": (0.2, 0.6),
+    "command": (0.05, 0.05, 0.5),
+    "for_each": (0.05, 0.05, 0.5),
+}
 _RULES: Final = [
     {"exit_code": FATAL, "action": "fail"},
     {"exit_code": NOT_YET, "action": "wait", "delay": "20m"},
@@ -68,6 +75,7 @@ class Author:
         self._rng, self._today = rng, today
         self._tables: list[str] = []
         self._starts: dict[str, date] = {}
+        self._shares = {feature: rng.choice(shares) for feature, shares in SHARES.items()}
         # The ticks of a job reach back to the earliest start_date of all the jobs that it has followed. The model
         # lacks that rule, so a job changes what it follows only if all have one date.
         self._one_start = today - timedelta(days=rng.randint(1, 4)) if self._chance(0.6) else None
@@ -89,6 +97,9 @@ class Author:
     def _chance(self, share: float) -> bool:
         return self._rng.random() < share
 
+    def _has(self, feature: str) -> bool:
+        return self._chance(self._shares[feature])
+
     def _earlier(self, spec: Spec) -> list[str]:
         return self._tables[: self._tables.index(spec.table)]
 
@@ -97,7 +108,7 @@ class Author:
         if not is_new and self._one_start is None:
             if spec.after:
                 return spec
-        elif self._earlier(spec) and self._chance(0.35 if is_new else 0.6 if spec.after else 0.1):
+        elif self._earlier(spec) and (self._has("after") if is_new else self._chance(0.6 if spec.after else 0.1)):
             return replace(spec, timetable=None, after=rng.choice(self._earlier(spec)))
         start = self._starts.setdefault(spec.table, self._one_start or self._today - timedelta(days=rng.randint(1, 4)))
         hours = rng.choice([(rng.choice(HOURS),)] * 4 + [tuple(sorted(rng.sample(HOURS, 2))), (0, 6, 12, 18)])
@@ -125,7 +136,7 @@ class Author:
     def _needs(self, spec: Spec) -> Spec:
         rng, earlier = self._rng, self._earlier(spec)
         tables = rng.sample(earlier, min(len(earlier), rng.choice([0, 1, 1, 1, 2])))
-        command = rng.choice(["file", "previous", *[""] * 8])
+        command = rng.choice(["file", "previous", "previous"]) if self._has("command") else ""
         limit = 1 if command == "previous" else spec.limit
         door = spec.format == 3 and self._chance(0.15)  # the templates of older formats lack the scheduled time
         return replace(spec, needs=tuple(map(self._need, tables)), command=command, door=door, limit=limit)
@@ -140,12 +151,12 @@ class Author:
         rng = self._rng
         overlap = rng.choice(["allow", "queue", "skip", "cancel_previous", *[""] * 8])
         limit = 1 if spec.command == "previous" else rng.choice([0, 0, 0, 1, 2])
-        past, catch_up = self._chance(0.5 if spec.after else 0.25), self._chance(0.4)
+        past, catch_up = self._has("past"), self._has("catch_up")
         needs_ticks = rng.choice(["", "", "", "all", "" if past or catch_up else "latest"])
         return replace(spec, past=past, catch_up=catch_up, needs_ticks=needs_ticks, limit=limit, overlap=overlap)
 
     def _task(self, spec: Spec) -> Spec:
-        for_each = self._rng.choice(["fixed", "listed", "listed", *[""] * 9])
+        for_each = self._rng.choice(["fixed", "listed", "listed"]) if self._has("for_each") else ""
         hooks = self._rng.choice(HOOKS) if self._chance(0.25) else ()
         return replace(spec, for_each=for_each, skips=not for_each and self._chance(0.25), hooks=hooks)
 

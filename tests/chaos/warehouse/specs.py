@@ -88,6 +88,12 @@ class Spec:
         return None if self.overlap == "allow" else self.limit or (1 if self.overlap else None)
 
     @property
+    def needs_all(self) -> bool:
+        """Whether each of its ticks has data of its own (docs/spec.md)."""
+        has_length = self.window.incremental or self.window.days or self.window.hours
+        return self.needs_ticks == "all" if self.needs_ticks else bool(self.catch_up or self.past or has_length)
+
+    @property
     def upstreams(self) -> list[str]:
         """The tables of the jobs that it names."""
         return [need.table for need in self.needs] + ([self.after] if self.after else [])

@@ -68,7 +68,7 @@ class Tasks:
         load.working += 1
         load.loaded.discard(item)
         inputs = [(need.table, tick) for need in spec.needs for tick in model.inputs(spec, load.tick, need.table)]
-        load.read = {key: model.partition(*key).written for key in inputs}
+        load.read[item] = {key: model.partition(*key).written for key in inputs}
         model.touch(load)
         model.unchecked[load.run] = None
         model.tell(load.table, f"{load} starts {item or 'its task'}, version {spec.version}")
@@ -80,7 +80,7 @@ class Tasks:
             if exit_code == 0:
                 load.loaded.add(item)
                 load.complete = load.loaded >= set({"fixed": FIXED, "listed": load.listed}.get(spec.for_each, ("",)))
-                model.touch(load)
+                model.touch(load, written=load.complete)
             result = {0: "is written", SKIP: "is skipped", None: "is lost"}.get(exit_code, f"fails with {exit_code}")
             model.tell(load.table, f"{load} {item + ' ' if item else ''}{result}")
 

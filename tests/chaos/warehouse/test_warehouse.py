@@ -54,7 +54,7 @@ def test_a_seed_is_the_same_story_each_time() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", list(MUTANTS)[:3])
+@pytest.mark.parametrize("name", MUTANTS)
 def test_a_fault_whose_mend_is_taken_out_is_found(name: str) -> None:
     assert MUTANTS[name].finding in warehouse("--bug", name)
 

@@ -155,7 +155,11 @@ class Users:
         """Apply a job that was deleted, or else enable its schedule."""
         if not self._is_applied(job):
             await self._apply(job, job.spec)
-        elif await self._ask(job, "enableSchedules", {"jobs": [job.name]}):
+            return
+        schedule = (await self._api("showJob", job=job.name))["schedule"]
+        if schedule["reason"] == "failures":  # once it is enabled, its ticks count as those of a disabled schedule
+            job.pauses.append(Pause("disabled", ms_of(schedule["disabled_at"])))
+        if await self._ask(job, "enableSchedules", {"jobs": [job.name]}):
             job.resume(self._model.now(), "disabled", "external")
 
     # -- runs --------------------------------------------------------------------------------------------------------
