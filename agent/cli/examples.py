@@ -42,6 +42,11 @@ EXAMPLES: Final = {
         'prime problems dismiss load --until 2026-01-05 --reason "loaded by hand"',
         'prime problems dismiss load --stale --reason "the reload has changed no rows"',
     ),
+    "repair": (
+        "prime repair --dry-run",
+        "prime repair load --since 24h --wait",
+        "prime repair --stale --older --except mail --yes",
+    ),
     "replay create": (
         "prime replay create load 2026-01-01 2026-01-31 --dry-run",
         "prime replay create load 2026-01-01 2026-01-31 --wait",

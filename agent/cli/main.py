@@ -25,6 +25,7 @@ COMMANDS: Final = {
     "schedule": ("agent.cli.schedule:schedule", "When jobs run: states and ticks"),
     "test": ("agent.cli.test:test", "Test the jobs of a project folder"),
     "open": ("agent.cli.open:open_console", "Open the web console in the browser"),
+    "repair": ("agent.cli.repair:repair", "Run the open ticks again, in order"),
     "replay": ("agent.cli.replay:replay", "Run a job again for past ticks"),
     "event": ("agent.cli.notification:event", "Undelivered notifications"),
     "secret": ("agent.cli.catalog:secret", "Secrets for templates"),

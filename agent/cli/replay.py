@@ -220,7 +220,7 @@ def cancel(client: Client, replay_id: str, assume_stopped: bool, wait: bool, rea
     body = with_reason({"assume_stopped": assume_stopped}, reason)
     response = client.post(["replays", replay_id, "cancel"], body)
     if wait:
-        response = {"replay": until_ended(client, response["replay"])}
+        response = {"replay": _with_other_parts(client, response["replay"])[0]}
     formatting.output(response, _show)
 
 
@@ -244,10 +244,20 @@ def _after(client: Client, response: dict[str, Any], *, wait: bool, new: bool = 
         return
     if new:
         formatting.note(f"replay {response['replay']['id']} is accepted")
-    final = until_ended(client, response["replay"])
+    final, state = _with_other_parts(client, response["replay"])
     formatting.output({"replay": final}, _show)
-    if final["state"] != "success":
+    if state != "success":
         raise SystemExit(RUN_FAILED)
+
+
+def _with_other_parts(client: Client, replay: dict[str, Any]) -> tuple[dict[str, Any], str]:
+    """Wait for the end of a replay, and of the repair that it is part of. Return it, and the state of the whole."""
+    final = until_ended(client, replay)
+    if not replay.get("repair"):  # older agents do not send it
+        return final, final["state"]
+    for part in client.get(["repairs", replay["id"]])["repair"]["replays"]:
+        until_ended(client, client.get(["replays", part])["replay"])
+    return final, client.get(["repairs", replay["id"]])["repair"]["state"]
 
 
 def _show_id(response: dict[str, Any]) -> None:
@@ -310,5 +320,7 @@ def _show(response: dict[str, Any]) -> None:
         else ""
     )
     click.echo(f"{replay['why']}{until}")
+    if replay.get("repair"):  # older agents do not send it
+        click.echo(f"part of the repair {replay['repair']}; cancel and resume act on all its replays")
     formatting.show_audit(replay["audit"])
     formatting.show_notifications(response)

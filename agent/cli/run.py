@@ -271,7 +271,9 @@ def cancel(client: Client, run_id: str, teardown: bool, reason: str, assume_stop
 @run.command(epilog=IDS)
 @run_argument
 @click.option("--all", "everything", is_flag=True, help="Retry successful instances too.")
-@click.option("--downstream", is_flag=True, help="Also retry unsuccessful runs of its pipeline that wait for it.")
+@click.option(
+    "--downstream", is_flag=True, help="Also run the open ticks, or the failed runs of its pipeline, below it."
+)
 @click.option("--latest", is_flag=True, help="Start a new run in its place, with the job as it is applied now.")
 @click.option(
     "--config", multiple=True, help="With --latest: change a value of the task's config.", metavar="NAME=VALUE"
@@ -299,9 +301,7 @@ def retry(
     body = with_reason({"only_failed": not everything, "assume_stopped": assume_stopped}, reason)
     if latest:
         pipelines.only_runs(run_id, "retry --latest")
-        if downstream:
-            fail("--latest and --downstream cannot be combined", USAGE)
-        _repeat(client, run_id, body, config, param)
+        _repeat(client, run_id, body | ({"downstream": True} if downstream else {}), config, param)
         return
     if config or param:
         fail("--config and --param need --latest: a retry uses the values of the run", USAGE)

@@ -31,6 +31,7 @@ from agent.errors import PrimeError
 from agent.leader.dispatcher import lead
 from agent.leader.http_sensors import HttpGates
 from agent.leader.record_fills import run_record_fills
+from agent.leader.repair_scheduler import run_repairs
 from agent.leader.replay_scheduler import run_replays
 from agent.leader.scheduler import run_schedules
 from agent.leader.tick_deadlines import run_tick_deadlines
@@ -148,6 +149,7 @@ async def _run(
         proxy = Proxy(daemon.config.proxy, daemon.config.no_proxy)
         go("http gates", HttpGates(daemon.replica, daemon.service.context.renderer, have, proxy).run_forever())
         go("leader", lead(daemon.replica, daemon.membership.unreachable))
+        go("repairs", run_repairs(daemon.replica, daemon.service.repair.ticks))
         go("replays", run_replays(daemon.replica, daemon.service.replays.gates_of))
         go("schedules", run_schedules(daemon.replica, daemon.service.scheduled_runs))
         go("tick records", run_record_fills(daemon.replica, daemon.service.context.load))

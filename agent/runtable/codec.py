@@ -74,6 +74,8 @@ AnyCommand = (
     | c.NoteRun
     | c.SetPool
     | c.FillRecord
+    | c.CreateRepair
+    | c.RepairTick
 )
 
 LEVELS: Final[dict[type[c.Command], int]] = {
@@ -131,6 +133,8 @@ LEVELS: Final[dict[type[c.Command], int]] = {
     c.NoteRun: levels.REPAIRS,
     c.SetPool: levels.SET_POOLS,
     c.FillRecord: levels.TICK_RECORDS,
+    c.CreateRepair: levels.TICK_REPAIRS,
+    c.RepairTick: levels.TICK_REPAIRS,
 }
 _NO_LEVEL: Final = 0x80  # first bytes from here on begin a msgpack array
 

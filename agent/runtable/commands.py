@@ -19,6 +19,7 @@ from agent.runtable.rows.model import (
     FinishedRow,
     InstancePlan,
     InstanceState,
+    Kept,
     Limits,
     Origin,
     Overlap,
@@ -741,6 +742,82 @@ class ReplayTicks(Command, frozen=True):
     done: bool
     gates: tuple[tuple[GatePlan, ...], ...] = ()
     previous: tuple[Count | None, ...] = ()
+
+
+class CreateRepair(Command, frozen=True):
+    """Accept the replays of a repair, all of them or none. The other fields are as in `CreateReplay`.
+
+    Attributes:
+        plans: in the order of `RepairTerms.parts`.
+        ends: waiting runs that the repair would let begin although they must not run. They end as upstream_failed.
+        first: the retry that the repair follows. It is applied with the repair, and its result is the command's.
+    """
+
+    plans: tuple[ReplayPlan, ...]
+    who: str
+    via: str
+    request: str
+    body_hash: str
+    keep_ms: Count
+    address: str = ""
+    why: str = ""
+    ends: tuple[str, ...] = ()
+    first: RepeatRun | ClearRuns | None = None
+
+
+class KeptInstance(FrozenRow, frozen=True):
+    """An instance that the run of a repair takes from the earlier run of its tick.
+
+    Attributes:
+        state: success or skipped; pending for an item that only keeps its name.
+        item_of, item, dropped, read_index: as in `InstancePlan` and `Instance`.
+    """
+
+    name: str
+    state: InstanceState
+    kept: Kept | None = None
+    item_of: str = ""
+    item: str = ""
+    dropped: bool = False
+    read_index: Count = 0
+
+
+class Inheritance(FrozenRow, frozen=True):
+    """What the leader has read from the earlier run of a tick.
+
+    Attributes:
+        run_id, index: that run, and the log index of its record (0 while it waits); otherwise the command is stale.
+        task_again: its task, or an item of it, has succeeded and is not kept.
+        alarms: as in `RepeatRun`.
+    """
+
+    run_id: str = ""
+    index: Count = 0
+    kept: tuple[KeptInstance, ...] = ()
+    task_again: bool = False
+    alarms: tuple[str, ...] = ()
+
+
+class RepairTick(Command, frozen=True):
+    """The next tick of one job of a repair. `apply` decides whether it gets a run.
+
+    Attributes:
+        job, round, cursor: as in `ReplayTicks`.
+        tick_ms: None = there is none.
+        done: no tick follows it.
+        gates, previous_ms: of its run.
+        earlier: None = the leader has expected no run.
+    """
+
+    replay_id: str
+    job: Count
+    round: Count
+    cursor: Count | None
+    tick_ms: Count | None
+    done: bool
+    gates: tuple[GatePlan, ...] = ()
+    previous_ms: Count | None = None
+    earlier: Inheritance | None = None
 
 
 class ScheduleTicks(Command, frozen=True):

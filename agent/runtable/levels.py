@@ -35,5 +35,6 @@ GIVEN_RESULTS: Final = 4  # tests give results to single items, and limit the tr
 # 0.6.0
 TICK_RECORDS: Final = 5  # each job has a record of its ticks, and keeps it and its runs through a rename
 OPEN_TICKS: Final = 5  # `needs_ticks`, dismissed and stale ticks, and marking a successful run as failed
+TICK_REPAIRS: Final = 5  # `prime repair`
 
 NEWEST: Final = 5  # the highest level that this program understands

@@ -10,7 +10,6 @@ from __future__ import annotations
 from agent.jobspec.job_blob import JobBlob
 from agent.service.actions.dismissals import Dismissals
 from agent.service.actions.period_clears import PeriodClears
-from agent.service.actions.repairs import Repairs
 from agent.service.actions.run_actions import RunActions
 from agent.service.actions.run_plans import RunPlans
 from agent.service.agents import Agents
@@ -31,6 +30,8 @@ from agent.service.problems.dismissing import Dismissing
 from agent.service.problems.outlooks import Outlooks
 from agent.service.problems.problems import Problems
 from agent.service.queries import Page, Queries
+from agent.service.repair.repairs import TickRepairs
+from agent.service.repair.retries import Repairs
 from agent.service.run_specs import RunSpecs
 from agent.service.stale.stale_ticks import StaleTicks
 from agent.service.submit.replay_request import ReplayRequest
@@ -61,7 +62,8 @@ class Service:
         self.problems = Problems(context, self.catalog, self.stale)
         self.runs = Runs(context, self.catalog, self.queries)
         self.run_actions = RunActions(context, self.queries)
-        self.repairs = Repairs(context, self.catalog, self.queries, self.runs)
+        self.repair = TickRepairs(context, self.catalog, self.queries, self.runs, self.problems, self.stale)
+        self.repairs = Repairs(context, self.catalog, self.queries, self.runs, self.repair)
         self.dismissals = Dismissals(context)
         self.run_plans = RunPlans(context, self.queries)
         self.run_specs = RunSpecs(context, self.catalog, self.queries, self.runs)

@@ -18,7 +18,7 @@ from agent.runtable.handlers.submission import PIPELINE_RUNS_MAX
 from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.gate_rows import GateKind
 from agent.runtable.rows.model import RUN_FAILED, RUN_FINAL, RUN_SUCCESSFUL, Origin, Run, RunState
-from agent.service.actions.retry_selection import Chosen, nothing_to_retry, to_retry, with_companions
+from agent.service.actions.retry_selection import for_retry, nothing_to_retry
 from agent.service.actions.run_again import refuse_unfinished, run_again
 from agent.service.context import Caller, Context, RunRequest, naming_job, new_id, refuse_large
 from agent.service.jobs import job_links
@@ -270,9 +270,6 @@ class Pipelines:
     async def retry_downstream(self, run_id: str, caller: Caller, *, only_failed: bool = True) -> AcceptedPipeline:
         """Run a run of a pipeline again, with the runs downstream of it that did not succeed. Raises Refusal."""
         run = await self._queries.run(run_id)
-        if not run.pipeline:
-            text = f"run {run.id} does not belong to a pipeline, so no runs are downstream of it; retry it alone"
-            raise Refusal("no_pipeline", text, 409)
         refuse_unfinished(run)
         current = await self.show(run.pipeline)
         selected = [
@@ -285,11 +282,7 @@ class Pipelines:
     async def _retry(
         self, pipeline: str, runs: Sequence[Run], caller: Caller, *, only_failed: bool
     ) -> AcceptedPipeline:
-        chosen = [
-            Chosen(run, names)
-            for run in runs
-            if run.final and (names := with_companions(run, to_retry(run, only_failed=only_failed)))
-        ]
+        chosen = [each for run in runs if run.final and (each := for_retry(run, only_failed=only_failed)).names]
         if not chosen:
             raise nothing_to_retry(f"pipeline {pipeline} that has ended")
         index = await run_again(self._context, self._queries, chosen, caller)

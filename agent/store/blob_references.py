@@ -18,6 +18,8 @@ def named_by_run(run: Run) -> Iterator[Root]:
     if run.bundle:  # a run that was only reported has none
         yield "bundle", run.bundle
     for instance in run.instances:
+        if instance.kept is not None and instance.kept.outputs is not None:
+            yield "outputs", instance.kept.outputs
         for attempt in instance.attempts:
             if attempt.compiled is not None:
                 yield "manifest", attempt.compiled

@@ -31,6 +31,7 @@ from agent.cluster.gossip import GossipService
 from agent.cluster.rpc import Calls
 from agent.executor_registry import Engines
 from agent.leader.dispatcher import lead
+from agent.leader.repair_scheduler import run_repairs
 from agent.leader.replay_scheduler import run_replays
 from agent.maintenance.log_archiver import LogArchiving
 from agent.rendering.renderer import Renderer
@@ -280,7 +281,12 @@ async def prime(
         await replica.propose(c.AgentUp(now_ms, row))
         tasks += [
             asyncio.create_task(one)
-            for one in (lead(replica), run_replays(replica, service.replays.gates_of), worker.run_forever())
+            for one in (
+                lead(replica),
+                run_replays(replica, service.replays.gates_of),
+                run_repairs(replica, service.repair.ticks),
+                worker.run_forever(),
+            )
         ]
         yield under_test
 

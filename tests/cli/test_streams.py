@@ -218,6 +218,7 @@ run retry {other} --all
 run import greet --at 2026-03-01 --state failed
 replay create greet 2026-03-01 --dry-run
 replay create greet 2026-03-01 --wait
+repair --dry-run
 replay list
 replay show {replay}
 replay cancel {replay}

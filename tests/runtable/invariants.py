@@ -37,7 +37,7 @@ from agent.runtable.runs.places import Places
 from agent.runtable.runs.replays import ACTIVE_MAX, KEPT_MAX
 from agent.runtable.table import Table
 from agent.runtable.ticks import schedule_ticks
-from agent.runtable.ticks.replay_ticks import key_of
+from agent.runtable.ticks.replay_ticks import claimants, key_of
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS
 
@@ -347,7 +347,12 @@ def check_gates(table: Table, run: Run) -> None:
     """Check that a run neither waits for nothing nor continues although it must wait. Raises AssertionError."""
     waiting = [gate for gate in run.gates if gate.waits]
     assert run.shut_by is None, f"{run.id}: a gate has ended it, and it goes on"
-    assert run.begun == (not waiting and not run.held), f"{run.id}: begun although it waits, or waits for nothing (P1)"
+    assert run.begun == (not waiting and not run.held and not run.claimed), (
+        f"{run.id}: begun although it waits, or waits for nothing (P1)"
+    )
+    if run.claimed:
+        claims = claimants(table, run.project, run.job, run.scheduled_at_ms)
+        assert run.claimed in {replay.id for replay, _ in claims}, f"{run.id}: no repair will release it (P1)"
     if not run.begun:
         idle = all(instance.final or instance.state is InstanceState.PENDING for instance in run.instances)
         assert idle, f"{run.id}: an instance is at work before the run has begun"
@@ -396,6 +401,7 @@ def check_replays(table: Table) -> None:
     for replay in rows.replays.values():
         fresh.index(replay)
     assert set(replaying.ready) == set(fresh.ready), "replays that would not go on (P1)"
+    assert (set(replaying.repairs), replaying.of_jobs) == (set(fresh.repairs), fresh.of_jobs), "repairs that go on (P1)"
     for run in rows.runs.values():
         assert not run.replay or run.id in replaying.runs(run.replay), f"{run.id}: its replay does not know it"
 
@@ -438,7 +444,8 @@ def check_replay_step(old: Replay, new: Replay) -> None:
     """Check a replay between two tables: rounds and cursors only advance, and reached ticks stay reached."""
     assert new.round >= old.round, f"{new.id}: it has gone back to an earlier round"
     assert new.made >= old.made, f"{new.id}: ticks are forgotten"
-    assert new.passed >= old.passed, f"{new.id}: ticks are forgotten"
+    anew = new.plan.repair is not None and new.round > old.round
+    assert anew or new.passed >= old.passed, f"{new.id}: ticks are forgotten"
     if new.round > old.round:
         return
     assert new.final >= old.final, f"{new.id}: had ended, and goes on by itself (P4)"

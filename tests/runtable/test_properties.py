@@ -15,13 +15,14 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, MultipleResults, RuleBasedStateMachine, initialize, invariant, multiple, rule
 
+from agent.leader.repair_scheduler import RepairPlanner
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS, apply
 from agent.runtable.assignment.placement import fits, takes
 from agent.runtable.assignment.planner import plan
 from agent.runtable.assignment.pools import PoolCapacity
-from agent.runtable.levels import ALERT_DETAILS, NEWEST, SENSORS_YIELD
+from agent.runtable.levels import ALERT_DETAILS, NEWEST, SENSORS_YIELD, TICK_REPAIRS
 from agent.runtable.rows.agent_rows import LeaseTerms
 from agent.runtable.rows.audit import By
 from agent.runtable.rows.catalog_rows import Secret
@@ -42,14 +43,16 @@ from agent.runtable.rows.model import (
     TriggerRule,
 )
 from agent.runtable.rows.notification_rows import EventKind, NotificationRule
-from agent.runtable.rows.replay_rows import ReplayPlan, Reprocess
+from agent.runtable.rows.replay_rows import RepairTerms, ReplayPlan, Reprocess
 from agent.runtable.rows.tick_rows import StaleEdit, TickRecord
 from agent.runtable.table import Table, unpack_run
 from agent.runtable.views.explain import explain
 from agent.runtable.views.explain_gates import explain_gates
 from agent.runtable.views.explain_replay import explain_replay
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, sensor, task
-from tests.runtable.replaying import Replaying, job_of, template
+from tests.runtable.repairing import Source
+from tests.runtable.replaying import Replaying, at_once, job_of, template
+from tests.runtable.replaying import tick as minute
 from tests.runtable.scheduling import Scheduling
 
 pytestmark = pytest.mark.no_cover  # measured, it takes three times as long, and each rule has a test of its own
@@ -366,6 +369,38 @@ class RunTableMachine(RuleBasedStateMachine):
             self.said = msgspec.structs.replace(said, gates=tuple((*one, *gates) for one in own))
             self.driver.say(self.said)
 
+    @rule(
+        ticks=st.sets(st.integers(0, 6), min_size=1, max_size=3), parallel=st.integers(1, 2), plans=jobs(),
+        past=st.booleans(), stale=st.booleans(), ordered=st.booleans(), names=st.sampled_from(["j", "jk", "j k"]),
+    )  # fmt: skip
+    def create_repair(
+        self, ticks: set[int], parallel: int, plans: tuple[InstancePlan, ...], past: bool, stale: bool, ordered: bool,
+        names: str,
+    ) -> None:  # fmt: skip
+        """names: of its jobs; a space begins another replay."""
+        driver, change = self.driver, msgspec.structs.replace
+        if driver.table.rows.level < TICK_REPAIRS:
+            return
+        if "k" not in driver.table.rows.jobs["p"]:
+            driver.put_job("k")
+        self.count += 1
+        ids = tuple(f"r-{self.count}-{part}" for part in names.split())
+        terms = RepairTerms(ids, driver.table.rows.index, stale, (0,) * ordered)
+        stretches = tuple((minute(number), minute(number)) for number in sorted(ticks))
+        runs = {name: change(template(*plans, job=name), wants=WANTS, depends_on_past=past) for name in "jk"}
+        made = {name: change(job_of(len(ticks), run=runs[name], job=name), stretches=stretches) for name in "jk"}
+        parts = (
+            ReplayPlan(tuple(map(made.__getitem__, part)), parallel=parallel, repair=terms) for part in names.split()
+        )
+        driver.say(c.CreateRepair(driver.now_ms, tuple(parts), "me", "a1", "", "", HOUR_MS))
+
+    @rule()
+    def lead_repairs(self) -> None:
+        planner = RepairPlanner(Source(self.driver.table, {"k": ["j"]}))
+        for command in at_once(planner.proposals(self.driver.table, self.driver.now_ms)):
+            self.driver.say(command)
+            assert not self.driver.say(command).ok  # P2
+
     @rule()
     def a_leader_of_before_says_again_what_it_said(self) -> None:
         if self.said is not None:
@@ -620,6 +655,7 @@ class RunTableMachine(RuleBasedStateMachine):
                 break
             driver.pass_time(HOUR_MS)
             driver.lead()
+            self.lead_repairs()
             for run in list(driver.table.rows.runs.values()):
                 for instance in run.instances:
                     if instance.open_attempt is not None and instance.state is not InstanceState.UNKNOWN:

@@ -60,6 +60,7 @@ def view(replays: Replays, row: Replay) -> r.ReplayView:
         since=views.maybe(explanation.since_ms),
         until=views.maybe(explanation.until_ms),
         audit=[views.audit(entry) for entry in row.audit],
+        repair=None if plan.repair is None else row.parts[0],
     )
 
 

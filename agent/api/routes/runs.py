@@ -20,7 +20,6 @@ from agent.api.routes.logs import last_lines
 from agent.api.row_watchers import ROW_WATCHERS
 from agent.api.schemas import run_schema as r
 from agent.api.schemas import schema as s
-from agent.api.schemas.replay_schema import ReplayBody
 from agent.api.server import sse
 from agent.api.server.auth import caller
 from agent.api.server.routing import JOBS_BODY_BYTES_MAX, Route, context_of
@@ -73,7 +72,7 @@ def _given(sent: r.RunBody) -> dict[str, list[GivenResult] | str]:
     }
 
 
-def body_hash(path: str, sent: r.RunBody | r.FileRunBody | r.RetryBody | ReplayBody) -> str:
+def body_hash(path: str, sent: s.Request) -> str:
     """Return what identifies the content of a request. It is the same before and after an upgrade (P2)."""
     fields = msgspec.to_builtins(sent)
     for name in LATER_FIELDS:
@@ -249,6 +248,9 @@ async def _retry(request: web.Request, sent: r.RetryBody) -> r.AcceptedAnswer:
         raise Refusal(
             "invalid", "params and config can only be changed with latest: a retry uses those of the run", 422
         )
+    if sent.downstream and not run.pipeline:
+        repairs = context_of(request).service.repairs
+        return views.accepted(await repairs.retry_downstream(run.id, who, only_failed=sent.only_failed))
     if sent.downstream:
         retried = await context_of(request).service.pipelines.retry_downstream(
             run.id, who, only_failed=sent.only_failed
@@ -259,15 +261,15 @@ async def _retry(request: web.Request, sent: r.RetryBody) -> r.AcceptedAnswer:
 
 
 async def _repeat(request: web.Request, sent: r.RetryBody, run: Run, who: Caller) -> r.AcceptedAnswer:
-    if sent.downstream:
-        raise Refusal("invalid", "latest and downstream cannot be combined", 422)
     submission = RunRequest(
         config=sent.config,
         key=idempotency_key(request),
         body_hash=body_hash(request.path, sent),
         params=sent.params,
     )
-    done = await context_of(request).service.repairs.repeat(run.id, submission, who, only_failed=sent.only_failed)
+    done = await context_of(request).service.repairs.repeat(
+        run.id, submission, who, only_failed=sent.only_failed, downstream=sent.downstream
+    )
     return views.accepted(done)
 
 

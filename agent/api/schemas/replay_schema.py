@@ -96,6 +96,7 @@ class ReplayView(View, frozen=True):
     - `runs`: the ids of its unfinished runs.
     - `round`: 1, and one more after each resume.
     - `why`: what the replay waits for, since `since` and until `until` at the latest.
+    - `repair`: the id of the repair of which it is a part, null if none.
     """
 
     id: str
@@ -125,6 +126,7 @@ class ReplayView(View, frozen=True):
     since: datetime | None
     until: datetime | None
     audit: list[AuditView]
+    repair: str | None = None
 
 
 class ReplayAnswer(View, frozen=True):

@@ -114,9 +114,10 @@ class RetryBody(Request, frozen=True):
 
     - `only_failed`: keep the results of instances that succeeded.
     - `assume_stopped`, `reason`: as in `CancelBody`.
-    - `downstream`: also retry the runs of the same pipeline that wait for this one.
+    - `downstream`: also retry the runs of the same pipeline that wait for this one. For the run of a tick: repair the
+      open ticks below it, and without `only_failed` the successful ones too.
     - `latest`: create a new run for the same time, with the job, plugins and variables that are applied now. It takes
-      the place of this run.
+      the place of this run, and the ticks that this run has held up follow.
     - `params`, `config`: with `latest`, values to change, as in `RunBody`. The others are those of this run.
     """
 

@@ -337,7 +337,7 @@ def _clear_instances(table: Table, run: Run, names: Collection[str], cmd: c.Clea
         run.rejected &= instance.plan.kind is not InstanceKind.TASK
         instance.read_index = 0
         instance.clears = instance.number
-        instance.mark = None
+        instance.mark = instance.kept = None
         instance.until_ms = 0
         instance.items_began_ms = None
         lifecycle.set_state(table, run, instance, InstanceState.PENDING)

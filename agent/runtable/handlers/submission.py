@@ -68,6 +68,14 @@ def repeat(table: Table, cmd: c.RepeatRun) -> Effect:
     return Effect("ok", (*touched, *gates.close_again(table, [new]), *past.close_again(table, [new])), run.run_id)
 
 
+def run_of_repair(table: Table, cmd: c.SubmitRun) -> Run | str:
+    """Return the run of a repair, not yet accepted, or why there is no room for it."""
+    run = _new_run(table, cmd, cmd, cmd.origin)
+    run.retried = True  # it may use the place of a run that waits
+    code = _refuse(table, cmd) or _refuse_room(table, cmd, 1)
+    return code or ("line_full" if concurrency.queue_is_full(table, run) else run)
+
+
 def _tick_of(run: c.SubmitRun) -> str:
     return tick_key(run.project, run.job, run.scheduled_at_ms, run.replay or run.origin)
 

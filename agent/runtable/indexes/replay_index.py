@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Final
 
+from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.replay_rows import Replay
 
 if TYPE_CHECKING:
@@ -18,12 +19,17 @@ class Replaying:
 
     Attributes:
         ready: replays that can get more runs now. After it got some, a replay goes to the end.
+        repairs: the replays of repairs that have ticks left. They are never `ready`.
+        of_jobs: by job, the replays that have ticks left, each with the job's position in it.
     """
 
     def __init__(self, rows: TableImage) -> None:
         """Create an empty index. rows: the table's rows, which are only read here."""
         self._rows = rows
         self.ready: dict[str, None] = {}
+        self.repairs: dict[str, None] = {}
+        self.of_jobs: dict[JobKey, dict[str, int]] = {}
+        self._going: set[str] = set()
         self._runs: dict[str, set[str]] = {}
 
     def runs(self, replay_id: str) -> Collection[str]:
@@ -47,7 +53,24 @@ class Replaying:
 
     def index(self, replay: Replay) -> None:
         """Update the index for a replay that was added or changed."""
+        if replay.goes_on != (replay.id in self._going):
+            (self._begin if replay.goes_on else self._stop)(replay)
         self._update(replay.id)
+
+    def _begin(self, replay: Replay) -> None:
+        self._going.add(replay.id)
+        if replay.plan.repair is not None:
+            self.repairs[replay.id] = None
+        for position, job in enumerate(replay.plan.jobs):
+            self.of_jobs.setdefault((job.project, job.job), {})[replay.id] = position
+
+    def _stop(self, replay: Replay) -> None:
+        self._going.remove(replay.id)
+        self.repairs.pop(replay.id, None)
+        for job in replay.plan.jobs:
+            del self.of_jobs[job.project, job.job][replay.id]
+            if not self.of_jobs[job.project, job.job]:
+                del self.of_jobs[job.project, job.job]
 
     def drop(self, replay: Replay) -> None:
         """Remove a replay that has left the table."""
@@ -56,5 +79,6 @@ class Replaying:
     def _update(self, replay_id: str) -> None:
         self.ready.pop(replay_id, None)
         replay = self._rows.replays.get(replay_id)
-        if replay is not None and replay.goes_on and len(self.runs(replay_id)) < replay.plan.parallel:
+        plain = replay_id in self._going and replay_id not in self.repairs
+        if replay is not None and plain and len(self.runs(replay_id)) < replay.plan.parallel:
             self.ready[replay_id] = None

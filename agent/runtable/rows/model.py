@@ -288,6 +288,18 @@ class Attempt(Row):
         return self.reason is Reason.BLOCKED and self.started_at_ms is None
 
 
+class Kept(FrozenRow, frozen=True):
+    """The work of an earlier run of the tick, which a repair has not repeated.
+
+    Attributes:
+        run_id: the run that has its attempts.
+        outputs: as in `Attempt`.
+    """
+
+    run_id: str
+    outputs: str | None = None
+
+
 class Instance(Row):
     """The task or one hook of a run.
 
@@ -303,6 +315,7 @@ class Instance(Row):
         items_began_ms: of such a task: when the first item started, since the task's last clear.
         dropped: of an item: its value is no longer in the list. It is kept for its attempts, and decides nothing.
         read_index: of a task or item of a tick: the log index at which its newest attempt was assigned; 0 = none.
+        kept: it has its result from an earlier run, until it is cleared.
     """
 
     plan: InstancePlan
@@ -320,6 +333,7 @@ class Instance(Row):
     items_began_ms: int | None = None
     dropped: bool = False
     read_index: Count = 0
+    kept: Kept | None = None
 
     @property
     def final(self) -> bool:
@@ -378,6 +392,8 @@ class Instance(Row):
     @property
     def outputs(self) -> str | None:
         """The hash of its outputs, while it is succeeded. A clear invalidates them until it has run again."""
+        if self.kept is not None:
+            return self.kept.outputs
         last = self.last if self.state is InstanceState.SUCCESS and self.number > self.clears else None
         return last.outputs if last is not None and last.state is AttemptState.SUCCESS else None
 
@@ -424,6 +440,7 @@ class Run(Row):
         changes_data: its task has succeeded, or was rejected, since the run last ended (`stale_ticks.py`).
         changed_index: the log index of its last end that changed the data of its tick; 0 = none.
         rejected: it had succeeded, an operator has marked it as failed, and its task has not run since.
+        claimed: the replay of a repair that will replace it. Until then it does not begin; "" = none.
     """
 
     id: str
@@ -469,6 +486,7 @@ class Run(Row):
     changes_data: bool = False
     changed_index: Count = 0
     rejected: bool = False
+    claimed: str = ""
 
     def instance(self, name: str) -> Instance | None:
         """Return the instance with this name."""
@@ -490,6 +508,11 @@ class Run(Row):
     def begun(self) -> bool:
         """Whether it is past its gates and not held: its instances can start, and its time runs."""
         return self.deadline_ms > 0 and not self.held
+
+    @property
+    def only_waits(self) -> bool:
+        """Whether it waits for its dependencies, its past or its place, so that a repair can replace it."""
+        return not (self.begun or self.ending or any(instance.open_attempt for instance in self.instances))
 
     @property
     def behind(self) -> bool:
@@ -519,7 +542,7 @@ class Run(Row):
 
         An attempt that could not start is no work, and sensors are gates here.
         """
-        if self.start_within_ms is None or any(gate.waits for gate in self.gates):
+        if self.start_within_ms is None or self.claimed or any(gate.waits for gate in self.gates):
             return None
         sensors = [instance for instance in self.instances if instance.plan.sensor is not None]
         attempts = (attempt for instance in self.instances if not instance.plan.sensor for attempt in instance.attempts)

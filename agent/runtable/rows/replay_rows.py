@@ -6,9 +6,11 @@ thousand ticks as with ten.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import Counter
 from collections.abc import Mapping
 from enum import StrEnum
+from operator import itemgetter
 from typing import Final
 
 import msgspec
@@ -22,6 +24,7 @@ TICKS_MAX: Final = 100_000  # per replay, of all its jobs together
 JOBS_MAX: Final = 200  # per replay
 JOBS_BYTES_MAX: Final = 1024 * 1024  # of the templates of all its runs, as the row is written again with each run
 STRETCHES_MAX: Final = 100  # per job
+REPAIR_STRETCHES_MAX: Final = 10_000  # per replay of a repair, of all its jobs together
 
 
 class ReplayState(StrEnum):
@@ -77,7 +80,28 @@ class ReplayJob(msgspec.Struct, array_like=True, gc=False, frozen=True):
 
     def has(self, tick_ms: int) -> bool:
         """Return whether a tick of the job belongs to the replay."""
-        return any(first_ms <= tick_ms <= last_ms for first_ms, last_ms in self.stretches)
+        place = bisect_right(self.stretches, tick_ms, key=itemgetter(0))
+        return place > 0 and tick_ms <= self.stretches[place - 1][1]
+
+
+class RepairTerms(msgspec.Struct, array_like=True, gc=False, frozen=True):
+    """What makes a replay a part of a repair (docs/design/problems.md).
+
+    Attributes:
+        parts: the ids of all replays of the repair, each after those that it depends on. The first is the repair's.
+        seen_index: the log index at which it was planned. A tick whose work has ended since gets no second run.
+        stale: a task that has succeeded may run again.
+        ordered: the positions of the jobs of which no tick may run after a later one.
+        latest: those of them that need no earlier tick then.
+        dismissed: (position, tick) of the ticks that run although they are dismissed.
+    """
+
+    parts: tuple[str, ...]
+    seen_index: Count
+    stale: bool = False
+    ordered: tuple[Count, ...] = ()
+    latest: tuple[Count, ...] = ()
+    dismissed: tuple[tuple[Count, Count], ...] = ()
 
 
 class ReplayPlan(msgspec.Struct, array_like=True, gc=False, frozen=True):
@@ -89,6 +113,7 @@ class ReplayPlan(msgspec.Struct, array_like=True, gc=False, frozen=True):
         parallel: how many runs may be active.
         stop_on_failure: create no more runs after a failure.
         gated: its runs also wait for the dependencies of their jobs outside of this replay.
+        repair: None = it is no part of a repair. In a repair, `parallel` counts the runs of all parts.
     """
 
     jobs: tuple[ReplayJob, ...]
@@ -97,6 +122,7 @@ class ReplayPlan(msgspec.Struct, array_like=True, gc=False, frozen=True):
     stop_on_failure: bool = False
     reprocess: Reprocess = Reprocess.COMPLETED
     gated: bool = False
+    repair: RepairTerms | None = None
 
     @property
     def total(self) -> int:
@@ -129,6 +155,7 @@ class Progress(msgspec.Struct, array_like=True, gc=False, frozen=True):
         made: the number of ticks that got a run.
         passed: the number of ticks that got none.
         counts: how many of `made` have ended in each state. The last run of a tick counts.
+        blocked: of a repair: how many of `passed` still need a run, which could not begin or was not safe.
     """
 
     cursor: Count | None = None
@@ -137,6 +164,7 @@ class Progress(msgspec.Struct, array_like=True, gc=False, frozen=True):
     made: Count = 0
     passed: Count = 0
     counts: Mapping[str, Count] = {}
+    blocked: Count = 0
 
 
 class Replay(msgspec.Struct, array_like=True, gc=False, frozen=True):
@@ -189,6 +217,16 @@ class Replay(msgspec.Struct, array_like=True, gc=False, frozen=True):
     def passed(self) -> int:
         """The number of ticks that got none."""
         return sum(progress.passed for progress in self.progress)
+
+    @property
+    def blocked(self) -> int:
+        """How many of `passed` still need a run."""
+        return sum(progress.blocked for progress in self.progress)
+
+    @property
+    def parts(self) -> tuple[str, ...]:
+        """The ids of the replays that are cancelled and resumed together: those of its repair, or its own."""
+        return (self.id,) if self.plan.repair is None else self.plan.repair.parts
 
     @property
     def counts(self) -> dict[str, int]:

@@ -125,7 +125,7 @@ def _only_waits(run: Run) -> bool:
     """Return whether a run waits for its dependencies, and has done no work since it was accepted or brought back."""
     if run.ending or run.started_at_ms is not None:
         return False
-    waits = any(gate.waits for gate in run.gates) or sensors.verdict(run) is InstanceState.PENDING
+    waits = bool(run.claimed) or any(gate.waits for gate in run.gates) or sensors.verdict(run) is InstanceState.PENDING
     return waits and not is_at_work(run)
 
 

@@ -169,8 +169,8 @@ def _awaits(plan: GatePlan, run: Run) -> bool:
 
 
 def start_time(run: Run, now_ms: int) -> None:
-    """Start the time of an active run, unless one of its gates waits."""
-    run.deadline_ms = 0 if any(gate.waits for gate in run.gates) else now_ms + run.timeout_ms
+    """Start the time of an active run, unless one of its gates waits or a repair has claimed it."""
+    run.deadline_ms = 0 if run.claimed or any(gate.waits for gate in run.gates) else now_ms + run.timeout_ms
 
 
 def settle(table: Table, run: Run) -> None:

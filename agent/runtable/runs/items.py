@@ -16,7 +16,15 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from agent.runtable.rows.model import INSTANCE_UNSUCCESSFUL, Instance, InstanceKind, InstanceState, Reason, Run
+from agent.runtable.rows.model import (
+    INSTANCE_UNSUCCESSFUL,
+    Instance,
+    InstanceKind,
+    InstancePlan,
+    InstanceState,
+    Reason,
+    Run,
+)
 from agent.util.text import listed
 
 SHOWN = 5  # names of items in one message
@@ -54,11 +62,12 @@ def put(run: Run, task: Instance, values: Sequence[str], now_ms: int) -> bool:
 
 
 def _new(task: Instance, number: int, value: str, now_ms: int) -> Instance:
-    name = task.plan.name
-    plan = replace(
-        task.plan, name=f"{name}.{number}", after=(), latest_only=False, at_once=None, item_of=name, item=value
-    )
-    return Instance(plan, since_ms=now_ms)
+    return Instance(plan_of(task, f"{task.plan.name}.{number}", value), since_ms=now_ms)
+
+
+def plan_of(task: Instance, name: str, value: str) -> InstancePlan:
+    """Return the plan of an item. value: as JSON."""
+    return replace(task.plan, name=name, after=(), latest_only=False, at_once=None, item_of=task.plan.name, item=value)
 
 
 def cleared(run: Run, instances: Iterable[Instance]) -> None:

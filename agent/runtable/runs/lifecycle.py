@@ -467,9 +467,10 @@ def finish_if_over(table: Table, run: Run) -> FinishedRun | None:
         return None
     run.state, run.reason = _result(table, run)
     run.finished_at_ms = table.rows.time_ms
-    notifications.ended(table, run, more=schedules.count_failures(table, run))
+    if not (run.claimed and run.displaced):  # else a repair has ended it, which is no failure
+        notifications.ended(table, run, more=schedules.count_failures(table, run))
     table.remove_run(run)
-    run.held = False
+    run.held, run.claimed = False, ""
     return record(table, run)
 
 

@@ -6,7 +6,7 @@ other run. So the limits and refusals are the same.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
@@ -21,6 +21,7 @@ from agent.runtable.rows.replay_rows import (
     JOBS_BYTES_MAX,
     JOBS_MAX,
     PARALLEL_MAX,
+    REPAIR_STRETCHES_MAX,
     STRETCHES_MAX,
     TICKS_MAX,
     Progress,
@@ -32,7 +33,7 @@ from agent.runtable.rows.replay_rows import (
 from agent.runtable.runs import requests
 from agent.runtable.runs.plan_validation import well_formed
 from agent.runtable.table import Table
-from agent.runtable.ticks import followers
+from agent.runtable.ticks import claims, followers
 from agent.runtable.ticks.replay_ticks import Gates, TickDecision, decide_tick, key_of, run_id_of
 
 ACTIVE_MAX: Final = 100  # unfinished replays (P12)
@@ -56,7 +57,6 @@ def carry_out(table: Table, cmd: ReplayCommand, execute: Execute) -> tuple[str, 
 
 
 def _create(table: Table, cmd: c.CreateReplay) -> tuple[str, str]:
-    rows = table.rows
     earlier = requests.earlier_result(table, cmd)
     if earlier is not None:
         return earlier
@@ -66,14 +66,19 @@ def _create(table: Table, cmd: c.CreateReplay) -> tuple[str, str]:
     conflict = find_conflict(table, cmd.plan)
     if conflict is not None:
         return conflict
-    audit = (Audit(rows.time_ms, cmd.who, cmd.via, because("create", cmd.why), cmd.address),)
-    progress = (Progress(),) * len(cmd.plan.jobs)
-    replay = Replay(cmd.replay_id, cmd.plan, cmd.who, cmd.via, rows.time_ms, progress, audit=audit)
+    accept(table, cmd.replay_id, cmd.plan, cmd)
+    requests.remember(table, cmd, cmd.replay_id)
+    return "ok", cmd.replay_id
+
+
+def accept(table: Table, replay_id: str, plan: ReplayPlan, cmd: c.CreateReplay | c.CreateRepair) -> None:
+    """Add a replay that a command has requested."""
+    now_ms, what = table.rows.time_ms, "create" if plan.repair is None else "repair"
+    audit = (Audit(now_ms, cmd.who, cmd.via, because(what, cmd.why), cmd.address),)
+    replay = Replay(replay_id, plan, cmd.who, cmd.via, now_ms, (Progress(),) * len(plan.jobs), audit=audit)
     table.put_replay(replay)
     notifications.replayed(table, replay)
-    requests.remember(table, cmd, cmd.replay_id)
     _forget_old(table)
-    return "ok", cmd.replay_id
 
 
 def _refuse(table: Table, cmd: c.CreateReplay) -> str | None:
@@ -82,19 +87,22 @@ def _refuse(table: Table, cmd: c.CreateReplay) -> str | None:
         return "exists"
     if any(job.project not in rows.projects for job in plan.jobs):
         return "unknown_project"
-    if not cmd.replay_id or cmd.keep_ms <= 0 or not _is_valid(plan):
+    if not cmd.replay_id or cmd.keep_ms <= 0 or plan.repair is not None or not is_valid(plan):
         return "invalid"
     if table.bytes_used >= rows.limits.bytes_max:
         return "table_full"
     return requests.refuse(table, cmd)
 
 
-def _is_valid(plan: ReplayPlan) -> bool:
+def is_valid(plan: ReplayPlan) -> bool:
     """Return whether the plan is within the limits and runs can be created from it."""
     jobs = plan.jobs
     if not 1 <= len(jobs) <= JOBS_MAX or len({(job.project, job.job) for job in jobs}) < len(jobs):
         return False
     if sum(len(job.run) for job in jobs) > JOBS_BYTES_MAX or plan.total > TICKS_MAX:
+        return False
+    stretches = [len(job.stretches) for job in jobs]
+    if max(stretches) > STRETCHES_MAX if plan.repair is None else sum(stretches) > REPAIR_STRETCHES_MAX:
         return False
     return 1 <= plan.parallel <= PARALLEL_MAX and all(map(_can_run, jobs))
 
@@ -109,9 +117,7 @@ def _can_run(job: ReplayJob) -> bool:
         return False
     if not well_formed(run.instances) or min(run.timeout_ms, run.queue_timeout_ms, run.keep_ms) <= 0:
         return False
-    if not 1 <= len(job.stretches) <= STRETCHES_MAX:
-        return False
-    return all(first <= last for first, last in job.stretches) and _apart(job.stretches)
+    return bool(job.stretches) and all(first <= last for first, last in job.stretches) and _apart(job.stretches)
 
 
 def _apart(stretches: Iterable[tuple[int, int]]) -> bool:
@@ -142,6 +148,16 @@ def find_conflict(table: Table, plan: ReplayPlan, of: str = "") -> tuple[str, st
     return None
 
 
+def find_claim(table: Table, plans: Sequence[ReplayPlan]) -> tuple[str, str] | None:
+    """Return why the replays of a repair cannot begin now, as `find_conflict` does. Runs are no obstacle to them."""
+    for job in (job for plan in plans for job in plan.jobs):
+        other = claims.rival(table, job)
+        if other is not None:
+            return "replay_overlap", other
+    active = sum(not replay.final for replay in table.rows.replays.values())
+    return ("too_many_replays", "") if active + len(plans) > ACTIVE_MAX else None
+
+
 # -- ticks -------------------------------------------------------------------------------------------------------------
 
 
@@ -150,7 +166,7 @@ def _create_runs(table: Table, cmd: c.ReplayTicks, execute: Execute) -> str:
     replay = table.rows.replays.get(cmd.replay_id)
     if replay is None:
         return "unknown_replay"
-    if cmd.job >= len(replay.progress):
+    if cmd.job >= len(replay.progress) or replay.plan.repair is not None:
         return "invalid"
     progress = replay.progress[cmd.job]
     if not replay.goes_on or progress.exhausted or (cmd.round, cmd.cursor) != (replay.round, progress.cursor):
@@ -161,12 +177,17 @@ def _create_runs(table: Table, cmd: c.ReplayTicks, execute: Execute) -> str:
     code = _decide_ticks(table, replay, cmd.job, zip(cmd.ticks, gates, previous, strict=True), execute)
     replay = table.rows.replays[cmd.replay_id]
     if code == "ok" and cmd.done and replay.goes_on:
-        replay = _changed(replay, cmd.job, replace(replay.progress[cmd.job], exhausted=True))
-        table.put_replay(replace(replay, whole=replay.whole or replay.exhausted))
-        end_if_over(table, replay.id)
+        exhaust(table, replay, cmd.job)
         return "ok"
     moved = replay.progress[cmd.job].cursor != cmd.cursor
     return "ok" if moved else "stale" if code == "ok" else code
+
+
+def exhaust(table: Table, replay: Replay, position: int) -> None:
+    """Note that a job has no tick left in this round, and end the replay if it is over."""
+    replay = _changed(replay, position, replace(replay.progress[position], exhausted=True))
+    table.put_replay(replace(replay, whole=replay.whole or replay.exhausted))
+    end_if_over(table, replay.id)
 
 
 def _decide_ticks(
@@ -185,7 +206,7 @@ def _decide_ticks(
             code = _make_run(table, replay, position, tick_ms, run, execute)
             if code != "ok":
                 return code
-        _pass(table, table.rows.replays[replay.id], position, tick_ms, decision)
+        move_cursor(table, table.rows.replays[replay.id], position, tick_ms, decision)
     return "ok"
 
 
@@ -209,7 +230,7 @@ def _make_run(table: Table, replay: Replay, position: int, tick_ms: int, run: c.
     return code
 
 
-def _pass(table: Table, replay: Replay, position: int, tick_ms: int, decision: TickDecision) -> None:
+def move_cursor(table: Table, replay: Replay, position: int, tick_ms: int, decision: TickDecision) -> None:
     """Move the cursor of a job past a tick."""
     plan, progress = replay.plan, replay.progress[position]
     counts = dict(progress.counts)
@@ -222,6 +243,7 @@ def _pass(table: Table, replay: Replay, position: int, tick_ms: int, decision: T
         made=progress.made + (decision.run and decision.before is None),
         passed=progress.passed + (decision.new and not decision.run),
         counts=counts,
+        blocked=progress.blocked + (decision.new and decision.blocked),
     )
     table.put_replay(_changed(replay, position, progress))
 
@@ -282,7 +304,8 @@ def end_if_over(table: Table, replay_id: str) -> None:
     if replay.cancelled_by is not None:
         state = ReplayState.CANCELLED
     else:
-        state = ReplayState.FAILED if replay.stopped or replay.count(*RUN_UNSUCCESSFUL) else ReplayState.SUCCESS
+        failed = replay.stopped or replay.blocked or replay.count(*RUN_UNSUCCESSFUL)
+        state = ReplayState.FAILED if failed else ReplayState.SUCCESS
     _end(table, replay, state)
 
 
@@ -290,6 +313,7 @@ def _end(table: Table, replay: Replay, state: ReplayState) -> None:
     """End a replay. This is the one place where that happens, so that its notifications are created."""
     replay = replace(replay, state=state, finished_at_ms=table.rows.time_ms)
     table.put_replay(replay)
+    claims.release_all(table, replay)
     notifications.replayed(table, replay)
     followers.replay_ended(table, replay)
     if state is ReplayState.SUCCESS:
@@ -311,27 +335,36 @@ def _forget_old(table: Table) -> None:
 # -- operators ---------------------------------------------------------------------------------------------------------
 
 
+def parts_of(table: Table, replay: Replay) -> list[Replay]:
+    """Return the replays of a repair, as far as the table has them, or a plain replay alone."""
+    return [table.rows.replays[part] for part in replay.parts if part in table.rows.replays]
+
+
 def _cancel(table: Table, cmd: c.CancelReplay, execute: Execute) -> str:
-    replay = table.rows.replays.get(cmd.replay_id)
-    if replay is None:
+    named = table.rows.replays.get(cmd.replay_id)
+    if named is None:
         return "unknown_replay"
-    if replay.final:
+    parts = [replay for replay in parts_of(table, named) if not replay.final]
+    if not parts:
         return "replay_final"
-    who = replay.cancelled_by or cmd.who  # the first one; the audit has them all
     what = "cancel, assumed stopped" if cmd.assume_stopped else "cancel"
-    table.put_replay(replace(_audited(table, replay, cmd, what), cancelled_by=who))
-    for run_id in _last_jobs_first(table, replay):  # so that no run fails because an awaited one was cancelled
-        cancel = c.CancelRun(
-            table.rows.time_ms,
-            run_id,
-            cmd.who,
-            cmd.via,
-            assume_stopped=cmd.assume_stopped,
-            address=cmd.address,
-            why=cmd.why,
-        )
-        execute(cancel)
-    end_if_over(table, cmd.replay_id)
+    for replay in parts:
+        who = replay.cancelled_by or cmd.who  # the first one; the audit has them all
+        table.put_replay(replace(_audited(table, replay, cmd, what), cancelled_by=who))
+    for replay in reversed(parts):  # so that no run fails because an awaited one was cancelled
+        claims.release_all(table, replay)
+        for run_id in _last_jobs_first(table, replay):
+            cancel = c.CancelRun(
+                table.rows.time_ms,
+                run_id,
+                cmd.who,
+                cmd.via,
+                assume_stopped=cmd.assume_stopped,
+                address=cmd.address,
+                why=cmd.why,
+            )
+            execute(cancel)
+        end_if_over(table, replay.id)
     return "ok"
 
 
@@ -343,31 +376,43 @@ def _last_jobs_first(table: Table, replay: Replay) -> list[str]:
 
 
 def _resume(table: Table, cmd: c.ResumeReplay) -> tuple[str, str]:
-    replay = table.rows.replays.get(cmd.replay_id)
-    if replay is None:
+    named = table.rows.replays.get(cmd.replay_id)
+    if named is None:
         return "unknown_replay", cmd.replay_id
-    if not replay.final:
+    parts = parts_of(table, named)
+    if not all(replay.final for replay in parts):
         return "replay_not_final", cmd.replay_id
     again = RUN_UNSUCCESSFUL if cmd.failed else (RunState.CANCELLED,)
-    if replay.whole and not replay.count(*again):
+    parts = [replay for replay in parts if not replay.whole or replay.blocked or replay.count(*again)]
+    if not parts:
         return "nothing_to_resume", cmd.replay_id
-    conflict = find_conflict(table, replay.plan, replay.id)
+    plans = [replay.plan for replay in parts]
+    conflict = find_conflict(table, named.plan, named.id) if named.plan.repair is None else find_claim(table, plans)
     if conflict is not None:
         return conflict
     what = "resume, the failed ones again" if cmd.failed else "resume"
-    table.put_replay(
-        replace(
-            _audited(table, replay, cmd, what),
-            state=ReplayState.RUNNING,
-            round=replay.round + 1,
-            progress=tuple(replace(progress, cursor=None, exhausted=False) for progress in replay.progress),
-            stopped=False,
-            failed_again=cmd.failed,
-            cancelled_by=None,
-            finished_at_ms=None,
+    for replay in parts:
+        table.put_replay(
+            replace(
+                _audited(table, replay, cmd, what),
+                state=ReplayState.RUNNING,
+                round=replay.round + 1,
+                progress=tuple(_anew(replay, progress) for progress in replay.progress),
+                whole=replay.whole and replay.plan.repair is None,
+                stopped=False,
+                failed_again=cmd.failed,
+                cancelled_by=None,
+                finished_at_ms=None,
+            )
         )
-    )
+    claims.claim_runs(table, [replay.id for replay in parts if replay.plan.repair is not None])
     return "ok", cmd.replay_id
+
+
+def _anew(replay: Replay, progress: Progress) -> Progress:
+    """Return the progress at the start of another round. A repair decides again about the ticks that got no run."""
+    progress = replace(progress, cursor=None, exhausted=False)
+    return progress if replay.plan.repair is None else replace(progress, passed=0, blocked=0)
 
 
 def _audited(table: Table, replay: Replay, cmd: c.CancelReplay | c.ResumeReplay, what: str) -> Replay:

@@ -10,7 +10,7 @@ from agent.runtable.table import Table
 
 RECHECK_MS: Final = 3_600_000  # the time until the next check of a key whose runs are unfinished
 
-Submission = c.SubmitRun | c.SubmitPipeline | c.CreateReplay
+Submission = c.SubmitRun | c.SubmitPipeline | c.CreateReplay | c.CreateRepair
 
 
 def earlier_result(table: Table, cmd: Submission) -> tuple[str, str] | None:

@@ -6,6 +6,7 @@ The leader calls `decide_tick` to know what to propose, and `replays.py` calls i
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
@@ -32,12 +33,14 @@ class TickDecision:
         why: the reason, for people.
         new: no earlier round has considered it.
         before: the final state of this replay's earlier run of the tick, which the new run replaces.
+        blocked: of a repair: it gets no run, although it needs one.
     """
 
     run: bool
     why: str = ""
     new: bool = True
     before: RunState | None = None
+    blocked: bool = False
 
 
 def own_ticks(plan: ReplayPlan, position: int, gates: Gates) -> list[Tick]:
@@ -98,6 +101,14 @@ def is_ahead(replay: Replay, tick: Tick) -> bool:
     progress = replay.progress[position]
     is_past = progress.cursor is not None and not replay.plan.comes_after(tick_ms, progress.cursor)
     return not (is_past or progress.exhausted)
+
+
+def claimants(table: Table, project: str, job: str, tick_ms: int) -> Iterator[tuple[Replay, int]]:
+    """Yield the replays that have yet to consider a tick, each with the position of the job in it."""
+    for replay_id, position in table.replaying.of_jobs.get((project, job), {}).items():
+        replay = table.rows.replays[replay_id]
+        if replay.plan.jobs[position].has(tick_ms) and is_ahead(replay, (position, tick_ms)):
+            yield replay, position
 
 
 def _decide(

@@ -262,6 +262,8 @@ def _why_pending(table: Table, run: Run, instance: Instance) -> str:
         return f"waits for {task.plan.name}, {limit if task.runs_items else f'which is {task.state}'}"
     if run.behind:
         return why_behind(table, run)
+    if run.claimed:
+        return f"waits for the repair {run.claimed}, which replaces this run by one with the job as it is applied now"
     if not run.begun:
         waiting = sum(gate.waits for gate in run.gates)
         return f"waits for the dependencies of its run: {waiting} of {len(run.gates)} are not met yet"

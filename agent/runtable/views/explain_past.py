@@ -51,7 +51,7 @@ def describe_past(table: Table, run: Run, before: Before | None) -> str:
     first_id, first = _first_cause(table, before.run_id, before.row)
     return (
         f"run {first_id} of {timestamp(first.scheduled_at_ms)} ended as {first.state}. `prime run retry {first_id}` "
-        f"repeats it, and later runs follow. {without}"
+        f"repeats it, and later runs follow. `prime repair {job}` uses the job as it is applied now. {without}"
     )
 
 

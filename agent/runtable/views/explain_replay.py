@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Run
 from agent.runtable.rows.replay_rows import Replay
-from agent.runtable.runs.replays import unfinished
+from agent.runtable.runs.replays import parts_of, unfinished
 from agent.runtable.table import Table
 from agent.util.text import listed
 
@@ -22,6 +23,8 @@ class ReplayExplanation:
 
 def explain_replay(table: Table, replay: Replay) -> ReplayExplanation:
     """Explain what a replay waits for. For one that has ended, explain its result."""
+    if replay.plan.repair is not None:
+        return explain_repair(table, parts_of(table, replay))
     if replay.final:
         return ReplayExplanation(_why_final(replay), replay.finished_at_ms)
     runs = list(unfinished(table, replay))
@@ -42,11 +45,36 @@ def explain_replay(table: Table, replay: Replay) -> ReplayExplanation:
     return ReplayExplanation(why, runs[0].created_at_ms, max(ends, default=None))
 
 
-def _why_no_run(table: Table) -> str:
+def explain_repair(table: Table, parts: Sequence[Replay]) -> ReplayExplanation:
+    """Explain what the replays of a repair wait for, or their result."""
+    repair_id = parts[0].parts[0]
+    cancelled_by = next((part.cancelled_by for part in parts if part.cancelled_by is not None), None)
+    if all(part.final for part in parts):
+        ended_ms = max(part.finished_at_ms or 0 for part in parts)
+        if cancelled_by is not None:
+            why = f"cancelled by {cancelled_by}; `prime replay resume {repair_id}` continues it"
+            return ReplayExplanation(why, ended_ms)
+        failed, blocked = sum(part.count(*RUN_UNSUCCESSFUL) for part in parts), sum(part.blocked for part in parts)
+        why = f"{failed} of its runs have not succeeded, and {blocked} of its ticks could not run; see `prime problems`"
+        return ReplayExplanation(why if failed or blocked else "none of its ticks needs a run any more", ended_ms)
+    runs = [run for part in parts for run in unfinished(table, part)]
+    if not runs:
+        full = _is_full(table)
+        return ReplayExplanation(
+            _why_no_run(table) if full else "creates its next run when the work above it has ended"
+        )
+    cancelled = "" if cancelled_by is None else f"is being cancelled by {cancelled_by}: "
+    why = f"{cancelled}waits for {_names(runs)} to end (at most {parts[0].plan.parallel} at once)"
+    return ReplayExplanation(why, min(run.created_at_ms for run in runs))
+
+
+def _is_full(table: Table) -> bool:
     limits = table.rows.limits
-    if len(table.rows.runs) >= limits.runs_max or table.bytes_used >= limits.bytes_max:
-        return "waits for room in the run table, which is full"
-    return "is about to create its next run"
+    return len(table.rows.runs) >= limits.runs_max or table.bytes_used >= limits.bytes_max
+
+
+def _why_no_run(table: Table) -> str:
+    return "waits for room in the run table, which is full" if _is_full(table) else "is about to create its next run"
 
 
 def _why_final(replay: Replay) -> str:

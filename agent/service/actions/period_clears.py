@@ -108,7 +108,7 @@ class PeriodClears:
         except Refusal as refusal:
             if refusal.code != "unknown_run":
                 raise
-            return replace(found, left="its record was deleted; a replay creates a new run")
+            return replace(found, left="its record was deleted; `prime repair` or a replay creates a new run")
         found = replace(found, run=run, state=run.state)
         if not run.final:
             return replace(found, left="it has not ended")

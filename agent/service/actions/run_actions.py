@@ -11,7 +11,7 @@ from agent.runtable import levels
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import InstanceState, Run, RunState
 from agent.service.actions.retry_selection import Chosen, choose, for_retry, held_up_by, to_clear
-from agent.service.actions.run_again import refuse_unchangeable, refuse_unproven, run_again
+from agent.service.actions.run_again import as_named_now, refuse_unchangeable, refuse_unproven, run_again
 from agent.service.context import Accepted, Caller, Context, one_line
 from agent.service.queries import Queries
 from agent.util.text import listed
@@ -72,7 +72,7 @@ class RunActions:
 
     async def retry_several(self, project: str, job: str, run_ids: Sequence[str], caller: Caller) -> Accepted:
         """Retry ended runs of a job, all or none. Raises Refusal like `retry`."""
-        runs = [await self._queries.run(run_id) for run_id in run_ids]
+        runs = [as_named_now(self._context, await self._queries.run(run_id)) for run_id in run_ids]
         for run in runs:
             if (run.project, run.job) != (project, job):
                 raise Refusal("unknown_run", f"run {run.id} is of the job {run.project}/{run.job}", 404)
@@ -84,7 +84,7 @@ class RunActions:
         """Return these runs, each once, and then the later runs that ended only because of them."""
         found = {each.run.id: each for each in chosen}
         for each in chosen:
-            for run_id in held_up_by(self._context.replica.table, each.run):
+            for run_id in held_up_by(self._context.replica.table, as_named_now(self._context, each.run)):
                 found.setdefault(run_id, for_retry(await self._queries.run(run_id)))
         return list(found.values())
 
@@ -144,7 +144,7 @@ class RunActions:
     async def _mark_ended(self, run: Run, caller: Caller, why: str) -> Accepted:
         context = self._context
         failed = run.state is RunState.SUCCESS
-        later = [] if failed else held_up_by(context.replica.table, run)
+        later = [] if failed else held_up_by(context.replica.table, as_named_now(context, run))
         record, index = await self._queries.record(run.id)
         command = c.MarkRun(
             context.now_ms(),
@@ -165,7 +165,7 @@ class RunActions:
             notes.append(f"the ticks that have read its data are stale; {repair} runs it and them again")
         if later:
             ids = listed(later, LATER_SHOWN)
-            notes.append(f"ended because of it, and do not run again by themselves: {ids}; use `prime run retry`")
+            notes.append(f"ended because of it, and do not run again by themselves: {ids}; use `prime repair`")
         if not failed and self._has_failed_runs(run.pipeline):
             notes.append(f"`prime run retry {run.pipeline}` repeats the runs of its pipeline that ended because of it")
         return Accepted(applied.index, await self._queries.accepted(run.id), notes=tuple(notes))

@@ -1,6 +1,6 @@
 """The one way to run instances of runs again. Each use case selects them (`retry_selection.py`), and calls `run_again`.
 
-`retry --latest` creates a new run instead (`repairs.py`), after the same checks.
+`retry --latest` creates a new run instead (`repair/retries.py`), after the same checks.
 """
 
 from __future__ import annotations
@@ -11,10 +11,13 @@ from typing import Literal
 from agent.errors import Refusal
 from agent.runtable import commands as c
 from agent.runtable.handlers.operator_commands import successor
+from agent.runtable.handlers.renames import with_present_names
 from agent.runtable.rows.model import Origin, Run
+from agent.runtable.table import pack_run, unpack_run
 from agent.service.actions.retry_selection import Chosen, nothing_to_retry
 from agent.service.context import Caller, Context, refuse_large
 from agent.service.queries import Queries
+from agent.util.timestamps import timestamp
 
 Verb = Literal["retry", "clear"]
 """The operator's verb, for the audit log. A retry needs runs that have ended."""
@@ -33,9 +36,20 @@ async def run_again(
 
     alone: the request is about one run, which may be unfinished. Raises Refusal.
     """
+    command = await command_for(context, queries, chosen, caller, verb)
+    if alone:
+        return (await context.propose(part_of(command, chosen[0].run))).index
+    refuse_large(command, "retry fewer runs at a time" if verb == "retry" else "choose a shorter period")
+    return (await context.propose(command)).index
+
+
+async def command_for(
+    context: Context, queries: Queries, chosen: Sequence[Chosen], caller: Caller, verb: Verb = "retry"
+) -> c.ClearRuns:
+    """Return the command that runs the chosen instances again. Raises Refusal."""
     for each in chosen:
         check(context, each, verb)
-    command = c.ClearRuns(
+    return c.ClearRuns(
         runs=tuple([c.ClearedRun(run.id, names, *await queries.record(run.id)) for run, names in chosen]),
         time_ms=context.now_ms(),
         who=caller.name,
@@ -46,10 +60,17 @@ async def run_again(
         known=await queries.forgotten_before(each.run for each in chosen),
         why=context.reason(caller.why),
     )
-    if alone:
-        return (await context.propose(part_of(command, chosen[0].run))).index
-    refuse_large(command, "retry fewer runs at a time" if verb == "retry" else "choose a shorter period")
-    return (await context.propose(command)).index
+
+
+def as_named_now(context: Context, run: Run) -> Run:
+    """Return a run with the present names of its job and of those that it waits for. The history keeps the old ones."""
+    copy = unpack_run(pack_run(run)) if run.final and context.replica.table.renamed else None
+    return run if copy is None else with_present_names(context.replica.table, copy)
+
+
+def repair_command(run: Run) -> str:
+    """Return the command that runs the open ticks of a run's job, for messages."""
+    return f"`prime repair {run.project}/{run.job}`"
 
 
 def part_of(command: c.ClearRuns, run: Run) -> c.ClearRun:
@@ -90,11 +111,13 @@ def refuse_unchangeable(context: Context, run: Run) -> None:
     """Raise Refusal("external", "run_replaced") for a run that no operator may change."""
     if run.origin is Origin.EXTERNAL:
         text = f"run {run.id} was imported from another scheduler: run it again there, and import the new result"
-        raise Refusal("external", text, 409)
+        tick = f"{run.project}/{run.job}@{timestamp(run.scheduled_at_ms)}"
+        raise Refusal("external", f"{text}, or run its tick here with `prime repair --tick {tick}`", 409)
+    run = as_named_now(context, run)
     newest = successor(context.replica.table, run)
     if newest is not None:
-        text = f"run {newest} has taken the place of run {run.id}, whose spec may be older: use that run, or a replay"
-        raise Refusal("run_replaced", text, 409)
+        text = f"run {newest} has taken the place of run {run.id}, whose spec may be older: use that run"
+        raise Refusal("run_replaced", f"{text}, or {repair_command(run)} for the ticks that are still open", 409)
 
 
 def refuse_unproven(run: Run, caller: Caller) -> None:

@@ -19,7 +19,7 @@ from agent.runtable.apply import REFUSALS, apply
 from agent.runtable.rows.model import INSTANCE_FINAL, Instance, InstanceState, Run, TableImage
 from agent.runtable.table import Table, pack_run, unpack_run
 from agent.service.actions.run_actions import RunActions
-from agent.service.actions.run_again import part_of
+from agent.service.actions.run_again import as_named_now, part_of
 from agent.service.context import Accepted, Context
 from agent.service.queries import Queries
 
@@ -76,7 +76,7 @@ class RunPlans:
 
     async def plan(self, run_id: str, action: Action) -> RunPlan:
         """Return what an action would do to a run. Raises Refusal("unknown_run", "unknown_instance")."""
-        run = await self._queries.run(run_id)
+        run = as_named_now(self._context, await self._queries.run(run_id))
         try:
             await action(self._actions)
         except _Prepared as prepared:

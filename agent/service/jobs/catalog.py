@@ -61,6 +61,7 @@ from agent.service.jobs.schedule_changes import schedule_changes
 from agent.service.jobs.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
 from agent.service.jobs.schedule_status import TickFinder
 from agent.service.jobs.schedule_terms import followed_key, terms_of
+from agent.service.jobs.waiting_runs import waiting_notes
 from agent.service.notification_secrets import SecretCheck, secret_check
 from agent.service.pools import size_notes
 from agent.store.errors import BlobError
@@ -299,6 +300,7 @@ class Catalog:
         empty = await self._newly_empty_windows(project, by_name)
         jobs, presets = [blob.job for blob in checked], self.project(project).presets
         changes = await schedule_changes(self._context.replica.table, project, jobs, presets, now_ms)
+        changed = [name for name, row in rows.items() if (self.applied(project, name) or row).spec != row.spec]
         before = schedules_before(self._context.replica.table, project, names)
         applied = await self._put(project, rows, by_name, resources, self._context.by(caller), move=move)
         table = self._context.replica.table
@@ -307,6 +309,7 @@ class Catalog:
         warnings += follower_warnings(table, project, by_name, self._ticks)
         notes = schedule_notes(table, project, before, self._ticks, changes)
         notes += follower_notes(table, project, names, self._ticks)
+        notes += waiting_notes(table, project, changed)
         notes += self._notes(empty, reads_queries=bool(resources))
         return Accepted(applied.index, names=tuple(names), warnings=warnings, notes=notes)
 

@@ -152,7 +152,7 @@ class ReplayPlans:
         keys = reached(partial(job_links.downstreams, table), key, JOBS_MAX)
         if len(keys) > JOBS_MAX:
             text = f"more than {JOBS_MAX} jobs depend on {requested.job}, and a replay can have at most {JOBS_MAX}"
-            raise Refusal("too_large", text, 413)
+            raise Refusal("too_large", f"{text}; replay it alone, then run `prime repair --stale`", 413)
         for downstream in in_order(partial(job_links.upstreams, table), keys)[1:]:
             with naming_job(*downstream):
                 draft = await self._add_downstream_job(draft, downstream, namespace_scope)

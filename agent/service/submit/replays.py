@@ -212,7 +212,7 @@ class Replays:
     async def resume(self, replay_id: str, caller: Caller, *, failed: bool = False, why: str = "") -> AcceptedReplay:
         """Resume a finished replay with its remaining and cancelled ticks, and with `failed` also the failed ones."""
         replay, context = self.find(replay_id), self._context
-        if replay.final:
+        if replay.final and replay.plan.repair is None:
             self._refuse_obstacle(replay.plan, replay.id)
         command = c.ResumeReplay(
             context.now_ms(), replay.id, caller.name, context.agent, failed, caller.address, context.reason(why)
@@ -223,8 +223,8 @@ class Replays:
 
 def _conflict_text(code: str, name: str) -> str:
     named = {
-        "replay_overlap": f": {name}; wait for it or cancel it",
-        "run_in_range": f": {name}; wait for it or cancel it",
+        "replay_overlap": f": {name}; wait for it, cancel it, or use `prime repair` for the other open ticks",
+        "run_in_range": f": {name}; wait for it, cancel it, or use `prime repair`, which takes over waiting runs",
     }
     return REFUSALS[code] + named.get(code, "")
 

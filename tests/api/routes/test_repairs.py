@@ -78,7 +78,9 @@ async def test_a_scheduled_run_is_replaced_and_later_ones_that_wait_for_it_go_on
         await apply(agent, SECONDS + PAST, MOCK_EXIT_CODE="0")
         made = (await retry(agent, failed))["run"]
         assert ((await agent.ended(made["id"]))["state"], made["origin"]) == ("success", "schedule")
-        assert (await agent.ended(following["id"]))["state"] == "failed"  # it has begun, with the spec of its own tick
+        assert (await agent.ended(following["id"]))["state"] == "cancelled"  # it had the spec of its own tick
+        instead = next(run for run in await runs(agent) if run["repeats"] == following["id"])
+        assert (await agent.ended(instead["id"]))["state"] == "success"
         for action, sent in (("retry", {}), ("retry", LATEST), ("mark", {"state": "success", "reason": "x"})):
             assert await refused(agent, failed, action, sent) == (409, "run_replaced")
 
@@ -110,7 +112,7 @@ async def test_a_repetition_is_refused_where_it_cannot_take_the_place(tmp_path: 
         await agent.ok("POST", f"/api/v1/runs/{run['id']}/cancel")
         await agent.ended(run["id"])
         assert await refused(agent, run, "retry", {"params": {"a": 1}}) == (422, "invalid")
-        assert await refused(agent, run, "retry", {**LATEST, "downstream": True}) == (422, "invalid")
+        assert await refused(agent, run, "retry", {**LATEST, "downstream": True}) == (409, "no_pipeline")
         assert await refused(agent, run, "retry", {**LATEST, "params": {"a": 1}}) == (422, "params_invalid")
         await apply(agent, MOCK_EXIT_CODE="{{ .secret.NONE }}")
         assert await refused(agent, run, "retry", LATEST) == (422, "spec_invalid")

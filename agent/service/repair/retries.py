@@ -1,4 +1,4 @@
-"""The repair of an ended run: a new run takes its place, with the job as it is applied now."""
+"""The repair of an ended run: `retry --latest` creates a run in its place, and the ticks below it follow."""
 
 from __future__ import annotations
 
@@ -12,14 +12,19 @@ from agent.jobspec.files.params import defaults
 from agent.jobspec.jobspec import JobSpec
 from agent.leader.timelines import previous_ms
 from agent.runtable import commands as c
+from agent.runtable import levels
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
-from agent.runtable.rows.model import Origin, Run
+from agent.runtable.rows.model import Origin, Run, RunState
 from agent.service.actions.retry_selection import for_retry, held_up_by
 from agent.service.actions.run_actions import later_note
-from agent.service.actions.run_again import check, refuse_unproven, run_again
+from agent.service.actions.run_again import as_named_now, check, command_for, refuse_unproven, repair_command, run_again
 from agent.service.context import Accepted, Caller, Context, RunRequest, new_id
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries
+from agent.service.repair.repairs import TickRepairs
+from agent.service.repair.request import NamedTick
+from agent.service.repair.tick_judge import Rules
 from agent.service.submit.gates import ticks_gates
 from agent.service.submit.instance_plans import without_sensors
 from agent.service.submit.runs import Runs, check_request, request_key
@@ -29,22 +34,28 @@ from agent.util.timestamps import moment
 class Repairs:
     """The use case."""
 
-    def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs) -> None:
+    def __init__(self, context: Context, catalog: Catalog, queries: Queries, runs: Runs, ticks: TickRepairs) -> None:
+        self._ticks = ticks
         self._context, self._catalog, self._queries, self._runs = context, catalog, queries, runs
 
-    async def repeat(self, run_id: str, request: RunRequest, caller: Caller, *, only_failed: bool = True) -> Accepted:
+    async def repeat(
+        self, run_id: str, request: RunRequest, caller: Caller, *, only_failed: bool = True, downstream: bool = False
+    ) -> Accepted:
         """Create a run for the same scheduled time, with the job, plugins and variables that are applied now.
 
-        It takes the place of the ended run, which stays as it is. Later runs of the job that ended only because of that
-        one run again. Raises Refusal.
+        It takes the place of the ended run, which stays as it is. The ticks that it has held up follow, with the jobs
+        as they are applied now. Raises Refusal.
 
         Args:
             run_id: the ended run.
             request: config and params to change. The others are those of the ended run.
             caller: the operator.
             only_failed: refuse a run that has succeeded.
+            downstream: all open ticks below it follow; without `only_failed` also the successful ones.
         """
-        context, run = self._context, await self._queries.run(run_id)
+        context, run = self._context, as_named_now(self._context, await self._queries.run(run_id))
+        if downstream:
+            self._refuse_downstream(run)
         key, keep_ms = request_key(context, request, run.project, caller)
         if key not in context.replica.table.rows.requests:
             self._refuse_repetition(run, caller, only_failed=only_failed)
@@ -86,12 +97,44 @@ class Repairs:
             caller.address,
             context.reason(caller.why),
         )
-        applied = await context.propose(command)
-        notes = (*prepared.notes, *hints)
-        if applied.run_id == new.run_id and later:
-            notes = (*notes, await self._retry_later(later, caller))
+        as_replayed = bool(later and run.replay and (request.config or request.params or prepared.digest == run.bundle))
+        if self._has_ticks_below(run) and (downstream or not as_replayed):
+            rules = Rules(retried=_tick_of(run), failed=downstream, stale=downstream and not only_failed)
+            applied, below = await self._ticks.after_retry(command, rules, caller)
+        else:
+            applied = await context.propose(command)
+            below = (await self._retry_later(later, caller),) if applied.run_id == new.run_id and later else ()
+        notes = (*prepared.notes, *hints, *below)
         duplicate = applied.code == "duplicate" and applied.run_id != new.run_id
         return Accepted(applied.index, await self._queries.accepted(applied.run_id), duplicate, notes=notes)
+
+    async def retry_downstream(self, run_id: str, caller: Caller, *, only_failed: bool = True) -> Accepted:
+        """Retry the run of a tick, and repair the open ticks below it. Raises Refusal.
+
+        only_failed: if not, all its instances run again, and so do the successful ticks below it.
+        """
+        context, run = self._context, as_named_now(self._context, await self._queries.run(run_id))
+        self._refuse_downstream(run)
+        chosen = for_retry(run, only_failed=only_failed)
+        if run.state is RunState.SUCCESS and only_failed:
+            text = f"run {run.id} has succeeded; `prime repair` runs the open ticks below it, and --all runs it again"
+            raise Refusal("nothing_to_retry", text, 409)
+        command = await command_for(context, self._queries, [chosen], caller)
+        rules = Rules(retried=_tick_of(run), stale=not only_failed)
+        applied, notes = await self._ticks.after_retry(command, rules, caller)
+        return Accepted(applied.index, await self._queries.accepted(run.id), names=chosen.names, notes=notes)
+
+    def _has_ticks_below(self, run: Run) -> bool:
+        return run.origin in TICK_ORIGINS and self._context.replica.table.rows.level >= levels.TICK_REPAIRS
+
+    def _refuse_downstream(self, run: Run) -> None:
+        if run.pipeline or self._has_ticks_below(run):
+            return
+        if run.origin in TICK_ORIGINS:
+            text = f"the ticks below run {run.id} can follow it only from feature level {levels.TICK_REPAIRS} on"
+            raise Refusal("no_pipeline", f"{text}; retry it alone, or upgrade all agents for `prime repair`", 409)
+        text = f"run {run.id} belongs to no pipeline and no tick, so no runs are downstream of it; retry it alone"
+        raise Refusal("no_pipeline", f"{text}, or run the open ticks with {repair_command(run)}", 409)
 
     def _refuse_repetition(self, run: Run, caller: Caller, *, only_failed: bool) -> None:
         if run.final and run.pipeline:
@@ -129,7 +172,10 @@ class Repairs:
         return await ticks_gates(self._catalog, bundle, at, strict=not scheduled, scheduled=scheduled)
 
     async def _retry_later(self, later: Sequence[str], caller: Caller) -> str:
-        """Retry later runs that could not start because of the ended run. Return a note about them."""
+        """Retry later runs that could not start because of the ended run. Return a note about them.
+
+        From `levels.TICK_REPAIRS` on a repair runs them, unless their replay has values of its own or the applied job.
+        """
         try:
             chosen = [for_retry(await self._queries.run(run_id)) for run_id in later]
             await run_again(self._context, self._queries, chosen, caller.stating(caller.why, assume_stopped=False))
@@ -138,3 +184,7 @@ class Repairs:
                 f"later runs that waited for it do not run again: {refusal.message}; use `prime run retry {later[0]}`"
             )
         return later_note(later)
+
+
+def _tick_of(run: Run) -> NamedTick:
+    return NamedTick(run.project, run.job, run.scheduled_at_ms)

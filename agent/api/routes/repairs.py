@@ -1,0 +1,188 @@
+"""Routes for repairs."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final
+
+from aiohttp import web
+
+from agent.api import views
+from agent.api.routes.runs import body_hash, idempotency_key
+from agent.api.row_watchers import ROW_WATCHERS
+from agent.api.schemas import repair_schema as r
+from agent.api.schemas import schema as s
+from agent.api.server import sse
+from agent.api.server.auth import caller
+from agent.api.server.routing import Route, context_of
+from agent.runtable.rows.catalog_rows import Role
+from agent.runtable.rows.replay_rows import Replay, ReplayState
+from agent.service.repair.plan import INCLUDED_BY, RepairPlan
+from agent.service.repair.request import NamedTick, RepairRequest, TickRange
+from agent.util.timestamps import milliseconds, moment
+
+_STATES: Final = (ReplayState.RUNNING, ReplayState.CANCELLED, ReplayState.FAILED, ReplayState.SUCCESS)
+"""A repair has the first of these that one of its replays has."""
+
+
+def _repair_request(request: web.Request, sent: r.RepairBody) -> RepairRequest:
+    return RepairRequest(
+        project=sent.project,
+        namespace=sent.namespace,
+        jobs=sent.jobs,
+        since_ms=None if sent.since is None else milliseconds(sent.since),
+        until_ms=None if sent.until is None else milliseconds(sent.until),
+        match=sent.match,
+        problems=sent.problems,
+        ranges=[
+            TickRange(one.project, one.job, milliseconds(one.first), milliseconds(one.last)) for one in sent.ranges
+        ],
+        ticks=[NamedTick(one.project or "", one.job, milliseconds(one.scheduled_at)) for one in sent.ticks],
+        excepted=sent.excepted,
+        stale=sent.stale,
+        older=sent.older,
+        parallel=sent.parallel,
+        key=idempotency_key(request),
+        body_hash=body_hash(request.path, sent),
+        why=sent.reason,
+    )
+
+
+def _plan_view(plan: RepairPlan) -> r.RepairPlanView:
+    ticks, left_out = plan.ticks, plan.left_out
+    return r.RepairPlanView(
+        total=len(ticks),
+        left_out_total=len(left_out),
+        jobs=len({tick.key for tick in ticks}),
+        ticks=[
+            r.RepairedTickView(
+                project=tick.key[0],
+                job=tick.key[1],
+                scheduled_at=moment(tick.tick_ms),
+                state=tick.state,
+                action=tick.action,
+                run=tick.run_id or None,
+                keeps=list(tick.keeps),
+                changed=tick.changed,
+                why=tick.why,
+            )
+            for tick in ticks[: r.LISTED_MAX]
+        ],
+        left_out=[
+            r.LeftOutTickView(
+                project=tick.key[0],
+                job=tick.key[1],
+                scheduled_at=moment(tick.tick_ms),
+                state=tick.state,
+                reason=tick.left,
+                why=tick.why,
+                include=INCLUDED_BY.get(tick.left),
+                run=tick.run_id or None,
+                ends_run=tick.ends_run,
+            )
+            for tick in left_out[: r.LISTED_MAX]
+            if tick.left is not None
+        ],
+        others=list(plan.others),
+        notes=plan.notes,
+    )
+
+
+def _view(request: web.Request, parts: Sequence[Replay]) -> r.RepairView:
+    replays, first = context_of(request).service.replays, parts[0]
+    state = next(state for state in _STATES if any(part.state is state for part in parts))
+    return r.RepairView(
+        id=first.parts[0],
+        replays=[part.id for part in parts],
+        state=state,
+        ticks=sum(part.plan.total for part in parts),
+        made=sum(part.made for part in parts),
+        passed=sum(part.passed for part in parts),
+        blocked=sum(part.blocked for part in parts),
+        counts=dict(sum((Counter(part.counts) for part in parts), Counter[str]())),
+        runs=[run_id for part in parts for run_id in replays.unfinished(part)],
+        why=replays.explain(first).why,
+        requested_by=first.who,
+        created_at=moment(first.created_at_ms),
+        finished_at=None if state is ReplayState.RUNNING else moment(max(part.finished_at_ms or 0 for part in parts)),
+    )
+
+
+async def _plan(request: web.Request, sent: r.RepairBody) -> r.RepairPlanAnswer:
+    plan = await context_of(request).service.repair.plan(_repair_request(request, sent))
+    return r.RepairPlanAnswer(plan=_plan_view(plan))
+
+
+async def _start(request: web.Request, sent: r.RepairBody) -> r.StartedRepairAnswer:
+    done = await context_of(request).service.repair.start(_repair_request(request, sent), caller(request))
+    repair = _view(request, done.parts) if done.parts else None
+    return r.StartedRepairAnswer(plan=_plan_view(done.plan), repair=repair, index=done.index, duplicate=done.duplicate)
+
+
+def _find(request: web.Request) -> list[Replay]:
+    service = context_of(request).service
+    return service.repair.parts(service.replays.find(request.match_info["repair"]).id)
+
+
+async def _show(request: web.Request, _parameters: s.ReadQuery) -> r.RepairAnswer:
+    return r.RepairAnswer(repair=_view(request, _find(request)), meta=views.meta(context_of(request)))
+
+
+async def _wait(request: web.Request, parameters: s.WaitQuery) -> r.RepairAnswer:
+    """Long poll: respond when the repair has ended or the timeout has passed."""
+    until_s = time.monotonic() + parameters.timeout
+    async with request.app[sse.WAITING].place(request):
+        while True:
+            going = next((part for part in _find(request) if not part.final), None)
+            left_s = until_s - time.monotonic()
+            if going is None or left_s <= 0 or sse.has_left(request):
+                return await _show(request, parameters)
+            await asyncio.wait([request.app[ROW_WATCHERS].next(going.id)], timeout=min(left_s, sse.HEARTBEAT_S))
+
+
+_R = "/api/v1/repairs"
+ROUTES: Final = (
+    Route(
+        method="POST",
+        path=_R,
+        name="startRepair",
+        summary="Run open ticks and the open ticks below them; supports Idempotency-Key",
+        role=Role.USER,
+        idempotency_key=True,
+        handler=_start,
+        body_optional=True,
+        status=202,
+        refusals=(404, 409, 422),
+    ),
+    Route(
+        method="POST",
+        path="/api/v1/repair-plans",
+        name="planRepair",
+        summary="Show what a repair would do, without changing anything",
+        role=Role.VIEWER,
+        handler=_plan,
+        body_optional=True,
+        refusals=(404, 409, 422),
+    ),
+    Route(
+        method="GET",
+        path=f"{_R}/{{repair}}",
+        name="showRepair",
+        summary="A repair and its progress, by the id of one of its replays or the beginning of that id",
+        role=Role.VIEWER,
+        handler=_show,
+        refusals=(404, 409),
+    ),
+    Route(
+        method="GET",
+        path=f"{_R}/{{repair}}/wait",
+        name="waitForRepair",
+        summary="Wait until a repair has ended, or until the timeout",
+        role=Role.VIEWER,
+        handler=_wait,
+        refusals=(404, 409),
+    ),
+)

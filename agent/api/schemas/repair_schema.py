@@ -1,0 +1,169 @@
+"""Request and response types for repairs. `schema.py` has the conventions."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Annotated, Final
+
+import msgspec
+
+from agent.api.schemas.schema import MetaView, Moment, Name, Request, View, Words
+from agent.runtable.rows.replay_rows import PARALLEL_MAX, ReplayState
+from agent.service.repair.plan import LeftOut, RepairAction
+from agent.service.repair.request import PARALLEL
+
+LISTED_MAX: Final = 10_000  # entries of each list in a request or a plan
+_LIST: Final = msgspec.Meta(max_length=LISTED_MAX)
+JobName = Annotated[str, msgspec.Meta(min_length=1, max_length=441)]
+
+
+class RepairRangeBody(Request, frozen=True):
+    """The open and stale ticks of a job from `first` to `last`, both included."""
+
+    project: Name
+    job: Name
+    first: Moment
+    last: Moment
+
+
+class RepairTickBody(Request, frozen=True):
+    """One tick of a job. Without `project`, that of the request counts."""
+
+    job: Name
+    scheduled_at: Moment
+    project: Name | None = None
+
+
+class RepairBody(Request, frozen=True):
+    """A request to run open ticks and the open ticks below them, with the jobs as they are applied now.
+
+    It selects the ticks of `jobs`, `ranges`, `problems` and `ticks` together. Without these it selects all.
+
+    - `jobs`, `except`: `job` or `project/job`. No tick of an excepted job runs.
+    - `problems`: ids of problems and of groups of stale ticks.
+    - `ticks`: named ticks. They also run if they were cancelled, dismissed, restored, late, lost or another
+      scheduler's.
+    - `project`, `namespace`, `since`, `until`, `match`: narrow the selection, except for named ticks. The times are
+      those of ticks, both included. `match` is a text in the cause of a problem.
+    - `stale`: a task that has succeeded may run again.
+    - `older`: a tick may run after a later one, if only the window of its job says that it needs all ticks.
+    - `parallel`: how many runs may be active at a time.
+    - `reason`: why, for the audit log of its replays.
+    """
+
+    project: Name | None = None
+    namespace: Name | None = None
+    jobs: Annotated[list[JobName], _LIST] = []
+    since: Moment | None = None
+    until: Moment | None = None
+    match: Words = ""
+    problems: Annotated[list[Name], _LIST] = []
+    ranges: Annotated[list[RepairRangeBody], _LIST] = []
+    ticks: Annotated[list[RepairTickBody], _LIST] = []
+    excepted: Annotated[list[JobName], _LIST] = msgspec.field(default_factory=list, name="except")
+    stale: bool = False
+    older: bool = False
+    parallel: Annotated[int, msgspec.Meta(ge=1, le=PARALLEL_MAX)] = PARALLEL
+    reason: Words = ""
+
+
+class RepairedTickView(View, frozen=True):
+    """A tick that a repair runs.
+
+    - `state`: as in the job's tick record; `stale` for a success whose input has changed or runs again.
+    - `action`: `run` all instances, `take_over` a waiting run, or `continue` after the instances in `keeps`.
+    - `run`: its present run, null if none is known.
+    - `changed`: whether the applied job differs from that of this run, null if unknown.
+    """
+
+    project: str
+    job: str
+    scheduled_at: datetime
+    state: str
+    action: RepairAction
+    run: str | None
+    keeps: list[str]
+    changed: bool | None
+    why: str
+
+
+class LeftOutTickView(View, frozen=True):
+    """A tick that a repair leaves out. `state` and `run` are as in `RepairedTickView`.
+
+    - `include`: what includes it: `stale`, `older`, or `name` for an entry in `ticks`. Null if nothing does.
+    - `ends_run`: its waiting run is ended as `upstream_failed`, because the repair would let it begin.
+    """
+
+    project: str
+    job: str
+    scheduled_at: datetime
+    state: str
+    reason: LeftOut
+    why: str
+    include: str | None
+    run: str | None
+    ends_run: bool
+
+
+class RepairPlanView(View, frozen=True):
+    """What a repair does. Each list has at most the first 10,000 ticks, with the jobs in the order of dependencies.
+
+    - `total`, `jobs`: the number of ticks that it runs, and of their jobs.
+    - `others`: the ids of unfinished repairs and replays that have some of the selected ticks.
+    """
+
+    total: int
+    left_out_total: int
+    jobs: int
+    ticks: list[RepairedTickView]
+    left_out: list[LeftOutTickView]
+    others: list[str]
+    notes: list[str]
+
+
+class RepairView(View, frozen=True):
+    """A repair. `ticks`, `made`, `counts`, `runs` and `why` are as in `ReplayView`, for all its replays.
+
+    - `replays`: their ids. The first is that of the repair. Cancel and resume of one act on all.
+    - `passed`: the number of ticks that got no run.
+    - `blocked`: how many of these still need one, mostly because a tick above them has failed again.
+    """
+
+    id: str
+    replays: list[str]
+    state: ReplayState
+    ticks: int
+    made: int
+    passed: int
+    blocked: int
+    counts: dict[str, int]
+    runs: list[str]
+    why: str
+    requested_by: str
+    created_at: datetime
+    finished_at: datetime | None
+
+
+class RepairPlanAnswer(View, frozen=True):
+    """What a repair would do now. Nothing was changed."""
+
+    plan: RepairPlanView
+
+
+class StartedRepairAnswer(View, frozen=True):
+    """A repair that was accepted. `repair` and `index` are null if there was nothing to run.
+
+    With `duplicate`, an earlier request has created the repair, and the plan only shows what is left.
+    """
+
+    plan: RepairPlanView
+    repair: RepairView | None
+    index: int | None
+    duplicate: bool = False
+
+
+class RepairAnswer(View, frozen=True):
+    """A repair and its progress."""
+
+    repair: RepairView
+    meta: MetaView

@@ -1,0 +1,215 @@
+"""The decisions about a repair's ticks: whether one still needs a run, and whether that run could begin.
+
+A repair creates a run when the work above it has ended. If that has failed again, the tick stays as it is. The leader
+calls `decide_tick` to know what to propose, and `handlers/repairs.py` calls it to decide.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from enum import Enum, auto
+from typing import Final, NamedTuple
+
+from agent.runtable import codec
+from agent.runtable.rows.gate_rows import GateKind, GatePlan
+from agent.runtable.rows.model import RUN_UNSUCCESSFUL, FinishedRow, Run, RunState
+from agent.runtable.rows.replay_rows import RepairTerms, Replay
+from agent.runtable.rows.tick_rows import TickRecord, TickState
+from agent.runtable.runs import past
+from agent.runtable.runs.trigger_rules import Decision, decide
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
+from agent.runtable.ticks.awaited_ticks import awaited_tick_states
+from agent.runtable.ticks.replay_ticks import claimants, key_of
+from agent.runtable.ticks.tick_record import state_of
+from agent.runtable.ticks.tick_runs import run_state, tick_run
+
+WROTE: Final = frozenset({TickState.SUCCESS, TickState.FAILED_AFTER_TASK, TickState.CANCELLED_AFTER_TASK})
+UNDER_WAY: Final = frozenset({TickState.RUNNING, TickState.FOLLOWING, TickState.DUE})
+
+
+class Step(Enum):
+    """What a repair does with a tick now."""
+
+    RUN = auto()
+    RUN_TO_WAIT = auto()  # its run waits for something outside the cluster, or for a tick that has no run yet
+    WAIT = auto()  # work above it has not ended
+    PASS = auto()  # it needs no run
+    BLOCKED = auto()  # what it waits for has failed, or a later tick has run
+
+
+class RepairedTick(NamedTuple):
+    """A tick of the job at a position of a replay, with what its run would wait for."""
+
+    position: int
+    tick_ms: int
+    gates: Sequence[GatePlan]
+    previous_ms: int | None
+
+
+def last_run(table: Table, project: str, job: str, tick_ms: int) -> tuple[str, Run | FinishedRow | None]:
+    """Return the id and the row of the run that stands for a tick; "" and None if the table knows none."""
+    run_id, _state = tick_run(table, project, job, tick_ms) or ("", None)
+    return run_id, table.rows.runs.get(run_id) or table.rows.finished.get(run_id)
+
+
+def ended_at(row: Run | FinishedRow | None) -> int:
+    """Return the log index at which a run has ended; 0 = it has not, or long ago."""
+    return row.ended_index or row.index if isinstance(row, FinishedRow) else 0
+
+
+def is_stale(table: Table, project: str, job: str, tick_ms: int) -> bool:
+    """Return whether a tick has succeeded and is stale."""
+    record = table.rows.records.get(f"{project}/{job}", TickRecord())
+    return record.stale.at(tick_ms) is not TickState.NONE and record.states.at(tick_ms) is TickState.SUCCESS
+
+
+def awaited(gates: Sequence[GatePlan]) -> Iterator[tuple[str, str, int]]:
+    """Yield the ticks that some gates wait for, the latest of each first."""
+    return ((gate.project, gate.job, tick_ms) for gate in gates for tick_ms in reversed(gate.ticks_ms))
+
+
+def has_changed(table: Table, gates: Sequence[GatePlan], index: int) -> bool:
+    """Return whether the data of an awaited tick has changed after a log index."""
+    rows = (last_run(table, *above)[1] for above in awaited(gates))
+    return any(row is not None and row.changed_index > index for row in rows)
+
+
+def has_newer_data(table: Table, project: str, job: str, tick_ms: int) -> bool:
+    """Return whether the task of a later tick has written its data, or may be writing it."""
+    for after_ms, through_ms, state in table.rows.records.get(f"{project}/{job}", TickRecord()).states.within(tick_ms):
+        if state in WROTE:
+            return True
+        later_ms = table.past.after((project, job), after_ms) if state is TickState.RUNNING else None
+        while later_ms is not None and later_ms <= through_ms:
+            _run_id, row = last_run(table, project, job, later_ms)
+            if isinstance(row, Run) and row.begun:
+                return True
+            later_ms = table.past.after((project, job), later_ms)
+    return False
+
+
+def free_places(table: Table, replay: Replay) -> int:
+    """Return how many more runs a repair may have now."""
+    return replay.plan.parallel - sum(len(table.replaying.runs(part)) for part in replay.parts)
+
+
+def decide_tick(table: Table, replay: Replay, tick: RepairedTick) -> Step:
+    """Return what a repair does with the next tick of one of its jobs."""
+    job, terms = replay.plan.jobs[tick.position], replay.plan.repair
+    assert terms is not None
+    if not _is_wanted(table, replay, terms, tick):
+        return Step.PASS
+    if tick.position in terms.ordered and has_newer_data(table, job.project, job.job, tick.tick_ms):
+        return Step.PASS if tick.position in terms.latest else Step.BLOCKED
+    own = (table.rows.runs[run_id] for run_id in table.replaying.runs(replay.id))
+    if 0 < job.at_once <= sum((run.project, run.job) == (job.project, job.job) for run in own):
+        return Step.WAIT
+    step = _Outlook(table, replay, tick).step()
+    if (
+        step in {Step.WAIT, Step.BLOCKED}
+        or state_of(table, job.project, job.job, tick.tick_ms) is not TickState.SUCCESS
+    ):
+        return step
+    stale = (above for above in awaited(tick.gates) if is_stale(table, *above))
+    if any(ended_at(last_run(table, *above)[1]) <= terms.seen_index for above in stale):  # else the flag is behind
+        return Step.BLOCKED  # it would be stale again
+    index = ended_at(last_run(table, job.project, job.job, tick.tick_ms)[1])
+    flagged = index <= terms.seen_index and is_stale(table, job.project, job.job, tick.tick_ms)
+    return step if flagged or has_changed(table, tick.gates, index) else Step.PASS
+
+
+def _is_wanted(table: Table, replay: Replay, terms: RepairTerms, tick: RepairedTick) -> bool:
+    """Return whether nothing has happened to a tick, since the plan was made, that rules a run out."""
+    job, tick_ms = replay.plan.jobs[tick.position], tick.tick_ms
+    record = table.rows.records.get(f"{job.project}/{job.job}", TickRecord())
+    succeeded = record.states.at(tick_ms) is TickState.SUCCESS
+    dismissed = record.dismissed.at(tick_ms) is not TickState.NONE and not succeeded
+    if dismissed and (tick.position, tick_ms) not in terms.dismissed:
+        return False
+    run_id, row = last_run(table, job.project, job.job, tick_ms)
+    if isinstance(row, Run):
+        return row.claimed == replay.id
+    own = table.rows.ticks.get(key_of(replay, tick.position, tick_ms))
+    if own is not None:
+        state = run_state(table, own)
+        return own == run_id and (state is RunState.CANCELLED or (replay.failed_again and state in RUN_UNSUCCESSFUL))
+    if succeeded:
+        return terms.stale
+    return row is None or row.state is RunState.UPSTREAM_FAILED or ended_at(row) <= terms.seen_index
+
+
+class _Outlook:
+    """Follows the waits of a tick's run upwards, through the runs that wait themselves."""
+
+    def __init__(self, table: Table, replay: Replay, tick: RepairedTick) -> None:
+        self._table, self._replay, self._tick = table, replay, tick
+        self._found: set[Step] = set()
+        self._seen: set[tuple[str, str, int]] = set()
+        self._todo: list[tuple[str, str, int]] = []
+
+    def step(self) -> Step:
+        """Return the step that follows from what is above the tick."""
+        tick, job = self._tick, self._replay.plan.jobs[self._tick.position]
+        if any(self._comes_first(*above) for above in awaited(tick.gates)):
+            return Step.WAIT
+        if codec.run_of(job).depends_on_past:
+            self._at_past(past.tick_before(self._table, job.project, job.job, tick.tick_ms, tick.previous_ms))
+        for gate in tick.gates:
+            self._at_gate(gate)
+        while self._todo:
+            self._at_tick(*self._todo.pop())
+        return next((step for step in (Step.BLOCKED, Step.WAIT, Step.RUN_TO_WAIT) if step in self._found), Step.RUN)
+
+    def _comes_first(self, project: str, job: str, tick_ms: int) -> bool:
+        """Return whether an earlier replay, or an earlier job of this repair, has yet to consider a tick."""
+        own = _rank(self._replay, self._tick.position)
+        return any(_rank(*other) < own for other in claimants(self._table, project, job, tick_ms))
+
+    def _at_gate(self, gate: GatePlan) -> None:
+        states = awaited_tick_states(self._table, gate) if gate.kind is GateKind.TICKS else None
+        decision = Decision.WAIT if states is None else decide(gate.rule, states)
+        if decision is Decision.UPSTREAM_FAILED:
+            self._fails(list(awaited([gate])))
+        elif decision is Decision.WAIT:
+            self._found.add(Step.RUN_TO_WAIT)
+            for above in awaited([gate]):
+                self._follow(*above)
+
+    def _at_past(self, before: past.Before | None, run: Run | None = None) -> None:
+        if before is None or before.done:
+            return
+        of = run or self._replay.plan.jobs[self._tick.position]
+        if before.state in UNDER_WAY:
+            self._found.add(Step.RUN_TO_WAIT)
+            self._follow(of.project, of.job, before.tick_ms)
+        else:
+            self._fails([(of.project, of.job, before.tick_ms)])
+
+    def _fails(self, ticks: Sequence[tuple[str, str, int]]) -> None:
+        self._found.add(Step.WAIT if any(self._comes_first(*tick) for tick in ticks) else Step.BLOCKED)
+
+    def _follow(self, project: str, job: str, tick_ms: int) -> None:
+        if (project, job, tick_ms) not in self._seen:
+            self._seen.add((project, job, tick_ms))
+            self._todo.append((project, job, tick_ms))
+
+    def _at_tick(self, project: str, job: str, tick_ms: int) -> None:
+        table = self._table
+        if state_of(table, project, job, tick_ms) is TickState.FOLLOWING:
+            followed = job_names.meant(table, table.rows.schedules[f"{project}/{job}"].terms.after)
+            self._follow(*followed.partition("/")[::2], tick_ms)
+        _run_id, run = last_run(table, project, job, tick_ms)
+        if not isinstance(run, Run):
+            return
+        self._found.add(Step.WAIT)
+        if run.behind:
+            self._at_past(past.past_of(table, run), run)
+        for gate in run.gates[run.behind :]:
+            if gate.waits:
+                self._at_gate(gate.plan)
+
+
+def _rank(replay: Replay, position: int) -> tuple[int, str, int, int]:
+    """Return a place in one order of all replayed jobs. Each waits only for earlier ones, so none waits for ever."""
+    return replay.created_at_ms, replay.parts[0], replay.parts.index(replay.id), position

@@ -1,0 +1,49 @@
+"""The claims of repairs. A repair has a tick until its cursor passes it, and no waiting run of that tick begins."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
+from agent.runtable.rows.model import NEVER, Run
+from agent.runtable.rows.replay_rows import Replay, ReplayJob
+from agent.runtable.rows.tick_rows import FOR_EVER
+from agent.runtable.table import Table
+from agent.runtable.ticks.replay_ticks import claimants
+
+
+def rival(table: Table, job: ReplayJob) -> str | None:
+    """Return an unfinished replay that has yet to consider some of these ticks, or None."""
+    for replay_id, position in sorted(table.replaying.of_jobs.get((job.project, job.job), {}).items()):
+        replay = table.rows.replays[replay_id]
+        other, progress = replay.plan.jobs[position], replay.progress[position]
+        low_ms, high_ms = NEVER, FOR_EVER
+        if progress.cursor is not None:
+            low_ms, high_ms = (low_ms, progress.cursor - 1) if replay.plan.reverse else (progress.cursor + 1, high_ms)
+        starts = (max(first_ms, low_ms) for first_ms, _last_ms in (*job.stretches, *other.stretches))
+        if not progress.exhausted and any(at <= high_ms and job.has(at) and other.has(at) for at in starts):
+            return replay_id
+    return None
+
+
+def claim_runs(table: Table, replay_ids: Collection[str]) -> None:
+    """Keep the waiting runs of these replays' ticks from beginning. Cost: proportional to unfinished runs."""
+    for run in table.rows.runs.values() if replay_ids else ():
+        if run.origin in TICK_ORIGINS and run.only_waits:
+            for replay, _position in claimants(table, run.project, run.job, run.scheduled_at_ms):
+                if replay.id in replay_ids and run.replay != replay.id:
+                    run.claimed = replay.id
+                    table.woken.append(run.id)
+
+
+def release(table: Table, run: Run) -> None:
+    """Let a claimed run go on with its own spec."""
+    run.claimed = ""
+    table.woken.append(run.id)
+
+
+def release_all(table: Table, replay: Replay) -> None:
+    """Release the runs that a replay has claimed and will not replace."""
+    for run in table.rows.runs.values() if replay.plan.repair is not None else ():
+        if run.claimed == replay.id:
+            release(table, run)

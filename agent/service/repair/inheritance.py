@@ -1,0 +1,149 @@
+"""What the run of a repair keeps of the earlier run of its tick. The plan and the leader use the same rules."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from agent.jobspec import bundle as bundles
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.jobspec import AlertSpec
+from agent.runtable import codec
+from agent.runtable import commands as c
+from agent.runtable.rows.gate_rows import GatePlan
+from agent.runtable.rows.model import (
+    INSTANCE_SUCCESSFUL,
+    FinishedRow,
+    Instance,
+    InstanceKind,
+    InstancePlan,
+    InstanceState,
+    Kept,
+    Run,
+)
+from agent.runtable.rows.replay_rows import ReplayJob
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.runs.repair_ticks import WROTE, ended_at, has_changed, last_run
+from agent.runtable.table import Table
+from agent.runtable.ticks.stale_ticks import read_index
+from agent.runtable.ticks.tick_record import state_of
+from agent.service.actions.retry_selection import for_retry
+from agent.service.context import Context
+from agent.service.jobs.catalog import Catalog
+from agent.service.submit.gates import ticks_gates
+from agent.store.errors import BlobError
+from agent.store.run_records import run_of
+from agent.util.timestamps import moment
+
+WHOLE: Final = frozenset({TickState.SUCCESS, TickState.MARKED_FAILED})  # every instance runs again
+_BEFORE_TASK: Final = frozenset({InstanceKind.SETUP, InstanceKind.PRE})
+
+
+class EarlierRuns:
+    """Reads earlier runs and their bundles. It is the leader's `TickSource`."""
+
+    def __init__(self, context: Context, catalog: Catalog) -> None:
+        self._context, self._catalog = context, catalog
+
+    async def gates(self, job: ReplayJob, tick_ms: int) -> tuple[GatePlan, ...]:
+        """Return what the run of a tick waits for, by the rules of scheduled runs. Raises Refusal, BlobError."""
+        bundle = await self._bundle(job.bundle)
+        return await ticks_gates(self._catalog, bundle, moment(tick_ms), strict=False, scheduled=True)
+
+    async def inheritance(self, job: ReplayJob, tick_ms: int, gates: tuple[GatePlan, ...]) -> c.Inheritance:
+        """Return what the run of a tick takes from the earlier one. Raises BlobError."""
+        table = self._context.replica.table
+        run_id, row = last_run(table, job.project, job.job, tick_ms)
+        state = state_of(table, job.project, job.job, tick_ms)
+        run = (await self.read([run_id])).get(run_id)
+        fresh = run is not None and not has_new_input(table, run, gates)
+        plans, bundle = codec.run_of(job).instances, await self._bundle(job.bundle)
+        kept = await self.kept(run, bundle, plans) if run is not None and fresh and state not in WHOLE else ()
+        alarms = () if run is None else (*run.alarms, run.id) if run.alarmed else run.alarms
+        index = row.index if isinstance(row, FinishedRow) else 0
+        return c.Inheritance(run_id, index, kept, repeats_task(run, state, kept), alarms)
+
+    async def read(self, run_ids: Collection[str]) -> dict[str, Run]:
+        """Return runs by their ids, without those whose records are deleted."""
+        replica = self._context.replica
+        found = {run_id: run for run_id in run_ids if (run := replica.run(run_id)) is not None}
+        ended = [run_id for run_id in run_ids if run_id and run_id not in found]
+
+        def from_history() -> dict[str, Run]:
+            return {row.run_id: run_of(row) for row in map(replica.history.get, ended) if row is not None}
+
+        return found | (await asyncio.to_thread(from_history) if ended else {})
+
+    async def kept(self, run: Run, bundle: Bundle, plans: Sequence[InstancePlan]) -> tuple[c.KeptInstance, ...]:
+        """Return the instances that a run with this bundle and these plans keeps of an earlier one."""
+        if not any(instance.state is InstanceState.SUCCESS for instance in run.instances):
+            return ()
+        try:
+            return kept_instances(run, await self._bundle(run.bundle), bundle, plans)
+        except BlobError:  # nothing shows that its work is still valid
+            return ()
+
+    async def _bundle(self, digest: str) -> Bundle:
+        return bundles.decode(await self._context.load(digest))
+
+
+def repeats_task(run: Run | None, state: TickState, kept: Sequence[c.KeptInstance]) -> bool:
+    """Return whether a task that has succeeded would run again. run: None = its record is gone."""
+    if state in WHOLE or run is None:
+        return state in WHOLE | WROTE
+    return not kept and _has_loaded(run)
+
+
+def has_new_input(table: Table, run: Run, gates: Sequence[GatePlan]) -> bool:
+    """Return whether the data of an awaited tick has changed after the successful work of a run began."""
+    worked = any(map(_has_worked, run.instances))
+    return worked and has_changed(table, gates, read_index(run) or ended_at(table.rows.finished.get(run.id)))
+
+
+def kept_instances(run: Run, old: Bundle, new: Bundle, plans: Sequence[InstancePlan]) -> tuple[c.KeptInstance, ...]:
+    """Return what a retry would keep of a run, as far as that is valid for another bundle.
+
+    If the job has changed, results are only kept to spare a task that has succeeded. That task must be unchanged, and
+    have the same hooks before it.
+    """
+    kinds = {plan.name: plan.kind for plan in plans}
+    if old != new:
+        before = {(one.plan.name, one.plan.kind) for one in run.instances if one.plan.kind in _BEFORE_TASK}
+        same = before == {each for each in kinds.items() if each[1] in _BEFORE_TASK} and _task_of(old) == _task_of(new)
+        if not (same and _has_loaded(run)):
+            return ()
+    again = set(for_retry(run).names)
+    found = [*_instances(run, [one for one in run.instances if kinds.get(one.plan.in_job) is one.plan.kind], again)]
+    return tuple(found) if any(each.state is InstanceState.SUCCESS for each in found) else ()
+
+
+def _instances(run: Run, instances: Sequence[Instance], again: Collection[str]) -> Iterator[c.KeptInstance]:
+    for instance in instances:
+        plan = instance.plan
+        if instance.dropped:
+            yield c.KeptInstance(plan.name, InstanceState.SKIPPED, None, plan.item_of, plan.item, dropped=True)
+        elif instance.state in INSTANCE_SUCCESSFUL and plan.name not in again:
+            kept = instance.kept or Kept(run.id, instance.outputs)
+            yield c.KeptInstance(
+                plan.name, instance.state, kept, plan.item_of, plan.item, read_index=instance.read_index
+            )
+        elif plan.item_of:
+            yield c.KeptInstance(plan.name, InstanceState.PENDING, None, plan.item_of, plan.item)
+
+
+def _has_worked(instance: Instance) -> bool:
+    return instance.state is InstanceState.SUCCESS and instance.plan.sensor is None
+
+
+def _has_loaded(run: Run) -> bool:
+    """Return whether the task of a run, or one of its items, has succeeded."""
+    return any(one.plan.kind is InstanceKind.TASK and _has_worked(one) and not one.dropped for one in run.instances)
+
+
+def _task_of(bundle: Bundle) -> tuple[object, ...]:
+    """Return everything in a bundle that can change what its task writes."""
+    task = replace(bundle.job.task, timeout_s=None, alert=AlertSpec())
+    values = (bundle.variables, bundle.params, bundle.preset, bundle.interval, bundle.assets)
+    return task, bundle.job.version, bundle.plugins.get(task.name), *values

@@ -1,0 +1,127 @@
+"""The plan of a repair: the ticks that it runs, and those that it leaves out, each with the reason."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Final
+
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.tick_rows import TickState
+from agent.service.submit.runs import Prepared
+
+
+class RepairAction(StrEnum):
+    """What a repair does for a tick."""
+
+    RUN = "run"  # a new run, with all instances
+    TAKE_OVER = "take_over"  # a new run in place of one that waits
+    CONTINUE = "continue"  # a new run that keeps successful instances of the earlier one
+
+
+class LeftOut(StrEnum):
+    """Why a repair leaves a tick out."""
+
+    STALE = "stale"  # its successful task would run again
+    OLDER = "older"  # a later tick has succeeded, and only the job's window says that this one is needed
+    NAMED = "named"  # it runs only if the request names it
+    SUPERSEDED = "superseded"  # the job needs only its latest tick
+    BELOW = "below"  # it waits for a tick that the repair does not run
+    RUNNING = "running"  # it has a run that works, or that waits with the applied spec
+    IN_REPAIR = "in_repair"  # an unfinished repair or replay has it
+    EXCEPTED = "excepted"
+    INVALID = "invalid"  # no run can be made of the job
+
+
+INCLUDED_BY: Final = {LeftOut.STALE: "stale", LeftOut.OLDER: "older", LeftOut.NAMED: "name"}
+
+
+@dataclass(slots=True)
+class PlannedTick:
+    """A tick in a plan.
+
+    Attributes:
+        state: `stale` for a success that is outdated, or will be.
+        run_id: its present run, "" = none is known.
+        left: None = it runs.
+        keeps: the instances that do not run again.
+        changed: whether the applied job differs from that of its run; None = unknown.
+        ends_run: its waiting run is ended, because the repair would let it begin.
+        follows: it gets its run without the repair, because of a tick above it that runs again.
+        needs: the awaited ticks that must run for it, although their jobs need only their latest tick.
+    """
+
+    key: JobKey
+    tick_ms: int
+    state: TickState
+    run_id: str = ""
+    why: str = ""
+    action: RepairAction = RepairAction.RUN
+    left: LeftOut | None = None
+    keeps: tuple[str, ...] = ()
+    changed: bool | None = None
+    ends_run: bool = False
+    follows: bool = False
+    needs: list[PlannedTick] = field(default_factory=list)
+
+    @property
+    def runs(self) -> bool:
+        """Whether the repair creates a run for it."""
+        return self.left is None and not self.follows
+
+    def leave(self, reason: LeftOut, why: str) -> None:
+        """Leave it out."""
+        self.left, self.why = reason, why
+
+
+@dataclass(slots=True)
+class PlannedJob:
+    """A job in a plan.
+
+    Attributes:
+        prepared: None = no run can be made of it.
+        latest: it needs only its latest tick.
+        ordered: none of its ticks may run after a later one.
+        ticks: oldest first.
+    """
+
+    key: JobKey
+    prepared: Prepared | None = None
+    latest: bool = False
+    ordered: bool = False
+    ticks: dict[int, PlannedTick] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class RepairPlan:
+    """What a repair would do.
+
+    Attributes:
+        index: the log index up to which it knows the table.
+        jobs: each after those that it depends on.
+        others: unfinished repairs and replays that have some of its ticks.
+    """
+
+    index: int
+    jobs: dict[JobKey, PlannedJob] = field(default_factory=dict)
+    others: dict[str, None] = field(default_factory=dict)
+    notes: list[str] = field(default_factory=list)
+
+    @property
+    def ticks(self) -> list[PlannedTick]:
+        """The ticks that it runs."""
+        return [tick for tick in self._all() if tick.runs]
+
+    @property
+    def left_out(self) -> list[PlannedTick]:
+        """The ticks that it leaves out."""
+        return [tick for tick in self._all() if tick.left is not None]
+
+    def _all(self) -> Iterator[PlannedTick]:
+        return (tick for job in self.jobs.values() for tick in job.ticks.values())
+
+    def find(self, project: str, job: str, tick_ms: int) -> PlannedTick | None:
+        """Return a tick, or None if the plan does not have it."""
+        planned = self.jobs.get((project, job))
+        return planned.ticks.get(tick_ms) if planned is not None else None

@@ -1,0 +1,247 @@
+"""The use cases of repairs: plan one, start it, and show its progress."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec.structs import replace
+
+from agent.errors import Refusal
+from agent.jobspec import bundle as bundles
+from agent.runtable import codec
+from agent.runtable import commands as c
+from agent.runtable.apply import Applied
+from agent.runtable.rows.model import Origin
+from agent.runtable.rows.replay_rows import (
+    JOBS_BYTES_MAX,
+    JOBS_MAX,
+    REPAIR_STRETCHES_MAX,
+    RepairTerms,
+    Replay,
+    ReplayJob,
+    ReplayPlan,
+)
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.runs.replays import parts_of
+from agent.service.context import Caller, Context, RunRequest, new_id, refuse_large
+from agent.service.jobs.catalog import Catalog
+from agent.service.problems.open_ticks import OpenTickFinder
+from agent.service.problems.problems import Problems
+from agent.service.queries import Queries
+from agent.service.repair.inheritance import EarlierRuns
+from agent.service.repair.plan import LeftOut, PlannedJob, RepairPlan
+from agent.service.repair.planner import Planner
+from agent.service.repair.request import PARALLEL, RepairRequest, Selection, select
+from agent.service.repair.tick_judge import Rules
+from agent.service.stale.stale_ticks import StaleTicks
+from agent.service.submit.replay_plans import replay_job
+from agent.service.submit.runs import MINTED_KEEP_MS, Runs, check_request, request_key
+from agent.util import ids
+from agent.util.text import listed
+from agent.util.timestamps import timestamp
+
+TRIES: Final = 5  # plans of one request, if other repairs take its ticks meanwhile
+
+
+@dataclass(frozen=True, slots=True)
+class StartedRepair:
+    """The result of a request for a repair.
+
+    Args:
+        parts: its replays; none if there was nothing to run.
+        index, duplicate: as in `Accepted`.
+    """
+
+    plan: RepairPlan
+    parts: Sequence[Replay] = ()
+    index: int | None = None
+    duplicate: bool = False
+
+
+class TickRepairs:
+    """The use cases.
+
+    Attributes:
+        ticks: what the leader needs for the runs of repairs.
+    """
+
+    def __init__(
+        self, context: Context, catalog: Catalog, queries: Queries, runs: Runs, problems: Problems, stale: StaleTicks
+    ) -> None:
+        self._queries, self._stale = queries, stale
+        self._context, self._catalog, self._runs, self._problems = context, catalog, runs, problems
+        self.ticks = EarlierRuns(context, catalog)
+
+    async def plan(self, request: RepairRequest) -> RepairPlan:
+        """Return what a repair would do now. Raises Refusal("feature_level", "unknown_job", "too_many_ticks", ...)."""
+        return (await self._plan(request))[0]
+
+    async def _plan(self, request: RepairRequest) -> tuple[RepairPlan, OpenTickFinder]:
+        problems, current = self._problems, await self._stale.catch_up()
+        of_problems = await problems.select(ids=request.problems) if request.problems else {}
+        matching = await problems.select(match=request.match) if request.match else None
+        finder = await problems.finder()
+        selection = select(finder.table, request, finder.now_ms, of_problems, matching)
+        rules = Rules(stale=request.stale, older=request.older)
+        plan = await Planner(self._context, self._catalog, self._runs, finder, selection, rules).plan()
+        if not current:
+            plan.notes.append("the latest results are not examined yet, so more ticks may be stale; repeat this later")
+        return plan, finder
+
+    async def start(self, request: RepairRequest, caller: Caller) -> StartedRepair:
+        """Start a repair. When this returns, a majority has it on disk, so it continues if agents fail (P1).
+
+        Raises Refusal like `plan`, and "too_many_replays", "too_large", "idempotency_conflict".
+        """
+        context, keyed = self._context, RunRequest(key=request.key)
+        check_request(keyed)
+        key, keep_ms = request_key(context, keyed, request.project or "", caller)
+        stated = c.CreateRepair(
+            0,
+            (),
+            caller.name,
+            context.agent,
+            key,
+            request.body_hash,
+            keep_ms,
+            caller.address,
+            context.reason(request.why),
+        )
+        for tries_left in reversed(range(TRIES)):
+            await self._queries.catch_up("certain state of the ticks")
+            plan, finder = await self._plan(request)
+            if not plan.ticks and key not in context.replica.table.rows.requests:
+                return StartedRepair(plan)
+            command = await self._command(stated, plan, finder, caller, request.parallel, stale=request.stale)
+            applied = await self._propose(command, last=not tries_left)
+            if applied is not None:
+                own = {plan.repair.parts[0] for plan in command.plans if plan.repair is not None}
+                return StartedRepair(plan, self.parts(applied.run_id), applied.index, applied.run_id not in own)
+        raise AssertionError("the last try returns or raises")
+
+    async def after_retry(
+        self, retry: c.RepeatRun | c.ClearRuns, rules: Rules, caller: Caller
+    ) -> tuple[Applied, tuple[str, ...]]:
+        """Propose the retry of a tick's run with the repair of the ticks below it. Return notes about these."""
+        context = self._context
+        why = context.reason(caller.why)
+        stated = c.CreateRepair(
+            0, (), caller.name, context.agent, "", "", MINTED_KEEP_MS, caller.address, why, first=retry
+        )
+        for tries_left in reversed(range(TRIES)):
+            finder = await self._problems.finder()
+            plan = await Planner(context, self._catalog, self._runs, finder, Selection(), rules).plan()
+            if not plan.ticks:
+                return await context.propose(retry), tuple(_notes(plan, ""))
+            command = await self._command(stated, plan, finder, caller, PARALLEL, stale=rules.stale)
+            applied = await self._propose(command, last=not tries_left)
+            if applied is not None:
+                terms = command.plans[0].repair
+                assert terms is not None
+                return applied, tuple(_notes(plan, terms.parts[0])) if applied.code == "ok" else ()
+        raise AssertionError("the last try returns or raises")
+
+    def parts(self, repair_id: str) -> list[Replay]:
+        """Return the replays of a repair, by the whole id of one of them. Raises Refusal."""
+        table = self._context.replica.table
+        replay = table.rows.replays.get(repair_id)
+        if replay is None:
+            text = f"repair {repair_id} was accepted, but this agent does not have it yet; try again"
+            raise Refusal("outcome_unknown", text, 504)
+        if replay.plan.repair is None:
+            raise Refusal("unknown_repair", f"{repair_id} is no repair; see `prime replay show {repair_id}`", 404)
+        return parts_of(table, replay)
+
+    async def _propose(self, command: c.CreateRepair, *, last: bool) -> Applied | None:
+        """Propose a repair. None: another one has taken some of its ticks, so it needs a new plan."""
+        try:
+            return await self._context.propose(command)
+        except Refusal as refusal:
+            if last or refusal.code != "replay_overlap":
+                raise
+        return None
+
+    async def _command(
+        self,
+        stated: c.CreateRepair,
+        plan: RepairPlan,
+        finder: OpenTickFinder,
+        caller: Caller,
+        parallel: int,
+        *,
+        stale: bool,
+    ) -> c.CreateRepair:
+        """Store what the runs of a plan need, and return the command with its replays."""
+        context = self._context
+        planned = [job for job in plan.jobs.values() if any(tick.runs for tick in job.ticks.values())]
+        jobs = [(job, _replay_job(context, caller, job)) for job in planned]
+        batches = list(_batches(jobs))
+        terms = RepairTerms(tuple(f"{ids.REPLAY}{new_id()}" for _batch in batches), plan.index, stale)
+        plans = tuple(_replay_plan(batch, terms, finder, parallel) for batch in batches)
+        ends = tuple(tick.run_id for tick in plan.left_out if tick.ends_run)
+        command = replace(stated, time_ms=context.now_ms(), plans=plans, ends=ends)
+        refuse_large(command, "repair fewer jobs at once")
+        contents = [job.prepared.bundle for job in planned if job.prepared is not None]
+        assets = {digest for bundle in contents for digest in bundle.assets.values()}
+        await context.store(list(map(bundles.encode, contents)), also=assets)
+        return command
+
+
+Batch = list[tuple[PlannedJob, ReplayJob]]
+
+
+def _replay_job(context: Context, caller: Caller, job: PlannedJob) -> ReplayJob:
+    """Return a job of a repair's replay. Successive ticks share a stretch."""
+    prepared, ticks = job.prepared, [tick.tick_ms for tick in job.ticks.values() if tick.runs]
+    assert prepared is not None
+    stretches: list[tuple[int, int]] = []
+    for tick_ms in ticks:
+        follows = bool(stretches) and prepared.bundle.timeline.next_ms(stretches[-1][1]) == tick_ms
+        stretches.append((stretches.pop()[0] if follows else tick_ms, tick_ms))
+    run = prepared.command(context, caller, Origin.REPLAY, overlap=prepared.overlap_of_operator)
+    at_once = 1 if job.ordered or run.depends_on_past else prepared.max_active
+    found = replay_job(prepared.bundle, tuple(stretches))
+    return replace(found, run=codec.encode(run), bundle=prepared.digest, total=len(ticks), at_once=at_once)
+
+
+def _batches(jobs: Batch) -> Iterator[Batch]:
+    """Split jobs, in their order, into as many replays as their limits need."""
+    batch: Batch = []
+    size = stretches = 0
+    for planned, job in jobs:
+        size, stretches = size + len(job.run), stretches + len(job.stretches)
+        if batch and (len(batch) == JOBS_MAX or size > JOBS_BYTES_MAX or stretches > REPAIR_STRETCHES_MAX):
+            yield batch
+            batch, size, stretches = [], len(job.run), len(job.stretches)
+        batch.append((planned, job))
+    if batch:
+        yield batch
+
+
+def _replay_plan(batch: Batch, terms: RepairTerms, finder: OpenTickFinder, parallel: int) -> ReplayPlan:
+    jobs = list(enumerate(planned for planned, _job in batch))
+    terms = replace(
+        terms,
+        ordered=tuple(position for position, job in jobs if job.ordered),
+        latest=tuple(position for position, job in jobs if job.latest),
+        dismissed=tuple(
+            (position, at)
+            for position, job in jobs
+            for at, tick in job.ticks.items()
+            if tick.runs and tick.state is not TickState.STALE and finder.is_dismissed("/".join(job.key), at)
+        ),
+    )
+    return ReplayPlan(tuple(job for _planned, job in batch), parallel=parallel, gated=True, repair=terms)
+
+
+def _notes(plan: RepairPlan, repair_id: str) -> Iterator[str]:
+    """Yield what becomes of the ticks below a retried run."""
+    if repair_id:
+        names = listed([f"{tick.key[1]} {timestamp(tick.tick_ms)}" for tick in plan.ticks])
+        yield f"the repair {repair_id} runs these after it, with the jobs as they are applied now: {names}"
+    quiet = {LeftOut.RUNNING, LeftOut.IN_REPAIR, LeftOut.SUPERSEDED}
+    left = [f"{tick.key[1]} {timestamp(tick.tick_ms)}" for tick in plan.left_out if tick.left not in quiet]
+    if left:
+        yield f"these do not follow it: {listed(left)}; `prime repair --dry-run` shows why"

@@ -1,0 +1,173 @@
+"""Requests for repairs, and the ticks that they select."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from agent.errors import Refusal
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.model import NEVER
+from agent.runtable.rows.tick_rows import FOR_EVER
+from agent.runtable.table import Table
+from agent.service.context import not_found
+from agent.service.problems.tick_ranges import Ticks, Timelines, job_of
+from agent.util.timestamps import timestamp
+
+PARALLEL: Final = 10
+
+
+class TickRange(NamedTuple):
+    """The ticks of a job from one time to another, both included."""
+
+    project: str
+    job: str
+    first_ms: int
+    last_ms: int
+
+
+class NamedTick(NamedTuple):
+    """One tick of a job."""
+
+    project: str
+    job: str
+    tick_ms: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RepairRequest:
+    """A request for a repair. Without `jobs`, `ranges`, `problems` and `ticks` it selects the ticks of all jobs.
+
+    Args:
+        project, namespace, since_ms, until_ms, match: narrow the selection. They do not apply to named ticks.
+        jobs, excepted: `job` or `project/job`.
+        problems: ids of groups of `prime problems`.
+        ticks: these also run if they were cancelled or dismissed, or if their work may have been done elsewhere.
+        stale: a task that has succeeded may run again.
+        older: a tick may run after a later one, if only the window of its job says that all are needed.
+        key, body_hash, why: as in `RunRequest`.
+    """
+
+    project: str | None = None
+    namespace: str | None = None
+    jobs: Sequence[str] = ()
+    since_ms: int | None = None
+    until_ms: int | None = None
+    match: str = ""
+    problems: Sequence[str] = ()
+    ranges: Sequence[TickRange] = ()
+    ticks: Sequence[NamedTick] = ()
+    excepted: Sequence[str] = ()
+    stale: bool = False
+    older: bool = False
+    parallel: int = PARALLEL
+    key: str = ""
+    body_hash: str = ""
+    why: str = ""
+
+
+Times = list[tuple[int, int]]  # (from, to), both included
+
+
+@dataclass(slots=True)
+class Selection:
+    """The ticks at which a repair begins, as far as they are open or stale.
+
+    Attributes:
+        times: by job.
+        named: by job, the ticks that the operator has named.
+    """
+
+    times: dict[JobKey, Times] = field(default_factory=dict)
+    named: dict[JobKey, set[int]] = field(default_factory=dict)
+    excepted: set[JobKey] = field(default_factory=set)
+
+    def has(self, key: JobKey, tick_ms: int) -> bool:
+        """Return whether a tick is selected."""
+        return tick_ms in self.named.get(key, ()) or any(a <= tick_ms <= b for a, b in self.times.get(key, ()))
+
+
+def select(
+    table: Table,
+    request: RepairRequest,
+    now_ms: int,
+    of_problems: Mapping[str, Sequence[Ticks]],
+    matching: Mapping[str, Sequence[Ticks]] | None,
+) -> Selection:
+    """Return what a request selects. Raises Refusal("unknown_project", "unknown_job", "invalid", ...).
+
+    Args:
+        table: the run table.
+        request: the request.
+        now_ms: no later tick can be named.
+        of_problems: the ticks of the problems that it names, by `project/job`.
+        matching: the ticks of the problems that have its text; None = it has none.
+    """
+    _check_place(table, request)
+    period = (
+        NEVER if request.since_ms is None else request.since_ms,
+        FOR_EVER if request.until_ms is None else request.until_ms,
+    )
+    if period[0] > period[1]:
+        raise Refusal("invalid", f"since {timestamp(period[0])} is after until {timestamp(period[1])}", 422)
+    times: dict[JobKey, Times] = {_job(table, request.project, name): [period] for name in request.jobs}
+    for project, job, first_ms, last_ms in request.ranges:
+        times.setdefault(_job(table, project, job), []).append((first_ms, last_ms))
+    for text, found in of_problems.items():
+        times.setdefault(job_of(text), []).extend(_times(found))
+    if not (request.jobs or request.ranges or request.problems or request.ticks):
+        times = {job_of(text): [period] for text in table.rows.records}
+    selection = Selection(excepted={_job(table, request.project, name) for name in request.excepted})
+    for key, wanted in times.items():
+        row = table.rows.jobs.get(key[0], {}).get(key[1])
+        if row is not None and request.project in {None, key[0]} and request.namespace in {None, row.namespace}:
+            within = _common(wanted, [period])
+            selection.times[key] = (
+                within if matching is None else _common(within, _times(matching.get("/".join(key), ())))
+            )
+    timelines = Timelines(table)
+    for project, job, tick_ms in request.ticks:
+        key = _job(table, project or request.project, job)
+        _check_tick(timelines, key, tick_ms, now_ms)
+        selection.named.setdefault(key, set()).add(tick_ms)
+    return selection
+
+
+def _times(found: Iterable[Ticks]) -> Times:
+    return [(ticks.first_ms, ticks.last_ms) for ticks in found]
+
+
+def _common(some: Times, others: Times) -> Times:
+    pairs = ((max(one[0], other[0]), min(one[1], other[1])) for one in some for other in others)
+    return [pair for pair in pairs if pair[0] <= pair[1]]
+
+
+def _check_place(table: Table, request: RepairRequest) -> None:
+    projects = table.rows.projects
+    if request.project is not None and request.project not in projects:
+        raise not_found("unknown_project", "project", request.project, projects)
+    names = (name for name in projects if request.project in {None, name})
+    namespaces = {namespace for name in names for namespace in projects[name].namespaces}
+    if request.namespace is not None and request.namespace not in namespaces:
+        raise not_found("unknown_namespace", "namespace", request.namespace, sorted(namespaces))
+
+
+def _job(table: Table, project: str | None, text: str) -> JobKey:
+    """Return the job that a name means. Without a project it must be the only one with this name."""
+    named, _, name = text.rpartition("/")
+    jobs = {key: found for key, found in table.rows.jobs.items() if (named or project) in {None, key}}
+    found = [(key, name) for key in sorted(jobs) if name in jobs[key] and not table.is_test(key)]
+    if not found:
+        raise not_found("unknown_job", "job", name, (each for names in jobs.values() for each in names))
+    if len(found) > 1:
+        text = f"several projects have a job {name!r}; name one of them, as in {'/'.join(found[0])}"
+        raise Refusal("ambiguous_job", text, 409)
+    return found[0]
+
+
+def _check_tick(timelines: Timelines, key: JobKey, tick_ms: int, now_ms: int) -> None:
+    latest_ms = timelines.of("/".join(key)).latest_ms(min(tick_ms, now_ms))
+    if latest_ms != tick_ms:
+        hint = "it has none up to then" if latest_ms is None else f"the latest one up to then is {timestamp(latest_ms)}"
+        raise Refusal("no_ticks", f"{timestamp(tick_ms)} is no past tick of {key[1]}; {hint}", 422)

@@ -1,0 +1,260 @@
+"""Decides for each tick of a plan whether it runs. A repair must not damage data, nor start a run that cannot begin."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec.structs import replace
+
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.gate_rows import GateKind, GatePlan
+from agent.runtable.rows.model import InstanceState, Run, RunState
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.runs.past import tick_before
+from agent.runtable.runs.repair_ticks import UNDER_WAY, awaited, has_newer_data, is_stale
+from agent.runtable.runs.trigger_rules import Decision, decide
+from agent.runtable.ticks.awaited_ticks import awaited_tick_states
+from agent.runtable.ticks.replay_ticks import claimants
+from agent.runtable.ticks.tick_record import state_of
+from agent.service.jobs.dependencies import relative_name
+from agent.service.problems.open_ticks import OpenKind, OpenTickFinder
+from agent.service.problems.tick_ranges import one_tick
+from agent.service.repair.inheritance import WHOLE, EarlierRuns, has_new_input, repeats_task
+from agent.service.repair.plan import LeftOut, PlannedJob, PlannedTick, RepairAction, RepairPlan
+from agent.service.repair.request import NamedTick, Selection
+from agent.util.timestamps import timestamp
+
+_ONLY_NAMED: Final = {
+    TickState.CANCELLED: "it was cancelled, perhaps on purpose",
+    TickState.CANCELLED_AFTER_TASK: "it was cancelled, perhaps on purpose",
+    TickState.OVERLAP_CANCELLED: "a later run has cancelled it (behavior.overlap), perhaps halfway",
+    TickState.RESTORED: "it may have run before the cluster was restored",
+    TickState.LATE: "its job forbids a late start (behavior.start_within)",
+    TickState.STARTED_LATE: "its job forbids a late start (behavior.start_within)",
+    TickState.FAILED_ELSEWHERE: "another scheduler ran it, and may run it again",
+    TickState.LOST: "its work was lost, and may have ended or may still run",
+}
+_WHY: Final = {
+    TickState.RUNNING: "its run waits",
+    TickState.STALE: "its input has changed, or runs again",
+    TickState.MARKED_FAILED: "it was marked as failed",
+    TickState.UPSTREAM_FAILED: "it could not start",
+    **dict.fromkeys((TickState.FAILED, TickState.FAILED_AFTER_TASK), "it has failed"),
+    **dict.fromkeys((TickState.SKIPPED, TickState.OVERLAP_SKIPPED), "it was skipped"),
+    **dict.fromkeys(_ONLY_NAMED, "it is named"),
+}
+_BY_ITSELF: Final = frozenset({TickState.FOLLOWING, TickState.FOLLOWED_FAILED})  # once the followed tick succeeds
+_COMING: Final = frozenset({None, LeftOut.RUNNING, LeftOut.IN_REPAIR})
+
+Reason = tuple[LeftOut, str]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rules:
+    """What a plan may do.
+
+    Args:
+        stale, older: as in `RepairRequest`.
+        retried: a tick that a retry runs again. The plan then has the ticks below it, and ends no waiting run.
+        failed: with `retried`, also ticks that have failed on their own. Otherwise only those that it has held up.
+    """
+
+    stale: bool = False
+    older: bool = False
+    retried: NamedTick | None = None
+    failed: bool = True
+
+
+class TickJudge:
+    """Adds ticks to a plan. Each must come after those that it waits for.
+
+    Attributes:
+        open: by job, the ticks that the selection can mean.
+    """
+
+    def __init__(
+        self, finder: OpenTickFinder, earlier: EarlierRuns, plan: RepairPlan, selection: Selection, rules: Rules
+    ) -> None:
+        self._finder, self._earlier, self._plan, self._selection, self._rules = finder, earlier, plan, selection, rules
+        self._table = finder.table
+        self.open: dict[JobKey, set[int]] = {}
+
+    async def add(self, job: PlannedJob, tick: PlannedTick, run: Run | None, gates: Sequence[GatePlan]) -> None:
+        """Add a tick if it is selected, or below a tick of the plan. run: its present one."""
+        assert job.prepared is not None
+        above = [found for each in awaited(gates) if (found := self._plan.find(*each)) is not None]
+        renewed = any(each.left is None for each in above)
+        before = self._before(job, tick.tick_ms)
+        earlier = job.ticks.get(before[0]) if before is not None else None
+        freed = renewed or (earlier is not None and earlier.left is None)
+        selected = tick.tick_ms in self.open[job.key] and self._selection.has(job.key, tick.tick_ms)
+        if not (selected or above or earlier):
+            return
+        obstacle = self._obstacle(tick, gates, before)
+        if not (selected or freed or (obstacle and tick.tick_ms in self.open[job.key])):
+            return
+        if tick.state is TickState.SUCCESS:
+            self._plan.notes.append(f"{self._name(tick)} has succeeded; `prime replay create` runs it again")
+            return
+        tick.changed = None if run is None or not run.bundle else run.bundle != job.prepared.digest
+        if self._rules.retried is not None and not self._follows_retry(job, tick, run, blocked=bool(obstacle)):
+            return
+        job.ticks[tick.tick_ms] = tick
+        if tick.follows:
+            return
+        fresh = run is not None and tick.state not in WHOLE and not (renewed or has_new_input(self._table, run, gates))
+        kept = await self._earlier.kept(run, job.prepared.bundle, job.prepared.plans) if run and fresh else ()
+        again = tick.state is TickState.STALE or repeats_task(run, tick.state, kept)
+        reason = self._is_taken(tick, run, freed=freed or bool(obstacle)) or self._danger(job, tick, run, again=again)
+        if reason or obstacle:
+            tick.leave(*(reason or (LeftOut.BELOW, obstacle)))
+            if freed and not obstacle and run is not None and run.only_waits and tick.left is not LeftOut.IN_REPAIR:
+                self._about_waiting_run(job, tick)
+            return
+        tick.keeps = tuple(each.name for each in kept if each.state is InstanceState.SUCCESS)
+        waits = tick.state is TickState.RUNNING
+        tick.action = RepairAction.TAKE_OVER if waits else RepairAction.CONTINUE if kept else RepairAction.RUN
+        tick.why = _WHY.get(tick.state, "it got no run")
+        tick.needs = [each for each in above if self._plan.jobs[each.key].latest]
+        if any(self._stays_stale(*each) for each in awaited(gates)):
+            tick.why += "; it will be stale, as its input is"
+
+    def _follows_retry(self, job: PlannedJob, tick: PlannedTick, run: Run | None, *, blocked: bool) -> bool:
+        """Return whether a tick below a retried one belongs to the plan. Note if it goes on without the repair."""
+        if run is not None and run.only_waits and not run.final:
+            tick.follows = not blocked and (not tick.changed or self._is_older(job, tick))
+            return True
+        tick.follows = not blocked and tick.state in _BY_ITSELF
+        return self._rules.failed or tick.state in {*_BY_ITSELF, TickState.UPSTREAM_FAILED}
+
+    def _about_waiting_run(self, job: PlannedJob, tick: PlannedTick) -> None:
+        """Decide about the waiting run of a tick that is left out. The ticks above it would let it begin."""
+        if self._rules.retried is None and self._is_older(job, tick):
+            tick.ends_run, tick.why = True, f"{tick.why}; its waiting run is ended, as it would start otherwise"
+        else:
+            tick.why += "; its waiting run goes on by itself, with the spec that it has"
+
+    def _is_older(self, job: PlannedJob, tick: PlannedTick) -> bool:
+        return job.ordered and has_newer_data(self._table, *job.key, tick.tick_ms)
+
+    # -- reasons in the tick itself ------------------------------------------------------------------------------------
+
+    def _is_taken(self, tick: PlannedTick, run: Run | None, *, freed: bool) -> Reason | None:
+        """Return why a tick is left to other work. freed: the plan has something that its run waits for."""
+        others = [replay for replay, _position in claimants(self._table, *tick.key, tick.tick_ms)]
+        going = run is not None and not run.final
+        if run is not None and going and (own := self._table.rows.replays.get(run.replay)) and not own.final:
+            others.append(own)
+        if others:
+            self._plan.others[others[0].parts[0]] = None
+            kind = "replay" if others[0].plan.repair is None else "repair"
+            return LeftOut.IN_REPAIR, f"the {kind} {others[0].parts[0]} has it"
+        if run is not None and going and not run.only_waits:
+            return LeftOut.RUNNING, "its run is at work"
+        if going and not (freed or tick.changed):
+            return LeftOut.RUNNING, "its run has the applied spec, and waits for nothing that a repair could run"
+        if (
+            tick.state in {TickState.FOLLOWING, TickState.DUE, TickState.NONE}
+            and not freed
+            and not self._is_named(tick)
+        ):
+            return LeftOut.RUNNING, "its schedule has yet to give it a run"
+        return (LeftOut.EXCEPTED, "its job is excepted") if tick.key in self._selection.excepted else None
+
+    def _is_named(self, tick: PlannedTick) -> bool:
+        return tick.tick_ms in self._selection.named.get(tick.key, ())
+
+    def _danger(self, job: PlannedJob, tick: PlannedTick, run: Run | None, *, again: bool) -> Reason | None:
+        """Return how a run could damage data, with all that the operator must add to run it anyway."""
+        older = self._is_older(job, tick)
+        if older and job.latest:
+            return LeftOut.SUPERSEDED, "a later tick has run, and the job needs only its latest one"
+        found: list[tuple[LeftOut, str, str]] = []
+        unproven = run is not None and any(instance.unproven for instance in run.instances)
+        doubt = _ONLY_NAMED.get(TickState.LOST if unproven else tick.state)
+        if tick.state is not TickState.STALE and self._finder.is_dismissed("/".join(tick.key), tick.tick_ms):
+            doubt = "it was dismissed"
+        if doubt is not None and not self._is_named(tick):
+            found.append((LeftOut.NAMED, doubt, f"--tick {'/'.join(tick.key)}@{timestamp(tick.tick_ms)}"))
+        if again and not self._rules.stale:
+            why = "its task has succeeded and would run again, so a load that appends would double its rows"
+            found.append((LeftOut.STALE, why, "--stale"))
+        if older:
+            found.append((LeftOut.OLDER, "a later tick has run, so old data might replace new data", "--older"))
+        if not found:
+            return None
+        return found[0][
+            0
+        ], f"{'; '.join(each[1] for each in found)}; include it with {' '.join(each[2] for each in found)}"
+
+    # -- reasons above the tick ----------------------------------------------------------------------------------------
+
+    def _before(self, job: PlannedJob, tick_ms: int) -> tuple[int, bool] | None:
+        """Return the tick that the run of this one would wait for as its past, and whether it has done its work."""
+        assert job.prepared is not None
+        if not job.prepared.bundle.job.behavior.depends_on_past:
+            return None
+        previous_ms = self._finder.timelines.of("/".join(job.key)).previous_ms(tick_ms)
+        if previous_ms in job.ticks and job.ticks[previous_ms].left is None:
+            return previous_ms, False
+        before = tick_before(self._table, *job.key, tick_ms, previous_ms)
+        return None if before is None else (before.tick_ms, before.done)
+
+    def _obstacle(self, tick: PlannedTick, gates: Sequence[GatePlan], before: tuple[int, bool] | None) -> str:
+        """Return why the run of a tick could not begin, or would be stale at once; "" = there is no reason."""
+        if before is not None and not before[1]:
+            outcome = self._outcome(*tick.key, before[0])
+            if outcome is RunState.FAILED or not (outcome or state_of(self._table, *tick.key, before[0]) in UNDER_WAY):
+                return self._waits_for(tick, *tick.key, before[0])
+        for gate in (gate for gate in gates if gate.kind is GateKind.TICKS):
+            outcomes = {at: found for at in gate.ticks_ms if (found := self._outcome(gate.project, gate.job, at))}
+            others = replace(gate, ticks_ms=tuple(at for at in gate.ticks_ms if at not in outcomes))
+            states = [*outcomes.values(), *awaited_tick_states(self._table, others)]
+            if decide(gate.rule, states) is Decision.UPSTREAM_FAILED:
+                failed = (at for at in gate.ticks_ms if self._fails(gate, at, outcomes.get(at)))
+                return self._waits_for(tick, gate.project, gate.job, next(failed, gate.ticks_ms[0]))
+        stale = (each for each in awaited(gates) if self._stays_stale(*each)) if tick.state is TickState.STALE else ()
+        return next((f"it would be stale again: {self._missing(tick, *each)}" for each in stale), "")
+
+    def _outcome(self, project: str, job: str, tick_ms: int) -> RunState | None:
+        """Return how an awaited tick will end, if that differs from its state: it runs again, or waits in vain."""
+        planned = self._plan.find(project, job, tick_ms)
+        if planned is not None and planned.left in _COMING:
+            return RunState.SUCCESS
+        if planned is None and next(claimants(self._table, project, job, tick_ms), None) is not None:
+            return RunState.SUCCESS
+        state = state_of(self._table, project, job, tick_ms)
+        if state not in UNDER_WAY:
+            return None
+        if planned is not None:
+            return RunState.FAILED if planned.ends_run or planned.left is not LeftOut.EXCEPTED else None
+        stuck = self._finder.unfinished(one_tick(f"{project}/{job}", tick_ms, state)).kind is OpenKind.BLOCKED
+        return RunState.FAILED if stuck else None
+
+    def _fails(self, gate: GatePlan, tick_ms: int, outcome: RunState | None) -> bool:
+        states = [outcome] if outcome else awaited_tick_states(self._table, replace(gate, ticks_ms=(tick_ms,)))
+        return decide(GatePlan(GateKind.TICKS).rule, states) is Decision.UPSTREAM_FAILED
+
+    def _stays_stale(self, project: str, job: str, tick_ms: int) -> bool:
+        planned = self._plan.find(project, job, tick_ms)
+        if planned is None:
+            return is_stale(self._table, project, job, tick_ms)
+        return planned.state is TickState.STALE and planned.left not in _COMING
+
+    def _waits_for(self, tick: PlannedTick, project: str, job: str, tick_ms: int) -> str:
+        return f"it would wait in vain: {self._missing(tick, project, job, tick_ms)}"
+
+    def _missing(self, tick: PlannedTick, project: str, job: str, tick_ms: int) -> str:
+        """Return why an awaited tick does not run, and what to do."""
+        name, key = relative_name(tick.key[0], (project, job)), f"{project}/{job}"
+        what = f"{name} {timestamp(tick_ms)}"
+        if self._plan.find(project, job, tick_ms) is not None:
+            return f"{what} is left out"
+        if self._finder.is_superseded(key, tick_ms):
+            return f"{what} is older than a success of its job; mark its run as success, or replay it"
+        return f"{what} is not selected; add --tick {key}@{timestamp(tick_ms)}"
+
+    def _name(self, tick: PlannedTick) -> str:
+        return f"{tick.key[1]} {timestamp(tick.tick_ms)}"

@@ -1,0 +1,52 @@
+"""`prime repair` on three agents: it asks first, and goes on when the leader is killed (P1)."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.cli.terminal import prime
+from tests.e2e.cluster import cluster
+from tests.waiting import until
+
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(240)]
+
+FIXED = """
+echo "$JOB_NAME" >> {root}/evidence
+while [ ! -e {root}/gate ]; do sleep 0.02; done
+"""
+ONCE = 'schedule: {start_date: "2024-01-01", interval: "@once"}\nbehavior: {catch_up: true, retry: {count: 0}}\n'
+JOBS = {"load": "", "core": "dependencies: [{job: load}]\n", "report": "dependencies: [{job: core}]\n"}
+
+
+def test_the_late_report_is_repaired_once_although_the_leader_is_killed(tmp_path: Path) -> None:
+    evidence = tmp_path / "evidence"
+    evidence.touch()
+    with cluster(tmp_path) as three:
+        client = three.client()
+        client.put("/api/v1/cluster/leases", {"ttl": 120, "stop": 3, "kill": 2, "rho": 0.01})
+        for name, above in JOBS.items():
+            three.members[0].apply(name, "exit 1", extra=ONCE + above)
+        until(lambda: client.post("/api/v1/repair-plans", {})["plan"]["total"] == 3, "three ticks are open")
+        for name, above in JOBS.items():
+            three.members[0].apply(name, FIXED.format(root=tmp_path), extra=ONCE + above)
+        words = ("repair", "--host", ",".join(one.url for one in three.members))
+        assert all(name in prime(*words, "--dry-run").out for name in JOBS)
+        assert prime(*words).code == 2  # there is no terminal to ask on
+        assert prime(*words, "--tick", "load").code == 2
+        started = prime(*words, "--yes", "-o", "json").json()
+        assert [tick["action"] for tick in started["plan"]["ticks"]] == ["run", "take_over", "take_over"]
+
+        until(evidence.read_text, "the load begins")
+        leader = three.leader()
+        leader.kill()
+        three.leader(but=leader.id)
+        leader.start(wait=False)
+        (tmp_path / "gate").touch()
+        again = prime(*words, "--yes", "--wait")
+        assert again.code == 0, again.err
+        ended = three.client().get(f"/api/v1/repairs/{started['repair']['id']}", consistent=True)["repair"]
+        assert (ended["state"], evidence.read_text().split()) == ("success", list(JOBS))
+        nothing = prime(*words, "-o", "json")
+        assert (nothing.code, nothing.json()["plan"]["total"]) == (0, 0)

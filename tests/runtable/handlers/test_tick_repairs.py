@@ -1,0 +1,390 @@
+"""Repairs in the run table: which ticks get a run and when, what becomes of waiting runs, cancel and resume."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from agent.runtable import commands as c
+from agent.runtable.rows.audit import By
+from agent.runtable.rows.gate_rows import GateKind, GatePlan
+from agent.runtable.rows.model import InstanceKind, InstanceState, Kept, Limits, Origin, Overlap, Reason, RunState
+from agent.runtable.rows.notification_rows import EventKind, NotificationRule
+from agent.runtable.rows.replay_rows import REPAIR_STRETCHES_MAX, ReplayPlan, ReplayState
+from agent.runtable.rows.schedule_rows import Timetable
+from agent.runtable.rows.tick_rows import StaleEdit, TickState
+from agent.runtable.runs.replays import ACTIVE_MAX
+from agent.runtable.views.explain_replay import explain_replay
+from tests.runtable.builders import HOUR_MS, hook, mentions, task
+from tests.runtable.hourly import at, on
+from tests.runtable.repairing import Repairing, repaired
+from tests.runtable.replaying import template
+
+FAILURE = NotificationRule(EventKind.FAILURE, "pager", "0", resolves=True)
+HTTP = GatePlan(GateKind.HTTP, name="file")
+
+
+def cluster(**awaits: Any) -> Repairing:
+    driver = Repairing(awaits=awaits)
+    driver.begin("a", "b", "c")
+    return driver
+
+
+def late_report() -> tuple[Repairing, str, str]:
+    """a has failed, b waits for it, and c for b."""
+    driver = cluster(b=["a"], c=["b"])
+    driver.failed("a", 0)
+    return driver, driver.accept("b", 0, on("a", 0), wants=(FAILURE,)), driver.accept("c", 0, on("b", 0))
+
+
+ALL = (repaired("a", 0), repaired("b", 0), repaired("c", 0))
+
+
+def make_stale(driver: Repairing, *jobs: str) -> None:
+    rows = driver.table.rows
+    edits = tuple(StaleEdit(f"p/{job}", at(-1), at(0), "p/a", stale=True) for job in jobs)
+    assert driver.say(c.FoundStale(driver.now_ms, rows.results_count - len(rows.results), rows.results_count, edits)).ok
+
+
+# -- order -------------------------------------------------------------------------------------------------------------
+
+
+def test_waiting_runs_are_replaced_in_order_without_an_alert_and_their_ticks_stay_unfinished() -> None:
+    driver, b, c_run = late_report()
+    driver.repair(*ALL)
+    assert driver.lead() == ["a0"]
+    driver.finish("a0")
+    assert (driver.run(b).begun, driver.table.ready) == (False, {})
+    assert mentions(driver.why(run_id=b), "r-1")
+    assert (driver.lead(), driver.state("b", 0), driver.run(b).state) == (["b0"], TickState.RUNNING, RunState.CANCELLED)
+    assert [(run.repeats, run.bundle) for run in driver.going()] == [(b, "fixed")]
+    assert not driver.run(c_run).final
+    assert driver.work() == ["b0", "c0"]
+    assert [driver.state(job, 0) for job in "abc"] == [TickState.SUCCESS] * 3
+    assert (driver.replay().state, driver.replay().counts, driver.table.rows.events) == ("success", {"success": 3}, {})
+
+
+def test_ticks_below_one_that_fails_again_stay_as_they_are_until_a_resume() -> None:
+    driver, b, c_run = late_report()
+    driver.repair(*ALL)
+    assert driver.work("a0") == ["a0"]
+    assert (driver.replay().state, driver.replay().blocked) == (ReplayState.FAILED, 2)
+    assert mentions(explain_replay(driver.table, driver.replay()).why, 1, 2)
+    assert [(driver.run(one).final, driver.run(one).claimed) for one in (b, c_run)] == [(False, "")] * 2
+    assert driver.resume().ok
+    assert driver.work() == []
+    assert driver.resume(failed=True).ok
+    assert driver.work() == ["a0", "b0", "c0"]
+    assert (driver.replay().state, driver.replay().passed, driver.replay().made) == (ReplayState.SUCCESS, 0, 3)
+    assert driver.resume(failed=True).code == "nothing_to_resume"
+
+
+def test_the_replays_of_one_repair_share_their_places_and_keep_the_order_of_dependencies() -> None:
+    driver = cluster(c=["b"])
+    for job in "abc":
+        driver.failed(job, 0)
+    assert driver.say(driver.command(ALL[:2], ALL[2:], parallel=1)).run_id == "r-1"
+    first = driver.proposals()
+    assert driver.lead() == ["a0"]
+    assert driver.say(replace(first[0], job=1, earlier=c.Inheritance(*_last(driver, "b")))).code == "stale"
+    assert mentions(explain_replay(driver.table, driver.replay("r-2")).why, driver.going()[0].id)
+    assert driver.work() == ["a0", "b0", "c0"]
+
+
+def _last(driver: Repairing, job: str) -> tuple[str, int]:
+    return next((run_id, row.index) for run_id, row in driver.table.rows.finished.items() if row.job == job)
+
+
+def test_a_job_that_depends_on_its_past_runs_tick_by_tick_and_stops_at_a_failure() -> None:
+    driver = cluster(b=["a"])
+    driver.failed("a", 0)
+    waiting = [driver.accept("a", hour, depends_on_past=True) for hour in (1, 2)]
+    driver.accept("b", 2, on("a", 2))
+    driver.repair(repaired("a", 0, 1, 2, run=replace(template(job="a"), depends_on_past=True)), repaired("b", 2))
+    assert driver.work("a1") == ["a0", "a1"]
+    assert (driver.run(waiting[1]).behind, driver.replay().blocked) == (True, 2)
+
+
+def test_a_tick_waits_for_running_work_above_it_and_leaves_that_alone() -> None:
+    driver = cluster(b=["a"])
+    running = driver.accept("a", 0)
+    driver.failed("b", 0)
+    driver.repair(*ALL[:2])
+    assert driver.lead() == []
+    assert explain_replay(driver.table, driver.replay()).since_ms is None
+    driver.go("bq2bq", None, running)
+    assert driver.work() == ["b0"]
+    assert (driver.replay().state, driver.replay().passed) == (ReplayState.SUCCESS, 1)
+
+
+def test_a_later_repair_waits_for_the_ticks_of_an_earlier_one_also_through_waiting_runs() -> None:
+    driver, b, _c_run = late_report()
+    driver.repair(ALL[0], parallel=1)
+    driver.now_ms += 1
+    assert driver.say(driver.command(ALL[2:], name="r-x")).ok
+    assert [command.replay_id for command in driver.proposals()] == ["r-1"]
+    assert driver.work() == ["a0"]
+    driver.go("bq2bq", None, b)
+    assert driver.work() == ["c0"]
+
+
+def test_a_run_that_waits_for_something_outside_gets_only_a_place_that_no_other_needs() -> None:
+    driver = cluster(a=[HTTP], c=[on("b", 5)])
+    driver.repair(*ALL, parallel=2)
+    assert driver.lead() == ["a0", "b0"]
+    driver.finish("b0")
+    assert driver.lead() == ["a0", "c0"]
+
+
+def test_a_tick_below_a_job_that_follows_a_stuck_one_gets_no_run() -> None:
+    driver = cluster(c=["f", "f"])
+    driver.put("f", timetable=Timetable(""), after="p/b")
+    driver.now_ms = at(12)
+    driver.failed("a", 11)
+    driver.accept("b", 11, HTTP, on("a", 11))
+    assert driver.state("f", 11) is TickState.FOLLOWING
+    driver.repair(repaired("c", 11))
+    assert (driver.lead(), driver.replay().blocked) == ([], 1)
+
+
+# -- no tick runs twice ------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("reason", [None, Reason.EXIT_CODE])
+def test_a_tick_that_has_run_since_the_plan_gets_no_second_run(reason: Reason | None) -> None:
+    driver = cluster()
+    driver.failed("a", 0)
+    command = driver.command(ALL[:1])
+    driver.ran("a", 0, reason=reason, origin=Origin.SCHEDULE)
+    assert driver.say(command).ok
+    assert (driver.work(), driver.replay().passed) == ([], 1)
+
+
+def test_two_repairs_cannot_have_one_tick_but_a_tick_that_the_first_has_passed_is_free() -> None:
+    driver = cluster()
+    driver.repair(repaired("a", 0, 1), repaired("b", 0), parallel=1)
+    second = driver.say(driver.command([repaired("a", 1, 2)], name="r-x"))
+    assert (second.code, second.run_id) == ("replay_overlap", "r-1")
+    driver.lead()
+    driver.finish("a0", Reason.EXIT_CODE)
+    assert driver.say(driver.command([repaired("a", 0)], name="r-x")).ok
+    assert driver.work() == ["a0", "a1", "b0"]
+    assert driver.resume(failed=True).ok
+    assert driver.work() == []
+
+
+def test_a_repair_leaves_a_plain_replay_the_ticks_that_it_has_ahead() -> None:
+    driver = cluster()
+    plan = ReplayPlan((replace(repaired("a", 0), stretches=((at(0), at(3)),)),), reverse=True)
+    assert driver.say(c.CreateReplay(driver.now_ms, "r-p", plan, "me", "a1", "", "", HOUR_MS)).ok
+    assert driver.say(c.ReplayTicks(driver.now_ms, "r-p", 0, 1, None, (at(3),), done=False)).ok
+    assert driver.say(driver.command([repaired("a", 2)])).code == "replay_overlap"
+    assert driver.say(driver.command([repaired("a", 3)])).ok
+
+
+def test_a_repeated_request_and_a_repeated_proposal_change_nothing() -> None:
+    driver = cluster()
+    command = replace(driver.command([repaired("a", 0, 1)]), request="key")
+    assert driver.say(command).ok
+    again = driver.say(replace(command, plans=()))
+    assert (again.code, again.run_id) == ("duplicate", "r-1")
+    (proposal,) = driver.proposals()
+    assert [driver.say(proposal).code for _ in range(2)] == ["ok", "stale"]
+    assert driver.say(replace(proposal, cursor=at(0), tick_ms=None, done=True)).ok
+    assert driver.work() == ["a0"]
+
+
+def test_a_tick_that_was_dismissed_since_runs_only_if_it_was_named() -> None:
+    driver = cluster()
+    for hour in (0, 1):
+        driver.failed("a", hour)
+    driver.repair(repaired("a", 0, 1), dismissed=((0, at(1)),))
+    ticks = (c.SeenTicks("p/a", at(-1), at(1), TickState.FAILED),)
+    assert driver.say(c.DismissTicks(driver.now_ms, ticks, driver.table.rows.index, "no", By())).ok
+    assert driver.work() == ["a1"]
+
+
+# -- data --------------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("latest", "state"), [((0,), ReplayState.SUCCESS), ((), ReplayState.FAILED)])
+def test_no_tick_of_an_ordered_job_runs_after_a_later_one(latest: tuple[int, ...], state: ReplayState) -> None:
+    driver = cluster()
+    driver.failed("a", 0)
+    waiting = driver.accept("a", 1, HTTP)
+    driver.repair(repaired("a", 0, 1), ordered=(0,), latest=latest)
+    driver.ran("a", 2)
+    assert (driver.work(), driver.replay().state, driver.run(waiting).state) == ([], state, RunState.CANCELLED)
+
+
+def test_a_later_tick_counts_once_its_run_has_begun() -> None:
+    driver = cluster()
+    driver.accept("a", 2, HTTP)
+    driver.repair(repaired("a", 0, 1, at_once=1), ordered=(0,))
+    assert driver.lead() == ["a0"]
+    driver.accept("a", 3)
+    assert driver.work() == ["a0"]
+
+
+@pytest.mark.parametrize(("stale", "ran"), [(False, []), (True, ["a0"])])
+def test_a_successful_task_runs_again_only_if_the_repair_may_do_that(stale: bool, ran: list[str]) -> None:
+    driver = cluster()
+    driver.earlier = c.Inheritance(task_again=True)
+    driver.failed("a", 0)
+    driver.repair(ALL[0], stale=stale)
+    assert (driver.work(), driver.replay().blocked) == (ran, int(not stale))
+
+
+def test_a_success_runs_again_if_it_is_stale_or_its_input_has_run_again() -> None:
+    driver = cluster(b=["a"], c=["b"])
+    for job in "abc":
+        driver.ran(job, 0)
+    make_stale(driver, "b")
+    driver.repair(*ALL, stale=True)
+    assert driver.work() == ["b0", "c0"]
+
+
+def test_a_success_below_a_tick_that_stays_stale_does_not_run_again() -> None:
+    driver = cluster(c=["b"])
+    for job in "bc":
+        driver.ran(job, 0)
+    make_stale(driver, "b", "c")
+    driver.repair(ALL[2], stale=True)
+    assert (driver.work(), driver.replay().blocked) == ([], 1)
+
+
+def test_a_waiting_run_that_must_not_start_ends_without_an_alert_and_its_tick_stays_open() -> None:
+    driver, b, _c_run = late_report()
+    running = driver.accept("a", 1)
+    assert driver.say(replace(driver.command(ALL[:1]), ends=(b, running, "gone"))).ok
+    assert (driver.run(b).state, driver.table.rows.events) == (RunState.UPSTREAM_FAILED, {})
+    assert not driver.run(running).final
+
+
+def test_a_run_keeps_the_results_and_items_of_the_earlier_one_until_they_are_cleared() -> None:
+    driver = cluster()
+    plans = (hook("get", InstanceKind.PRE), task(after=("get",), at_once=0))
+    item = c.KeptInstance("bq2bq.0", InstanceState.SUCCESS, Kept("old"), "bq2bq", '"de"', read_index=3)
+    driver.earlier = c.Inheritance(
+        kept=(
+            c.KeptInstance("get", InstanceState.SUCCESS, Kept("old", "outputs")),
+            item,
+            c.KeptInstance("bq2bq.1", InstanceState.PENDING, None, "bq2bq", '"fr"'),
+        )
+    )
+    driver.values = ('"de"', '"fr"')
+    driver.repair(repaired("a", 0, run=template(*plans, job="a")))
+    driver.lead()
+    (run,) = driver.going()
+    assert driver.instance("get", run.id).outputs == "outputs"
+    for name in ("bq2bq", "bq2bq.1"):
+        driver.go(name, None, run.id)
+    assert (driver.run(run.id).state, driver.instance("bq2bq.0", run.id).attempts) == (RunState.SUCCESS, [])
+    driver.clear(run.id, "get")
+    assert driver.instance("get", run.id).outputs is None
+
+
+def test_the_new_run_watches_the_deadline_of_the_waiting_one_and_resolves_its_incidents() -> None:
+    driver = cluster()
+    deadline = NotificationRule(EventKind.SLA_MISS, "chat", "1", deadline="12h")
+    driver.accept("a", 0, HTTP, wants=(replace(deadline, due_ms=at(12)),))
+    driver.earlier = c.Inheritance(alarms=("first",))
+    driver.repair(repaired("a", 0, run=replace(template(job="a"), wants=(FAILURE, deadline))))
+    driver.lead()
+    assert [rule.due_ms for rule in driver.going()[0].wants] == [None, at(12)]
+    driver.work()
+    assert [(event.kind, event.run_id) for event in driver.table.rows.events.values()] == [("resolved", "first")]
+
+
+def test_a_run_that_waits_for_its_place_does_not_start_with_its_old_spec() -> None:
+    driver = cluster(b=["a"])
+    limit = {"max_active": 1, "overlap": Overlap.QUEUE}
+    driver.failed("a", 0)
+    driver.ran("a", 1)
+    old = [driver.accept("b", hour, on("a", hour), plans=(), **limit) for hour in (0, 1)]
+    driver.repair(ALL[0], repaired("b", 0, 1, run=replace(template(job="b"), **limit), at_once=1))
+    assert driver.work() == ["a0", "b0", "b1"]
+    assert [driver.instance("bq2bq", run_id).attempts for run_id in old] == [[], []]
+
+
+# -- operators ---------------------------------------------------------------------------------------------------------
+
+
+def test_a_cancel_ends_all_replays_of_a_repair_and_leaves_the_waiting_runs_for_a_resume() -> None:
+    driver, b, c_run = late_report()
+    assert driver.say(driver.command(ALL[:1], ALL[1:])).ok
+    driver.lead()
+    driver.plan()
+    driver.start("bq2bq", driver.going()[0].id)
+    assert driver.stop("r-2").ok
+    assert mentions(explain_replay(driver.table, driver.replay()).why, "me")
+    assert driver.resume("r-2").code == "replay_not_final"
+    driver.end("bq2bq", Reason.CANCELLED, driver.going()[0].id)
+    assert [driver.replay(part).state for part in ("r-1", "r-2")] == [ReplayState.CANCELLED] * 2
+    assert mentions(explain_replay(driver.table, driver.replay("r-2")).why, "r-1")
+    assert [(driver.run(one).final, driver.run(one).claimed) for one in (b, c_run)] == [(False, "")] * 2
+    assert driver.resume("r-2").ok
+    assert driver.work() == ["a0", "b0", "c0"]
+
+
+def test_a_retry_and_the_repair_below_it_are_accepted_together_or_not_at_all() -> None:
+    driver, b, _c_run = late_report()
+    run_id, index = _last(driver, "a")
+    new = replace(template(job="a"), run_id="new", scheduled_at_ms=at(0), previous_ms=at(-1))
+    repeat = c.RepeatRun(driver.now_ms, new, run_id, index)
+    cleared = c.ClearRuns(driver.now_ms, (), "me", "a1", "retry")
+    assert driver.say(replace(driver.command(ALL[1:]), first=cleared)).code == "invalid"
+    assert not driver.table.rows.replays
+    assert driver.say(replace(driver.command(ALL[1:]), first=repeat)).run_id == "new"
+    driver.go("bq2bq", None, "new")
+    assert (driver.work(), driver.instance("bq2bq", b).attempts) == (["b0", "c0"], [])
+
+
+def test_manual_runs_of_the_same_time_are_not_claimed() -> None:
+    driver = cluster()
+    manual = driver.accept("a", 0, HTTP, origin=Origin.MANUAL)
+    driver.repair(ALL[0])
+    assert (driver.work(), driver.run(manual).claimed) == (["a0"], "")
+
+
+# -- refusals ----------------------------------------------------------------------------------------------------------
+
+
+def test_a_repair_that_does_not_fit_is_refused() -> None:
+    driver = cluster()
+    good = driver.command(ALL[:1])
+    (plan,) = good.plans
+    many = replace(ALL[0], stretches=tuple((at_ms, at_ms) for at_ms in range(REPAIR_STRETCHES_MAX + 1)))
+    for plans in ((), (replace(plan, reverse=True),), (plan, plan), (replace(plan, jobs=(many,)),)):
+        assert driver.say(replace(good, plans=plans)).code == "invalid"
+    assert driver.say(c.CreateReplay(driver.now_ms, "r-1", plan, "me", "a1", "", "", HOUR_MS)).code == "invalid"
+    assert driver.say(driver.command([repaired("x", 0)])).code == "unknown_job"
+    assert driver.say(good).ok
+    assert driver.say(good).code == "exists"
+    names = [f"j{number}" for number in range(ACTIVE_MAX)]
+    for name in names:
+        driver.put(name)
+    assert driver.say(driver.command(*([repaired(name, 0)] for name in names), name="r-x")).code == "too_many_replays"
+
+
+def test_a_proposal_that_does_not_fit_changes_nothing() -> None:
+    driver = cluster()
+    driver.repair(ALL[0])
+    (good,) = driver.proposals()
+    unknown = c.Inheritance(kept=(c.KeptInstance("other", InstanceState.SUCCESS),))
+    wrong: list[tuple[dict[str, Any], str]] = [
+        ({"replay_id": "r-0"}, "unknown_replay"),
+        ({"job": 1}, "invalid"),
+        ({"tick_ms": at(1)}, "invalid"),
+        ({"earlier": unknown}, "invalid"),
+        ({"earlier": c.Inheritance("other")}, "stale"),
+    ]
+    assert [driver.say(replace(good, **fields)).code for fields, _code in wrong] == [code for _fields, code in wrong]
+    assert driver.say(c.ReplayTicks(driver.now_ms, "r-1", 0, 1, None, (at(0),), done=True)).code == "invalid"
+    assert driver.say(c.SetLimits(driver.now_ms, Limits(runs_max=0))).ok
+    assert driver.say(good).code == "table_full"
+    assert mentions(explain_replay(driver.table, driver.replay()).why, "full")
+    assert driver.say(c.SetLimits(driver.now_ms, Limits())).ok
+    assert driver.work() == ["a0"]

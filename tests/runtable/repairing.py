@@ -1,0 +1,116 @@
+"""Repairs of jobs that are due every hour, with the leader's planner asked by hand. Ticks are given in hours."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from msgspec.structs import replace
+
+from agent.leader.repair_scheduler import RepairPlanner
+from agent.runtable import codec
+from agent.runtable import commands as c
+from agent.runtable.apply import Applied
+from agent.runtable.rows.gate_rows import GatePlan
+from agent.runtable.rows.model import FinishedRow, Reason, Run
+from agent.runtable.rows.replay_rows import RepairTerms, Replay, ReplayJob, ReplayPlan
+from agent.runtable.runs.repair_ticks import last_run
+from agent.runtable.table import Table
+from tests.runtable.builders import HOUR_MS
+from tests.runtable.hourly import FIRST_MS, Hourly, at, on
+from tests.runtable.replaying import at_once, template
+
+
+def repaired(job: str, *hours: int, run: c.SubmitRun | None = None, at_once: int = 0) -> ReplayJob:
+    """A job of a repair. Its runs have the bundle `fixed`."""
+    run = replace(run or template(job=job), bundle="fixed")
+    stretches = tuple((at(hour), at(hour)) for hour in hours)
+    return ReplayJob("p", job, codec.encode(run), "fixed", "0 * * * *", "UTC", "", stretches, len(hours), at_once)
+
+
+@dataclass
+class Source:
+    """What the leader would read from bundles and the history.
+
+    Attributes:
+        awaits: by job, those whose tick of the same time it waits for, or its gates.
+        earlier: what each run takes from the one before.
+    """
+
+    table: Table
+    awaits: Mapping[str, Sequence[str | GatePlan]] = field(default_factory=dict)
+    earlier: c.Inheritance = field(default_factory=c.Inheritance)
+
+    async def gates(self, job: ReplayJob, tick_ms: int) -> tuple[GatePlan, ...]:
+        """See `TickSource`."""
+        awaited = self.awaits.get(job.job, ())
+        return tuple(replace(on(each), ticks_ms=(tick_ms,)) if isinstance(each, str) else each for each in awaited)
+
+    async def inheritance(self, job: ReplayJob, tick_ms: int, gates: tuple[GatePlan, ...]) -> c.Inheritance:
+        """See `TickSource`."""
+        run_id, row = last_run(self.table, job.project, job.job, tick_ms)
+        return replace(self.earlier, run_id=run_id, index=row.index if isinstance(row, FinishedRow) else 0)
+
+
+@dataclass
+class Repairing(Hourly):
+    """A driver with words for repairs. awaits, earlier: as in `Source`."""
+
+    awaits: dict[str, Sequence[str | GatePlan]] = field(default_factory=dict)
+    earlier: c.Inheritance = field(default_factory=c.Inheritance)
+
+    def command(
+        self, *parts: Sequence[ReplayJob], name: str = "r-", parallel: int = 10, **terms: object
+    ) -> c.CreateRepair:
+        """The command for a repair whose replays are `r-1`, `r-2`, ..."""
+        ids = tuple(f"{name}{number}" for number in range(1, len(parts) + 1))
+        stated = replace(RepairTerms(ids, self.table.rows.index), **terms)
+        plans = tuple(ReplayPlan(tuple(jobs), parallel=parallel, gated=True, repair=stated) for jobs in parts)
+        return c.CreateRepair(self.now_ms, plans, "me", "a1", "", "", HOUR_MS)
+
+    def repair(self, *jobs: ReplayJob, parallel: int = 10, **terms: object) -> None:
+        """Ask for a repair of one replay, `r-1`."""
+        assert self.say(self.command(jobs, name="r-", parallel=parallel, **terms)).ok
+
+    def replay(self, replay_id: str = "r-1") -> Replay:
+        """Its row."""
+        return self.table.rows.replays[replay_id]
+
+    def proposals(self) -> list[c.RepairTick]:
+        """What a new leader proposes."""
+        planner = RepairPlanner(Source(self.table, self.awaits, self.earlier))
+        return at_once(planner.proposals(self.table, self.now_ms))
+
+    def lead(self) -> list[str]:
+        """Propose until nothing is accepted. Returns the runs of repairs that go on, as `a0`."""
+        while any([self.say(command).ok for command in self.proposals()]):  # noqa: C419  all are proposed
+            pass
+        return sorted(map(_name, self.going()))
+
+    def going(self) -> list[Run]:
+        """The unfinished runs of repairs."""
+        return [run for run in self.table.rows.runs.values() if run.replay]
+
+    def finish(self, name: str, reason: Reason | None = None) -> None:
+        """The run of a repair, such as `a0`, is given out and ends."""
+        self.go("bq2bq", reason, next(run.id for run in self.going() if _name(run) == name))
+
+    def work(self, *failing: str) -> list[str]:
+        """Lead and work until the repairs rest. Returns their runs in the order in which they ended."""
+        order = []
+        while self.lead() and (name := min((_name(run) for run in self.going() if run.begun), default="")):
+            order.append(name)
+            self.finish(name, Reason.EXIT_CODE if name in failing else None)
+        return order
+
+    def stop(self, replay_id: str = "r-1") -> Applied:
+        """An operator cancels it."""
+        return self.say(c.CancelReplay(self.now_ms, replay_id, "me", "a1"))
+
+    def resume(self, replay_id: str = "r-1", *, failed: bool = False) -> Applied:
+        """An operator lets it go on."""
+        return self.say(c.ResumeReplay(self.now_ms, replay_id, "me", "a1", failed))
+
+
+def _name(run: Run) -> str:
+    return f"{run.job}{(run.scheduled_at_ms - FIRST_MS) // HOUR_MS}"
