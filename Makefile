@@ -1,7 +1,7 @@
 # Each target is one command that can be typed without make.
 MAKEFLAGS += --no-print-directory # else `make pages` finds other output of make than the pages show
 INSTALL = .venv/bin/python scripts/install --editable --no-compile --extras
-.PHONY: lock release check setup quick search future style types imports test cover demo bench bench-runs bench-records bench-consensus kill soak chaos simulate chaos-sim warehouse warehouse-mutants mutants gossip scenarios reference interface binary binary-check audit airflow format docs pages release-data pictures
+.PHONY: lock release check setup quick search future style types imports test cover demo bench bench-runs bench-records bench-problems bench-consensus kill soak chaos simulate chaos-sim warehouse warehouse-mutants mutants gossip scenarios reference interface binary binary-check audit airflow format docs pages release-data pictures
 
 check:   ## everything CI runs
 	scripts/check
@@ -36,6 +36,8 @@ bench-runs: setup ## short runs on one agent and three, beside Celery and procra
 	.venv/bin/python -m tests.bench_runs $(ARGS)
 bench-records: setup ## the memory of tick records, and the CPU time of runs that wait for many ticks: ARGS="--jobs 1000"
 	.venv/bin/python -m tests.bench_records $(ARGS)
+bench-problems: setup ## `prime problems` with 5,000 jobs and 10,000 open ticks: ARGS="--jobs 500"
+	.venv/bin/python -m tests.bench_problems $(ARGS)
 bench-consensus: setup ## the consensus core beside PySyncObj and etcd (apt-get install etcd-server): ARGS="--help"
 	$(INSTALL) bench,fast
 	.venv/bin/python -m scripts.bench_consensus $(ARGS)

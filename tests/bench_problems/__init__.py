@@ -1,0 +1,1 @@
+"""The cost of `prime problems` in a large cluster: `make bench-problems`."""

@@ -1,0 +1,99 @@
+"""Measures the CPU time of `prime problems` after an outage, and for how long it keeps the event loop from other work.
+
+Of every five jobs, the first has two failed ticks, and the others wait for them. The last
+one has a deadline. It is a report: it never fails on a slow machine.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import logging
+import sys
+import tempfile
+import time
+from pathlib import Path
+from typing import Any, Final
+
+from agent.daemon.main import SWITCH_S
+from agent.runtable import commands as c
+from tests.api.harness import AGENT, Prime, job_yaml, prime
+from tests.api.incidents import CATCH_UP, after, start_schedules
+
+FAMILY: Final = 5
+BATCH: Final = 250  # jobs in one request
+DEADLINE: Final = 'behavior: {catch_up: true, notify: [{on: sla_miss, config: {by: "07:00"}, channels: ["slack://#d"]}]}\n'
+PROBLEMS: Final = "/api/v1/problems?consistent=true"
+
+
+def main() -> None:
+    """Measure and print."""
+    parser = argparse.ArgumentParser(prog="make bench-problems", description=__doc__)
+    parser.add_argument("--jobs", type=int, default=5000, help="each has two open ticks (%(default)s)")
+    logging.disable(logging.WARNING)
+    sys.setswitchinterval(SWITCH_S)
+    with tempfile.TemporaryDirectory(prefix="bench-problems-") as folder:
+        asyncio.run(_measure(Path(folder), parser.parse_args().jobs))
+
+
+async def _measure(folder: Path, jobs: int) -> None:
+    async with prime(folder, slots=64) as agent:
+        await _outage(agent, jobs)
+        print("| request | CPU time | longest stall of the loop |\n|---|---|---|")
+        await _request(agent, "the first after a start", PROBLEMS)
+        problems = agent.service.problems
+        while (await problems.survey(patience_s=60, reads=2 * jobs)).unread:
+            pass
+        for _ in range(3):
+            await agent.replica.propose(c.AgentDraining(agent.replica.clock_ms(), AGENT, False))
+            found = await _request(agent, "after a change of the run table", PROBLEMS)
+        await _request(agent, "a scrape of the metrics", "/metrics")
+        print(f"{found['open_ticks']} open ticks of {found['open_jobs']} jobs in {found['problem_count']} problems")
+
+
+async def _outage(agent: Prime, jobs: int) -> None:
+    for first in range(0, jobs, BATCH):
+        specs = [{"path": f"{n}/job.yaml", "yaml": _job(n)} for n in range(first, min(first + BATCH, jobs))]
+        await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": specs})
+    start_schedules(agent)
+    rows, failing = agent.replica.table.rows, len(range(0, jobs, FAMILY))
+    await agent.until(lambda: (len(rows.finished), len(rows.runs)) == (2 * failing, 2 * (jobs - failing)))
+    await agent.replica.history_settled()
+
+
+def _job(number: int) -> str:
+    minute, place = number // FAMILY % 60, number % FAMILY
+    line = f"{{{{ .DEND }}}} ERROR: cannot write shop.table_{number}: connection refused"
+    return (
+        job_yaml(f"job-{number}", MOCK_EXIT_CODE="2", MOCK_ERRORS=line)
+        + "  window: {size: 24h}\n"
+        + f'schedule: {{start_date: "2024-01-01", end_date: "2024-01-03", interval: "{minute} 1 * * *"}}\n'
+        + (DEADLINE if place == FAMILY - 1 else CATCH_UP)
+        + (after(f"job-{number - place}") if place else "")
+    )
+
+
+async def _request(agent: Prime, what: str, path: str) -> Any:
+    """Send a request and print its cost. A stall is CPU time of the loop's thread, so other processes do not count."""
+    stall_s = 0.0
+
+    async def watch() -> None:
+        nonlocal stall_s
+        while True:
+            before_s = time.thread_time()
+            await asyncio.sleep(0.001)
+            stall_s = max(stall_s, time.thread_time() - before_s)
+
+    watcher, began_s = asyncio.create_task(watch()), time.process_time()
+    async with agent.client.get(path) as response:
+        assert response.ok, await response.text()
+        found = await response.json() if path == PROBLEMS else await response.read()
+    took_s = time.process_time() - began_s
+    await asyncio.sleep(0.002)  # for the watcher's last look
+    watcher.cancel()
+    print(f"| {what} | {took_s:.2f} s | {1000 * stall_s:.0f} ms |", flush=True)
+    return found
+
+
+if __name__ == "__main__":
+    main()
