@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
@@ -34,6 +35,7 @@ NAMES_MAX: Final = 4  # jobs in one line
 DEADLINES_MAX: Final = 3
 UNREAD_S: Final = 5.0  # for how long it asks again while causes are being read
 READ_S: Final = 60.0  # a dismissal of a group waits for its causes
+_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d")
 _HAPPENED: Final = {
     "failed": "failed",
     "cancelled": "not finished",
@@ -230,7 +232,7 @@ def show_outlook(outlook: Json | None) -> None:
 @click.option("--namespace", help="The jobs of this namespace.")
 @click.option("--at", help="Only this tick.", metavar="TIME")
 @click.option("--since", help="Only ticks at or after this time: RFC 3339, a date, or an age (90m).", metavar="TIME")
-@click.option("--until", help="Only ticks at or before this time.", metavar="TIME")
+@click.option("--until", help="Only ticks up to this time. A date includes that day.", metavar="TIME")
 @click.option("--stale", is_flag=True, help="Dismiss the ticks that are stale because of these ticks.")
 @click.option("--reason", default="", help="Why they need no repair. It is kept in the audit log.", metavar="TEXT")
 @click.option("--dry-run", is_flag=True, help="Only show the ticks.")
@@ -258,6 +260,8 @@ def _period(at: str | None, since: str | None, until: str | None) -> dict[str, s
         fail("expected either --at, or --since and --until", USAGE)
     if at is not None:
         return dict.fromkeys(("since", "until"), moment(at, "--at"))
+    if until is not None and _DATE.fullmatch(until):
+        until += "T23:59:59.999Z"
     period = {name: text for name, text in (("since", since), ("until", until)) if text is not None}
     return {name: read_moment(text, f"--{name}").isoformat() for name, text in period.items()}
 

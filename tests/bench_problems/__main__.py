@@ -1,7 +1,7 @@
 """Measures the CPU time of `prime problems` after an outage, and for how long it keeps the event loop from other work.
 
-Of every five jobs, the first has two failed ticks, and the others wait for them. The last
-one has a deadline. It is a report: it never fails on a slow machine.
+Of every five jobs, the first has two failed ticks, and the others wait for them. The last one has a
+deadline. It is a report: it never fails on a slow machine.
 """
 
 from __future__ import annotations
@@ -22,7 +22,9 @@ from tests.api.incidents import CATCH_UP, after, start_schedules
 
 FAMILY: Final = 5
 BATCH: Final = 250  # jobs in one request
-DEADLINE: Final = 'behavior: {catch_up: true, notify: [{on: sla_miss, config: {by: "07:00"}, channels: ["slack://#d"]}]}\n'
+DEADLINE: Final = (
+    'behavior: {catch_up: true, notify: [{on: sla_miss, config: {by: "07:00"}, channels: ["slack://#d"]}]}\n'
+)
 PROBLEMS: Final = "/api/v1/problems?consistent=true"
 
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from functools import lru_cache
 from typing import Final
 
 from agent.service.problems.pacing import Steps
 
 ANY: Final = "*"
+KEPT_MAX: Final = 20_000  # patterns in memory (P12)
 WORDS_MAX: Final = 30  # of a line that count
 VARIANTS_MIN: Final = 3  # different words at one place of a line, from which on that place holds a name
 _QUOTED: Final = re.compile(r"""(?<!\w)(["'`]).*?\1(?!\w)""")
@@ -22,6 +24,7 @@ _NAME_PARTS: Final = re.compile(r"[a-z]+")
 Pattern = tuple[str, ...]
 
 
+@lru_cache(maxsize=KEPT_MAX)
 def pattern_of(line: str) -> Pattern:
     """Return the words of a line, with one ANY for each stretch of quoted texts, numbers, times, paths and ids."""
     words: list[str] = []

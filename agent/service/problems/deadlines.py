@@ -44,7 +44,8 @@ def deadlines_of(graph: WaitGraph, newest: Mapping[str, int]) -> Steps[list[Dead
         todo.append(Deadline(key, ticks.last_ms, 0, number))
         yield
     seen = set(newest)
-    for above in todo:  # grows in the loop
+    others = any(row.terms.deadlines and key not in seen for key, row in finder.table.rows.schedules.items())
+    for above in todo if others else ():  # grows in the loop
         for key in _below(finder, above.key) if len(seen) < len(newest) + JOBS_MAX else ():
             tick_ms = None if key in seen else _next_awaiting(finder, key, above.tick_ms)
             if tick_ms is not None:
@@ -53,6 +54,7 @@ def deadlines_of(graph: WaitGraph, newest: Mapping[str, int]) -> Steps[list[Dead
                 todo.append(Deadline(key, tick_ms, due_ms or 0, above.node, (*above.coming, (key, tick_ms))))
                 found += todo[-1:] if due_ms is not None else ()
             yield
+        yield
     return sorted(found, key=lambda one: (one.due_ms <= finder.now_ms, abs(one.due_ms - finder.now_ms), one.key))
 
 

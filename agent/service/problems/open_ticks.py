@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from msgspec.structs import astuple
+
 from agent.leader.due_ticks import Upcoming
 from agent.runtable.indexes import sla
 from agent.runtable.rows.model import (
@@ -24,7 +26,7 @@ from agent.runtable.rows.model import (
 )
 from agent.runtable.rows.replay_rows import Replay, ReplayJob
 from agent.runtable.rows.schedule_rows import SETTLED_ELSEWHERE, MissedReason, OffReason, Schedule
-from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, TickRecord, TickState
+from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, Span, TickRecord, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, schedule_ticks
 from agent.runtable.ticks.awaited_ticks import missed_range
@@ -70,6 +72,9 @@ KINDS: Final = {
 """The states of ticks that have ended without their data."""
 ON_PURPOSE: Final = frozenset({TickState.DISABLED, TickState.OVERLAP_SKIPPED})  # open with an incremental window
 _CANDIDATES: Final = UNFINISHED | KINDS.keys()
+_NONE: Final = TickState.NONE
+_ALL: Final = Needs()
+_EMPTY: Final = TickRecord()
 _WORKED: Final = frozenset({AttemptState.SUCCESS, AttemptState.SKIPPED})
 
 
@@ -133,7 +138,7 @@ class OpenTickFinder:
         ended, going = self._look(key)
         if not going:
             return list(ended)
-        found = list(ended)
+        found = [*ended, *self._backlog(key)]
         for tick in map(self.unfinished, going):
             if tick.kind is not None:
                 tick_ms, run_id = tick.ticks.last_ms, tick.run.id if tick.run is not None else ""
@@ -167,18 +172,20 @@ class OpenTickFinder:
     def succeeded_ms(self, key: str) -> int:
         """Return the latest successful tick of a job, or NEVER."""
         if key not in self._succeeded:
-            spans = self.table.rows.records.get(key, TickRecord()).states.back_from(FOR_EVER)
+            states = self.table.rows.records.get(key, _EMPTY).states
+            spans = states.back_from(FOR_EVER) if TickState.SUCCESS in states.states else ()
             found = (self.timelines.within(key, *span) for span in spans if span.state is TickState.SUCCESS)
             self._succeeded[key] = next((ticks.last_ms for ticks in found if ticks is not None), NEVER)
         return self._succeeded[key]
 
     def is_dismissed(self, key: str, tick_ms: int) -> bool:
         """Return whether an operator has dismissed a tick."""
-        return self.table.rows.records.get(key, TickRecord()).dismissed.at(tick_ms) is not TickState.NONE
+        dismissed = self.table.rows.records.get(key, _EMPTY).dismissed
+        return bool(dismissed.ends) and dismissed.at(tick_ms) is not _NONE
 
     def is_superseded(self, key: str, tick_ms: int) -> bool:
         """Return whether a later success has closed a tick."""
-        return not self._needs.get(key, Needs()).all and tick_ms < self.succeeded_ms(key)
+        return not self._needs.get(key, _ALL).all and tick_ms < self.succeeded_ms(key)
 
     # -- ticks that wait for nothing -----------------------------------------------------------------------------------
 
@@ -194,8 +201,9 @@ class OpenTickFinder:
         return found
 
     def _from_record(self, key: str, record: TickRecord) -> tuple[list[OpenTicks], list[Ticks]]:
-        ended, going, needs = list[OpenTicks](), list[Ticks](), self._needs.get(key, Needs())
-        states = record.states
+        ended: list[OpenTicks] = []
+        going: list[Ticks] = []
+        states, needs = record.states, self._needs.get(key, _ALL)
         last_success = len(states.states) - 1 - (*states.states[::-1], TickState.SUCCESS).index(TickState.SUCCESS)
         for place, state in enumerate(states.states) if not _CANDIDATES.isdisjoint(states.states) else ():
             if state not in _CANDIDATES or (state in ON_PURPOSE and not needs.incremental):
@@ -210,29 +218,54 @@ class OpenTickFinder:
                     ended.append(
                         OpenTicks(key, ticks.first_ms, ticks.last_ms, ticks.count, state, KINDS[state], "", older)
                     )
-        undecided = list(self._undecided(key, record))
+        undecided = self._undecided(key, record)
         return sorted([*ended, *undecided], key=lambda ticks: ticks.first_ms) if undecided else ended, going
 
-    def _undecided(self, key: str, record: TickRecord) -> Iterator[OpenTicks]:
-        """Yield the open ticks that the schedule has not come to. Those of one that an operator has stopped are not."""
+    def _undecided(self, key: str, record: TickRecord) -> list[OpenTicks]:
+        """Return the open ticks that the schedule has not come to. It has none while an operator has stopped it."""
         row = self.table.rows.schedules[key]
-        if row.off is not None and row.off.reason is not OffReason.FAILURES:
-            return
         stopped = row.off is not None or bool(row.terms.obstacle)
-        if not record.filled or not (stopped or row.terms.deadlines):
-            return
-        after_ms = max(row.since_ms, row.skip_ms, schedule_ticks.mark_ms(self.table.rows, *job_of(key)))
+        on_purpose = row.off is not None and row.off.reason is not OffReason.FAILURES
+        if on_purpose or not record.filled or not (stopped or row.terms.deadlines):
+            return []
+        after_ms = self._decided_ms(key, row)
         through_ms = self._undecided_ms(key, row, after_ms, overdue=not stopped)
-        state = TickState.DISABLED if row.off is not None else TickState.INVALID if stopped else TickState.NONE
-        for span in record.states.within(after_ms, through_ms):
-            for times in _undismissed(record, span.after_ms, span.through_ms) if span.state is TickState.NONE else ():
-                ticks = self.timelines.within(key, *times, state)
-                if ticks is not None and not self.is_superseded(key, ticks.last_ms):
-                    kind, older = (
-                        OpenKind.MISSED if stopped else OpenKind.OVERDUE,
-                        ticks.last_ms < self.succeeded_ms(key),
-                    )
-                    yield OpenTicks(key, ticks.first_ms, ticks.last_ms, ticks.count, state, kind, "", older)
+        state = TickState.FAILURES if row.off is not None else TickState.INVALID if stopped else TickState.NONE
+        return self._without_state(Span(after_ms, through_ms, state), key, KINDS.get(state, OpenKind.OVERDUE))
+
+    def _decided_ms(self, key: str, row: Schedule) -> int:
+        return max(row.since_ms, row.skip_ms, schedule_ticks.mark_ms(self.table.rows, *job_of(key)))
+
+    def _without_state(self, span: Span, key: str, kind: OpenKind) -> list[OpenTicks]:
+        """Return the ticks in a span that have no state and are not closed, with the state of the span."""
+        record = self.table.rows.records[key]
+        found = (
+            self.timelines.within(key, *times, span.state)
+            for after_ms, through_ms, state in record.states.within(span.after_ms, span.through_ms)
+            if state is TickState.NONE
+            for times in _undismissed(record, after_ms, through_ms)
+        )
+        return [
+            OpenTicks(key, *astuple(ticks)[1:], kind, "", ticks.last_ms < self.succeeded_ms(key))
+            for ticks in found
+            if ticks is not None and not self.is_superseded(key, ticks.last_ms)
+        ]
+
+    def catches_up_with(self, key: str) -> Ticks | None:
+        """Return the unfinished tick before which a schedule that catches up has stopped, or None."""
+        going = self.going(key) if key in self.table.schedule_changes.catching_up else ()
+        row = self.table.rows.schedules.get(key)
+        return going[-1] if going and row is not None and row.runs and row.terms.timetable.catch_up else None
+
+    def _backlog(self, key: str) -> list[OpenTicks]:
+        """Return the due ticks that get no run while the schedule catches up with a blocked one."""
+        last = self.catches_up_with(key)
+        if last is None or self.unfinished(last).kind is not OpenKind.BLOCKED:
+            return []
+        row = self.table.rows.schedules[key]
+        after_ms = max([self._decided_ms(key, row), *(one.last_ms for one in self.ended(key) if one.state is _NONE)])
+        through_ms = self._undecided_ms(key, row, after_ms, overdue=False)
+        return self._without_state(Span(after_ms, through_ms, _NONE), key, OpenKind.BLOCKED)
 
     def _undecided_ms(self, key: str, row: Schedule, after_ms: int, *, overdue: bool) -> int:
         """Return the latest tick after a time that is due, or whose deadline has passed. NEVER: there is none."""
@@ -332,7 +365,7 @@ class OpenTickFinder:
     def unsuccessful(self, key: str, first_ms: int, last_ms: int) -> list[Ticks]:
         """Return the ticks of a job between two that have no success, open or not. Each unfinished one is alone."""
         found = []
-        for span in self.table.rows.records.get(key, TickRecord()).states.within(first_ms - 1, last_ms):
+        for span in self.table.rows.records.get(key, _EMPTY).states.within(first_ms - 1, last_ms):
             above = self.timelines.within(key, *span) if span.state in _CANDIDATES else None
             if above is not None and span.state in UNFINISHED:
                 found += [one_tick(key, at, span.state) for at in self.timelines.newest(above, UNFINISHED_MAX)]
@@ -345,8 +378,10 @@ class OpenTickFinder:
         first = run is None or (run.origin is Origin.SCHEDULE and not run.retried and not run.repeats)
         if not first:
             return None
-        found = [self.timelines.deadline_ms(key, tick_ms), *(sla.durations(run) if run is not None else ())]
-        return min((due_ms for due_ms in found if due_ms is not None), default=None)
+        due_ms = self.timelines.deadline_ms(key, tick_ms)
+        if run is None or not run.wants:
+            return due_ms
+        return min(filter(None, (due_ms, *sla.durations(run))), default=None)
 
 
 def _undismissed(record: TickRecord, after_ms: int, through_ms: int) -> list[tuple[int, int]]:

@@ -102,8 +102,9 @@ def take_census(finder: OpenTickFinder, index: int) -> Steps[Census]:
     census, table = Census(finder, index, {}, {}, {}), finder.table
     for key, record in list(table.rows.records.items()):
         project, job = job_of(key)
-        for ticks in finder.going(key):
-            yield from finder.decide(finder.tick(ticks))
+        for tick in map(finder.tick, finder.going(key)):
+            if not tick.decided:
+                yield from finder.decide(tick)
         if found := finder.open_ticks(project, job):
             census.open[key] = found
         for each in found:

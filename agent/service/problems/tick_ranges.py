@@ -10,7 +10,9 @@ import msgspec
 
 from agent.jobspec.tick_deadlines import deadline_of
 from agent.jobspec.timeline import Timeline
+from agent.leader.due_ticks import spec_of
 from agent.leader.timelines import timeline_of
+from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.util.timestamps import milliseconds, moment
@@ -34,6 +36,7 @@ def one_tick(key: str, tick_ms: int, state: TickState) -> Ticks:
     return Ticks(key, tick_ms, tick_ms, 1, state)
 
 
+@lru_cache(maxsize=KEPT_MAX)
 def job_of(key: str) -> tuple[str, str]:
     """Return the project and the name of a job."""
     project, _, name = key.partition("/")
@@ -58,9 +61,15 @@ class Timelines:
             self._known[key] = found
         return found
 
+    def _source(self, key: str) -> Timeline | Timetable:
+        """Return a job's timetable if it has never had another, else its timeline. The first is much cheaper."""
+        row, record = self._table.rows.schedules.get(key), self._table.rows.records.get(key)
+        plain = row is not None and record is not None and not record.periods and row.terms.timetable.interval
+        return row.terms.timetable if row is not None and plain else self.of(key)
+
     def within(self, key: str, after_ms: int, through_ms: int, state: TickState) -> Ticks | None:
         """Return the ticks after one time and up to another, or None if there is none."""
-        found = _bounds(self.of(key), after_ms, through_ms) if after_ms < through_ms else None
+        found = _bounds(self._source(key), after_ms, through_ms) if after_ms < through_ms else None
         return None if found is None else Ticks(key, *found, state)
 
     def newest(self, ticks: Ticks, count: int) -> tuple[int, ...]:
@@ -81,13 +90,14 @@ class Timelines:
         """Return the earliest deadline that the job has for a tick, or None."""
         row = self._table.rows.schedules.get(key)
         rules = row.terms.deadlines if row is not None else ()
-        return _deadline_ms(tick_ms, rules, self.of(key).location) if rules else None
+        return _deadline_ms(tick_ms, rules, self._source(key).location) if rules else None
 
 
 @lru_cache(maxsize=KEPT_MAX)
-def _bounds(timeline: Timeline, after_ms: int, through_ms: int) -> tuple[int, int, int] | None:
+def _bounds(source: Timeline | Timetable, after_ms: int, through_ms: int) -> tuple[int, int, int] | None:
     """Return the first and the last tick of a range, and their number."""
     try:
+        timeline = source if isinstance(source, Timeline) else Timeline.of(spec_of(source))
         first_ms = timeline.next_ms(after_ms)
         if first_ms is None or first_ms > through_ms:
             return None

@@ -79,12 +79,12 @@ class WaitGraph:
 
     def of_job(self, key: str, open_ticks: Iterable[OpenTicks]) -> list[int]:
         """Return the nodes of all open ticks of a job, oldest first."""
-        going = [
-            number
-            for ticks in open_ticks
-            if ticks.state in UNFINISHED
-            for number in self.of_ticks(one_tick(key, ticks.last_ms, ticks.state))
-        ]
+        going: list[int] = []
+        for ticks in open_ticks:
+            if ticks.state in UNFINISHED:
+                going += self.of_ticks(one_tick(key, ticks.last_ms, ticks.state))
+            elif ticks.kind is OpenKind.BLOCKED:  # the backlog of its schedule
+                going.append(self._add(Node(ticks, ticks.kind)))
         ended = self._open_ended(key)[0]
         return sorted([*ended, *going], key=lambda number: self.nodes[number].ticks.last_ms) if going else ended
 
@@ -102,7 +102,8 @@ class WaitGraph:
 
     def of_waits(self, holders: Iterable[Ticks], run: Run | None) -> tuple[tuple[int, ...], tuple[int, ...]]:
         """Return the nodes of the ticks that a run waits for, and those of them that are at fault."""
-        awaited, faulty = dict[int, None](), dict[int, None]()
+        awaited: dict[int, None] = {}
+        faulty: dict[int, None] = {}
         for ticks in holders:
             stuck = ticks.state not in UNFINISHED and is_stuck(ticks) and self.finder.holds(run, ticks)
             for number in self.of_ticks(ticks):
@@ -235,6 +236,8 @@ class WaitGraph:
         if state in UNFINISHED:
             tick = self.finder.tick(node.ticks)
             return self.of_waits(tick.holders, tick.run)
+        if state is TickState.NONE and (before := self.finder.catches_up_with(node.ticks.key)) is not None:
+            return self.of_waits([before], None)
         if state is TickState.FOLLOWED_FAILED:
             return self.of_waits(self.finder.followed(node.ticks), None)
         if state is not TickState.UPSTREAM_FAILED or node.ending is None:

@@ -7,19 +7,20 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, TriggerRule
-from agent.runtable.rows.model import RUN_FINAL, RUN_SUCCESSFUL, Run
+from agent.runtable.rows.model import RUN_FINAL, RUN_SUCCESSFUL, RUN_UNSUCCESSFUL, Run
 from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.runs.past import past_of
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table
 from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick, awaited_tick_states, is_met
+from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, one_tick
 
 _GOOD: Final = RUN_SUCCESSFUL | {NoRun.SUPERSEDED}
 _ENDED: Final = RUN_FINAL | {NoRun.MISSED, NoRun.FORGOTTEN}
 _UNRECORDED: Final[dict[str, TickState]] = {
     NoRun.MISSING: TickState.NONE,
-    NoRun.MISSED: TickState.DISABLED,
+    NoRun.MISSED: TickState.FAILURES,
     NoRun.DISABLED: TickState.DISABLED,
     NoRun.FORGOTTEN: TickState.FORGOTTEN,
     **{state: TickState(state) for state in RUN_FINAL},
@@ -34,7 +35,8 @@ def is_stuck(ticks: Ticks) -> bool:
 
 def holders_of(table: Table, run: Run) -> list[Ticks]:
     """Return the ticks that an unfinished run waits for. Each unfinished one is alone."""
-    key, found = f"{run.project}/{run.job}", list[Ticks]()
+    key = f"{run.project}/{run.job}"
+    found: list[Ticks] = []
     for gate in run.gates:
         if gate.waits and gate.plan.kind is GateKind.TICKS and gate.plan.ticks_ms:
             found += _at_gate(table, gate.plan)
@@ -50,21 +52,23 @@ def holders_of(table: Table, run: Run) -> list[Ticks]:
 
 def _at_gate(table: Table, plan: GatePlan) -> Iterator[Ticks]:
     key, ticks = f"{plan.project}/{plan.job}", sorted(plan.ticks_ms)
+    record, row = table.rows.records.get(key), table.rows.schedules.get(key)
     lenient = plan.rule is not TriggerRule.ALL_SUCCESS
     may_open = lenient and decide(plan.rule, awaited_tick_states(table, plan)) is Decision.WAIT
-    for after_ms, through_ms, recorded in table.rows.records.get(key, TickRecord()).states.within(
-        ticks[0] - 1, ticks[-1]
-    ):
+    as_recorded = not lenient and row is not None and not row.terms.supersedes
+    for after_ms, through_ms, recorded in (record or TickRecord()).states.within(ticks[0] - 1, ticks[-1]):
         within = ticks[bisect_right(ticks, after_ms) : bisect_right(ticks, through_ms)]
         if not within or recorded is TickState.SUCCESS:
             continue
-        for alike, counts_as in _alike(
-            table, plan, within, alone=recorded in UNFINISHED or key not in table.rows.records
-        ):
-            if counts_as in _GOOD or is_met(plan, counts_as) or (may_open and counts_as in _ENDED):
-                continue
-            state = _UNRECORDED.get(counts_as, TickState.RUNNING) if recorded is TickState.NONE else recorded
-            yield Ticks(key, alike[0], alike[-1], len(alike), state)
+        if as_recorded and recorded is TickState.RUNNING:  # the usual cases need no look-ups
+            yield from (one_tick(key, tick_ms, recorded) for tick_ms in within)
+        elif as_recorded and ENDED_AS.get(recorded) in RUN_UNSUCCESSFUL:
+            yield Ticks(key, within[0], within[-1], len(within), recorded)
+        else:
+            for alike, counts_as in _alike(table, plan, within, alone=recorded in UNFINISHED or record is None):
+                if not (counts_as in _GOOD or is_met(plan, counts_as) or (may_open and counts_as in _ENDED)):
+                    state = _UNRECORDED.get(counts_as, TickState.RUNNING) if recorded is TickState.NONE else recorded
+                    yield Ticks(key, alike[0], alike[-1], len(alike), state)
 
 
 def _alike(table: Table, plan: GatePlan, ticks: Sequence[int], *, alone: bool) -> Iterator[tuple[Sequence[int], str]]:

@@ -268,3 +268,16 @@ async def test_stale_ticks_are_shown_apart_and_dismissed_from_their_root(tmp_pat
         assert {one["first"] for one in (await problems(agent))["stale"][0]["ticks"]} == {TICKS[2]}
         await agent.ok("POST", DISMISS, {"problems": [stale["id"]], "reason": "the same rows"})
         assert (await problems(agent))["stale"] == []
+
+
+@in_loop
+async def test_ticks_that_a_schedule_cannot_catch_up_with_are_blocked_too(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, "load", MOCK_EXIT_CODE=fails_on(2))
+        await apply(agent, "facts", after("load"), "behavior: {catch_up: true, depends_on_past: true}\n")
+        start_schedules(agent)
+        rows = agent.replica.table.rows
+        await agent.until(lambda: len(rows.finished) == 4 and len(rows.runs) == 1)
+        found = await problems(agent)
+        (problem,) = found["problems"]
+        assert (found["open_ticks"], jobs_of(problem["blocks"])) == (5, {"facts": ("blocked", 4)})

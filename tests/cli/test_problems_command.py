@@ -1,0 +1,38 @@
+"""`prime problems` against a real agent."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.cli.project import Prime, shell_job
+
+pytestmark = pytest.mark.e2e
+
+DAILY = 'schedule: {start_date: "2024-01-01", interval: "0 2 * * *"}\n'
+TICK = "2024-01-05T02:00:00Z"
+
+
+def test_a_failed_tick_is_listed_with_its_cause_until_it_is_dismissed(applied: Prime, folder: Path) -> None:
+    shell_job(folder, "broken", "echo no such table >&2; exit 3", DAILY)
+    assert applied("job", "apply").code == 0
+    only = ("problems", "--job", "broken")
+    assert applied(*only, "--check").code == 0
+    assert applied("replay", "create", "broken", TICK, "--wait").code == 1
+    (problem,) = applied(*only, "-o", "json").json()["problems"]
+    shown = applied(*only)
+    assert (shown.code, applied(*only, "--check").code) == (0, 1)
+    assert all(text in shown.out for text in ("exit code 3", "no such table", problem["command"]))
+    assert problem["roots"][0]["run"] in applied("problems", "--problem", problem["id"]).out
+    assert "no such table" in applied("run", "explain", problem["roots"][0]["run"]).out.splitlines()[0]
+
+    for wrong in (("broken",), ("--reason", "why"), ("broken", "--problem", problem["id"], "--reason", "why")):
+        assert applied("problems", "dismiss", *wrong).code == 2
+    assert (
+        applied("problems", "dismiss", "broken", "--until", "2024-01-04", "--dry-run", "-o", "json").json()["ticks"]
+        == 0
+    )
+    assert applied("problems", "dismiss", "broken", "--until", "2024-01-05", "--reason", "a holiday").code == 0
+    assert applied(*only, "--check").code == 0
+    assert "a holiday" in applied("audit", "list").out
