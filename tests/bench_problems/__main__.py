@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import gc
 import logging
 import sys
 import tempfile
@@ -15,16 +16,22 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from agent.daemon.main import SWITCH_S
+from agent.errors import Refusal
+from agent.leader.scheduler import Tick
 from agent.runtable import commands as c
 from tests.api.harness import AGENT, Prime, job_yaml, prime
-from tests.api.incidents import CATCH_UP, after, start_schedules
+from tests.api.incidents import CATCH_UP, after
 
 FAMILY: Final = 5
 BATCH: Final = 250  # jobs in one request
 DEADLINE: Final = (
     'behavior: {catch_up: true, notify: [{on: sla_miss, config: {by: "07:00"}, channels: ["slack://#d"]}]}\n'
 )
+DAY_MS: Final = 86_400_000
+FIRST_MS: Final = 1_704_157_200_000  # 2024-01-02T01:00Z
 PROBLEMS: Final = "/api/v1/problems?consistent=true"
 
 
@@ -33,6 +40,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="make bench-problems", description=__doc__)
     parser.add_argument("--jobs", type=int, default=5000, help="each has two open ticks (%(default)s)")
     logging.disable(logging.WARNING)
+    gc.freeze()  # as an agent does with its modules
     sys.setswitchinterval(SWITCH_S)
     with tempfile.TemporaryDirectory(prefix="bench-problems-") as folder:
         asyncio.run(_measure(Path(folder), parser.parse_args().jobs))
@@ -57,10 +65,24 @@ async def _outage(agent: Prime, jobs: int) -> None:
     for first in range(0, jobs, BATCH):
         specs = [{"path": f"{n}/job.yaml", "yaml": _job(n)} for n in range(first, min(first + BATCH, jobs))]
         await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": specs})
-    start_schedules(agent)
+    applied = agent.replica.table.rows.jobs["p"]
+    for day in range(2):  # all at once: the leader would catch up only a few jobs at a time
+        ticks = [Tick("p", f"job-{n}", _tick_ms(n, day), applied[f"job-{n}"].spec) for n in range(jobs)]
+        for first in range(0, jobs, BATCH):
+            runs = await agent.service.scheduled_runs.make(ticks[first : first + BATCH])
+            await asyncio.gather(*(_submit(agent, run) for run in runs))
     rows, failing = agent.replica.table.rows, len(range(0, jobs, FAMILY))
     await agent.until(lambda: (len(rows.finished), len(rows.runs)) == (2 * failing, 2 * (jobs - failing)))
     await agent.replica.history_settled()
+
+
+async def _submit(agent: Prime, run: c.SubmitRun | Refusal) -> None:
+    assert isinstance(run, c.SubmitRun), run
+    assert (await agent.replica.propose(replace(run, previous_ms=run.scheduled_at_ms - DAY_MS))).ok
+
+
+def _tick_ms(number: int, day: int) -> int:
+    return FIRST_MS + day * DAY_MS + number // FAMILY % 60 * 60_000
 
 
 def _job(number: int) -> str:

@@ -10,8 +10,6 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from msgspec.structs import astuple
-
 from agent.leader.due_ticks import Upcoming
 from agent.runtable.indexes import sla
 from agent.runtable.rows.model import (
@@ -24,11 +22,10 @@ from agent.runtable.rows.model import (
     Origin,
     Run,
 )
-from agent.runtable.rows.replay_rows import Replay, ReplayJob
 from agent.runtable.rows.schedule_rows import SETTLED_ELSEWHERE, MissedReason, OffReason, Schedule
 from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, Span, TickRecord, TickState
 from agent.runtable.table import Table
-from agent.runtable.ticks import job_names, schedule_ticks
+from agent.runtable.ticks import job_names, replay_ticks, schedule_ticks
 from agent.runtable.ticks.awaited_ticks import missed_range
 from agent.service.problems.job_needs import Needs
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, Timelines, job_of, one_tick
@@ -123,7 +120,6 @@ class OpenTickFinder:
         self.timelines = Timelines(table)
         self._needs = needs
         self._upcoming = Upcoming()
-        self._replayed: dict[str, list[tuple[Replay, ReplayJob, int | None]]] | None = None
         self._succeeded: dict[str, int] = {}
         self._own: dict[str, tuple[list[OpenTicks], list[Ticks]]] = {}
         self._unfinished: dict[tuple[str, int], Unfinished] = {}
@@ -246,9 +242,11 @@ class OpenTickFinder:
             for times in _undismissed(record, after_ms, through_ms)
         )
         return [
-            OpenTicks(key, *astuple(ticks)[1:], kind, "", ticks.last_ms < self.succeeded_ms(key))
-            for ticks in found
-            if ticks is not None and not self.is_superseded(key, ticks.last_ms)
+            OpenTicks(
+                key, one.first_ms, one.last_ms, one.count, one.state, kind, "", one.last_ms < self.succeeded_ms(key)
+            )
+            for one in found
+            if one is not None and not self.is_superseded(key, one.last_ms)
         ]
 
     def catches_up_with(self, key: str) -> Ticks | None:
@@ -324,17 +322,8 @@ class OpenTickFinder:
         run = self.tick(ticks).run if ticks.state in UNFINISHED else None
         if run is not None and run.replay:
             return run.replay
-        if self._replayed is None:
-            self._replayed = {}
-            for replay in filter(lambda each: each.goes_on, self.table.rows.replays.values()):
-                for job, progress in zip(replay.plan.jobs, replay.progress, strict=True):
-                    self._replayed.setdefault(f"{job.project}/{job.job}", []).append((replay, job, progress.cursor))
-        found = (
-            replay.id
-            for replay, job, cursor in self._replayed.get(ticks.key, ())
-            if job.has(ticks.last_ms) and replay.plan.comes_after(ticks.last_ms, cursor)
-        )
-        return next(found, None)
+        found = replay_ticks.claimants(self.table, *job_of(ticks.key), ticks.last_ms)
+        return next((replay.parts[0] for replay, _position in found), None)
 
     def _is_closed(self, ticks: Ticks) -> bool:
         key, tick_ms = ticks.key, ticks.last_ms

@@ -281,3 +281,49 @@ async def test_ticks_that_a_schedule_cannot_catch_up_with_are_blocked_too(tmp_pa
         found = await problems(agent)
         (problem,) = found["problems"]
         assert (found["open_ticks"], jobs_of(problem["blocks"])) == (5, {"facts": ("blocked", 4)})
+
+
+async def repaired(agent: Prime, problem: Any) -> Any:
+    """Repair a problem as its command says. Return the problems afterwards."""
+    sent = {"problems": [problem["id"]], **dict.fromkeys(problem["repair_options"], True)}
+    started = (await agent.ok("POST", "/api/v1/repairs", sent))["repair"]
+    assert (await agent.ok("GET", f"/api/v1/repairs/{started['id']}/wait"))["repair"]["state"] == "success"
+    return await problems(agent)
+
+
+@in_loop
+async def test_a_problem_under_repair_stays_open_and_offers_no_second_repair(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await late_report(agent)
+        (problem,) = (await problems(agent))["problems"]
+        await apply(agent, "load", MOCK_DURATION_MS="gate")
+        started = (await agent.ok("POST", "/api/v1/repairs", {"problems": [problem["id"]]}))["repair"]
+        runs = agent.replica.table.rows.runs
+        await agent.until(lambda: any(run.job == "load" for run in runs.values()))
+        attempt = await agent.running((await run_of(agent, "load", TICKS[-1]))["id"])
+        found = await problems(agent)
+        (problem,) = found["problems"]
+        assert (found["open_ticks"], problem["kind"], problem["command"]) == (5, "repairing", "")
+        assert problem["replay"] == started["id"]
+        agent.engine.release(attempt)
+        await agent.ok("GET", f"/api/v1/repairs/{started['id']}/wait")
+        assert (await problems(agent))["open_ticks"] == 0
+
+
+@in_loop
+async def test_the_command_for_bad_data_ends_its_open_and_stale_ticks(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, "load")
+        await apply(agent, "report", after("load"))
+        start_schedules(agent)
+        await settled(agent)
+        await agent.until(lambda: not agent.replica.table.rows.runs)
+        run = await run_of(agent, "load", TICKS[1])
+        await agent.ok("POST", f"/api/v1/runs/{run['id']}/mark", {"state": "failed", "reason": "half a file"})
+        await apply(agent, "load", behavior="")  # now only its window says that it needs all ticks
+        found = await problems(agent)
+        (problem,) = found["problems"]
+        assert (problem["why"].endswith("half a file"), found["stale_ticks"]) == (True, 1)
+        assert problem["command"].endswith(" --older --stale")
+        found = await repaired(agent, problem)
+        assert (found["open_ticks"], found["stale_ticks"]) == (0, 0)
