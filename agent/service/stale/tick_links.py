@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator
 from typing import NamedTuple
 
 from agent.runtable.indexes.dependencies import JobKey
@@ -45,6 +45,7 @@ class TickLinks:
     def __init__(self, table: Table, read: Read) -> None:
         self._table, self._read = table, read
         self._jobs: dict[str, Upstreams] = {}
+        self._spans: dict[Hashable, tuple[int, int] | None] = {}  # many jobs have the same window and schedule
 
     async def job(self, key: str) -> Upstreams | None:
         """Return the windows and timelines of a job, or None if it is not applied. Raises BlobError."""
@@ -74,6 +75,7 @@ class TickLinks:
             wanted: whether the ticks of a job after a time can matter. It spares the computation.
             visit: gets ticks, and returns the spans among them with which to go on.
         """
+        self._spans.clear()  # later ticks may be due by now
         table, todo, seen = self._table, deque([start]), dict[str, Ranges]()
         while todo:
             above = todo.popleft()
@@ -93,9 +95,13 @@ class TickLinks:
             job = await self.job(key)
             if job is None or upstream not in job.timelines:
                 return None
-            found = job.awaiting(upstream, above.after_ms, above.through_ms, self._table.rows.time_ms)
-            previous_ms = found and job.bundle.timeline.previous_ms(found[0])
+            spec, timeline = job.bundle.job, job.bundle.timeline
+            window = (spec.version, job.bundle.preset or spec.task.window, spec.schedule)
+            case = (window, timeline, job.timelines[upstream], above.after_ms, above.through_ms)
+            if case not in self._spans:
+                found = job.awaiting(upstream, above.after_ms, above.through_ms, self._table.rows.time_ms)
+                self._spans[case] = found and (timeline.previous_ms(found[0]) or found[0] - 1, found[1])
         except ValueError as error:
             log.warning("the stale ticks of a job cannot be computed", extra={"job": key, "error": str(error)})
             return None
-        return found and (found[0] - 1 if previous_ms is None else previous_ms, found[1])
+        return self._spans[case]
