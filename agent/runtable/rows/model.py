@@ -441,6 +441,7 @@ class Run(Row):
         changed_index: the log index of its last end that changed the data of its tick; 0 = none.
         rejected: it had succeeded, an operator has marked it as failed, and its task has not run since.
         claimed: the replay of a repair that will replace it. Until then it does not begin; "" = none.
+        last_end_index: of a run of a tick: the log index of its last end; 0 = none.
     """
 
     id: str
@@ -487,6 +488,7 @@ class Run(Row):
     changed_index: Count = 0
     rejected: bool = False
     claimed: str = ""
+    last_end_index: Count = 0
 
     def instance(self, name: str) -> Instance | None:
         """Return the instance with this name."""

@@ -71,11 +71,13 @@ def ended(table: Table, run: Run) -> None:
         changed = had_data is not (run.state is RunState.SUCCESS)
     run.changes_data, run.changed_index = False, rows.index if changed else run.changed_index
     empty = (run.state is RunState.SKIPPED and not run.displaced) or (changed and run.origin is Origin.EXTERNAL)
+    resumed = 0 < read < run.last_end_index or any(each.kept and each.read_index for each in run.instances)
+    run.last_end_index = rows.index
     if changed or read or empty:
         after_ms, tick_ms, _state = tick_record.span_of(table, run, TickState.NONE)
         rows.results_count += 1
         rows.results[rows.results_count] = TickResult(
-            f"{run.project}/{run.job}", after_ms, tick_ms, rows.time_ms, changed, 0 if empty else read, empty
+            f"{run.project}/{run.job}", after_ms, tick_ms, rows.time_ms, changed, 0 if empty else read, empty, resumed
         )
         rows.results.pop(rows.results_count - RESULTS_MAX, None)
 

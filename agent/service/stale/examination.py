@@ -21,6 +21,7 @@ from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, Span, StaleEdit, TickRecord, TickResult, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, stale_ticks
+from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS, counting_run
 from agent.service.jobs import job_links
 from agent.service.stale.tick_links import JobSpan, Read, TickLinks, job_of, parts
@@ -109,14 +110,23 @@ class Examination:
     async def _causes(self, key: str, result: TickResult) -> list[str]:
         """Return the roots of the awaited ticks that are stale, and the jobs whose ticks changed after it read them."""
         table, roots = self._table, list[str]()
+        oldest = next(iter(table.rows.finished.values()), None)
+        in_doubt = result.resumed and result.changed and (oldest is None or oldest.index > result.read_index)
         for upstream in job_links.upstreams(table, job_of(key)):
             above, changed = "/".join(upstream), table.changed.get(upstream, 0) > result.read_index
-            if changed or self._stale(above).stale.ends:
+            if changed or in_doubt or self._stale(above).stale.ends:
                 ticks = await self._links.awaited(key, result.tick_ms, upstream)
                 roots += self._roots(above, ticks)
                 if changed and any(row.changed_index > result.read_index for row in self._runs(upstream, ticks)):
                     roots.append(above)
+                if in_doubt and any(self._is_undated(upstream, tick_ms) for tick_ms in ticks):
+                    roots.append(above)  # it may have changed since the older work, and nothing can tell
         return list(dict.fromkeys(roots))
+
+    def _is_undated(self, job: JobKey, tick_ms: int) -> bool:
+        """Return whether the table has forgotten the run that last changed the data of a tick."""
+        has_changed = state_of(self._table, *job, tick_ms) in _WITH_DATA | {TickState.MARKED_FAILED}
+        return has_changed and not any(row.changed_index for row in self._runs(job, (tick_ms,)))
 
     def _runs(self, job: JobKey, ticks: Sequence[int]) -> Iterator[Run | FinishedRow]:
         rows = self._table.rows

@@ -181,6 +181,25 @@ def test_items_that_were_kept_from_before_a_change_keep_their_tick_stale(d: Jobs
         assert (d.state("facts", 1), d.stale()) == (TickState.SUCCESS, stale)
 
 
+def test_work_from_before_the_forgotten_run_of_an_awaited_tick_counts_as_stale(d: Jobs) -> None:
+    d.ran("load", 1)
+    run_id = d.accept("facts", 1, plans=(task(at_once=0),))
+    for name in ("bq2bq", "bq2bq.0", "bq2bq.1"):
+        d.go(name, None, run_id)
+    d.go("bq2bq.2", Reason.EXIT_CODE, run_id)
+    record = d.finished[-1].record
+    d.ran("load", 1)
+    d.pass_time(d.table.rows.limits.finished_keep_ms + 1)
+    assert not d.table.rows.finished
+    assert d.say(c.ClearRun(d.now_ms, run_id, ("bq2bq", "bq2bq.2"), record, 0, "me", "a1", "retry")).ok
+    d.go("bq2bq.2", None, run_id)
+    assert (d.state("facts", 1), d.stale()) == (TickState.SUCCESS, {"facts": [1]})
+    d.clear(run_id, "bq2bq", "bq2bq.0", "bq2bq.1", "bq2bq.2")
+    for name in ("bq2bq.0", "bq2bq.1", "bq2bq.2"):
+        d.go(name, None, run_id)
+    assert d.stale() == {}
+
+
 def test_of_a_job_that_needs_the_latest_only_the_newest_success_is_stale_and_older_ones_pass_it_on(d: Jobs) -> None:
     d.add("facts", "load", size=0)
     d.run_all(1, 2, 3, 4)
