@@ -175,6 +175,7 @@ function open(action, run) {
   ask({
     title: `${WORDS[action]} ${titleOf(run)}`,
     word: marks || (action === "cancel" ? "Cancel the run" : WORDS[action]),
+    wide: action === "retry",
     body: body(),
     effect: async (form) => {
       if (action === "clear" && !new FormData(form).has("instance")) throw new Error("Select at least one instance.");
@@ -282,7 +283,7 @@ export function openMany(action, selected, done) {
     if (action !== "retry") return action === "mark" && [results(opposite(runs[0])), reasonField(true)];
     const [planned, specs] = await Promise.all([plansFor(el("form")), readAll(runs, specOf)]);
     changed = runs.filter((run) => !planned.get(run)?.refused && differs(/** @type {Spec} */ (specs.get(run))));
-    return changed.length > 0 && specChoice(`The job has changed since ${count(changed.length, "run")}`, changed);
+    return changed.length > 0 && specChoice(`The job has changed for ${changed.length} of these runs`, changed);
   };
   ask({
     title: `${WORDS[action]} ${count(runs.length, "run")}`,

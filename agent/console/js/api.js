@@ -163,6 +163,14 @@ export function query(parameters) {
 }
 /** @param {string} path @param {Record<string, unknown>} [parameters] @returns {Promise<any>} */
 export const get = (path, parameters = {}) => call("GET", `/api/v1${path}${query(parameters)}`);
+/**
+ * Like `get`, but return null if the cluster's feature level or the agent's release does not have this yet.
+ * @param {string} path @param {Record<string, unknown>} [parameters] @returns {Promise<any>}
+ */
+export const getNewer = (path, parameters) =>
+  get(path, parameters).catch((error) =>
+    ["feature_level", "not_found"].includes(error.code) ? null : Promise.reject(error),
+  );
 /** @param {string} path @param {unknown} [body] @returns {Promise<any>} */
 export const post = (path, body = {}) => call("POST", `/api/v1${path}`, body);
 /**

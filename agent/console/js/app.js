@@ -16,6 +16,7 @@ import { at, draw, el } from "./dom.js";
 import { MINUTE, SECOND, ZONE, clock, now, seconds } from "./format.js";
 import { hideHint } from "./hints.js";
 import cluster from "./cluster.js";
+import days from "./days.js";
 import graph from "./graph.js";
 import job from "./job.js";
 import jobs from "./jobs.js";
@@ -31,6 +32,7 @@ import { session } from "./session.js";
 /** @type {[RegExp, string, (...names: string[]) => Screen][]} */
 const SCREENS = [
   [/^\/ui\/$/, "/ui/", overview],
+  [/^\/ui\/days$/, "/ui/days", days],
   [/^\/ui\/jobs$/, "/ui/jobs", jobs],
   [/^\/ui\/jobs\/([^/]+)\/([^/]+)$/, "/ui/jobs", job],
   [/^\/ui\/runs$/, "/ui/runs", runs],
@@ -41,13 +43,22 @@ const SCREENS = [
 ];
 const PAGES = [
   ["/ui/", "Overview"],
+  ["/ui/days", "Days"],
   ["/ui/jobs", "Jobs"],
   ["/ui/runs", "Runs"],
   ["/ui/graph", "Graph"],
   ["/ui/replays", "Replays"],
   ["/ui/cluster", "Cluster"],
 ];
-const KEYS = { o: "/ui/", j: "/ui/jobs", u: "/ui/runs", g: "/ui/graph", r: "/ui/replays", c: "/ui/cluster" };
+const KEYS = {
+  o: "/ui/",
+  d: "/ui/days",
+  j: "/ui/jobs",
+  u: "/ui/runs",
+  g: "/ui/graph",
+  r: "/ui/replays",
+  c: "/ui/cluster",
+};
 const PAUSE = 2 * SECOND; // between two reads because of changes
 const STALE = MINUTE; // a screen is read again after this time, whatever happens
 
@@ -162,6 +173,7 @@ session.refresh = () => {
   [timer, lastRead, took] = [0, 0, 0];
   refresh();
 };
+session.soon = () => refresh(PAUSE);
 session.redraw = () => drawScreen();
 session.go = (path) => {
   history.replaceState({ scroll: scrollY }, "");

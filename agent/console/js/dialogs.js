@@ -33,11 +33,12 @@ export const say = (text) => notice("done", text);
  * @param {object} options
  * @param {string} options.title
  * @param {string} options.word the button
+ * @param {boolean} [options.wide]
  * @param {Child | Promise<Child>} [options.body]
  * @param {(form: HTMLFormElement) => Effect | Promise<Effect>} options.effect what will happen; throws if nothing can
  * @param {(form: HTMLFormElement) => Promise<Child>} options.act returns the message afterwards
  */
-export function ask({ title, word, body, effect, act }) {
+export function ask({ title, word, wide, body, effect, act }) {
   const told = el("div", { class: "effect", "aria-live": "polite" }, "…");
   const failure = el("p", { class: "failure", role: "alert", hidden: true });
   const yes = el("button", { class: "first" }, word);
@@ -49,10 +50,10 @@ export function ask({ title, word, body, effect, act }) {
     failure,
     el("div", { class: "last" }, el("button", { type: "button", on: { click: () => box.close() } }, "Close"), yes),
   );
-  const box = el("dialog", { "aria-label": title }, form);
+  const box = el("dialog", { "aria-label": title, class: wide && "wide" }, form);
   const filled = Promise.resolve(body).then((fields) => {
     told.before(...el("div", {}, fields).childNodes);
-    form.querySelector("input")?.focus();
+    /** @type {HTMLElement | null} */ (form.querySelector("input:not([type=number], :disabled)"))?.focus();
   });
   let asked = 0;
   const tell = async () => {

@@ -48,6 +48,14 @@ export function when(moment) {
   return `${(far ? YEAR : DATE).format(moment)} ${clock(moment)}`;
 }
 
+/** Format ticks: "5 Dec 05:10", or "5 Dec 05:10 to today 09:15". @param {{first: string, last: string}} ticks */
+export function period({ first, last }) {
+  const [from, to] = [first, last].map(Date.parse);
+  if (from === to) return when(from);
+  const end = dayOf(from) === dayOf(to) ? clock(to) : day(to) === "Today" ? `today ${clock(to)}` : when(to);
+  return `${when(from)} to ${end}`;
+}
+
 /** Format a duration: 0.4 s, 42 s, 3 min 05 s, 1 h 12 min, 6 days. @param {number} length in seconds */
 export function span(length) {
   if (length > 0 && length < 9.95) return `${length.toFixed(1)} s`;

@@ -1,6 +1,6 @@
 // A job: whether it fails and since when, its runs by instance, its next ticks, what it depends on, and its spec.
 import { openMany } from "./actions.js";
-import { Problem, get, part, post, postOnce, query } from "./api.js";
+import { Problem, get, getNewer, part, post, postOnce, query } from "./api.js";
 import { ask, check, reasonField, say } from "./dialogs.js";
 import { draw, el, own, roving, svg } from "./dom.js";
 import {
@@ -15,11 +15,13 @@ import {
   day,
   listed,
   now,
+  period,
   rough,
   span,
   time,
   when,
 } from "./format.js";
+import { problemLines, readProblems, staleLines } from "./problems.js";
 import { describeSchedule } from "./schedule.js";
 import { parameters, session } from "./session.js";
 import { badge, hintOf, icon, jobName, jobPath, looks, named, runPath, word } from "./states.js";
@@ -29,6 +31,7 @@ import { badge, hintOf, icon, jobName, jobPath, looks, named, runPath, word } fr
 /** @typedef {Schemas["GridRunView"]} Column */
 
 const COLUMN = 24;
+const RANGES = 8; // of ticks, at first
 const FAILED = new Set(["failed", "upstream_failed"]);
 /** @type {Record<string, string>} */
 const KINDS = { pre: "pre", post: "post", fail: "on failure", setup: "setup", teardown: "teardown", sensor: "sensor" };
@@ -46,6 +49,11 @@ export default function job(project, name) {
   let ticks;
   /** @type {Schemas["GraphAnswer"]} */
   let graph;
+  /** Null without a schedule, and below the feature level of records. @type {Schemas["RecordAnswer"] | null} */
+  let record = null;
+  /** @type {import("./problems.js").Problems | null} */
+  let problems = null;
+  let ranges = RANGES;
   let started = false;
   const place = own(el("div", { class: "grid" }));
 
@@ -68,11 +76,22 @@ export default function job(project, name) {
       row = found.jobs[0];
       session.agent = found.meta.agent;
       if (!row) throw new Problem(404, { detail: `There is no job ${name} in the project ${project}.` });
+      [record, problems] = row.schedule
+        ? await Promise.all([
+            getNewer(`${path}/record`, { limit: ranges, until: parameters().get("until") }),
+            readProblems({ project, job: name }),
+          ])
+        : [null, null];
     },
     view() {
       const edges = {
         up: graph.edges.filter((edge) => edge.job === `${project}/${name}`),
         down: graph.edges.filter((edge) => edge.on === `${project}/${name}`),
+      };
+      const lines = problems ? [...problemLines(problems), ...staleLines(problems)] : [];
+      const more = () => {
+        ranges = Math.min(1000, 4 * ranges);
+        session.refresh();
       };
       return el(
         "div",
@@ -107,13 +126,15 @@ export default function job(project, name) {
                 ),
             ),
         ),
-        trouble(row, grid),
+        lines.length > 0 && el("ul", { class: "attention", "aria-label": "Problems" }, lines),
+        trouble(row, grid, Boolean(problems?.problems.length)),
         el(
           "div",
           { class: "split" },
           el(
             "div",
             { class: "stack" },
+            record && pastTicks(row, record, ranges < 1000 && more),
             el(
               "section",
               { "aria-labelledby": "runs-title" },
@@ -139,7 +160,7 @@ export default function job(project, name) {
               el("pre", { tabindex: 0 }, detail.yaml),
             ),
           ),
-          el("div", { class: "stack" }, upcoming(row, ticks), around(graph, edges, project, name)),
+          el("div", { class: "stack" }, upcoming(row, ticks, !record), around(graph, edges, project, name)),
         ),
       );
     },
@@ -153,7 +174,10 @@ export default function job(project, name) {
       }
     },
     concerns: (change) =>
-      !change.all_runs || change.what.includes("jobs") || change.runs.some((one) => one.job === name),
+      !change.all_runs ||
+      change.what.includes("jobs") ||
+      change.runs.some((one) => one.job === name) ||
+      Boolean(problems && change.what.includes("runs")),
   };
 }
 
@@ -185,8 +209,11 @@ function facts(row) {
   );
 }
 
-/** What is wrong now, and what can be done about it. @param {Job} row @param {Schemas["GridAnswer"]} grid */
-function trouble(row, grid) {
+/**
+ * What is wrong now, and what can be done about it.
+ * @param {Job} row @param {Schemas["GridAnswer"]} grid @param {boolean} told whether its problems say that already
+ */
+function trouble(row, grid, told) {
   const failed = row.runs.filter((run) => FAILED.has(run.state)).slice(-row.failures);
   const latest = failed.at(-1);
   const off =
@@ -200,7 +227,7 @@ function trouble(row, grid) {
       row.schedule.message && `: ${row.schedule.message}`,
       ". Manual runs and replays still work.",
     );
-  if (row.failures && latest) {
+  if (row.failures && latest && !told) {
     const why = grid.runs.find((run) => run.id === latest.id)?.why;
     const several = failed.length > 1;
     return el(
@@ -227,7 +254,7 @@ function trouble(row, grid) {
     );
   }
   const open = row.runs.findLast((run) => run.state === "late" || run.state === "waiting");
-  if (open)
+  if (open && !told)
     return el(
       "div",
       { class: "why" },
@@ -236,6 +263,65 @@ function trouble(row, grid) {
       el("div", { class: "row" }, el("a", { class: "button", href: runPath(open.id) }, "Show why")),
     );
   return off ? el("div", { class: "why" }, off) : null;
+}
+
+// ---- past ticks, from the record ----
+/** The state of runs that a state of ticks is shown as. The others have no run. @type {[RegExp, string][]} */
+const TICK_STATES = [
+  [/^success$/, "success"],
+  [/^(upstream|followed)_failed$/, "upstream_failed"],
+  [/failed|^lost$/, "failed"],
+  [/cancelled/, "cancelled"],
+  [/skipped/, "skipped"],
+  [/^(running|following|due)$/, "unfinished"],
+  [/^(started_late|late|outage|failures|restored|invalid)$/, "missed"],
+  [/^disabled$/, "disabled"],
+];
+/** @param {Job} row @param {Schemas["RecordAnswer"]} record @param {(() => void) | false} more */
+function pastTicks(row, record, more) {
+  /** @param {Schemas["TickRangeView"]} ticks */
+  const line = (ticks) => {
+    const stale = ticks.stale && ticks.state === "success";
+    const state = stale ? "stale" : (TICK_STATES.find(([pattern]) => pattern.test(ticks.state))?.[1] ?? "none");
+    const notes = [
+      ticks.count > 1 && count(ticks.count, "tick"),
+      stale ? "the data above has changed since" : ticks.state !== state && ticks.why,
+      ticks.dismissed && ticks.state !== "success" && "dismissed",
+    ];
+    return el(
+      "li",
+      { key: ticks.first },
+      badge(state),
+      ticks.run ? el("a", { href: runPath(ticks.run) }, period(ticks)) : el("span", {}, period(ticks)),
+      el("span", { class: "quiet" }, notes.filter(Boolean).join(", ")),
+    );
+  };
+  return el(
+    "section",
+    { "aria-labelledby": "ticks-title" },
+    el(
+      "div",
+      { class: "head" },
+      el("h2", { id: "ticks-title" }, "Ticks"),
+      !record.complete && el("span", { class: "quiet" }, "Earlier results are still being entered"),
+      parameters().has("until") && el("a", { class: "small", href: jobPath(row) }, "Show the newest"),
+      el(
+        "a",
+        { class: "small quiet", href: `/ui/days${query({ project: row.project, search: row.name })}` },
+        "By days",
+      ),
+    ),
+    record.ranges.length
+      ? el("ul", { class: "list record" }, record.ranges.map(line))
+      : el("p", { class: "quiet" }, "None yet"),
+    record.more &&
+      more &&
+      el(
+        "p",
+        { class: "more" },
+        el("button", { type: "button", class: "link", on: { click: more } }, "Show earlier ticks"),
+      ),
+  );
 }
 
 // ---- runs by instance, the newest at the right ----
@@ -423,10 +509,10 @@ function failures(grid) {
     ),
   );
 }
-/** @param {Job} row @param {Schemas["TicksAnswer"]} ticks */
-function upcoming(row, ticks) {
+/** @param {Job} row @param {Schemas["TicksAnswer"]} ticks @param {boolean} withMissed if no record shows them */
+function upcoming(row, ticks, withMissed) {
   const zone = row.schedule?.location ?? ZONE;
-  const missed = ticks.past.filter((tick) => tick.state === "missed").slice(0, 3);
+  const missed = ticks.past.filter((tick) => withMissed && tick.state === "missed").slice(0, 3);
   return [
     el(
       "section",

@@ -2,14 +2,19 @@
 import { get } from "./api.js";
 import { draw, el, own, svg } from "./dom.js";
 import { DAY, HOUR, MINUTE, SECOND, clock, count, now, rough, span, time, when } from "./format.js";
+import { problemLines, readProblems, staleLines, withOutput } from "./problems.js";
+import { repair } from "./repair.js";
 import { session } from "./session.js";
-import { badge, icon, jobName, jobPath, named, runPath } from "./states.js";
+import { badge, icon, jobName, jobPath, named, progress, runPath } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["TroubleView"]} Trouble */
+/** @typedef {import("./problems.js").Problems} Problems */
 
 const STEP = 30 * MINUTE;
 const SHOWN = 8; // jobs that need attention; the list of jobs begins with all of them
+const GROUPS = 10; // problems, and groups of stale ticks, that "Show more" adds
+const GROUPS_MAX = 200; // in a response
 const LABELS = {
   success: "succeeded",
   failed: "failed",
@@ -29,6 +34,13 @@ export default function overview() {
   let replays = [];
   /** @type {Schemas["EventsAnswer"]} */
   let events;
+  /** @type {Problems | null} */
+  let problems = null;
+  let limit = 2 * GROUPS;
+  const more = () => {
+    limit = Math.min(limit + GROUPS, GROUPS_MAX);
+    session.refresh();
+  };
   const ruler = own(el("div", { class: "ruler-space" }));
   const size = new ResizeObserver(() => data && drawRuler(ruler, data.activity));
   size.observe(ruler);
@@ -37,13 +49,14 @@ export default function overview() {
     title: () => "Overview",
     async read() {
       const project = session.project;
-      [data, cluster, replays, events] = await Promise.all([
+      [data, cluster, replays, events, problems] = await Promise.all([
         get("/overview", { project }),
         get("/cluster"),
         get("/replays", { project, state: "running", limit: 5 }).then((found) => found.replays),
         get("/events", { limit: 1 }),
+        readProblems({ project, limit }),
       ]);
-      session.failing = (data.counts.failed ?? 0) + (data.counts.upstream_failed ?? 0);
+      session.failing = problems?.problem_count || (data.counts.failed ?? 0) + (data.counts.upstream_failed ?? 0);
       session.agent = data.meta.agent;
     },
     view() {
@@ -52,7 +65,8 @@ export default function overview() {
       return el(
         "div",
         { class: "sheet airy" },
-        verdict(data, all),
+        verdict(data, problems, all, more),
+        problems && stale(problems, more),
         activity(data, ruler),
         el("div", { class: "thirds" }, active(data, replays), next(data), failures(data)),
         agents(cluster, events),
@@ -80,14 +94,34 @@ function welcome(cluster) {
   );
 }
 
-/** @param {Schemas["OverviewAnswer"]} data @param {number} all */
-function verdict(data, all) {
-  const troubled = data.attention_count;
+/** @param {number} shown groups @param {number} all @param {() => void} click */
+const others = (shown, all, click) =>
+  all > shown &&
+  el(
+    "p",
+    { class: "more quiet" },
+    `${shown} of ${all}. `,
+    shown < GROUPS_MAX && el("button", { type: "button", class: "link", on: { click } }, "Show more"),
+  );
+
+/**
+ * The problems, and the jobs that need attention without an open tick, such as after a failed manual run.
+ * @param {Schemas["OverviewAnswer"]} data @param {Problems | null} problems
+ * @param {number} all @param {() => void} more
+ */
+function verdict(data, problems, all, more) {
+  const jobs = data.attention.filter((one) => !problems || !one.open_ticks);
+  const unlisted = data.attention_count > data.attention.length ? data.attention_count : 0;
+  const troubled = Math.max((problems?.open_jobs ?? 0) + jobs.length, unlisted);
   const rest = Object.entries(LABELS)
     .filter(([state]) => data.counts[state] && !(troubled && state === "failed"))
     .map(([state, word]) => `${data.counts[state].toLocaleString("en-GB")} ${word}`);
-  const shown = troubled > SHOWN + 2 ? data.attention.slice(0, SHOWN) : data.attention;
-  const hidden = troubled - shown.length;
+  const shown = jobs.length > SHOWN + 2 ? jobs.slice(0, SHOWN) : jobs;
+  const hidden = troubled - (problems?.open_jobs ?? 0) - shown.length;
+  const open = problems?.open_ticks
+    ? `${count(problems.problem_count, "problem")}, ${count(problems.open_ticks, "open tick")}`
+    : "";
+  const click = () => repair("Repair all problems", { project: session.project });
   return el(
     "section",
     { "aria-labelledby": "verdict" },
@@ -99,21 +133,40 @@ function verdict(data, all) {
         { id: "verdict" },
         troubled
           ? `${troubled.toLocaleString("en-GB")} of ${count(all, "job")} ${troubled === 1 ? "needs" : "need"} attention`
-          : "All jobs are healthy",
+          : problems?.stale_ticks
+            ? "Nothing has failed, but some data is stale"
+            : "All jobs are healthy",
       ),
-      el("span", { class: "quiet" }, rest.join(", ")),
+      el("span", { class: "quiet" }, open || rest.join(", ")),
+      session.mayAct &&
+        (problems?.problem_count ?? 0) > 1 &&
+        el("button", { type: "button", class: "end", on: { click } }, "Repair all"),
     ),
-    troubled > 0 && el("ul", { class: "attention" }, shown.map(trouble)),
+    troubled > 0 && el("ul", { class: "attention" }, problems && problemLines(problems), shown.map(trouble)),
+    problems && others(problems.problems.length, problems.problem_count, more),
     hidden > 0 &&
       el(
         "p",
-        { class: "more" },
-        el("a", { href: "/ui/jobs" }, `Show all, the other ${hidden.toLocaleString("en-GB")} too`),
+        { class: "more", key: "jobs" },
+        el("a", { href: "/ui/jobs" }, `Show all jobs, the other ${hidden.toLocaleString("en-GB")} too`),
       ),
   );
 }
-/** Why something failed, with the last line that it wrote. @param {{why: string, output: string}} one */
-const withOutput = ({ why, output }) => (output && !why.includes(output) ? `${why}: ${output}` : why);
+/** @param {Problems} problems @param {() => void} more */
+const stale = (problems, more) =>
+  problems.stale_count > 0 &&
+  el(
+    "section",
+    { "aria-labelledby": "stale-title" },
+    el(
+      "div",
+      { class: "head" },
+      el("h2", { id: "stale-title" }, count(problems.stale_ticks, "stale tick")),
+      el("span", { class: "quiet" }, "They have succeeded, and block nothing"),
+    ),
+    el("ul", { class: "attention" }, staleLines(problems)),
+    others(problems.stale.length, problems.stale_count, more),
+  );
 /** @param {Trouble} one */
 function trouble(one) {
   const job = { project: one.project, namespace: one.namespace, name: one.job };
@@ -305,15 +358,6 @@ function drawRuler(place, steps) {
 }
 
 // ---- lists ----
-/** How far something is, as a bar. @param {number} done @param {number} most @param {string} [state] */
-export function progress(done, most, state = "running") {
-  return svg(
-    "svg",
-    { class: "track", viewBox: "0 0 100 6", preserveAspectRatio: "none", "aria-hidden": "true" },
-    svg("rect", { class: "rest", width: 100, height: 6 }),
-    svg("rect", { class: `fill-${state}`, width: Math.min(100, (done / Math.max(most, 0.001)) * 100), height: 6 }),
-  );
-}
 /** @param {string} title @param {import("./dom.js").Child} lines @param {string} kind @param {string} empty */
 const section = (title, lines, kind, empty) =>
   el(
@@ -368,7 +412,12 @@ function active(data, replays) {
           { class: "name", href: `/ui/replays/${replay.id}` },
           jobName({ namespace: replay.job.split(".")[0], name: replay.job }),
         ),
-        el("span", { class: "quiet" }, " replay"),
+        el(
+          "span",
+          { class: "quiet" },
+          replay.jobs.length > 1 && ` and ${replay.jobs.length - 1} more,`,
+          replay.repair ? " repair" : " replay",
+        ),
       ),
       el("span", { class: "soft nowrap" }, `${done} of ${count(replay.ticks, "tick")}`),
       el(

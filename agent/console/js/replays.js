@@ -3,12 +3,11 @@ import { get, part, post } from "./api.js";
 import { ask, check } from "./dialogs.js";
 import { el } from "./dom.js";
 import { clock, count, date, now, rough, sentence, time, when } from "./format.js";
-import { progress } from "./overview.js";
 import { session } from "./session.js";
-import { badge, icon, jobPath, runPath, word } from "./states.js";
+import { badge, icon, jobPath, progress, runPath, word } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
-/** @typedef {Schemas["ReplayView"]} Replay */
+/** @typedef {Schemas["ReplayView"] & {blocked?: number}} Replay */
 
 /** How many ticks have had their run, or need none. @param {{counts: Record<string, number>, passed: number}} one */
 const done = (one) => Object.values(one.counts).reduce((sum, number) => sum + number, 0) + one.passed;
@@ -20,20 +19,38 @@ const range = (replay) => {
   return from === to ? from : `${from} to ${to}`;
 };
 
+/** @param {Replay} replay */
+const kindOf = (replay) => (replay.repair ? "repair" : "replay");
+/** @param {Replay} replay */
+const nameOf = ({ repair, job, jobs }) =>
+  `${repair ? "Repair" : "Replay"} of ${repair && jobs.length > 1 ? count(jobs.length, "job") : job}`;
+
+/** Return a replay, or all replays of its repair as one. @param {string} id @returns {Promise<Replay>} */
+async function readReplay(id) {
+  const read = async (/** @type {string} */ one) => (await get(`/replays/${part(one)}`)).replay;
+  const replay = await read(id);
+  if (!replay.repair) return replay;
+  const { repair } = await get(`/repairs/${replay.repair}`);
+  const all = await Promise.all(
+    repair.replays.map((/** @type {string} */ one) => (one === replay.id ? replay : read(one))),
+  );
+  return { ...replay, ...repair, jobs: all.flatMap((one) => one.jobs) };
+}
+
 /** @param {string} [id] @returns {import("./session.js").Screen} */
 export default function replays(id) {
   /** @type {Replay[]} */
   let all = [];
-  /** @type {Schemas["ReplayAnswer"] | null} */
+  /** @type {Replay | null} */
   let one = null;
   /** @type {Schemas["RunView"][]} */
   let runs = [];
   return {
-    title: () => (one ? `Replay of ${one.replay.job}` : "Replays"),
+    title: () => (one ? nameOf(one) : "Replays"),
     async read() {
       if (id) {
         [one, runs] = await Promise.all([
-          get(`/replays/${part(id)}`),
+          readReplay(id),
           get("/runs", { replay: id, limit: 60 }).then((found) => found.runs),
         ]);
         return;
@@ -42,7 +59,7 @@ export default function replays(id) {
       all = found.replays;
       session.agent = found.meta.agent;
     },
-    view: () => (one ? detail(one.replay, runs) : list(all)),
+    view: () => (one ? detail(one, runs) : list(all)),
     concerns: (change) => change.what.includes("replays") || !change.all_runs,
   };
 }
@@ -90,6 +107,7 @@ function list(all) {
                     el("a", { class: "name", href: `/ui/replays/${replay.id}` }, replay.job),
                     replay.jobs.length > 1 &&
                       el("span", { class: "quiet" }, ` and ${count(replay.jobs.length - 1, "more job")}`),
+                    replay.repair && [" ", el("span", { class: "label" }, "repair")],
                   ),
                   el("td", { class: "nowrap" }, range(replay)),
                   el(
@@ -143,7 +161,12 @@ function detail(replay, runs) {
           el("li", {}, el("a", { href: "/ui/replays" }, "Replays")),
           el("li", {}, el("code", { "data-hint": replay.id }, replay.id.slice(0, 10))),
         ),
-        el("div", { class: "title" }, el("h1", {}, `${replay.job}, ${range(replay)}`), badge(replay.state)),
+        el(
+          "div",
+          { class: "title" },
+          el("h1", {}, `${replay.repair ? nameOf(replay) : replay.job}, ${range(replay)}`),
+          badge(replay.state),
+        ),
         el(
           "div",
           { class: "facts" },
@@ -153,6 +176,7 @@ function detail(replay, runs) {
             el("b", {}, `${finished} of ${count(replay.ticks, "tick")}`),
             failed ? `, ${failed} failed` : "",
             replay.passed ? `, ${replay.passed} skipped` : "",
+            replay.blocked ? `, ${replay.blocked} of them still without data` : "",
           ),
           el("span", {}, `${replay.parallel} in parallel${replay.reverse ? ", newest first" : ""}`),
           el("span", {}, `Started by ${replay.requested_by} `, time(replay.created_at)),
@@ -170,7 +194,7 @@ function detail(replay, runs) {
                 "button",
                 {
                   type: "button",
-                  disabled: finished === replay.ticks && !failed && !replay.counts.cancelled,
+                  disabled: finished === replay.ticks && !failed && !replay.counts.cancelled && !replay.blocked,
                   on: { click: () => resume(replay) },
                 },
                 "Resume",
@@ -242,6 +266,7 @@ function detail(replay, runs) {
                     "data-hint": `${run.job}, ${when(Date.parse(run.scheduled_at))}\n${word(run.state)}`,
                   },
                   icon(run.state),
+                  replay.jobs.length > 1 && ` ${run.job},`,
                   ` ${date(Date.parse(run.scheduled_at))} ${clock(Date.parse(run.scheduled_at))}`,
                 ),
               ),
@@ -255,8 +280,8 @@ function detail(replay, runs) {
 /** @param {Replay} replay */
 function cancel(replay) {
   ask({
-    title: `Cancel the replay of ${replay.job}`,
-    word: "Cancel the replay",
+    title: `Cancel the ${kindOf(replay)} of ${replay.job}`,
+    word: `Cancel the ${kindOf(replay)}`,
     effect: () =>
       `Cancels ${count(replay.runs.length, "unfinished run")} and creates no more. ` +
       `${count(replay.ticks - done(replay), "tick")} ` +
@@ -264,7 +289,7 @@ function cancel(replay) {
     act: async () => {
       await post(`/replays/${replay.id}/cancel`);
       session.refresh();
-      return `Cancelling the replay of ${replay.job}.`;
+      return `Cancelling the ${kindOf(replay)} of ${replay.job}.`;
     },
   });
 }
@@ -272,16 +297,17 @@ function cancel(replay) {
 function resume(replay) {
   const rest = replay.ticks - replay.made - replay.passed;
   ask({
-    title: `Resume the replay of ${replay.job}`,
+    title: `Resume the ${kindOf(replay)} of ${replay.job}`,
     word: "Resume",
     body: check({ name: "failed", checked: rest <= 0 }, "Also ticks whose run has failed"),
     effect: (form) =>
       `Continues with ${count(Math.max(0, rest), "tick")} that had no run` +
-      `${form.failed.checked ? `, and runs ${count(replay.counts.failed ?? 0, "failed one")} again` : ""}.`,
+      `${form.failed.checked ? `, and runs ${count(replay.counts.failed ?? 0, "failed one")} again` : ""}.` +
+      (replay.repair ? "" : " Uses the specs that the replay began with."),
     act: async (form) => {
       await post(`/replays/${replay.id}/resume`, { failed: form.failed.checked });
       session.refresh();
-      return `Resumed the replay of ${replay.job}.`;
+      return `Resumed the ${kindOf(replay)} of ${replay.job}.`;
     },
   });
 }

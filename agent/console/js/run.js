@@ -6,6 +6,8 @@ import { MINUTE, SECOND, clock, count, listed, now, seconds, sentence, span, tim
 import { has, hasLog, labels, urgentItems, withItems } from "./items.js";
 import { asText } from "./json.js";
 import { logView } from "./log.js";
+import { expected as toldEnd, rootCauses } from "./problems.js";
+import { repair } from "./repair.js";
 import { parameters, remember, session } from "./session.js";
 import { ORIGINS, badge, jobName, jobPath, runPath, word } from "./states.js";
 import { PAGE, showMore, tabsView } from "./tabs.js";
@@ -113,6 +115,8 @@ export default function run(id) {
     log.list(explained.run);
   }
   function expected() {
+    if (explained.outlook?.expected_end)
+      return explained.run.started_at ? Date.parse(explained.outlook.expected_end) : null;
     const start = explained.run.started_at;
     return !explained.run.finished_at && start && job?.median_seconds
       ? Date.parse(start) + job.median_seconds * SECOND
@@ -182,7 +186,7 @@ export default function run(id) {
               el("h1", {}, jobName(name).at(-1), ", ", time(tick, undefined, job?.schedule?.location)),
               badge(explained.progress ?? run.state),
             ),
-            facts(run, detail, job),
+            facts(explained, detail, job),
           ),
           el("div", { class: "row", role: "group", "aria-label": "Actions" }, buttons(run, plans)),
         ),
@@ -221,11 +225,11 @@ export default function run(id) {
 }
 
 /**
- * @param {Schemas["RunView"]} run
+ * @param {Schemas["ExplainAnswer"]} explained
  * @param {Schemas["RunDetailAnswer"]} detail
  * @param {Schemas["JobStateView"] | null} job
  */
-function facts(run, detail, job) {
+function facts({ run, outlook }, detail, job) {
   const start = run.started_at && Date.parse(run.started_at);
   const end = run.finished_at && Date.parse(run.finished_at);
   const params = Object.entries(detail.params ?? {});
@@ -243,6 +247,7 @@ function facts(run, detail, job) {
         el("b", {}, span(((end || now()) - start) / SECOND)),
         job?.median_seconds ? `, usually ${span(job.median_seconds)}` : "",
       ),
+    !start && outlook?.expected_end && el("span", { class: "capital" }, toldEnd(outlook)),
     end && el("span", {}, "Ended ", time(end, seconds(end))),
     el(
       "span",
@@ -272,13 +277,18 @@ function facts(run, detail, job) {
  * @param {Schemas["ExplainAnswer"]} explained @param {string | null} newer the run in its place
  * @param {Schemas["JobStateView"] | null} job @param {(instance: string) => void} reveal shows a log
  */
-function trouble({ run, explanations, gates }, newer, job, reveal) {
+function trouble({ run, explanations, gates, outlook }, newer, job, reveal) {
+  const causes = outlook && rootCauses(outlook, run.id);
+  const problems = [...new Set(outlook?.roots.flatMap((root) => root.problem ?? []))];
+  const click = () => repair(`Repair ${run.job}`, { problems });
+  const mend = session.mayAct && problems.length > 0 && el("button", { type: "button", on: { click } }, "Repair");
   const named = labels(run.instances);
   const closed = gates.filter((gate) => gate.state === "waiting");
   if (closed.length) {
     return el(
       "div",
       { class: "why" },
+      causes,
       closed.slice(0, 5).map((gate) => [
         el(
           "p",
@@ -311,6 +321,7 @@ function trouble({ run, explanations, gates }, newer, job, reveal) {
               ),
           ),
       ]),
+      mend && el("div", { class: "row" }, mend),
     );
   }
   const dropped = new Set(run.instances.filter((one) => one.dropped).map((one) => one.name));
@@ -341,15 +352,16 @@ function trouble({ run, explanations, gates }, newer, job, reveal) {
         ),
       others.size > 0 && el("p", { class: "soft" }, `${count(others.size, "more item")} failed.`),
       stopped.length > 0 && el("p", { class: "soft" }, `Did not run: ${listed(stopped, 2 * NAMED)}.`),
-      el("div", { class: "row" }, replaced, all),
+      el("div", { class: "row" }, mend, replaced, all),
     );
   }
   if (run.state === "upstream_failed" || run.state === "cancelled")
     return el(
       "div",
       { class: "why" },
+      causes,
       el("p", { class: "reason" }, sentence(explanations[0]?.why ?? word(run.state))),
-      el("div", { class: "row" }, replaced, all),
+      el("div", { class: "row" }, mend, replaced, all),
     );
   const held =
     explanations.find((one) => ["scheduled", "up_for_retry", "unknown"].includes(one.state)) ??

@@ -21,7 +21,7 @@ export const session = {
   chosen: "",
   /** The newest log index that this page has heard of. */
   index: 0,
-  /** How many jobs fail, for the title. */
+  /** How many problems or failing jobs there are, for the title. */
   failing: 0,
   get project() {
     return this.chosen || null;
@@ -35,6 +35,8 @@ export const session = {
   },
   /** Read the screen again, after an action. */
   refresh: () => {},
+  /** Read it again in a moment, although nothing has changed. */
+  soon: () => {},
   redraw: () => {},
   /** Open another page of the console. @param {string} _path */
   go: (_path) => {},

@@ -23,6 +23,12 @@ export const WORDS = {
   up_for_retry: "Retrying",
   unknown: "Agent lost",
   assigned: "Starting",
+  missed: "Missed",
+  overdue: "Overdue",
+  blocked: "Blocked",
+  repairing: "Repairing",
+  unfinished: "Unfinished",
+  stale: "Stale",
 };
 /** @type {Record<string, string>} */
 export const ORIGINS = {
@@ -34,7 +40,18 @@ export const ORIGINS = {
   external: "Imported",
 };
 /** States that look like another one. @type {Record<string, string>} */
-const LOOKS = { pending: "queued", scheduled: "queued", assigned: "running", up_for_retry: "waiting", unknown: "late" };
+const LOOKS = {
+  pending: "queued",
+  scheduled: "queued",
+  assigned: "running",
+  up_for_retry: "waiting",
+  unknown: "late",
+  missed: "late",
+  overdue: "late",
+  blocked: "waiting",
+  repairing: "running",
+  unfinished: "waiting",
+};
 /** @type {Record<string, [keyof SVGElementTagNameMap, Record<string, any>][]>} */
 const SHAPES = {
   success: [
@@ -55,6 +72,10 @@ const SHAPES = {
   ],
   waiting: [["path", { d: "M3.2 1.5h9.6v2.2L9.2 8l3.6 4.3v2.2H3.2v-2.2L6.8 8 3.2 3.7z" }]],
   queued: [["circle", { cx: 8, cy: 8, r: 6.2, class: "rim", "stroke-dasharray": "2.4 2.47" }]],
+  stale: [
+    ["circle", { cx: 8, cy: 8, r: 6.2, class: "rim" }],
+    ["path", { d: "M8 4.6V8l2.4 1.6", class: "rim" }],
+  ],
   skipped: [["path", { d: "M2.5 4 6.5 8l-4 4M8 4l4 4-4 4", class: "rim" }]],
   cancelled: [
     ["circle", { cx: 8, cy: 8, r: 6.2, class: "rim" }],
@@ -174,4 +195,14 @@ function described(runs) {
 export function hintOf(run) {
   const length = run.seconds === null ? "" : ` · ${span(run.seconds)}`;
   return `${when(Date.parse(run.scheduled_at))}\n${word(run.state)}${length}${run.why ? `\n${run.why}` : ""}`;
+}
+
+/** How far something is, as a bar. @param {number} done @param {number} most @param {string} [state] */
+export function progress(done, most, state = "running") {
+  return svg(
+    "svg",
+    { class: "track", viewBox: "0 0 100 6", preserveAspectRatio: "none", "aria-hidden": "true" },
+    svg("rect", { class: "rest", width: 100, height: 6 }),
+    svg("rect", { class: `fill-${state}`, width: Math.min(100, (done / Math.max(most, 0.001)) * 100), height: 6 }),
+  );
 }

@@ -12,7 +12,7 @@ from tests.api.harness import Prime, in_loop, prime
 from tests.api.tokens import BOOTSTRAP, bearer, make, wanted
 
 OTHER = "http://127.0.0.1:9200"
-BYTES_MAX = 280_000
+BYTES_MAX = 315_000
 
 
 async def join(agent: Prime, http: str = OTHER) -> None:
@@ -43,7 +43,7 @@ async def test_a_browser_is_led_to_the_console_and_needs_no_token_for_its_files(
                 tag = response.headers["ETag"]
             async with agent.client.get(name, headers={"If-None-Match": tag}) as response:
                 assert response.status == 304
-        for screen in ("jobs", "jobs/p/sales.orders", "runs", "runs/abcd", "graph", "replays", "cluster"):
+        for screen in ("days", "jobs", "jobs/p/sales.orders", "runs", "runs/abcd", "graph", "replays", "cluster"):
             async with agent.client.get(f"/ui/{screen}") as response:
                 assert await response.text() == page, screen
         for path in ("/ui/nothing", "/ui/js/nothing.js", "/ui/..%2fapp.py"):

@@ -75,7 +75,7 @@ def _runs(job: Any, now: datetime, count: int, fails: bool, chance: random.Rando
     if schedule is None:
         ticks = [now - timedelta(hours=31 * number + 3) for number in range(min(count, 5))]
     for number, tick in enumerate(ticks):
-        bad = number < 3 if fails else chance.random() < 0.01
+        bad = fails and number < 3
         yield _run(job, tick.astimezone(UTC), usual_s * chance.uniform(0.8, 1.25), bad, chance)
 
 

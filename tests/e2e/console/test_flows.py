@@ -16,6 +16,7 @@ from tests.e2e.console.node_packages import node_packages
 from tests.waiting import until
 
 LOST = ("net::ERR_", "ERR_CONNECTION", "ERR_INCOMPLETE")  # what a browser says of an agent that was killed
+ONCE = 'schedule: {start_date: "2024-01-01", end_date: "2024-01-02", interval: "0 2 * * *"}\n'
 SERIOUS = {"serious", "critical"}
 
 
@@ -104,6 +105,8 @@ def test_a_reader_signs_in_and_is_offered_no_action(browser: Browser, tmp_path: 
     try:
         agent.apply("sales.import", "exit 3")
         agent.wait_final(agent.submit("sales.import"))
+        agent.apply("sales.daily", "exit 3", extra=ONCE, behavior="retry: {count: 0}, catch_up: true")
+        until(lambda: agent.client().get("/api/v1/problems")["open_ticks"], "a tick is open")
         token = agent.client().post("/api/v1/tokens", {"name": "mira", "role": "viewer"})["token"]
         with clean_page(browser, "401 (Unauthorized)") as page:
             page.goto(f"{agent.url}/ui/jobs/p/sales.import")
@@ -122,6 +125,15 @@ def test_a_reader_signs_in_and_is_offered_no_action(browser: Browser, tmp_path: 
             expect(page.get_by_role("group", name="Actions").get_by_role("button")).to_have_count(0)
             page.reload()
             expect(page.get_by_role("log")).to_be_visible()  # the tab keeps the token
+            for screen, shown in {
+                "": ".attention summary",
+                "runs": "tbody a",
+                "days?until=2024-01-02": "td.missing",
+            }.items():
+                page.goto(f"{agent.url}/ui/{screen}")
+                page.locator(shown).first.focus()
+                page.keyboard.press("Space")
+                expect(page.get_by_role("button", name=re.compile("Repair|Dismiss|Retry|Mark"))).to_have_count(0)
     finally:
         agent.leave()
 
@@ -131,7 +143,7 @@ def test_no_screen_has_a_serious_fault_for_people_with_disabilities(agents: Clus
     member = agents.members[0]
     run = member.submit("sales.index")
     member.wait_final(run)
-    screens = ("", "jobs", "jobs/p/sales.index", f"runs/{run}", "runs", "graph", "replays", "cluster")
+    screens = ("", "jobs", "jobs/p/sales.index", f"runs/{run}", "days", "runs", "graph", "replays", "cluster")
     found: dict[str, list[str]] = {}
     for scheme in ("light", "dark"):
         with clean_page(browser, color_scheme=scheme) as page:

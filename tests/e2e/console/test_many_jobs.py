@@ -56,6 +56,12 @@ async def fill(agent: Prime) -> None:
 def browse(url: str) -> None:
     """What a user sees first, and then looks for."""
     with chromium() as browser, clean_page(browser) as page:
+        page.goto(f"{url}ui/days")
+        expect(page.locator("tbody tr")).to_have_count(100)
+        page.get_by_role("button", name="Next jobs").click()
+        expect(page.locator("tbody tr").first).to_contain_text("job-0100")
+        page.get_by_label("Job", exact=True).fill("0042")
+        expect(page.locator("tbody tr")).to_have_count(5)
         page.goto(f"{url}ui/jobs")
         expect(page.get_by_role("status").filter(has_text="5,000 jobs")).to_be_visible()
         assert page.locator("tbody tr").count() <= 200, "the others are there when the user scrolls"

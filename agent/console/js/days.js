@@ -1,0 +1,382 @@
+// Jobs by days: where data is complete, missing or stale. A range of cells can be selected and repaired.
+import { get, getNewer, query } from "./api.js";
+import { draw, el, own } from "./dom.js";
+import { DAY, ZONE, count } from "./format.js";
+import { repair } from "./repair.js";
+import { parameters, remember, session } from "./session.js";
+import { jobPath, named } from "./states.js";
+
+/** @typedef {import("./session.js").Schemas["DaysAnswer"]} Answer */
+/** @typedef {Answer["jobs"][number]} Row */
+/** A cell, by the places of its job and its day. Row -1 has the days. @typedef {[number, number]} Place */
+
+const PAGE = 100; // jobs
+const TYPING = 200; // milliseconds without a key before the agent is asked
+/** The sign and the word of each state. @type {Record<string, string[]>} */
+const CELLS = {
+  complete: ["✓", "complete"],
+  missing: ["✕", "missing"],
+  stale: ["≠", "stale"],
+  running: ["▸", "running or waiting"],
+  gap: ["–", "no data, not open"],
+  none: ["·", "no tick"],
+};
+/** @type {Record<string, Place>} */
+const STEPS = { ArrowLeft: [0, -1], ArrowRight: [0, 1], ArrowUp: [-1, 0], ArrowDown: [1, 0] };
+
+/** @param {Intl.DateTimeFormatOptions} options @returns {(day: string) => string} */
+function dayFormat(options) {
+  const format = new Intl.DateTimeFormat("en-GB", { ...options, timeZone: "UTC" });
+  return (day) => format.format(Date.parse(day));
+}
+const [weekday, dated] = [
+  dayFormat({ weekday: "narrow" }),
+  dayFormat({ weekday: "short", day: "numeric", month: "short" }),
+];
+/** @param {string[]} days */
+const during = (days) => [...new Set([days[0], days[days.length - 1]])].map(dated).join(" to ");
+/** @param {Row} row */
+const keyOf = (row) => `${row.project}/${row.job}`;
+/** @template T @param {T[]} all @param {number} one @param {number} other */
+const between = (all, one, other) => all.slice(Math.max(0, Math.min(one, other)), Math.max(one, other) + 1);
+
+/** @returns {import("./session.js").Screen} */
+export default function days() {
+  /** @type {Answer | null} */
+  let answer = null;
+  /** @type {Answer | null} */
+  let shown = null;
+  /** @type {string[]} */
+  let namespaces = [];
+  let [asked, typing, dragging] = [0, 0, false];
+  /** The cursors of the pages that led to this one. @type {string[]} */
+  let before = [];
+  /**
+   * The selection, by names, because rows come and go. No jobs = whole days.
+   * @type {{jobs: string[], days: string[]} | null}
+   */
+  let selected = null;
+  /** Where it began, and the cell that Tab reaches. @type {{job: string, day: string}[]} */
+  let ends = [];
+  const table = own(
+    el("table", {
+      class: "days",
+      role: "grid",
+      "aria-label": "Jobs by days",
+      "aria-multiselectable": "true",
+      on: { pointerdown, pointerover, keydown, dblclick: (event) => open(placeOf(event)) },
+    }),
+  );
+  const release = () => (dragging = false);
+  addEventListener("pointerup", release);
+
+  async function read() {
+    const mine = (asked += 1);
+    const given = Object.fromEntries(
+      ["namespace", "search", "until", "only_problems", "cursor"].map((name) => [name, parameters().get(name)]),
+    );
+    const [{ project }, days] = [session, innerWidth < 700 ? 7 : innerWidth < 1100 ? 14 : 28];
+    const found = await Promise.all([
+      getNewer("/days", { ...given, project, days, zone: ZONE, limit: PAGE }),
+      get("/jobs", { project, limit: 1 }),
+    ]);
+    if (mine === asked) [answer, namespaces] = [found[0], found[1].namespaces];
+  }
+  /** @param {Record<string, string | null>} changes @param {number} [pause] */
+  function change(changes, pause = 0) {
+    if (!("cursor" in changes || "until" in changes)) [changes.cursor, before] = [null, []];
+    remember(changes);
+    selected = null;
+    clearTimeout(typing);
+    typing = setTimeout(() => read().then(session.redraw, session.refresh), pause);
+  }
+
+  // ---- selecting ----
+  /** @param {{target: any}} event @returns {Place | null} */
+  function placeOf({ target }) {
+    const cell = target.closest("[data-cell]");
+    return cell && [cell.parentNode.rowIndex - 1, cell.cellIndex - 1];
+  }
+  /** @param {{job: string, day: string} | undefined} end @returns {Place | null} */
+  function find(end) {
+    if (!end || !answer) return null;
+    const [row, column] = [
+      answer.jobs.map(keyOf).indexOf(end.job),
+      answer.days.findIndex((one) => one.day === end.day),
+    ];
+    return column < 0 || (end.job && row < 0) ? null : [row, column];
+  }
+  /** @param {Place} place */
+  const cellAt = ([row, column]) => (column < 0 ? undefined : table.rows[row + 1]?.cells[column + 1]);
+  /** @param {Place} to @param {boolean} extend */
+  function select(to, extend) {
+    if (!answer) return;
+    const [keys, all] = [answer.jobs.map(keyOf), answer.days.map((one) => one.day)];
+    const from = (extend && selected && find(ends[0])) || to;
+    ends = [from, to].map(([row, column]) => ({ job: keys[row] ?? "", day: all[column] }));
+    selected = { jobs: from[0] < 0 ? [] : between(keys, from[0], to[0]), days: between(all, from[1], to[1]) };
+    session.redraw();
+    cellAt(to)?.focus();
+  }
+  /** @param {PointerEvent} event */
+  function pointerdown(event) {
+    const place = placeOf(event);
+    if (!place || event.button) return;
+    dragging = event.pointerType === "mouse";
+    if (dragging) return select(place, event.shiftKey);
+    // A finger may be about to scroll. Its second tap extends the selection.
+    const single = selected?.days.length === 1 && selected.jobs.length <= 1;
+    table.onclick = () => {
+      table.onclick = null;
+      select(place, single);
+    };
+  }
+  /** @param {PointerEvent} event */
+  function pointerover(event) {
+    const place = dragging && placeOf(event);
+    if (place) select(place, true);
+  }
+  /** @param {KeyboardEvent} event */
+  function keydown(event) {
+    const place = placeOf(event);
+    if (!place || event.altKey || event.ctrlKey || event.metaKey) return;
+    const step = event.key === " " ? [0, 0] : STEPS[event.key];
+    if (event.key === "Enter") open(place);
+    else if (event.key === "Escape") clear();
+    else if (step) {
+      event.preventDefault();
+      const to = /** @type {Place} */ ([place[0] + step[0], place[1] + step[1]]);
+      if (event.shiftKey && !selected) select(place, false);
+      if (cellAt(to)) select(to, event.shiftKey);
+    }
+  }
+  function clear() {
+    selected = null;
+    session.redraw();
+  }
+  /** Open the job with the ticks of a day. @param {Place | null} place */
+  function open(place) {
+    const row = place && answer?.jobs[place[0]];
+    if (row) session.go(jobPath({ ...row, name: row.job }) + query({ until: answer?.days[place[1]].until }));
+  }
+  /** @param {Row | undefined} row none = that of the days */
+  const hasRow = (row) =>
+    selected !== null && (!selected.jobs.length || (row !== undefined && selected.jobs.includes(keyOf(row))));
+
+  /** @param {Answer} answer */
+  function selection({ jobs, days, next_cursor }) {
+    const [rows, chosen] = [jobs.filter(hasRow), days.filter((one) => selected?.days.includes(one.day))];
+    if (!selected || !rows.length || !chosen.length)
+      return el("span", { class: "quiet" }, "Select cells or days: drag, or use Shift with a click or the arrow keys.");
+    const cells = rows.flatMap((row) => row.cells.filter((_, place) => chosen.includes(days[place])));
+    const [open, stale] = /** @type {const} */ (["open", "stale"]).map((key) =>
+      cells.reduce((sum, cell) => sum + cell[key], 0),
+    );
+    const [first, last] = [chosen[0].since, new Date(Date.parse(chosen[chosen.length - 1].until) - 1).toISOString()];
+    const paged = next_cursor !== null || parameters().has("cursor");
+    const all = !selected.jobs.length && paged && !parameters().has("search");
+    const wanted = all
+      ? { project: session.project, namespace: parameters().get("namespace"), since: first, until: last }
+      : { ranges: rows.map(({ project, job }) => ({ project, job, first, last })) };
+    const whose = all ? "all jobs" : rows.length > 1 ? count(rows.length, "job") : rows[0].job;
+    const name = `${whose}, ${during(chosen.map((one) => one.day))}`;
+    return [
+      session.mayAct &&
+        el(
+          "button",
+          {
+            type: "button",
+            class: "first",
+            disabled: !all && !open && !stale,
+            on: { click: () => repair(`Repair ${name}`, wanted) },
+          },
+          "Repair",
+        ),
+      el(
+        "span",
+        { class: "soft", role: "status" },
+        `${name}: ${count(open, "open tick")}, ${stale} stale`,
+        all && " on this page",
+      ),
+      el("button", { type: "button", class: "link", on: { click: clear } }, "Clear"),
+    ];
+  }
+
+  // ---- drawing ----
+  /** @param {Answer} answer */
+  function drawTable({ days, jobs }) {
+    const names = days.map((one) => dated(one.day));
+    /** @param {Row["cells"][number]} cell @param {number} place */
+    const cell = ({ state, ticks, open, stale }, place) => {
+      const counts = [ticks > 1 && count(ticks, "tick"), open && `${open} open`, stale && `${stale} stale`];
+      const told = [`${names[place]}: ${CELLS[state][1]}`, ...(ticks > 1 ? counts : [])].filter(Boolean).join(", ");
+      return el(
+        "td",
+        { key: days[place].day, class: `cell ${state}`, "data-cell": true, "aria-label": told, "data-hint": told },
+        CELLS[state][0],
+      );
+    };
+    draw(
+      table,
+      el(
+        "thead",
+        {},
+        el(
+          "tr",
+          {},
+          el("th", { scope: "col" }, "Job"),
+          days.map(({ day }, place) =>
+            el(
+              "th",
+              { key: day, scope: "col", "data-cell": true, "aria-label": names[place] },
+              weekday(day),
+              el("br"),
+              Number(day.slice(8)),
+            ),
+          ),
+        ),
+      ),
+      el(
+        "tbody",
+        {},
+        jobs.map((row) =>
+          el(
+            "tr",
+            { key: keyOf(row) },
+            el(
+              "th",
+              { scope: "row", class: "clip" },
+              named({ ...row, name: row.job }),
+              !session.chosen && session.projects.length > 1 && ` ${row.project}`,
+            ),
+            row.cells.map(cell),
+          ),
+        ),
+      ),
+    );
+  }
+  /** @param {string} text @param {(() => void) | false} click */
+  const button = (text, click) =>
+    el("button", { key: text, type: "button", disabled: !click, on: { click: click || (() => {}) } }, text);
+
+  return {
+    title: () => "Days",
+    read,
+    view() {
+      const title = el("h1", {}, "Days");
+      if (!answer)
+        return el(
+          "div",
+          { class: "sheet" },
+          title,
+          el(
+            "p",
+            { class: "soft" },
+            "This view needs the records of ticks, which begin when the last agent is upgraded.",
+          ),
+        );
+      const { days, jobs, next_cursor } = answer;
+      const [given, last] = [parameters(), days[days.length - 1]];
+      const [cursor, only] = [given.get("cursor"), given.has("only_problems")];
+      /** @param {number} way */
+      const move = (way) => () => {
+        const until = Date.parse(last.day) + way * days.length * DAY;
+        const today = Date.parse(last.until) + way * days.length * DAY > Date.now();
+        change({ until: today ? null : new Date(until).toISOString().slice(0, 10) });
+      };
+      return el(
+        "div",
+        { class: "sheet" },
+        el(
+          "div",
+          { class: "head" },
+          title,
+          el("span", { class: "quiet" }, during(days.map((one) => one.day))),
+          el(
+            "span",
+            { class: "legend" },
+            Object.entries(CELLS).map(([state, [sign, text]]) =>
+              el("span", {}, el("i", { class: `cell ${state}`, "aria-hidden": "true" }, sign), text),
+            ),
+          ),
+        ),
+        el(
+          "form",
+          { class: "filters", role: "search", "aria-label": "Jobs", on: { submit: (event) => event.preventDefault() } },
+          el("input", {
+            type: "search",
+            value: given.get("search"),
+            "aria-label": "Job",
+            placeholder: "Part of a job's name",
+            autocomplete: "off",
+            spellcheck: "false",
+            on: { input: (event) => change({ search: event.target.value.trim() }, TYPING) },
+          }),
+          namespaces.length > 1 &&
+            el(
+              "select",
+              { "aria-label": "Namespace", on: { change: (event) => change({ namespace: event.target.value }) } },
+              ["", ...namespaces].map((value) =>
+                el("option", { value, selected: value === given.get("namespace") }, value || "All namespaces"),
+              ),
+            ),
+          el(
+            "button",
+            {
+              type: "button",
+              class: "chip",
+              "aria-pressed": String(only),
+              on: { click: () => change({ only_problems: only ? null : "true" }) },
+            },
+            "Only missing or stale",
+          ),
+          el("span", { class: "row end" }, button("Earlier", move(-1)), button("Later", given.has("until") && move(1))),
+        ),
+        jobs.length
+          ? [
+              el("div", { class: "row selection", role: "group", "aria-label": "Selected days" }, selection(answer)),
+              table,
+            ]
+          : el(
+              "div",
+              { class: "empty" },
+              only ? "No data of these jobs is missing or stale on these days." : "No jobs with a schedule match.",
+            ),
+        (cursor || next_cursor) &&
+          el(
+            "div",
+            { class: "row" },
+            button("Previous jobs", cursor !== null && (() => change({ cursor: before.pop() ?? null }))),
+            button(
+              "Next jobs",
+              next_cursor !== null &&
+                (() => {
+                  before.push(cursor ?? "");
+                  change({ cursor: next_cursor });
+                  scrollTo(0, 0);
+                }),
+            ),
+          ),
+      );
+    },
+    drawn() {
+      if (!answer?.jobs.length) return;
+      if (answer !== shown) drawTable((shown = answer));
+      const reached = cellAt(find(ends[1]) ?? [0, answer.days.length - 1]);
+      const columns = answer.days.map((one) => selected?.days.includes(one.day) ?? false);
+      for (const line of table.rows) {
+        const has = hasRow(answer.jobs[line.rowIndex - 1]);
+        columns.forEach((chosen, place) => {
+          const [cell, state] = [line.cells[place + 1], has && chosen ? "true" : null];
+          if (cell.ariaSelected !== state) cell.ariaSelected = state;
+          if (cell === reached) cell.tabIndex = 0;
+          else if (cell.tabIndex === 0) cell.tabIndex = -1;
+        });
+      }
+    },
+    close() {
+      clearTimeout(typing);
+      removeEventListener("pointerup", release);
+    },
+  };
+}

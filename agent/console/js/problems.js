@@ -1,0 +1,250 @@
+// Problems and stale ticks as the agent groups them, each with Repair and Dismiss.
+import { get, getNewer, post, postOnce } from "./api.js";
+import { ask, reasonField } from "./dialogs.js";
+import { el } from "./dom.js";
+import { count, period, sentence, time } from "./format.js";
+import { repair } from "./repair.js";
+import { session } from "./session.js";
+import { badge, jobPath, named, progress, runPath } from "./states.js";
+
+/** @typedef {import("./session.js").Schemas} Schemas */
+/** @typedef {Schemas["ProblemsAnswer"]} Answer */
+/** @typedef {Answer["problems"][number]} Group */
+/** @typedef {Group["roots"][number]} Ticks */
+/** @typedef {Schemas["RepairAnswer"]["repair"]} Repair */
+/** @typedef {Answer & {repairs: Map<string, Repair>}} Problems */
+
+const IN_DIALOG = /^(--|a repair )/; // advice about options and repairs, which the console offers itself
+const NAMED = 3; // jobs and deadlines in a line
+
+/**
+ * Return the problems with the repairs that are under way, or null if the cluster has no tick records yet.
+ * @param {Record<string, unknown>} filters @returns {Promise<Problems | null>}
+ */
+export async function readProblems(filters) {
+  /** @type {Answer | null} */
+  const answer = await getNewer("/problems", filters);
+  if (!answer) return null;
+  if (answer.unread) session.soon(); // their causes are being read
+  // The lists of a group are cut, unless it is asked for by its id.
+  for (const opened of document.querySelectorAll("details[open][data-problem]")) {
+    const problem = opened.getAttribute("data-problem");
+    if (![...answer.problems, ...answer.stale].some((one) => one.id === problem)) continue;
+    const whole = await get("/problems", { problem }).catch((error) =>
+      error.status === 404 ? null : Promise.reject(error),
+    );
+    answer.problems = answer.problems.map((one) => (one.id === problem && whole?.problems[0]) || one);
+    answer.stale = answer.stale.map((one) => (one.id === problem && whole?.stale[0]) || one);
+  }
+  const ids = [...new Set(answer.problems.flatMap((one) => one.replay ?? []))];
+  const found = await Promise.all(ids.map((id) => getNewer(`/repairs/${id}`)));
+  return { ...answer, repairs: new Map(ids.map((id, place) => [id, found[place]?.repair])) };
+}
+
+/** Why something failed, with the last line that it wrote. @param {{why: string, output: string}} one */
+export const withOutput = ({ why, output }) => (output && !why.includes(output) ? `${why}: ${output}` : why);
+/** @param {Ticks} ticks */
+const link = (ticks) => named({ ...ticks, name: ticks.job }, ticks.run ? runPath(ticks.run) : undefined);
+/** When something is expected to end. @param {{expected_end: string | null, if_repaired: boolean}} one */
+export const expected = (one) =>
+  one.expected_end && [one.if_repaired ? "if repaired now, ends about " : "ends about ", time(one.expected_end)];
+/** The first jobs of some ticks. @param {Ticks[]} all @param {number} jobs how many there are */
+function firstJobs(all, jobs) {
+  const some = [...new Map(all.map((one) => [`${one.project}/${one.job}`, one])).values()].slice(0, NAMED);
+  return [
+    some.map((one, place) => [place > 0 && ", ", link(one)]),
+    jobs > some.length && ` and ${count(jobs - some.length, "more job")}`,
+  ];
+}
+/** @param {string} id @param {Ticks[]} all @param {number} total ticks, of which the agent lists the first */
+function details(id, all, total) {
+  const rest = total - all.reduce((sum, one) => sum + one.count, 0);
+  return el(
+    "details",
+    { key: "ticks", "data-problem": id, on: { toggle: (event) => event.target.open && rest > 0 && session.refresh() } },
+    el("summary", {}, "Ticks by job"),
+    el(
+      "ul",
+      { class: "list pairs choices" },
+      all.map((one) =>
+        el(
+          "li",
+          { key: `${one.project}/${one.job}/${one.first}` },
+          el(
+            "span",
+            { class: "row" },
+            badge(one.kind),
+            link(one),
+            one.closed && el("span", { class: "quiet" }, "closed, but blocks"),
+          ),
+          el(
+            "span",
+            { class: "soft" },
+            one.count > 1 && `${count(one.count, "tick")}, `,
+            period(one),
+            one.expected_end && ["; ", expected(one)],
+          ),
+        ),
+      ),
+      rest > 0 && el("li", { class: "quiet" }, `And ${count(rest, "more tick")}`),
+    ),
+  );
+}
+/** @param {string} id @param {string} name @param {number} seen @param {object | false} selection of a repair */
+const actions = (id, name, seen, selection) =>
+  el(
+    "div",
+    { class: "act row" },
+    session.mayAct && [
+      selection &&
+        el(
+          "button",
+          {
+            key: "repair",
+            type: "button",
+            class: "first",
+            "aria-label": `Repair ${name}`,
+            on: { click: () => repair(`Repair ${name}`, selection) },
+          },
+          "Repair",
+        ),
+      el(
+        "button",
+        {
+          key: "dismiss",
+          type: "button",
+          "aria-label": `Dismiss ${name}`,
+          on: { click: () => dismiss(id, name, seen) },
+        },
+        "Dismiss",
+      ),
+    ],
+  );
+
+/** The entries of a list of problems. @param {Problems} answer */
+export const problemLines = (answer) =>
+  answer.problems.map((one) => {
+    const name = one.roots[0].job + (one.root_jobs > 1 ? ` and ${count(one.root_jobs - 1, "more job")}` : "");
+    const under = one.replay ? answer.repairs.get(one.replay) : null;
+    const done = under ? Object.values(under.counts).reduce((sum, number) => sum + number, under.passed) : 0;
+    const total = one.root_ticks + one.blocked_ticks;
+    return el(
+      "li",
+      { key: one.id },
+      badge(one.kind),
+      el(
+        "div",
+        { class: "what" },
+        el("p", {}, firstJobs(one.roots, one.root_jobs)),
+        el("p", { class: "soft reason" }, one.instance && `${one.instance}: `, withOutput(one)),
+        one.blocked_jobs > 0 &&
+          el("p", { class: "soft small", key: "blocks" }, "Blocks ", firstJobs(one.blocks, one.blocked_jobs)),
+        one.deadlines
+          .slice(0, NAMED)
+          .map((due) =>
+            el(
+              "p",
+              { class: "is-late small", key: `${due.project}/${due.job}/${due.tick}` },
+              named({ ...due, namespace: "", name: due.job }),
+              due.passed ? " was due " : " is due ",
+              time(due.due),
+              due.expected_end && ["; ", expected(due)],
+            ),
+          ),
+        one.deadline_count > NAMED &&
+          el("p", { class: "is-late small" }, `${count(one.deadline_count - NAMED, "more deadline")} in danger`),
+        one.changed_jobs > 0 &&
+          el(
+            "p",
+            { class: "soft small" },
+            one.root_jobs > 1 ? `${one.changed_jobs} of these jobs changed since` : "The job has changed since",
+          ),
+        one.advice
+          .filter((text) => !IN_DIALOG.test(text))
+          .map((text) => el("p", { class: "soft small" }, sentence(text))),
+        !one.repairable && one.command && el("p", { class: "soft small" }, "Use ", el("code", {}, one.command)),
+        under && [
+          progress(done, under.ticks),
+          el(
+            "p",
+            { class: "small" },
+            el("a", { href: `/ui/replays/${under.id}` }, `Repair under way: ${done} of ${count(under.ticks, "tick")}`),
+          ),
+        ],
+        details(one.id, [...one.roots, ...one.blocks], total),
+      ),
+      el(
+        "div",
+        { class: "since" },
+        el("p", {}, count(total, "tick")),
+        el("p", { class: "quiet small" }, "since ", time(one.since)),
+      ),
+      actions(one.id, name, answer.index, one.repairable && { problems: [one.id] }),
+    );
+  });
+
+/** The entries of a list of stale ticks, one for each root. @param {Problems} answer */
+export const staleLines = (answer) =>
+  answer.stale.map((one) =>
+    el(
+      "li",
+      { key: one.id },
+      badge("stale"),
+      el(
+        "div",
+        { class: "what" },
+        el("p", {}, firstJobs(one.ticks, one.stale_jobs)),
+        el(
+          "p",
+          { class: "soft" },
+          "Read data of ",
+          el("a", { href: jobPath({ ...one, name: one.job }) }, one.job),
+          " that has changed since",
+        ),
+        details(one.id, one.ticks, one.stale_ticks),
+      ),
+      el("div", { class: "since" }, el("p", {}, count(one.stale_ticks, "tick"))),
+      actions(one.id, `the ticks below ${one.job}`, answer.index, { problems: [one.id], stale: true }),
+    ),
+  );
+
+/** Where the trouble of a run begins, if elsewhere. @param {Schemas["OutlookView"]} outlook @param {string} run */
+export const rootCauses = (outlook, run) =>
+  outlook.roots
+    .filter(({ ticks }) => ticks.run !== run)
+    .map((root) =>
+      el(
+        "p",
+        { class: "cause reason" },
+        el("b", {}, "Cause: "),
+        link(root.ticks),
+        `, ${period(root.ticks)}: `,
+        withOutput(root),
+      ),
+    );
+
+/** @param {string} id @param {string} name @param {number} seen the log index of what the user has seen */
+function dismiss(id, name, seen) {
+  /** @type {Promise<Schemas["DismissalView"]>} */
+  const plan = postOnce("/problems/dismiss", { problems: [id], dry_run: true });
+  ask({
+    title: `Dismiss ${name}`,
+    word: "Dismiss",
+    body: reasonField(true),
+    effect: async () => {
+      const { ticks, jobs, unfinished, still_blocked } = await plan;
+      if (!ticks) throw new Error("None of these ticks can be dismissed.");
+      return [
+        el("b", {}, `Closes ${count(ticks, "tick")} of ${count(jobs, "job")} without a run.`),
+        " Their data stays missing or stale, and a missing tick meets no dependency.",
+        unfinished > 0 && el("p", {}, `Unfinished ticks (${unfinished}) are open again if they end without a success.`),
+        still_blocked > 0 && el("p", {}, `Ticks below them that stay open: ${still_blocked}.`),
+      ];
+    },
+    act: async (form) => {
+      const { ticks } = await post("/problems/dismiss", { problems: [id], reason: form.reason.value, seen });
+      session.refresh();
+      return `Dismissed ${count(ticks, "tick")}.`;
+    },
+  });
+}

@@ -1,0 +1,167 @@
+// The dialog of a repair: its plan, what it leaves out and why, and how to include that.
+import { postOnce } from "./api.js";
+import { ask, check } from "./dialogs.js";
+import { el } from "./dom.js";
+import { count, listed, period, sentence } from "./format.js";
+import { session } from "./session.js";
+
+/** @typedef {import("./session.js").Schemas} Schemas */
+/** @typedef {Schemas["RepairPlanAnswer"]["plan"]} Plan */
+/** @typedef {Plan["left_out"][number]} LeftOut */
+/** @typedef {{project: string, job: string, scheduled_at: string}} Tick */
+
+const LISTED = 200; // jobs in the plan
+const NAMED = 4; // jobs beside a reason
+
+/** @template {Tick} T @param {T[]} ticks */
+const byJob = (ticks) => [...groups(ticks, (tick) => `${tick.project}/${tick.job}`).values()];
+/** @template T @param {T[]} all @param {(one: T) => string} key */
+function groups(all, key) {
+  /** @type {Map<string, T[]>} */
+  const found = new Map();
+  for (const one of all) if (!found.get(key(one))?.push(one)) found.set(key(one), [one]);
+  return found;
+}
+/** The range from the first to the last of these ticks of a job. @param {Tick[]} ticks */
+function rangeOf(ticks) {
+  const times = ticks.map((tick) => tick.scheduled_at).sort((one, other) => Date.parse(one) - Date.parse(other));
+  return { project: ticks[0].project, job: ticks[0].job, first: times[0], last: times[times.length - 1] };
+}
+/** @param {Tick[]} ticks */
+const named = (ticks) =>
+  listed(
+    byJob(ticks).map((some) => `${some[0].job} (${period(rangeOf(some))})`),
+    NAMED,
+  );
+/** Why a tick is left out, without the options of the command line. @param {LeftOut} tick */
+const whyOf = (tick) => tick.why.replace(/; [a-z ]+ --.*$/, "");
+/** The option that includes a tick. Named ticks have one for each state. @param {LeftOut} tick */
+const optionOf = (tick) => (tick.include === "name" ? `name ${tick.state}` : (tick.include ?? ""));
+/** @type {Record<string, string>} */
+const OPTIONS = { stale: "whose task has succeeded", older: "from before a success" };
+
+/**
+ * Show the plan of a repair, start it, and open its progress.
+ * @param {string} title @param {Record<string, any>} selection as the agent takes it
+ */
+export function repair(title, selection) {
+  /** What each option includes, as the plans have told it. @type {Map<string, LeftOut[]>} */
+  const options = new Map();
+  const chosen = new Set(selection.stale ? ["stale"] : []);
+  /** Named ticks would narrow a repair of everything, which names these ranges then. @type {object[]} */
+  let ranges = [];
+  /** @param {HTMLFormElement} form */
+  function sent(form) {
+    const ticks = [...chosen]
+      .flatMap((option) => (option in OPTIONS ? [] : (options.get(option) ?? [])))
+      .map(({ project, job, scheduled_at }) => ({ project, job, scheduled_at }));
+    return {
+      ...(ticks.length && !selection.problems ? { ranges } : {}),
+      ...selection,
+      ticks,
+      stale: chosen.has("stale"),
+      older: chosen.has("older"),
+      parallel: Number(form.parallel.value) || 1,
+    };
+  }
+  /** @param {[string, LeftOut[]]} entry */
+  function option([name, ticks]) {
+    const input = (/** @type {any} */ event) => (event.target.checked ? chosen.add(name) : chosen.delete(name));
+    return el(
+      "li",
+      { key: name },
+      check(
+        { checked: chosen.has(name), on: { input } },
+        el(
+          "b",
+          {},
+          `Include ${count(ticks.length, "tick")} ${OPTIONS[name] ?? `(${ticks[0].state.replaceAll("_", " ")})`}`,
+        ),
+        [named(ticks), el("br"), sentence(whyOf(ticks[0]))],
+      ),
+    );
+  }
+  /** @param {Plan["ticks"]} ticks of one job */
+  function line(ticks) {
+    const kept = [...new Set(ticks.flatMap((tick) => tick.keeps))];
+    const notes = [
+      ticks.some((tick) => tick.changed) && "the job has changed",
+      ticks.some((tick) => tick.action === "take_over") && "takes over a waiting run",
+      kept.length > 0 && `keeps ${listed(kept, 3)}`,
+    ].filter(Boolean);
+    return el(
+      "li",
+      { key: `${ticks[0].project}/${ticks[0].job}` },
+      el("span", {}, el("b", {}, ticks[0].job), " ", el("span", { class: "quiet" }, notes.join(", "))),
+      el("span", {}, ticks.length > 1 && `${count(ticks.length, "tick")}, `, period(rangeOf(ticks))),
+    );
+  }
+  ask({
+    title,
+    word: "Repair",
+    wide: true,
+    body: el(
+      "label",
+      { class: "row" },
+      "Parallel runs",
+      el("input", { type: "number", name: "parallel", min: 1, max: 100, value: 10, required: true }),
+    ),
+    effect: async (form) => {
+      const body = sent(form);
+      const { plan } = /** @type {{plan: Plan}} */ (await postOnce("/repair-plans", body));
+      if (!body.ticks.length) ranges = byJob([...plan.ticks, ...plan.left_out]).map(rangeOf);
+      const left = groups(plan.left_out, optionOf);
+      for (const name of options.keys()) if (!chosen.has(name)) options.delete(name);
+      for (const [name, ticks] of left) if (name && !chosen.has(name)) options.set(name, ticks);
+      const fixed = [...groups(left.get("") ?? [], whyOf)];
+      const ended = plan.left_out.filter((tick) => tick.ends_run);
+      const jobs = byJob(plan.ticks);
+      const told = [
+        el(
+          "p",
+          {},
+          plan.total
+            ? [
+                el("b", {}, `Runs ${count(plan.total, "tick")} of ${count(plan.jobs, "job")}`),
+                " as applied now, in the order of their dependencies.",
+              ]
+            : el("b", {}, plan.left_out_total ? "Runs nothing." : "No tick needs a repair."),
+        ),
+        plan.total > 0 &&
+          el("ul", { class: "list pairs choices", tabindex: 0, "aria-label": "Plan" }, jobs.slice(0, LISTED).map(line)),
+        plan.jobs > LISTED && el("p", {}, `And ${count(plan.jobs - LISTED, "more job")}.`),
+        selection.stale &&
+          plan.total > 0 &&
+          el("p", {}, "Their tasks have succeeded before. A load that appends would double its rows."),
+        plan.left_out_total > 0 &&
+          el("p", { key: "left" }, el("b", {}, `Leaves out ${count(plan.left_out_total, "tick")}.`)),
+        el(
+          "ul",
+          { class: "left", "aria-label": "Left out" },
+          [...options].sort(([one], [other]) => one.localeCompare(other)).map(option),
+        ),
+        fixed.length > 0 &&
+          el(
+            "details",
+            { open: fixed.length <= NAMED },
+            el("summary", {}, "Why other ticks are left out"),
+            el(
+              "ul",
+              { class: "left choices" },
+              fixed.slice(0, LISTED).map(([why, ticks]) => el("li", {}, `${named(ticks)}: ${why}.`)),
+            ),
+          ),
+        ended.length > 0 &&
+          el("p", {}, `Ends the waiting runs of ${named(ended)} as upstream failed, so that they do not begin.`),
+        plan.notes.map((note) => el("p", {}, sentence(note))),
+      ];
+      return { told, possible: plan.total > 0 };
+    },
+    act: async (form) => {
+      const answer = await postOnce("/repairs", sent(form));
+      if (answer.repair) return void session.go(`/ui/replays/${answer.repair.id}`);
+      session.refresh();
+      return "Nothing was started: the ticks have been repaired meanwhile, or another repair has them.";
+    },
+  });
+}

@@ -1,0 +1,200 @@
+"""A night on call in the console: each incident ends without an open or stale tick after at most three clicks."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from playwright.sync_api import Browser, Locator, Page, expect
+
+from tests.e2e.agents import AgentProcess
+from tests.e2e.console.browser import clean_page, cramped, reread
+from tests.waiting import until
+
+MONDAY, TUESDAY, WEDNESDAY = "2024-01-08", "2024-01-09", "2024-01-10"
+DAY = "{{ .DEND | Date }}"
+
+
+def apply(agent: AgentProcess, scripts: Mapping[str, str], last: str = MONDAY, *, chain: bool = False) -> None:
+    """Apply daily jobs with ticks from Monday on. In a chain each depends on the one before it."""
+    specs, above = [], ""
+    for name, script in scripts.items():
+        job = {
+            "version": 2,
+            "name": name,
+            "owner": "tests",
+            "schedule": {"start_date": "2024-01-07", "end_date": last, "interval": "0 2 * * *"},
+            "behavior": {"catch_up": True, "retry": {"count": 0}},
+            "task": {"name": "shell", "window": {"size": "24h", "truncate_to": "d"}, "config": {"SCRIPT": script}},
+            "dependencies": [{"job": above}] if chain and above else [],
+        }
+        specs.append({"path": f"{name}/job.yaml", "yaml": json.dumps(job)})
+        above = name
+    agent.client().post("/api/v1/projects/p/namespaces/n/jobs", {"specs": specs})
+
+
+def wait_for(agent: AgentProcess, *, open_ticks: int = 0, stale_ticks: int = 0) -> None:
+    """Return when so many ticks are open and stale, and their causes are known."""
+
+    def look() -> bool:
+        found = agent.client().get("/api/v1/problems")
+        return (found["open_ticks"], found["stale_ticks"], found["unread"]) == (open_ticks, stale_ticks, 0)
+
+    until(look, f"{open_ticks} open and {stale_ticks} stale ticks")
+
+
+def runs(agent: AgentProcess, count: int, **wanted: str) -> list[Any]:
+    """The runs that match, oldest tick first, once there are so many."""
+    until(lambda: len(agent.client().get("/api/v1/runs", **wanted)["runs"]) == count, f"{count} runs of {wanted}")
+    return sorted(agent.client().get("/api/v1/runs", **wanted)["runs"], key=lambda run: run["scheduled_at"])
+
+
+def confirm(page: Page) -> None:
+    """Start the repair of the open dialog, and follow its progress to the end."""
+    page.get_by_role("dialog").get_by_role("button", name="Repair").click()
+    expect(page.get_by_role("heading", level=1)).to_contain_text("Repair of")
+    expect(page.locator("h1 + .state")).to_have_text("Succeeded")
+
+
+def test_a_late_report_is_repaired_from_its_root_with_the_fix(agent: AgentProcess, page: Page, tmp_path: Path) -> None:
+    below = {
+        "revenue": f"cp {tmp_path}/orders {tmp_path}/revenue",
+        "morning": f"cp {tmp_path}/revenue {tmp_path}/morning",
+    }
+    apply(agent, {"orders": "echo 'no column <b>eur</b>' >&2; exit 1", **below}, chain=True)
+    runs(agent, 1, job="orders", state="failed")
+    wait_for(agent, open_ticks=3)
+    apply(agent, {"orders": f"echo fixed > {tmp_path}/orders"})
+    page.goto(f"{agent.url}/ui/runs/{runs(agent, 1, job='morning')[0]['id']}")
+    expect(page.locator(".why")).to_contain_text(re.compile("Cause: orders.*no column <b>eur</b>"))
+    page.goto(f"{agent.url}/ui/")
+    problem = page.locator(".attention > li")
+    for part in ("no column <b>eur</b>", "Blocks", "morning", "has changed since"):
+        expect(problem).to_contain_text(part)
+    problem.get_by_role("button", name="Repair").click()
+    expect(page.get_by_role("dialog")).to_contain_text("3 ticks of 3 jobs")
+    confirm(page)
+    wait_for(agent)
+    assert (tmp_path / "morning").read_text() == "fixed\n"
+    page.get_by_role("link", name="Overview").click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("All jobs are healthy")
+
+
+def test_an_outage_of_30_jobs_is_one_problem_with_one_repair(agent: AgentProcess, page: Page, tmp_path: Path) -> None:
+    reach = f"[ -e {tmp_path}/up ] || {{ echo 'connection refused' >&2; exit 2; }}"
+    names = [f"table-{number:02d}" for number in range(30)]
+    apply(agent, {name: f"{reach}; echo {name} >> {tmp_path}/loaded" for name in names})
+    wait_for(agent, open_ticks=30)
+    (tmp_path / "up").touch()
+    page.goto(f"{agent.url}/ui/")
+    problem = page.locator(".attention > li")
+    expect(problem).to_contain_text("27 more jobs")
+    problem.locator("summary").click()
+    expect(problem.get_by_role("listitem")).to_have_count(30)
+    problem.get_by_role("button", name="Repair").click()
+    confirm(page)
+    wait_for(agent)
+    assert sorted((tmp_path / "loaded").read_text().split()) == names
+
+
+def test_bad_data_of_tuesday_is_marked_and_repaired_with_what_has_read_it(
+    agent: AgentProcess, page: Page, tmp_path: Path
+) -> None:
+    (tmp_path / "source").write_text("bad")
+    scripts = {
+        "sales": f"cp {tmp_path}/source {tmp_path}/sales-{DAY}",
+        "margin": f"cp {tmp_path}/sales-{DAY} {tmp_path}/margin-{DAY}",
+    }
+    apply(agent, scripts, WEDNESDAY, chain=True)
+    runs(agent, 3, job="margin", state="success")
+    (tmp_path / "source").write_text("good")
+    page.goto(f"{agent.url}/ui/runs/{runs(agent, 3, job='sales')[1]['id']}")
+    page.get_by_role("button", name="Mark as failed").click()
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_label("Reason").fill("half of the file was missing")
+    dialog.get_by_role("button", name="Mark as failed").click()
+    wait_for(agent, open_ticks=1, stale_ticks=1)
+    page.goto(f"{agent.url}/ui/jobs/p/margin")
+    expect(page.locator(".record .state")).to_have_text(["Succeeded", "Stale", "Succeeded"])
+    page.goto(f"{agent.url}/ui/")
+    expect(page.get_by_role("region", name="1 stale tick")).to_contain_text("margin")
+    page.get_by_role("button", name="Repair sales").click()
+    expect(dialog.get_by_role("button", name="Repair")).to_be_disabled()
+    dialog.get_by_label("whose task has succeeded").check()
+    expect(dialog).to_contain_text("2 ticks of 2 jobs")
+    confirm(page)
+    wait_for(agent)
+    assert [(tmp_path / f"margin-{day}").read_text() for day in (MONDAY, TUESDAY, WEDNESDAY)] == ["bad", "good", "bad"]
+
+
+def test_a_range_of_days_is_selected_and_repaired_and_the_rest_dismissed(
+    agent: AgentProcess, browser: Browser, tmp_path: Path
+) -> None:
+    names = ("shop-a", "shop-b")
+    apply(agent, {name: f"[ -e {tmp_path}/up ] && echo {name} {DAY} >> {tmp_path}/loaded" for name in names}, WEDNESDAY)
+    wait_for(agent, open_ticks=6)
+    (tmp_path / "up").touch()
+    with clean_page(browser, timezone_id="Europe/Berlin") as page:
+
+        def cell(name: str, day: str) -> Locator:
+            return page.locator("tr", has_text=name).get_by_label(day)
+
+        page.goto(f"{agent.url}/ui/days?search=shop&until={WEDNESDAY}")
+        selected = page.locator("td[aria-selected]")
+        cell("shop-a", "8 Jan: missing").drag_to(cell("shop-b", "10 Jan: missing"))
+        expect(selected).to_have_count(6)
+        cell("shop-b", "10 Jan").click()
+        for key in ("ArrowLeft", "Shift+ArrowLeft", "Shift+ArrowUp"):
+            page.keyboard.press(key)
+        reread(page)
+        expect(selected).to_have_count(4)
+        expect(cell("shop-a", " 8 Jan")).to_be_focused()
+        page.set_viewport_size({"width": 360, "height": 900})
+        reread(page)
+        assert cramped(page) == []
+        page.get_by_role("button", name="Repair").click()
+        confirm(page)
+        loaded = sorted((tmp_path / "loaded").read_text().splitlines())
+        assert loaded == [f"{name} {day}" for name in names for day in (MONDAY, TUESDAY)]
+
+        wait_for(agent, open_ticks=2)
+        page.get_by_role("link", name="Overview").click()
+        page.get_by_role("button", name="Dismiss").click()
+        dialog = page.get_by_role("dialog")
+        expect(dialog).to_contain_text("2 ticks of 2 jobs")
+        dialog.get_by_label("Reason").fill("the shops were closed")
+        dialog.get_by_role("button", name="Dismiss").click()
+        wait_for(agent)
+        page.goto(f"{agent.url}/ui/days?search=shop-a&until={WEDNESDAY}")
+        expect(page.locator("td:not(.none)")).to_have_text(["✓", "✓", "\N{EN DASH}"])
+
+
+def test_a_cancelled_tick_runs_only_if_the_user_includes_it(agent: AgentProcess, page: Page, tmp_path: Path) -> None:
+    apply(agent, {"slow": f"[ -e {tmp_path}/up ] || sleep 60", "quick": f"[ -e {tmp_path}/up ]"})
+    agent.client().post(f"/api/v1/runs/{runs(agent, 1, job='slow', state='running')[0]['id']}/cancel", {})
+    wait_for(agent, open_ticks=2)
+    (tmp_path / "up").touch()
+    page.goto(f"{agent.url}/ui/")
+    page.get_by_role("button", name="Repair all").click()
+    dialog = page.get_by_role("dialog")
+    expect(dialog.get_by_role("list", name="Plan")).not_to_contain_text("slow")
+    dialog.get_by_label("slow").check()
+    expect(dialog).to_contain_text("2 ticks of 2 jobs")
+    confirm(page)
+    wait_for(agent)
+
+
+def test_the_pages_work_in_a_cluster_that_has_no_tick_records_yet(agent: AgentProcess, browser: Browser) -> None:
+    apply(agent, {"older": "true"})
+    runs(agent, 1, job="older", state="success")
+    with clean_page(browser, "status of 409") as page:
+        refusal = {"code": "feature_level", "detail": "not all agents are upgraded"}
+        page.route(
+            re.compile(r"/api/.*/(problems|days|record)\b"), lambda route: route.fulfill(status=409, json=refusal)
+        )
+        for path, text in {"": "Runs per half hour", "jobs/p/older": "Upcoming ticks", "days": "upgraded"}.items():
+            page.goto(f"{agent.url}/ui/{path}")
+            expect(page.locator("main")).to_contain_text(text)
