@@ -180,6 +180,7 @@ def _touch(table: Table, *run_ids: str) -> tuple[FinishedRun, ...]:
         run = table.rows.runs.get(run_id)
         if run is None:
             continue
+        repairs.end_if_overtaken(table, run)
         todo += past.settle(table, run)
         gates.settle(table, run)
         todo += concurrency.settle(table, run)
@@ -220,6 +221,7 @@ def _assign(table: Table, cmd: c.Assign) -> str:
     instance.attempts.append(attempt)
     stale_ticks.assigned(table, run, instance)
     run.state = RunState.RUNNING
+    repairs.wake_older(table, run)
     table.rows.hold_ms = 0  # the leader has waited long enough
     table.index_instance(run, instance)
     return "ok"

@@ -16,7 +16,8 @@ FIXED = """
 echo "$JOB_NAME" >> {root}/evidence
 while [ ! -e {root}/gate ]; do sleep 0.02; done
 """
-ONCE = 'schedule: {start_date: "2024-01-01", interval: "@once"}\nbehavior: {catch_up: true, retry: {count: 0}}\n'
+ONCE = 'schedule: {start_date: "2024-01-01", interval: "@once"}\n'
+CATCH_UP = "catch_up: true\n  retry: {count: 0}"
 JOBS = {"load": "", "core": "dependencies: [{job: load}]\n", "report": "dependencies: [{job: core}]\n"}
 
 
@@ -27,10 +28,10 @@ def test_the_late_report_is_repaired_once_although_the_leader_is_killed(tmp_path
         client = three.client()
         client.put("/api/v1/cluster/leases", {"ttl": 120, "stop": 3, "kill": 2, "rho": 0.01})
         for name, above in JOBS.items():
-            three.members[0].apply(name, "exit 1", extra=ONCE + above)
+            three.members[0].apply(name, "exit 1", extra=ONCE + above, behavior=CATCH_UP)
         until(lambda: client.post("/api/v1/repair-plans", {})["plan"]["total"] == 3, "three ticks are open")
         for name, above in JOBS.items():
-            three.members[0].apply(name, FIXED.format(root=tmp_path), extra=ONCE + above)
+            three.members[0].apply(name, FIXED.format(root=tmp_path), extra=ONCE + above, behavior=CATCH_UP)
         words = ("repair", "--host", ",".join(one.url for one in three.members))
         assert all(name in prime(*words, "--dry-run").out for name in JOBS)
         assert prime(*words).code == 2  # there is no terminal to ask on

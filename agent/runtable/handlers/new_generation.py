@@ -19,7 +19,7 @@ from agent.runtable.rows.model import InstanceState, Reason, TableImage
 from agent.runtable.runs import lifecycle
 from agent.runtable.runs.replays import end_if_over
 from agent.runtable.table import Table
-from agent.runtable.ticks import schedules
+from agent.runtable.ticks import claims, schedules
 
 WHO: Final = "a new generation"
 MESSAGE: Final = (
@@ -71,6 +71,7 @@ def _stop_replays(table: Table) -> None:
     for replay in tuple(table.rows.replays.values()):
         if replay.goes_on and not all(plan.rerun for job in replay.plan.jobs for plan in codec.run_of(job).instances):
             table.put_replay(replace(replay, cancelled_by=WHO))
+            claims.release_all(table, replay)
             end_if_over(table, replay.id)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -12,7 +13,15 @@ from agent.runtable.handlers import operator_commands, submission
 from agent.runtable.handlers.effect import Effect
 from agent.runtable.rows.audit import Audit
 from agent.runtable.rows.gate_rows import GateState
-from agent.runtable.rows.model import INSTANCE_SUCCESSFUL, FinishedRow, Instance, InstanceState, Reason, Run
+from agent.runtable.rows.model import (
+    INSTANCE_SUCCESSFUL,
+    FinishedRow,
+    Instance,
+    InstanceKind,
+    InstanceState,
+    Reason,
+    Run,
+)
 from agent.runtable.rows.replay_rows import TICKS_MAX, Replay
 from agent.runtable.runs import concurrency, gates, items, lifecycle, past, repair_ticks, replays, requests
 from agent.runtable.runs.repair_ticks import RepairedTick, Step
@@ -20,6 +29,8 @@ from agent.runtable.table import Table
 from agent.runtable.ticks import claims
 from agent.runtable.ticks.replay_ticks import TickDecision, key_of, run_id_of
 from agent.runtable.ticks.tick_runs import run_state
+
+_OVERTAKEN: Final = "cancel, as a later tick has run"
 
 # -- accepting ---------------------------------------------------------------------------------------------------------
 
@@ -115,10 +126,12 @@ def _decide(table: Table, replay: Replay, cmd: c.RepairTick, tick_ms: int) -> Ef
             effect = _make_run(table, replay, cmd, earlier, tick_ms)
     if effect is not None and effect.code != "ok":
         return effect
-    if effect is None and isinstance(row, Run) and row.claimed == replay.id:
-        claims.release(table, row)
-        if cmd.job in terms.ordered and repair_ticks.has_newer_data(table, job.project, job.job, tick_ms):
-            _give_way(table, row, replay, "cancel, as a later tick has run")
+    for run in claims.claimed_runs(table, replay, job, tick_ms):
+        claims.release(table, run)
+        if effect is not None and run.scheduled_at_ms == tick_ms:
+            _give_way(table, run, replay, f"cancel, as run {run_id_of(replay, cmd.job, tick_ms)} takes its place")
+        elif cmd.job in terms.ordered and repair_ticks.has_newer_data(table, job.project, job.job, tick_ms):
+            _give_way(table, run, replay, _OVERTAKEN)
     decision = TickDecision(
         effect is not None, new=own is None, before=before, blocked=effect is None and step is not Step.PASS
     )
@@ -127,7 +140,7 @@ def _decide(table: Table, replay: Replay, cmd: c.RepairTick, tick_ms: int) -> Ef
 
 
 def _make_run(table: Table, replay: Replay, cmd: c.RepairTick, earlier: c.Inheritance, tick_ms: int) -> Effect:
-    """Accept the run of a tick. A waiting run ends after that, so the tick is unfinished all the time."""
+    """Accept the run of a tick. The caller then ends a waiting one, so the tick is unfinished all the time."""
     if repair_ticks.free_places(table, replay) <= 0:
         return Effect("stale")
     submit = replace(
@@ -148,16 +161,15 @@ def _make_run(table: Table, replay: Replay, cmd: c.RepairTick, earlier: c.Inheri
     run.changed_index = ended.changed_index if ended is not None else 0
     if waiting is not None:
         _take_deadlines(run, waiting)
-        _give_way(table, waiting, replay, f"cancel, as run {run.id} takes its place")
     table.rows.ticks[key_of(replay, cmd.job, tick_ms)] = run.id
     touched = concurrency.accept(table, run)
     return Effect("ok", (earlier.run_id, *touched, *gates.close_again(table, [run]), *past.close_again(table, [run])))
 
 
 def _give_way(table: Table, run: Run, replay: Replay, what: str) -> None:
-    run.cancelled_by, run.displaced, run.claimed = f"repair {replay.id}", True, replay.id
+    run.cancelled_by, run.displaced = f"repair {replay.id}", True
     run.audit.append(Audit(table.rows.time_ms, replay.who, replay.via, f"{what} (repair {replay.id})"))
-    lifecycle.end_early(table, run, Reason.CANCELLED, teardown=True)
+    lifecycle.end_early(table, run, Reason.CANCELLED, teardown=False)
 
 
 def _take_deadlines(run: Run, waiting: Run) -> None:
@@ -181,3 +193,28 @@ def _inherit(run: Run, kept: Sequence[c.KeptInstance]) -> bool:
         instance.state, instance.kept, instance.read_index = each.state, each.kept, each.read_index
         instance.message = f"kept from run {each.kept.run_id}" if each.kept is not None else ""
     return len({instance.plan.name for instance in run.instances}) == len(run.instances)
+
+
+# -- runs that a later tick overtakes ----------------------------------------------------------------------------------
+
+
+def end_if_overtaken(table: Table, run: Run) -> None:
+    """Cancel the run of a repair whose task has yet to start, or to start again, if a later tick has replaced its data.
+
+    This applies to jobs that need only their latest tick.
+    """
+    replay = table.rows.replays.get(run.replay)
+    terms = replay.plan.repair if replay is not None and not replay.final else None
+    if replay is None or terms is None or run.ending or any(instance.open_attempt for instance in run.instances):
+        return
+    to_come = any(instance.plan.kind is InstanceKind.TASK and not instance.final for instance in run.instances)
+    latest = to_come and replay.plan.position(run.project, run.job) in terms.latest
+    if latest and repair_ticks.has_newer_data(table, run.project, run.job, run.scheduled_at_ms):
+        _give_way(table, run, replay, _OVERTAKEN)
+
+
+def wake_older(table: Table, run: Run) -> None:
+    """Let `apply` look at the runs of repairs that a run may overtake, because it has got an attempt."""
+    found = (table.rows.runs[run_id] for run_id in table.replaying.of_repairs())
+    job = run.project, run.job
+    table.woken += sorted(one.id for one in found if (one.project, one.job) == job and one is not run)

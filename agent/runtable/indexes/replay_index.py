@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING, Final
 
 from agent.runtable.indexes.dependencies import JobKey
@@ -35,6 +35,12 @@ class Replaying:
     def runs(self, replay_id: str) -> Collection[str]:
         """Return the ids of the replay's unfinished runs."""
         return self._runs.get(replay_id, _NONE)
+
+    def of_repairs(self) -> Iterator[str]:
+        """Yield the ids of the unfinished runs of repairs."""
+        for replay_id, runs in self._runs.items():
+            replay = self._rows.replays.get(replay_id)
+            yield from runs if replay is not None and replay.plan.repair is not None else ()
 
     def add_run(self, run: Run) -> None:
         """Add a run to the index."""

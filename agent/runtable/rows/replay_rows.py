@@ -94,6 +94,7 @@ class RepairTerms(msgspec.Struct, array_like=True, gc=False, frozen=True):
         ordered: the positions of the jobs of which no tick may run after a later one.
         latest: those of them that need no earlier tick then.
         dismissed: (position, tick) of the ticks that run although they are dismissed.
+        withheld: the same of ticks that it only has so that `schedule.after` gives them no run.
     """
 
     parts: tuple[str, ...]
@@ -102,6 +103,7 @@ class RepairTerms(msgspec.Struct, array_like=True, gc=False, frozen=True):
     ordered: tuple[Count, ...] = ()
     latest: tuple[Count, ...] = ()
     dismissed: tuple[tuple[Count, Count], ...] = ()
+    withheld: tuple[tuple[Count, Count], ...] = ()
 
 
 class ReplayPlan(msgspec.Struct, array_like=True, gc=False, frozen=True):

@@ -98,6 +98,8 @@ def decide_tick(table: Table, replay: Replay, tick: RepairedTick) -> Step:
     """Return what a repair does with the next tick of one of its jobs."""
     job, terms = replay.plan.jobs[tick.position], replay.plan.repair
     assert terms is not None
+    if (tick.position, tick.tick_ms) in terms.withheld:  # until the tick that it follows has ended
+        return Step.WAIT if _Outlook(table, replay, tick).step() is Step.WAIT else Step.PASS
     if not _is_wanted(table, replay, terms, tick):
         return Step.PASS
     if tick.position in terms.ordered and has_newer_data(table, job.project, job.job, tick.tick_ms):

@@ -47,3 +47,10 @@ def release_all(table: Table, replay: Replay) -> None:
     for run in table.rows.runs.values() if replay.plan.repair is not None else ():
         if run.claimed == replay.id:
             release(table, run)
+
+
+def claimed_runs(table: Table, replay: Replay, job: ReplayJob, through_ms: int) -> list[Run]:
+    """Return the runs of a job up to a time that a replay has claimed, in the same order on every replica."""
+    index, key = table.concurrency, (job.project, job.job)
+    runs = (table.rows.runs[run_id] for run_id in sorted({*index.active(key), *index.held(key), *index.behind(key)}))
+    return [run for run in runs if run.claimed == replay.id and run.scheduled_at_ms <= through_ms]

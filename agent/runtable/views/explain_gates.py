@@ -182,6 +182,7 @@ def _progress(gate: Gate, awaited: list[Awaited]) -> str:
     missed = [run.scheduled_at_ms or 0 for run in lacking]
     if missed:
         progress += f"; `{replay_command(awaited[0].job, min(missed), max(missed))}` runs what was missed"
+        progress += ", as `prime repair` does with open ticks"
     return progress
 
 

@@ -12,6 +12,7 @@ from agent.errors import Refusal
 from agent.runtable import commands as c
 from agent.runtable.handlers.operator_commands import successor
 from agent.runtable.handlers.renames import with_present_names
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import Origin, Run
 from agent.runtable.table import pack_run, unpack_run
 from agent.service.actions.retry_selection import Chosen, nothing_to_retry
@@ -73,6 +74,10 @@ def repair_command(run: Run) -> str:
     return f"`prime repair {run.project}/{run.job}`"
 
 
+def _tick_command(run: Run) -> str:
+    return f"`prime repair --tick {run.project}/{run.job}@{timestamp(run.scheduled_at_ms)}`"
+
+
 def part_of(command: c.ClearRuns, run: Run) -> c.ClearRun:
     """Return the part of a command that is about this run."""
     cleared = next(each for each in command.runs if each.run_id == run.id)
@@ -104,15 +109,17 @@ def check(context: Context, chosen: Chosen, verb: Verb = "retry") -> None:
 def refuse_unfinished(run: Run) -> None:
     """Raise Refusal("run_not_final") for a run that has not ended."""
     if not run.final:
-        raise Refusal("run_not_final", f"run {run.id} has not ended: {run.state}; cancel it first, or wait", 409)
+        text = f"run {run.id} has not ended: {run.state}; cancel it first, or wait"
+        if run.only_waits and run.origin in TICK_ORIGINS:
+            text += f", or give it the applied job with {_tick_command(run)}"
+        raise Refusal("run_not_final", text, 409)
 
 
 def refuse_unchangeable(context: Context, run: Run) -> None:
     """Raise Refusal("external", "run_replaced") for a run that no operator may change."""
     if run.origin is Origin.EXTERNAL:
         text = f"run {run.id} was imported from another scheduler: run it again there, and import the new result"
-        tick = f"{run.project}/{run.job}@{timestamp(run.scheduled_at_ms)}"
-        raise Refusal("external", f"{text}, or run its tick here with `prime repair --tick {tick}`", 409)
+        raise Refusal("external", f"{text}, or run its tick here with {_tick_command(run)}", 409)
     run = as_named_now(context, run)
     newest = successor(context.replica.table, run)
     if newest is not None:

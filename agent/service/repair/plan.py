@@ -48,6 +48,7 @@ class PlannedTick:
         keeps: the instances that do not run again.
         changed: whether the applied job differs from that of its run; None = unknown.
         ends_run: its waiting run is ended, because the repair would let it begin.
+        withheld: the repair has it only so that `schedule.after` gives it no run.
         follows: it gets its run without the repair, because of a tick above it that runs again.
         needs: the awaited ticks that must run for it, although their jobs need only their latest tick.
     """
@@ -62,6 +63,7 @@ class PlannedTick:
     keeps: tuple[str, ...] = ()
     changed: bool | None = None
     ends_run: bool = False
+    withheld: bool = False
     follows: bool = False
     needs: list[PlannedTick] = field(default_factory=list)
 

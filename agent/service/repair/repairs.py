@@ -175,7 +175,7 @@ class TickRepairs:
     ) -> c.CreateRepair:
         """Store what the runs of a plan need, and return the command with its replays."""
         context = self._context
-        planned = [job for job in plan.jobs.values() if any(tick.runs for tick in job.ticks.values())]
+        planned = [job for job in plan.jobs.values() if any(tick.runs or tick.withheld for tick in job.ticks.values())]
         jobs = [(job, _replay_job(context, caller, job)) for job in planned]
         batches = list(_batches(jobs))
         terms = RepairTerms(tuple(f"{ids.REPLAY}{new_id()}" for _batch in batches), plan.index, stale)
@@ -194,7 +194,7 @@ Batch = list[tuple[PlannedJob, ReplayJob]]
 
 def _replay_job(context: Context, caller: Caller, job: PlannedJob) -> ReplayJob:
     """Return a job of a repair's replay. Successive ticks share a stretch."""
-    prepared, ticks = job.prepared, [tick.tick_ms for tick in job.ticks.values() if tick.runs]
+    prepared, ticks = job.prepared, [tick.tick_ms for tick in job.ticks.values() if tick.runs or tick.withheld]
     assert prepared is not None
     stretches: list[tuple[int, int]] = []
     for tick_ms in ticks:
@@ -226,6 +226,7 @@ def _replay_plan(batch: Batch, terms: RepairTerms, finder: OpenTickFinder, paral
         terms,
         ordered=tuple(position for position, job in jobs if job.ordered),
         latest=tuple(position for position, job in jobs if job.latest),
+        withheld=tuple((position, at) for position, job in jobs for at, tick in job.ticks.items() if tick.withheld),
         dismissed=tuple(
             (position, at)
             for position, job in jobs

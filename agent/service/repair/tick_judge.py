@@ -45,7 +45,7 @@ _WHY: Final = {
     **dict.fromkeys((TickState.SKIPPED, TickState.OVERLAP_SKIPPED), "it was skipped"),
     **dict.fromkeys(_ONLY_NAMED, "it is named"),
 }
-_BY_ITSELF: Final = frozenset({TickState.FOLLOWING, TickState.FOLLOWED_FAILED})  # once the followed tick succeeds
+BY_ITSELF: Final = frozenset({TickState.FOLLOWING, TickState.FOLLOWED_FAILED})  # once the followed tick succeeds
 _COMING: Final = frozenset({None, LeftOut.RUNNING, LeftOut.IN_REPAIR})
 
 Reason = tuple[LeftOut, str]
@@ -110,8 +110,8 @@ class TickJudge:
         reason = self._is_taken(tick, run, freed=freed or bool(obstacle)) or self._danger(job, tick, run, again=again)
         if reason or obstacle:
             tick.leave(*(reason or (LeftOut.BELOW, obstacle)))
-            if freed and not obstacle and run is not None and run.only_waits and tick.left is not LeftOut.IN_REPAIR:
-                self._about_waiting_run(job, tick)
+            if freed and not obstacle and tick.left is not LeftOut.IN_REPAIR:
+                self._about_own_start(job, tick, run)
             return
         tick.keeps = tuple(each.name for each in kept if each.state is InstanceState.SUCCESS)
         waits = tick.state is TickState.RUNNING
@@ -126,15 +126,19 @@ class TickJudge:
         if run is not None and run.only_waits and not run.final:
             tick.follows = not blocked and (not tick.changed or self._is_older(job, tick))
             return True
-        tick.follows = not blocked and tick.state in _BY_ITSELF
-        return self._rules.failed or tick.state in {*_BY_ITSELF, TickState.UPSTREAM_FAILED}
+        tick.follows = not blocked and tick.state in BY_ITSELF
+        return self._rules.failed or tick.state in {*BY_ITSELF, TickState.UPSTREAM_FAILED}
 
-    def _about_waiting_run(self, job: PlannedJob, tick: PlannedTick) -> None:
-        """Decide about the waiting run of a tick that is left out. The ticks above it would let it begin."""
-        if self._rules.retried is None and self._is_older(job, tick):
-            tick.ends_run, tick.why = True, f"{tick.why}; its waiting run is ended, as it would start otherwise"
-        else:
-            tick.why += "; its waiting run goes on by itself, with the spec that it has"
+    def _about_own_start(self, job: PlannedJob, tick: PlannedTick, run: Run | None) -> None:
+        """Decide about a tick that is left out, if the success of the ticks above it would let it start."""
+        older = self._rules.retried is None and self._is_older(job, tick)
+        if run is not None and not run.final and run.only_waits:
+            tick.ends_run = older
+            then = "is ended, as it would start otherwise" if older else "goes on by itself, with the spec that it has"
+            tick.why += f"; its waiting run {then}"
+        elif tick.state in BY_ITSELF:
+            tick.withheld = older
+            tick.why += "" if older else "; its schedule still runs it after the tick that it follows"
 
     def _is_older(self, job: PlannedJob, tick: PlannedTick) -> bool:
         return job.ordered and has_newer_data(self._table, *job.key, tick.tick_ms)

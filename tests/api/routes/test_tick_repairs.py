@@ -114,6 +114,19 @@ async def test_a_tick_older_than_a_success_needs_consent_and_its_waiting_run_doe
 
 
 @in_loop
+async def test_a_job_that_runs_after_a_repaired_one_gets_no_tick_older_than_its_success(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load 1"}
+        follower = job("copy", schedule={"after": "load"}, **BY_WINDOW)
+        await house.begin(job("load", days=2), follower, ticks=3)
+        house.down.clear()
+        assert await house.plan() == (["load 1"], {"copy 1": "older"})
+        assert ((await house.repair())["state"], house.written) == ("success", ["load 1 v1"])
+        await house.repair(older=True)
+        assert (house.written[1:], await house.wrong()) == (["copy 1 v1"], (0, 0))
+
+
+@in_loop
 async def test_of_a_job_that_needs_its_latest_tick_only_that_and_the_awaited_ones_run(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
         house.down = {"load 1", "load 3", "load 4", "load 5"}

@@ -10,7 +10,18 @@ from msgspec.structs import replace
 from agent.runtable import commands as c
 from agent.runtable.rows.audit import By
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
-from agent.runtable.rows.model import InstanceKind, InstanceState, Kept, Limits, Origin, Overlap, Reason, RunState
+from agent.runtable.rows.model import (
+    InstanceKind,
+    InstanceState,
+    Kept,
+    Limits,
+    OnAgentLost,
+    Origin,
+    Overlap,
+    Reason,
+    RetryPolicy,
+    RunState,
+)
 from agent.runtable.rows.notification_rows import EventKind, NotificationRule
 from agent.runtable.rows.replay_rows import REPAIR_STRETCHES_MAX, ReplayPlan, ReplayState
 from agent.runtable.rows.schedule_rows import Timetable
@@ -130,6 +141,15 @@ def test_a_later_repair_waits_for_the_ticks_of_an_earlier_one_also_through_waiti
     assert driver.work() == ["c0"]
 
 
+def test_each_of_two_repairs_claims_and_releases_only_its_own_waiting_runs() -> None:
+    driver, b, c_run = late_report()
+    driver.repair(*ALL[:2])
+    assert driver.say(driver.command(ALL[2:], name="r-x")).ok
+    assert [driver.run(one).claimed for one in (b, c_run)] == ["r-1", "r-x1"]
+    assert driver.stop("r-x1").ok
+    assert [driver.run(one).claimed for one in (b, c_run)] == ["r-1", ""]
+
+
 def test_a_run_that_waits_for_something_outside_gets_only_a_place_that_no_other_needs() -> None:
     driver = cluster(a=[HTTP], c=[on("b", 5)])
     driver.repair(*ALL, parallel=2)
@@ -147,6 +167,16 @@ def test_a_tick_below_a_job_that_follows_a_stuck_one_gets_no_run() -> None:
     assert driver.state("f", 11) is TickState.FOLLOWING
     driver.repair(repaired("c", 11))
     assert (driver.lead(), driver.replay().blocked) == ([], 1)
+
+
+def test_a_withheld_tick_gets_no_run_from_the_success_of_the_tick_that_it_follows() -> None:
+    driver = cluster(f=["a"])
+    driver.put("f", timetable=Timetable(""), after="p/a")
+    driver.now_ms = at(12)
+    driver.failed("a", 11)
+    driver.repair(repaired("a", 11), repaired("f", 11), withheld=((1, at(11)),))
+    assert (driver.work(), driver.replay().state) == (["a11"], ReplayState.SUCCESS)
+    assert (driver.state("f", 11), driver.table.rows.schedules["p/f"].pending) == (TickState.OUTAGE, ())
 
 
 # -- no tick runs twice ------------------------------------------------------------------------------------------------
@@ -226,6 +256,30 @@ def test_a_later_tick_counts_once_its_run_has_begun() -> None:
     assert driver.lead() == ["a0"]
     driver.accept("a", 3)
     assert driver.work() == ["a0"]
+
+
+@pytest.mark.parametrize("tried", [False, True])
+def test_a_run_that_waits_for_its_attempt_ends_when_a_later_tick_replaces_its_data(tried: bool) -> None:
+    driver = cluster()
+    first_try = task(retry=RetryPolicy(count=1)) if tried else replace(task(), constraints=(("gpu", "yes"),))
+    driver.repair(repaired("a", 0, run=template(first_try, job="a")), ordered=(0,), latest=(0,))
+    driver.lead()
+    (run,) = driver.going()
+    driver.plan()
+    driver.accept("a", 1)
+    driver.plan()
+    assert driver.run(run.id).final is not tried
+    if tried:
+        driver.finish("a0", Reason.EXIT_CODE)
+    assert (driver.run(run.id).state, driver.instance("bq2bq", run.id).number) == (RunState.CANCELLED, int(tried))
+
+
+def test_a_restore_releases_the_waiting_runs_of_a_repair_that_it_cancels() -> None:
+    driver, b, _c_run = late_report()
+    driver.repair(ALL[0], repaired("b", 0, run=template(task(on_agent_lost=OnAgentLost.FAIL), job="b")))
+    driver.lead()
+    assert driver.say(c.NextGeneration(driver.now_ms)).ok
+    assert (driver.replay().goes_on, driver.run(b).claimed) == (False, "")
 
 
 @pytest.mark.parametrize(("stale", "ran"), [(False, []), (True, ["a0"])])
