@@ -17,7 +17,7 @@ echo "$JOB_NAME" >> {root}/evidence
 while [ ! -e {root}/gate ]; do sleep 0.02; done
 """
 ONCE = 'schedule: {start_date: "2024-01-01", interval: "@once"}\n'
-CATCH_UP = "catch_up: true\n  retry: {count: 0}"
+CATCH_UP = "catch_up: true, retry: {count: 0}"
 JOBS = {"load": "", "core": "dependencies: [{job: load}]\n", "report": "dependencies: [{job: core}]\n"}
 
 

@@ -183,7 +183,7 @@ def _inherit(run: Run, kept: Sequence[c.KeptInstance]) -> bool:
     """Give a new run the results of an earlier one. Return whether they fit it."""
     for each in kept:
         instance = run.instance(each.item_of or each.name)
-        if instance is None or each.state not in {*INSTANCE_SUCCESSFUL, InstanceState.PENDING}:
+        if instance is None or instance.plan.item_of or each.state not in {*INSTANCE_SUCCESSFUL, InstanceState.PENDING}:
             return False
         if each.item_of:
             task, place = instance, max(n for n, i in enumerate(run.instances) if i.plan.in_job == each.item_of)

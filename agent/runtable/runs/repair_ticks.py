@@ -16,6 +16,7 @@ from agent.runtable.rows.model import RUN_UNSUCCESSFUL, FinishedRow, Run, RunSta
 from agent.runtable.rows.replay_rows import RepairTerms, Replay
 from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.runs import past
+from agent.runtable.runs.gates import await_repair
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
@@ -89,6 +90,15 @@ def has_newer_data(table: Table, project: str, job: str, tick_ms: int) -> bool:
     return False
 
 
+def holding_catch_up(table: Table, project: str, job: str, tick_ms: int) -> list[int]:
+    """Return the earlier ticks whose waiting runs keep a schedule that catches up from coming to this one."""
+    if state_of(table, project, job, tick_ms) is not TickState.NONE:
+        return []
+    runs = (table.rows.runs[run_id] for run_id in table.schedule_changes.catching_up.get(f"{project}/{job}", ()))
+    holding = (run for run in runs if not run.begun and (run.behind or not await_repair(table, run)))
+    return sorted(run.scheduled_at_ms for run in holding if run.scheduled_at_ms < tick_ms)
+
+
 def free_places(table: Table, replay: Replay) -> int:
     """Return how many more runs a repair may have now."""
     return replay.plan.parallel - sum(len(table.replaying.runs(part)) for part in replay.parts)
@@ -99,6 +109,8 @@ def decide_tick(table: Table, replay: Replay, tick: RepairedTick) -> Step:
     job, terms = replay.plan.jobs[tick.position], replay.plan.repair
     assert terms is not None
     if (tick.position, tick.tick_ms) in terms.withheld:  # until the tick that it follows has ended
+        followed = _followed(table, job.project, job.job)
+        tick = tick._replace(gates=[gate for gate in tick.gates if (gate.project, gate.job) == followed])
         return Step.WAIT if _Outlook(table, replay, tick).step() is Step.WAIT else Step.PASS
     if not _is_wanted(table, replay, terms, tick):
         return Step.PASS
@@ -199,8 +211,9 @@ class _Outlook:
     def _at_tick(self, project: str, job: str, tick_ms: int) -> None:
         table = self._table
         if state_of(table, project, job, tick_ms) is TickState.FOLLOWING:
-            followed = job_names.meant(table, table.rows.schedules[f"{project}/{job}"].terms.after)
-            self._follow(*followed.partition("/")[::2], tick_ms)
+            self._follow(*_followed(table, project, job), tick_ms)
+        for earlier_ms in holding_catch_up(table, project, job, tick_ms):
+            self._follow(project, job, earlier_ms)
         _run_id, run = last_run(table, project, job, tick_ms)
         if not isinstance(run, Run):
             return
@@ -210,6 +223,12 @@ class _Outlook:
         for gate in run.gates[run.behind :]:
             if gate.waits:
                 self._at_gate(gate.plan)
+
+
+def _followed(table: Table, project: str, job: str) -> tuple[str, str]:
+    row = table.rows.schedules.get(f"{project}/{job}")
+    owner, _, name = job_names.meant(table, row.terms.after if row is not None else "").partition("/")
+    return owner, name
 
 
 def _rank(replay: Replay, position: int) -> tuple[int, str, int, int]:

@@ -47,6 +47,7 @@ class PlannedTick:
         left: None = it runs.
         keeps: the instances that do not run again.
         changed: whether the applied job differs from that of its run; None = unknown.
+        blocked: what it waits for will not succeed.
         ends_run: its waiting run is ended, because the repair would let it begin.
         withheld: the repair has it only so that `schedule.after` gives it no run.
         follows: it gets its run without the repair, because of a tick above it that runs again.
@@ -62,6 +63,7 @@ class PlannedTick:
     left: LeftOut | None = None
     keeps: tuple[str, ...] = ()
     changed: bool | None = None
+    blocked: bool = False
     ends_run: bool = False
     withheld: bool = False
     follows: bool = False

@@ -23,7 +23,7 @@ from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.repair.inheritance import EarlierRuns
 from agent.service.repair.plan import LeftOut, PlannedJob, PlannedTick, RepairPlan
 from agent.service.repair.request import Selection
-from agent.service.repair.tick_judge import BY_ITSELF, Rules, TickJudge
+from agent.service.repair.tick_judge import Rules, TickJudge
 from agent.service.submit.gates import Upstreams, upstreams_of
 from agent.service.submit.runs import Runs
 from agent.store.errors import BlobError
@@ -69,11 +69,9 @@ class Planner:
             return
         above = [plan.jobs[upstream] for upstream in job_links.upstreams(self._table, key) if upstream in plan.jobs]
         candidates = self._candidates(key, everything=bool(above) or key in plan.jobs)
-        followed = (
-            (at for job in above for at in job.ticks) if self._table.rows.schedules["/".join(key)].terms.after else ()
-        )
-        states = ((at, state_of(self._table, *key, at)) for at in followed)
-        candidates |= {at: state for at, state in states if state in BY_ITSELF}  # also closed ones would get a run
+        if self._table.rows.schedules["/".join(key)].terms.after:  # closed ticks would get a run too
+            followed = (at for job in above for at, tick in job.ticks.items() if tick.left is None)
+            candidates |= {at: state_of(self._table, *key, at) for at in followed if self._judge.follows(key, at)}
         if not candidates and not any(tick.left is None for job in above for tick in job.ticks.values()):
             return
         job, needs = plan.jobs.pop(key, None) or PlannedJob(key), self._finder.needs(*key)

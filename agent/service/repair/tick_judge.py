@@ -11,9 +11,9 @@ from msgspec.structs import replace
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import InstanceState, Run, RunState
-from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.rows.tick_rows import WITHOUT_RUN, TickState
 from agent.runtable.runs.past import tick_before
-from agent.runtable.runs.repair_ticks import UNDER_WAY, awaited, has_newer_data, is_stale
+from agent.runtable.runs.repair_ticks import UNDER_WAY, awaited, has_newer_data, holding_catch_up, is_stale
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.ticks.awaited_ticks import awaited_tick_states
 from agent.runtable.ticks.replay_ticks import claimants
@@ -45,7 +45,6 @@ _WHY: Final = {
     **dict.fromkeys((TickState.SKIPPED, TickState.OVERLAP_SKIPPED), "it was skipped"),
     **dict.fromkeys(_ONLY_NAMED, "it is named"),
 }
-BY_ITSELF: Final = frozenset({TickState.FOLLOWING, TickState.FOLLOWED_FAILED})  # once the followed tick succeeds
 _COMING: Final = frozenset({None, LeftOut.RUNNING, LeftOut.IN_REPAIR})
 
 Reason = tuple[LeftOut, str]
@@ -98,8 +97,9 @@ class TickJudge:
         if tick.state is TickState.SUCCESS:
             self._plan.notes.append(f"{self._name(tick)} has succeeded; `prime replay create` runs it again")
             return
+        tick.blocked = bool(obstacle)
         tick.changed = None if run is None or not run.bundle else run.bundle != job.prepared.digest
-        if self._rules.retried is not None and not self._follows_retry(job, tick, run, blocked=bool(obstacle)):
+        if self._rules.retried is not None and not self._follows_retry(job, tick, run):
             return
         job.ticks[tick.tick_ms] = tick
         if tick.follows:
@@ -110,7 +110,7 @@ class TickJudge:
         reason = self._is_taken(tick, run, freed=freed or bool(obstacle)) or self._danger(job, tick, run, again=again)
         if reason or obstacle:
             tick.leave(*(reason or (LeftOut.BELOW, obstacle)))
-            if freed and not obstacle and tick.left is not LeftOut.IN_REPAIR:
+            if freed and tick.left is not LeftOut.IN_REPAIR:
                 self._about_own_start(job, tick, run)
             return
         tick.keeps = tuple(each.name for each in kept if each.state is InstanceState.SUCCESS)
@@ -121,24 +121,27 @@ class TickJudge:
         if any(self._stays_stale(*each) for each in awaited(gates)):
             tick.why += "; it will be stale, as its input is"
 
-    def _follows_retry(self, job: PlannedJob, tick: PlannedTick, run: Run | None, *, blocked: bool) -> bool:
+    def _follows_retry(self, job: PlannedJob, tick: PlannedTick, run: Run | None) -> bool:
         """Return whether a tick below a retried one belongs to the plan. Note if it goes on without the repair."""
         if run is not None and run.only_waits and not run.final:
-            tick.follows = not blocked and (not tick.changed or self._is_older(job, tick))
+            tick.follows = not tick.blocked and (not tick.changed or self._is_older(job, tick))
             return True
-        tick.follows = not blocked and tick.state in BY_ITSELF
-        return self._rules.failed or tick.state in {*BY_ITSELF, TickState.UPSTREAM_FAILED}
+        tick.follows = not tick.blocked and self.follows(tick.key, tick.tick_ms)
+        return self._rules.failed or tick.follows or tick.state is TickState.UPSTREAM_FAILED
 
     def _about_own_start(self, job: PlannedJob, tick: PlannedTick, run: Run | None) -> None:
         """Decide about a tick that is left out, if the success of the ticks above it would let it start."""
-        older = self._rules.retried is None and self._is_older(job, tick)
-        if run is not None and not run.final and run.only_waits:
-            tick.ends_run = older
-            then = "is ended, as it would start otherwise" if older else "goes on by itself, with the spec that it has"
-            tick.why += f"; its waiting run {then}"
-        elif tick.state in BY_ITSELF:
-            tick.withheld = older
-            tick.why += "" if older else "; its schedule still runs it after the tick that it follows"
+        if run is not None and not run.final and run.only_waits and not tick.blocked:
+            tick.ends_run = self._rules.retried is None and self._is_older(job, tick)
+            goes_on = "goes on by itself, with the spec that it has"
+            tick.why += f"; its waiting run {'is ended, as it would start otherwise' if tick.ends_run else goes_on}"
+        tick.withheld = self._rules.retried is None and self.follows(tick.key, tick.tick_ms)
+
+    def follows(self, key: JobKey, tick_ms: int) -> bool:
+        """Return whether `schedule.after` gives a tick its first run, once the followed one has succeeded."""
+        row, record = self._table.rows.schedules["/".join(key)], self._table.rows.records["/".join(key)]
+        unrun = record.states.at(tick_ms) in WITHOUT_RUN - {TickState.DUE}
+        return bool(row.terms.after) and row.runs and tick_ms > record.begun_ms and unrun
 
     def _is_older(self, job: PlannedJob, tick: PlannedTick) -> bool:
         return job.ordered and has_newer_data(self._table, *job.key, tick.tick_ms)
@@ -230,10 +233,15 @@ class TickJudge:
         if planned is None and next(claimants(self._table, project, job, tick_ms), None) is not None:
             return RunState.SUCCESS
         state = state_of(self._table, project, job, tick_ms)
+        earlier = holding_catch_up(self._table, project, job, tick_ms)
+        if (planned is not None and planned.withheld) or RunState.FAILED in (
+            self._outcome(project, job, at) for at in earlier
+        ):
+            return RunState.FAILED
         if state not in UNDER_WAY:
             return None
         if planned is not None:
-            return RunState.FAILED if planned.ends_run or planned.left is not LeftOut.EXCEPTED else None
+            return RunState.FAILED if planned.ends_run or planned.blocked or planned.left is LeftOut.INVALID else None
         stuck = self._finder.unfinished(one_tick(f"{project}/{job}", tick_ms, state)).kind is OpenKind.BLOCKED
         return RunState.FAILED if stuck else None
 

@@ -127,6 +127,19 @@ async def test_a_job_that_runs_after_a_repaired_one_gets_no_tick_older_than_its_
 
 
 @in_loop
+async def test_a_tick_below_a_catch_up_that_a_left_out_tick_holds_up_is_left_out(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        past = {"catch_up": True, "depends_on_past": True, "retry": {"count": 0}}
+        await house.begin(
+            job("load", days=3, query="broken", behavior=past), job("core", days=3, query="broken"), ticks=5
+        )
+        await house.apply(job("core", "load", days=3))
+        ticks, left = await house.plan(**{"except": ["load"]})
+        assert (ticks, left["core 3"]) == ([], "below")
+        assert "core 3" in (await house.plan())[0]
+
+
+@in_loop
 async def test_of_a_job_that_needs_its_latest_tick_only_that_and_the_awaited_ones_run(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
         house.down = {"load 1", "load 3", "load 4", "load 5"}

@@ -169,6 +169,18 @@ def test_a_tick_below_a_job_that_follows_a_stuck_one_gets_no_run() -> None:
     assert (driver.lead(), driver.replay().blocked) == ([], 1)
 
 
+def test_a_tick_below_a_catch_up_that_is_stuck_gets_no_run() -> None:
+    driver = cluster(b=["a"])
+    driver.failed("a", 0)
+    run = replace(template(job="a", origin=Origin.SCHEDULE), run_id="s", scheduled_at_ms=at(1), depends_on_past=True)
+    rows = driver.table.rows
+    seen = ("0" * 64, rows.schedules["p/a"].revision, rows.high_water["p/a"])
+    given = c.ScheduleTicks(driver.now_ms, "p", "a", *seen, at(1), (), run, gives=True, catching_up=True)
+    assert driver.say(given).ok
+    driver.repair(repaired("b", 2))
+    assert (driver.lead(), driver.replay().blocked) == ([], 1)
+
+
 def test_a_withheld_tick_gets_no_run_from_the_success_of_the_tick_that_it_follows() -> None:
     driver = cluster(f=["a"])
     driver.put("f", timetable=Timetable(""), after="p/a")
