@@ -54,6 +54,7 @@ from agent.runtable.rows.catalog_rows import (
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.service.context import ANONYMOUS, Accepted, Caller, Context, JobFile, not_found
+from agent.service.jobs import job_links
 from agent.service.jobs.dependencies import broken_circles, dependency_rows, missing_jobs, refuse_circle, relative_name
 from agent.service.jobs.followed_jobs import follower_notes, follower_warnings
 from agent.service.jobs.job_validation import Scope, invalid, kept_positions, refuse_newer_features, scope_of
@@ -488,9 +489,9 @@ class Catalog:
         if job.namespace != namespace:
             raise not_found("unknown_job", f"job in namespace {namespace} called", name, self.jobs(project, namespace))
         by, now_ms = self._context.by(caller), self._context.now_ms()
-        before = self._context.replica.table.graph.downstreams((project, name))
+        before = job_links.downstreams(self.table, (project, name))
         applied = await self._context.propose(c.DeleteJob(now_ms, project, namespace, name, by))
-        after = self._context.replica.table.graph.downstreams((project, name))  # without those that read what it wrote
+        after = job_links.downstreams(self.table, (project, name))  # without those that read what it wrote
         notes = []
         if dependents := [relative_name(project, key) for key in after]:
             notes.append(f"applied jobs still depend on it: {listed(dependents, NAMED_MAX)}")

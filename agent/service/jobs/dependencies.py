@@ -16,6 +16,7 @@ from agent.runtable.indexes.job_graph import JobGraph
 from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job
 from agent.runtable.runs.gates import GATES_MAX
 from agent.runtable.table import Table
+from agent.service.jobs import job_links
 from agent.service.jobs.job_validation import invalid, placed
 from agent.service.jobs.schedule_terms import followed_key
 
@@ -73,7 +74,7 @@ def refuse_circle(table: Table, project: str, rows: Mapping[str, Job], blobs: Ma
 
 
 def missing_jobs(table: Table, project: str, blobs: Mapping[str, JobBlob]) -> tuple[Problem, ...]:
-    """Return warnings for dependencies on jobs that are not applied. blobs: the dependent jobs by name."""
+    """Return warnings for dependencies on names that no applied job has. blobs: the dependent jobs by name."""
     jobs = table.rows.jobs
     missing = [
         (blob, key)
@@ -86,11 +87,16 @@ def missing_jobs(table: Table, project: str, blobs: Mapping[str, JobBlob]) -> tu
     for upstream in {key[0] for _blob, key in missing}:
         names = {key[1] for _blob, key in missing if key[0] == upstream}
         hints |= {(upstream, name): hint for name, hint in nearest_to_few(names, jobs.get(upstream, {})).items()}
-    until = "until then only an imported run of another scheduler can satisfy this dependency"
-    return tuple(
-        _problem(project, blob, key, f"the job {'/'.join(key)} is not applied{hints[key]}; {until}", Severity.WARNING)
-        for blob, key in missing
-    )
+
+    def text(blob: JobBlob, key: JobKey) -> str:
+        meant = job_links.meant(table, (project, blob.job.name), key)
+        if meant[1] in jobs.get(meant[0], {}):
+            until = "the old name stands for it only until another job takes that name"
+            return f"the job {'/'.join(key)} was renamed: write {relative_name(project, meant)}; {until}"
+        until = "until then only an imported run of another scheduler can satisfy this dependency"
+        return f"the job {'/'.join(key)} is not applied{hints[key]}; {until}"
+
+    return tuple(_problem(project, blob, key, text(blob, key), Severity.WARNING) for blob, key in missing)
 
 
 def broken_circles(table: Table, project: str, blobs: Mapping[str, JobBlob]) -> tuple[Problem, ...]:

@@ -12,6 +12,7 @@ from agent.leader.timelines import FOLLOWED_MAX
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
 from agent.runtable.ticks.schedules import key_of
 from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import placed
@@ -61,7 +62,7 @@ def _followers(table: Table, job: JobKey, left_out: Collection[JobKey]) -> list[
     """Return the applied jobs with an enabled schedule that run after a job, directly or through others."""
     found, pending = set(), [job]
     while pending:
-        for key in table.schedule_changes.followers.get(key_of(*pending.pop()), ()):
+        for key in job_names.all_followers(table, key_of(*pending.pop())):
             follower = followed_key("", key)
             is_new = follower not in found and follower not in left_out
             if is_new and _is_applied(table, follower) and table.rows.schedules[key].runs:
@@ -73,6 +74,7 @@ def _followers(table: Table, job: JobKey, left_out: Collection[JobKey]) -> list[
 def _first_cause(table: Table, project: str, job: JobKey, finder: TickFinder) -> str:
     """Return why a job gets no more ticks, following `after` to the job with a timetable. "" if it gets some."""
     for _ in range(FOLLOWED_MAX):
+        job = followed_key("", job_names.meant(table, key_of(*job)))
         name = relative_name(project, job)
         if not _is_applied(table, job):  # the same command may still apply it
             break

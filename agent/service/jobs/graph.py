@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -10,6 +11,7 @@ from agent.runtable.indexes.dependencies import Edges, JobKey, in_order, reached
 from agent.runtable.indexes.job_graph import JobGraph
 from agent.runtable.rows.catalog_rows import DependencyKind
 from agent.service.context import Context
+from agent.service.jobs import job_links
 from agent.service.jobs.catalog import Catalog
 
 NODES_MAX: Final = 5000  # P12
@@ -67,7 +69,8 @@ class Graphs:
         upstream, downstream: the direction from that job. If neither is set, both are used.
         The nodes have no `namespace`, `state` and `run` yet: the job board has them.
         """
-        graph = self._context.replica.table.graph
+        table = self._context.replica.table
+        graph = table.graph
         up, down = self._drawn_edges(graph)
         keys: dict[JobKey, None] = {}
         if job is None:
@@ -82,18 +85,21 @@ class Graphs:
             if downstream or not upstream:
                 keys |= dict.fromkeys(reached(down, (project, job), NODES_MAX))
         limited = dict.fromkeys(list(keys)[:NODES_MAX])
-        return self._graph(in_order(graph.upstreams, limited), graph, truncated=len(keys) > NODES_MAX)
+        return self._graph(
+            in_order(partial(job_links.upstreams, table), limited), graph, truncated=len(keys) > NODES_MAX
+        )
 
     def _drawn_edges(self, graph: JobGraph) -> tuple[Edges, Edges]:
         """Return functions from a job to the jobs next to it, up and down, with the writers that no run waits for."""
+        table = self._context.replica.table
         readers: dict[JobKey, list[JobKey]] = {}
-        for project, jobs in self._context.replica.table.rows.resources.items():
+        for project, jobs in table.rows.resources.items():
             for name in jobs:
                 for writer in graph.unscheduled((project, name)):
                     readers.setdefault(writer, []).append((project, name))
         return (
-            lambda key: [*graph.upstreams(key), *graph.unscheduled(key)],
-            lambda key: [*graph.downstreams(key), *readers.get(key, ())],
+            lambda key: [*job_links.upstreams(table, key), *graph.unscheduled(key)],
+            lambda key: [*job_links.downstreams(table, key), *readers.get(key, ())],
         )
 
     def _graph(self, keys: list[JobKey], graph: JobGraph, *, truncated: bool) -> GraphAnswer:
@@ -116,7 +122,7 @@ class Graphs:
                     resource=graph.resource(key, upstream),
                     awaited=upstream not in unscheduled,
                 )
-                for upstream in (*graph.upstreams(key), *unscheduled)
+                for upstream in (*job_links.upstreams(self._context.replica.table, key), *unscheduled)
                 if upstream in included
             )
             nodes[name] = NodeView(name, DependencyKind.JOB, applied=row is not None)

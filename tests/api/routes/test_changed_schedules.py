@@ -11,6 +11,7 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.util.timestamps import milliseconds, moment
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.api.replays import PLANS, REPLAYS, ended, ran, runs
+from tests.runtable.builders import mentions
 from tests.times import time_at
 
 JOBS = "/api/v1/projects/p/jobs"
@@ -20,7 +21,7 @@ def every(cron: str, start_date: str = "2023-12-24", more: str = "") -> str:
     return f"start_date: {start_date}, interval: '{cron}', {more}"
 
 
-async def apply(agent: Prime, name: str, schedule: str, *upstream: str, more: str = "") -> None:
+async def apply(agent: Prime, name: str, schedule: str, *upstream: str, more: str = "") -> Any:
     """Apply an incremental job. Its task exits with the secret CODE."""
     if not agent.replica.table.rows.projects:
         await agent.ok("PUT", "/api/v1/projects/p", {})
@@ -29,7 +30,8 @@ async def apply(agent: Prime, name: str, schedule: str, *upstream: str, more: st
     text = text.replace("task:\n", "task:\n  window: {preset: incremental}\n") + more
     text += f"schedule: {{{schedule}}}\n" if schedule else ""
     text += "".join(["dependencies:\n", *(f"  - {{job: {one}}}\n" for one in upstream)]) if upstream else ""
-    await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": [{"path": "job.yaml", "yaml": text}]})
+    body = {"specs": [{"path": "job.yaml", "yaml": text}]}
+    return await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", body)
 
 
 async def exit_with(agent: Prime, code: int) -> None:
@@ -138,6 +140,19 @@ async def test_a_former_name_means_the_renamed_job_also_in_a_resumed_replay(tmp_
 
 
 @in_loop
+async def test_the_graph_and_the_warning_of_an_apply_know_a_former_name(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, "first", every("0 2 * * *"))
+        await agent.ok("POST", f"{JOBS}/first/rename", {"name": "orders"})
+        (warning,) = (await apply(agent, "report", "after: first"))["warnings"]
+        assert mentions(warning["message"], "p/first", "orders")
+        for query in ("", "?job=orders", "?job=report"):
+            graph = await agent.ok("GET", f"/api/v1/projects/p/graph{query}")
+            assert [node["id"] for node in graph["nodes"]] == ["p/orders", "p/report"]
+            assert [(edge["job"], edge["on"]) for edge in graph["edges"]] == [("p/report", "p/orders")]
+
+
+@in_loop
 async def test_a_former_name_closes_no_circle(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await apply(agent, "first", every("0 2 * * *"))
@@ -145,6 +160,8 @@ async def test_a_former_name_closes_no_circle(tmp_path: Path) -> None:
         await agent.ok("POST", f"{JOBS}/first/rename", {"name": "orders"})
         await apply(agent, "orders", every("0 2 * * *"), "report")
         assert await planned(agent, asked("orders", downstream=True)) == OLD
+        graph = await agent.ok("GET", "/api/v1/projects/p/graph")
+        assert [node["id"] for node in graph["nodes"]] == ["p/first", "p/report", "p/orders"]
 
 
 @in_loop
