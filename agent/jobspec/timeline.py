@@ -114,12 +114,16 @@ class Timeline:
         return next((found for part in reversed(self.parts) if (found := part.last_ms(at_ms)) is not None), None)
 
     def previous_ms(self, tick_ms: int) -> int | None:
-        """Return the tick before a tick, or where the first one's data interval begins. None: the time is no tick."""
+        """Return the tick before a tick. None: the time is no tick.
+
+        For the first one it is the start of its data interval, or of its part if that is later. An earlier start_date
+        can add ticks to the part before.
+        """
         part = next((part for part in self.parts if part.last_ms(tick_ms) == tick_ms), None)
         if part is None:
             return None
         found = self.latest_ms(tick_ms - 1)
-        return part.before_ms(tick_ms) if found is None else found
+        return max(part.before_ms(tick_ms), part.after_ms) if found is None else found
 
     def bounds(self, after_ms: int, through_ms: int) -> tuple[int, int] | None:
         """Return the first and the last tick after one time and up to another, or None."""

@@ -131,7 +131,10 @@ def test_the_incremental_windows_of_successive_ticks_meet(seed: int) -> None:
     windows = [interval_of(bundle, moment(tick_ms)) for tick_ms in ticks]
     assert [milliseconds(one.end) for one in windows] == ticks
     assert [milliseconds(one.start) for one in windows[1:]] == ticks[:-1]
-    assert [milliseconds(one.start) for one in windows] == list(map(timeline.previous_ms, ticks))
+    assert list(map(timeline.previous_ms, ticks[1:])) == ticks[:-1]
+    for first_ms, first in zip(ticks[:1], windows, strict=False):
+        begun_ms = next(part.after_ms for part in timeline.parts if first_ms <= part.through_ms)
+        assert timeline.previous_ms(first_ms) == max(milliseconds(first.start), begun_ms)
 
 
 @pytest.mark.parametrize("seed", range(30))

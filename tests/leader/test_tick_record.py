@@ -11,12 +11,23 @@ from agent.runtable import levels
 from agent.runtable.apply import Applied
 from agent.runtable.rows.catalog_rows import JobResources
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, OnFailure, TriggerRule, WhenDisabled
-from agent.runtable.rows.model import InstanceKind, Limits, OnAgentLost, Origin, Overlap, Reason, RunState
+from agent.runtable.rows.model import (
+    FinishedRow,
+    InstanceKind,
+    Limits,
+    OnAgentLost,
+    Origin,
+    Overlap,
+    Past,
+    Reason,
+    RunState,
+)
 from agent.runtable.rows.replay_rows import ReplayPlan
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
-from agent.runtable.ticks import tick_record
+from agent.runtable.ticks import schedule_ticks, tick_record
 from agent.runtable.ticks.awaited_ticks import awaited_tick_states
+from agent.runtable.ticks.tick_results import state_of_row
 from agent.runtable.views.explain_gates import explain_gates
 from agent.service.jobs.recorded_ticks import MEANING, newest_ranges
 from agent.util.timestamps import milliseconds, moment
@@ -180,6 +191,25 @@ def test_a_report_does_not_hide_an_unfinished_run_and_a_future_one_covers_no_oth
     assert shown(line) == [("03-02 02", 3, "failed"), ("03-04 02", 1, "success")]
 
 
+def test_the_result_of_a_tick_is_not_that_of_a_run_at_another_time_of_its_span_p13() -> None:
+    line = daily()
+    days(line, SUCCESS, None)
+    report(line, day(2, 20), FAILED)
+    waits(line, gate(day(2, 20)))
+    line.finish(run_of(line, day(3)))
+    assert not line.driver.run("w").begun
+    assert [state for _first, _count, state in shown(line)] == ["success", "failed_elsewhere", "success"]
+
+
+def test_a_run_at_a_time_between_two_ticks_does_not_keep_the_later_one_waiting() -> None:
+    line = daily(depends_on_past=True)
+    days(line, FAILED)
+    report(line, day(2, 5))
+    days(line, None)
+    report(line, day(2))
+    assert line.driver.run(run_of(line, day(3))).begun
+
+
 def test_a_result_says_what_a_repair_must_know() -> None:
     line = daily()
     line.plans = (task(on_agent_lost=OnAgentLost.FAIL), hook("post", InstanceKind.POST, ("bq2bq",)))
@@ -194,6 +224,11 @@ def test_a_result_says_what_a_repair_must_know() -> None:
     days(line, None)
     states = ["failed_after_task", "lost", "overlap_cancelled", "overlap_skipped", "running"]
     assert [state for _first, _count, state in shown(line)] == states
+
+
+def test_a_task_that_has_done_its_work_still_counts_when_a_gate_ends_the_retry_of_its_run() -> None:
+    row = FinishedRow("p", "j", day(2), Origin.SCHEDULE, RunState.UPSTREAM_FAILED, 1, day(3), past=Past.DONE)
+    assert state_of_row(row) is TickState.FAILED_AFTER_TASK
 
 
 def test_later_ticks_do_not_pass_over_one_whose_retry_was_displaced() -> None:
@@ -243,6 +278,14 @@ def test_a_forgotten_past_holds_a_run_up_until_it_has_a_result_again(monkeypatch
     assert later.begun
 
 
+def test_a_forgotten_past_counts_by_its_run_while_the_table_knows_that(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tick_record, "RANGES_MAX", 2)
+    line = daily(depends_on_past=True)
+    days(line, SUCCESS, None)
+    assert line.driver.table.rows.records["p/j"].states.at(day(2)) is TickState.FORGOTTEN
+    assert line.driver.run(run_of(line, day(3))).begun
+
+
 # -- timetables --------------------------------------------------------------------------------------------------------
 
 
@@ -267,6 +310,15 @@ def test_ticks_that_an_earlier_start_date_adds_are_missed() -> None:
     line.apply("j", "0 2 * * *", start_date="2026-02-28", catch_up=True)
     line.settle()
     assert awaited_tick_states(line.driver.table, gate(day(1), day(2))) == ["failed", "success"]
+
+
+def test_the_first_tick_gives_its_result_to_none_that_an_earlier_start_date_adds_p13() -> None:
+    line = Timeline(at("03-01 12:00"))
+    line.apply("j", "0 5 1 * *", start_date="2026-03-01")
+    line.apply("j", "0 2 * * *", start_date="2026-03-01")
+    days(line, SUCCESS)
+    line.apply("j", "0 2 * * *", start_date="2026-02-01")
+    assert shown(line) == [("03-01 05", 1, "earlier"), ("03-02 02", 1, "success")]
 
 
 def test_a_schedule_that_begins_after_runs_of_its_job_is_filled_with_them() -> None:
@@ -421,6 +473,16 @@ def test_a_renamed_job_keeps_its_past_its_runs_and_what_waits_for_it() -> None:
     assert shown(line, "newer") == [("03-02 02", 6, "success")]
 
 
+def test_a_job_without_a_schedule_is_renamed_with_its_runs_but_not_to_a_name_in_use() -> None:
+    line = daily()
+    line.apply("other", "")
+    line.driver.submit(run_id="r", job="other")
+    now_ms, row = line.driver.now_ms, line.driver.table.rows.jobs["p"]["other"]
+    names = (("nobody", "new"), ("other", "j"), ("other", "new"))
+    codes = [line.say(c.RenameJob(now_ms, "p", *each, row, JobResources(), line.terms["other"])).code for each in names]
+    assert (codes, line.driver.run("r").job) == (["unknown_job", "exists", "ok"], "new")
+
+
 def test_a_renamed_job_keeps_its_limit_of_active_runs_and_its_queue() -> None:
     line = daily()
     line.limits = dict.fromkeys(("j", "new"), (1, Overlap.QUEUE))
@@ -472,6 +534,80 @@ def test_a_job_does_not_inherit_the_results_of_a_deleted_one_with_its_new_name()
     assert rename(line, "j", "gone") == "ok"
     assert awaited_tick_states(line.driver.table, gate(day(2), job="gone")) == ["failed"]
     assert line.given("gone") == ["03-02 02:00"]
+
+
+def replace_job(line: Timeline, job: str, by: str) -> None:
+    """Delete a job, and give its name to another one."""
+    assert line.say(c.DeleteJob(line.driver.now_ms, "p", "n", job)).ok
+    line.sleep(moment(line.driver.now_ms + 1))
+    assert rename(line, by, job) == "ok"
+
+
+def test_followers_keep_the_ticks_of_a_deleted_job_whose_name_another_one_gets_p13() -> None:
+    line = followed()
+    line.apply("left", "", after="p/j")
+    line.apply("v2", "0 */6 * * *", start_date="2026-03-01")
+    days(line, SUCCESS)
+    line.apply("j", "0 3 * * *", start_date="2026-03-01")
+    days(line, SUCCESS)
+    line.apply("left", "0 3 * * *")
+    line.apply("joined", "0 4 * * *")
+    line.apply("joined", "", after="p/j")
+    days(line, SUCCESS)
+    before = [shown(line, job) for job in ("k", "l", "left", "joined")]
+    replace_job(line, "j", "v2")
+    assert [shown(line, job) for job in ("k", "l", "left", "joined")] == before
+    days(line, SUCCESS)
+    assert shown(line, "l")[-1] == ("03-02 02", 3 + 4, "success")
+
+
+def test_a_deleted_job_runs_no_tick_of_the_job_that_gets_its_name_p13() -> None:
+    line = daily()
+    line.apply("v2", "0 2 * * *")
+    days(line, FAILED)
+    of_deleted, own = run_of(line, day(2)), run_of(line, day(2), "v2")
+    assert line.say(
+        c.CreateReplay(line.driver.now_ms, "R", ReplayPlan((job_of(1, job="j"),)), "me", "a1", "", "", 1)
+    ).ok
+    assert line.say(c.CancelReplay(line.driver.now_ms, "R", "me", "a1")).ok
+    replace_job(line, "j", "v2")
+    forget_runs(line)
+    assert line.say(c.ResumeReplay(line.driver.now_ms, "R", "me", "a1")).code == "unknown_replay"
+    assert (retry(line, of_deleted).code, retry(line, own).code) == ("run_replaced", "ok")
+
+
+def test_a_job_that_gets_the_name_of_a_deleted_one_still_catches_up() -> None:
+    line = daily()
+    line.apply("v2", "0 2 * * *", start_date="2026-03-01", catch_up=True)
+    line.disable("v2")
+    days(line, SUCCESS, SUCCESS)
+    replace_job(line, "j", "v2")
+    line.enable("j")
+    line.settle()
+    assert shown(line) == [("03-02 02", 2, "success")]
+
+
+def test_no_run_waits_for_ticks_that_a_new_job_with_a_former_name_does_not_catch_up() -> None:
+    line = daily(catch_up=True)
+    days(line, SUCCESS)
+    assert rename(line, "j", "old") == "ok"
+    line.apply("j", "0 2 * * *", start_date="2026-03-01", catch_up=True)
+    days(line, SUCCESS)
+    assert awaited_tick_states(line.driver.table, gate(day(2), day(3))) == ["success"]
+
+
+def test_the_limit_of_marks_takes_no_record_from_a_rename(monkeypatch: pytest.MonkeyPatch) -> None:
+    line = followed()
+    days(line, SUCCESS)
+    monkeypatch.setattr(schedule_ticks, "MARKS_MAX", 1)
+    assert rename(line, "j", "old") == "ok"
+    assert shown(line, "old") == [("03-02 02", 1, "success")]
+    assert line.say(c.DeleteJob(line.driver.now_ms, "p", "n", "k")).ok
+    rows = line.driver.table.rows
+    jobs = dict.fromkeys(("j", "new"), rows.jobs["p"]["old"])
+    resources, terms = dict.fromkeys(jobs, JobResources()), dict.fromkeys(jobs, line.terms["old"])
+    assert line.say(c.PutScheduledJobs(line.driver.now_ms, "p", jobs, resources, terms)).ok
+    assert "p/k" not in rows.records
 
 
 def test_a_job_is_renamed_after_its_replay_which_can_then_be_resumed() -> None:

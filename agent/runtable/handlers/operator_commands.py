@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.handlers.effect import Effect, recorded
-from agent.runtable.handlers.renames import with_present_names
+from agent.runtable.handlers.renames import lost_its_job, with_present_names
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.notify import notifications
 from agent.runtable.rows.audit import AUDIT_MAX, MARK_ENDED, MARK_FAILED, because
@@ -279,6 +279,8 @@ def _run_in(table: Table, run_id: str, record: bytes, ended_index: int) -> Run |
         return "stale"
     if run is None or run.id != run_id or not run.final:
         return "unknown_run" if row is None else "stale"
+    if row is None and lost_its_job(table, run):
+        return "run_replaced"
     return "stale" if row is not None and row.index != ended_index else with_present_names(table, run)
 
 

@@ -8,9 +8,9 @@ from agent.runtable import codec, levels
 from agent.runtable import commands as c
 from agent.runtable.handlers.catalog import record_change
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
-from agent.runtable.rows.model import Run
+from agent.runtable.rows.model import NEVER, Run
 from agent.runtable.rows.replay_rows import ReplayJob
-from agent.runtable.rows.tick_rows import NAMES_MAX, FormerName
+from agent.runtable.rows.tick_rows import FOR_EVER, NAMES_MAX, FormerName, TickRecord
 from agent.runtable.table import Table
 from agent.runtable.ticks import followers, job_names, schedules
 
@@ -23,6 +23,8 @@ def rename_job(table: Table, cmd: c.RenameJob) -> str:
     jobs, key = table.rows.jobs[cmd.project], schedules.key_of(cmd.project, cmd.name)
     back = job_names.meant(table, key) == schedules.key_of(cmd.project, cmd.job)
     unsettled = [] if back else followers.name_taken(table, key)
+    unsettled += followers.record_replaced(table, key) if key in table.rows.records else ()
+    record = table.rows.records.get(_old(cmd))
     del jobs[cmd.job]
     table.size(f"job/{cmd.project}/{cmd.job}", None)
     table.put_resources(cmd.project, cmd.job, None)
@@ -31,7 +33,7 @@ def rename_job(table: Table, cmd: c.RenameJob) -> str:
     table.put_resources(cmd.project, cmd.name, cmd.resources)
     schedules.renamed(table, cmd)
     if table.rows.level >= levels.TICK_RECORDS:
-        _move_record(table, cmd)
+        _move_record(table, cmd, record)
         _move_runs(table, cmd)
         _move_replays(table, cmd)
     for follower in unsettled:
@@ -60,9 +62,8 @@ def _refuse(table: Table, cmd: c.RenameJob) -> str | None:
     return "job_in_replay" if replayed else None
 
 
-def _move_record(table: Table, cmd: c.RenameJob) -> None:
+def _move_record(table: Table, cmd: c.RenameJob, record: TickRecord | None) -> None:
     """Give the record to the new name, in place of that of a deleted job."""
-    record = table.rows.records.get(_old(cmd))
     if record is not None:
         record = replace(record, names=(*record.names, FormerName(cmd.job, table.rows.time_ms))[-NAMES_MAX:])
     table.put_record(_old(cmd), None)
@@ -93,7 +94,7 @@ def _move_runs(table: Table, cmd: c.RenameJob) -> None:
 
 
 def _move_replays(table: Table, cmd: c.RenameJob) -> None:
-    """Give the job its new name in ended replays, which can be resumed."""
+    """Give the job its new name in ended replays, which can be resumed. Forget those of a deleted job with it."""
 
     def renamed(job: ReplayJob) -> ReplayJob:
         if (job.project, job.job) != (cmd.project, cmd.job):
@@ -101,17 +102,35 @@ def _move_replays(table: Table, cmd: c.RenameJob) -> None:
         return replace(job, job=cmd.name, run=codec.encode(replace(codec.run_of(job), job=cmd.name)))
 
     for replay in list(table.rows.replays.values()):
-        if replay.plan.position(cmd.project, cmd.job) is not None:
+        if replay.plan.position(cmd.project, cmd.name) is not None:
+            table.forget_replay(replay)
+        elif replay.plan.position(cmd.project, cmd.job) is not None:
             table.put_replay(replace(replay, plan=replace(replay.plan, jobs=tuple(map(renamed, replay.plan.jobs)))))
 
 
 def with_present_names(table: Table, run: Run) -> Run:
     """Give a run from the history, and its gates, the names that their jobs have now. Changes and returns the run."""
-    at_ms = max((run.finished_at_ms or 0, *(entry.at_ms for entry in run.audit)))  # when its record was made
+    at_ms = _recorded_ms(run)
     run.job = present_name(table, run.project, run.job, at_ms)
     for gate in run.gates:
         gate.plan = replace(gate.plan, job=present_name(table, gate.plan.project, gate.plan.job, at_ms))
     return run
+
+
+def lost_its_job(table: Table, run: Run) -> bool:
+    """Return whether a run from the history is of a tick of a deleted job, whose name a rename gave to another job."""
+    at_ms, after_ms = _recorded_ms(run), NEVER
+    job = present_name(table, run.project, run.job, at_ms)
+    record = table.rows.records.get(schedules.key_of(run.project, job), TickRecord())
+    for former in (*record.names, FormerName(job, FOR_EVER)):
+        if former.name == run.job and after_ms <= at_ms <= former.until_ms:
+            return False
+        after_ms = former.until_ms
+    return run.origin in TICK_ORIGINS and bool(record.names)
+
+
+def _recorded_ms(run: Run) -> int:
+    return max((run.finished_at_ms or 0, *(entry.at_ms for entry in run.audit)))
 
 
 def present_name(table: Table, project: str, job: str, at_ms: int) -> str:

@@ -77,11 +77,19 @@ class PastTicks:
         return [run.id for run in self.next_runs(row) if run.behind]
 
     def waiters_after(self, job: JobKey, after_ms: int, through_ms: int) -> list[str]:
-        """Return the runs that wait for their past, which a tick after one time and up to another may be."""
-        ticks, runs = self.ticks.get(job, _NONE), self._rows.runs
-        later = ticks[bisect_right(ticks, after_ms) : bisect_right(ticks, through_ms) + 1]
-        run_ids = (run_id for tick_ms in later for run_id in self._awaiting.runs_of(*job, tick_ms))
-        return [run_id for run_id in run_ids if run_id in runs and runs[run_id].behind]
+        """Return the runs that wait for their past, which a tick after one time and up to another may be.
+
+        Runs at times that are no ticks can lie between a tick and the run that waits for it.
+        """
+        runs, found = self._rows.runs, list[str]()
+        tick_ms = self.after(job, after_ms)
+        while tick_ms is not None:
+            of_tick = [runs[run_id] for run_id in self._awaiting.runs_of(*job, tick_ms) if run_id in runs]
+            found += (run.id for run in of_tick if run.behind)
+            if any(run.previous_ms is not None and tick_ms > through_ms for run in of_tick):
+                break
+            tick_ms = self.after(job, tick_ms)
+        return found
 
     def next_runs(self, row: Run | FinishedRow) -> list[Run]:
         """Return the unfinished runs of the tick after that of a run."""

@@ -10,7 +10,7 @@ from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import NEVER, Origin, Run, RunState, tick_key
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.schedule_rows import Missed, MissedReason, with_range
-from agent.runtable.rows.tick_rows import FOLLOWED, FOR_EVER, WITHOUT_RUN, Span, TickState
+from agent.runtable.rows.tick_rows import FOLLOWED, FOR_EVER, WITHOUT_RUN, Period, Span, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, tick_record
 from agent.runtable.ticks.tick_runs import tick_run
@@ -67,6 +67,8 @@ def follow_anew(table: Table, key: str) -> None:
 
     Ticks that waited for another job are missed. Unfinished ticks of the new one are ticks of this job too.
     """
+    if key not in table.rows.records:  # of a deleted job, and the limit of marks has just removed it
+        return
     tick_record.put(table, key, Span(NEVER, FOR_EVER, TickState.OUTAGE), {TickState.FOLLOWING})
     followed = job_names.meant(table, table.rows.schedules[key].terms.after)
     if followed in table.rows.records and key in job_names.followers_of(table, followed):
@@ -82,7 +84,30 @@ def name_taken(table: Table, key: str) -> list[str]:
     """
     if job_names.meant(table, key) == key:
         return []
-    followers = sorted(table.schedule_changes.followers.get(key, ()))
+    return _end_periods(table, sorted(table.schedule_changes.followers.get(key, ())))
+
+
+def record_replaced(table: Table, key: str) -> list[str]:
+    """Copy the timetables of a deleted job to the jobs that have followed it. A rename is about to drop its record.
+
+    Returns those that still follow it, as `name_taken` does. Cost: proportional to all records.
+    """
+    records = table.rows.records
+    gone = (*records[key].periods, tick_record.period_of(table, table.rows.schedules[key].terms))
+    followers = _end_periods(table, job_names.all_followers(table, key))
+    for other, record in list(records.items()):
+        periods: list[Period] = []
+        for period in record.periods:
+            for own in gone if job_names.known_as(table, period.after, period.until_ms) == key else (period,):
+                until_ms = min(own.until_ms, period.until_ms)
+                if not periods or until_ms > periods[-1].until_ms:
+                    periods.append(replace(own, until_ms=until_ms))
+        if tuple(periods) != record.periods:
+            tick_record.set_periods(table, other, tuple(periods))
+    return followers
+
+
+def _end_periods(table: Table, followers: list[str]) -> list[str]:
     for follower in followers:
         tick_record.end_period(table, follower, tick_record.period_of(table, table.rows.schedules[follower].terms))
     return followers

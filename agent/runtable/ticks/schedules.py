@@ -84,7 +84,9 @@ def apply_terms(
     from_start = off is None and terms.timetable.catch_up and bool(terms.timetable.start_date)
     from_start = from_start and not (terms.after and table.rows.level >= levels.TICK_RECORDS)  # it has no past ticks
     schedule_ticks.move(table, key, now_ms if off is None and not from_start else NEVER)
-    _begin(table, key, _with_new_deadlines(table, Schedule(terms, off=off, since_ms=NEVER if from_start else now_ms)))
+    passed_ms = schedule_ticks.mark_ms(table.rows, project, name) if table.rows.level >= levels.TICK_RECORDS else NEVER
+    row = Schedule(terms, off=off, since_ms=passed_ms if from_start else now_ms)  # a former name has kept its mark
+    _begin(table, key, _with_new_deadlines(table, row))
 
 
 def _begin(table: Table, key: str, row: Schedule) -> None:
@@ -161,6 +163,8 @@ def renamed(table: Table, cmd: c.RenameJob) -> None:
     if row is not None:
         schedule_ticks.move(table, key, at_ms)
         keeps_runs = rows.level >= levels.TICK_RECORDS  # before, the runs of earlier ticks kept the old name
+        if keeps_runs:
+            table.put_mark(key, at_ms)  # what a deleted job with this name has passed is still due
         since_ms = row.since_ms if keeps_runs else max(row.since_ms, at_ms)
         table.put_schedule(key, replace(row, terms=cmd.schedule, since_ms=since_ms, revision=row.revision + 1))
 

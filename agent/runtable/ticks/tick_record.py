@@ -100,7 +100,8 @@ def wake(table: Table, key: str, spans: Iterable[Span]) -> None:
     project, _, job = key.partition("/")
     for after_ms, through_ms, _state in spans:
         table.woken += table.awaiting.waiters_within((project, job), after_ms, through_ms)
-        table.woken += table.past.waiters_after((project, job), after_ms, through_ms)
+        if table.concurrency.behind((project, job)):
+            table.woken += table.past.waiters_after((project, job), after_ms, through_ms)
 
 
 def span_of(table: Table, run: Run, state: TickState) -> Span:
@@ -112,12 +113,19 @@ def span_of(table: Table, run: Run, state: TickState) -> Span:
 
 
 def of_run(table: Table, run: Run, state: TickState) -> None:
-    """Record the state of a run that was accepted, was brought back or has ended. An unfinished run of a tick wins."""
+    """Record the state of a run that was accepted, was brought back or has ended. An unfinished run of a tick wins.
+
+    Known runs at other times of its span keep their own millisecond (P13).
+    """
     key = f"{run.project}/{run.job}"
     if run.origin in TICK_ORIGINS and key in table.rows.records:
         others = table.awaiting.runs_of(run.project, run.job, run.scheduled_at_ms)
         if state is TickState.RUNNING or not any(run_id in table.rows.runs for run_id in others):
-            put(table, key, span_of(table, run, state))
+            after_ms, tick_ms, _state = span_of(table, run, state)
+            for other_ms in table.past.within((run.project, run.job), after_ms, tick_ms - 1):
+                put(table, key, Span(after_ms, other_ms - 1, state))
+                after_ms = other_ms
+            put(table, key, Span(after_ms, tick_ms, state))
 
 
 def missed(table: Table, key: str, after_ms: int | None, ranges: Iterable[Missed]) -> None:
@@ -161,9 +169,14 @@ def period_of(table: Table, terms: ScheduleTerms) -> Period:
 
 
 def end_period(table: Table, key: str, period: Period) -> None:
-    """Add a period that has ended. Beyond the limit the oldest is dropped, and its ticks are forgotten."""
+    """Add a period that has ended."""
     record = table.rows.records[key]
-    periods = (*record.periods, period) if period.until_ms > record.begun_ms else record.periods
-    table.put_record(key, replace(record, periods=periods[-PERIODS_MAX:]))
+    if period.until_ms > record.begun_ms:
+        set_periods(table, key, (*record.periods, period))
+
+
+def set_periods(table: Table, key: str, periods: tuple[Period, ...]) -> None:
+    """Set the periods that have ended. Beyond the limit the oldest are dropped, and their ticks are forgotten."""
+    table.put_record(key, replace(table.rows.records[key], periods=periods[-PERIODS_MAX:]))
     if len(periods) > PERIODS_MAX:
-        store(table, key, Span(NEVER, periods[0].until_ms, _FORGOTTEN))
+        store(table, key, Span(NEVER, periods[-PERIODS_MAX - 1].until_ms, _FORGOTTEN))

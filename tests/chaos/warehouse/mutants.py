@@ -13,7 +13,7 @@ from agent.jobspec.timeline import Timeline
 from agent.runtable import commands as c
 from agent.runtable.handlers import renames
 from agent.runtable.rows.model import Run, RunState
-from agent.runtable.rows.tick_rows import Ranges, TickState
+from agent.runtable.rows.tick_rows import Ranges, TickRecord, TickState
 from agent.runtable.runs import items, past
 from agent.runtable.runs.places import Places
 from agent.runtable.table import Table
@@ -68,10 +68,8 @@ def _only_the_present_timetable() -> list[Patch]:
 def _results_stay_with_the_name() -> list[Patch]:
     move_record = renames._move_record
 
-    def mutant(table: Table, command: c.RenameJob) -> None:
-        key = f"{command.project}/{command.job}"
-        table.put_record(key, replace(table.rows.records[key], states=Ranges()))
-        move_record(table, command)
+    def mutant(table: Table, command: c.RenameJob, record: TickRecord) -> None:
+        move_record(table, command, replace(record, states=Ranges()))
 
     return [(renames, "_move_record", mutant), (renames, "_move_runs", _nothing)]
 
