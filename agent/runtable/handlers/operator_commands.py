@@ -31,8 +31,10 @@ from agent.runtable.rows.model import (
     RunState,
     tick_key,
 )
+from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs import concurrency, gates, items, lifecycle, past, replays
 from agent.runtable.table import Table, unpack_run
+from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import newer_run
 
 ASSUMED: Final = ", assumed stopped"  # marks a command in the audit
@@ -265,7 +267,15 @@ def _recorded(table: Table, cleared: c.ClearedRun, cmd: c.ClearRuns) -> Run | st
 def _ended_run(table: Table, run_id: str, record: bytes, ended_index: int) -> Run | str:
     """Return the finished run in a record, or why an operator cannot change it."""
     run = _run_in(table, run_id, record, ended_index)
-    return "run_replaced" if isinstance(run, Run) and successor(table, run) is not None else run
+    replaced = isinstance(run, Run) and (successor(table, run) is not None or _was_made_good(table, run))
+    return "run_replaced" if replaced else run
+
+
+def _was_made_good(table: Table, run: Run) -> bool:
+    """Return whether another run has given a success to the tick of a forgotten one. It may be forgotten too."""
+    if run.origin not in TICK_ORIGINS or run.state is RunState.SUCCESS or run.id in table.rows.finished:
+        return False
+    return state_of(table, run.project, run.job, run.scheduled_at_ms) is TickState.SUCCESS
 
 
 def _run_in(table: Table, run_id: str, record: bytes, ended_index: int) -> Run | str:

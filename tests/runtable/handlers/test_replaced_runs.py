@@ -70,6 +70,25 @@ def test_a_run_that_the_table_has_forgotten_is_replaced_by_any_other_of_its_tick
     assert successor(driver.table, driver.run("old")) == driver.run_id(0)
 
 
+def retry_when_forgotten(driver: Scheduling, run_id: str) -> str:
+    record = next(one.record for one in reversed(driver.finished) if one.run.id == run_id)
+    index = driver.table.rows.finished[run_id].index
+    driver.table.forget_finished(run_id)
+    return driver.say(c.ClearRun(driver.now_ms, run_id, ("bq2bq",), record, index, "me", "a1", "retry")).code
+
+
+def test_a_failed_run_stays_replaced_when_the_table_has_forgotten_all_runs_of_its_tick() -> None:
+    driver = Scheduling().found()
+    driver.give(1)
+    driver.go("bq2bq", Reason.EXIT_CODE, "s1")
+    assert retry_when_forgotten(driver, "s1") == "ok"
+    driver.go("bq2bq", Reason.EXIT_CODE, "s1")
+    driver.submit(run_id="new", origin=Origin.REPLAY, scheduled_at_ms=driver.run("s1").scheduled_at_ms)
+    driver.go("bq2bq", run_id="new")
+    driver.table.forget_finished("new")
+    assert retry_when_forgotten(driver, "s1") == "run_replaced"
+
+
 def test_a_run_that_overlap_has_skipped_replaces_none() -> None:
     driver = Cluster()
     Replaying.found(driver)
