@@ -29,6 +29,17 @@ async def check_runs(model: Model, api: Api) -> None:
             del model.unchecked[run_id]
 
 
+async def check_repeated(model: Model, api: Api, run: Any) -> None:
+    """Raise Wrong if prime has let a user start an unsuccessful run again, although a later one has made it good."""
+    load = model.loads[run["id"]]
+    if run["state"] == "success" or load.run in model.manual or model.partition(load.table, load.tick).since == NEVER:
+        return
+    others = [one for one in await runs_of(model, api, load.table, load.tick) if one["id"] != load.run]
+    later = [one["state"] for one in others if ms_of(one["created_at"]) > ms_of(run["finished_at"])]
+    if set(later) == {"success"}:
+        raise Wrong("no run writes over its repair", f"{load} runs again", load.table)
+
+
 class Records:
     """The tick records of all jobs."""
 
@@ -90,7 +101,7 @@ def outdated_input(model: Model, table: str, tick: int, shown: Shown) -> str:
 async def ticks_of(model: Model, api: Api) -> Shown:
     """Return what prime shows of the past ticks of all applied jobs. Raises Wrong if it has other ticks."""
     applied = [job for job in model.jobs.values() if not job.paused(model.now(), NEVER, "deleted")]
-    return {(job.table, tick): one for job in applied for tick, one in (await _record(model, api, job)).items()}
+    return {(job.table, tick): one for job in applied for tick, one in sorted((await _record(model, api, job)).items())}
 
 
 async def _record(model: Model, api: Api, job: Job) -> dict[int, Any]:

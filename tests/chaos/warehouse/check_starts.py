@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any, Final
 
-from tests.chaos.warehouse.api import Api
+from tests.chaos.warehouse.api import Api, Refused
 from tests.chaos.warehouse.model import NEVER, Load, Model, Wrong
 from tests.chaos.warehouse.specs import Need
 from tests.chaos.warehouse.timetables import MINUTE, ms_of, short
@@ -15,6 +16,14 @@ async def runs_of(model: Model, api: Api, table: str, tick: int) -> list[Any]:
     """Return the runs that stand or stood for a tick, under all names of its job."""
     runs = [run for name in sorted(set(model.jobs[table].names)) for run in await api.runs(job=name)]
     return [run for run in runs if ms_of(run["scheduled_at"]) == tick and run["id"] not in model.manual]
+
+
+async def replay_of(model: Model, api: Api, run: Any) -> Any:
+    """Return the replay or the repair of a run, or None. A retry can start a repair, too."""
+    if run["replay"] and run["replay"] not in model.replays:
+        with suppress(Refused):  # prime has forgotten it
+            model.replays[run["replay"]] = (await api("showReplay", replay=run["replay"]))["replay"]
+    return model.replays.get(run["replay"])
 
 
 class Start:
@@ -42,7 +51,7 @@ class Start:
 
     async def _replay(self) -> Any:
         """Return the replay of the run, or None."""
-        return self._model.replays.get((await self._run())["replay"])
+        return await replay_of(self._model, self._api, await self._run())
 
     async def _was_skipped(self, table: str, tick: int) -> bool:
         for job in self._model.followed(table, tick):
@@ -158,7 +167,8 @@ class Start:
                 return True
         if model.jobs[need.table].paused(min(tick, created), created, "deleted"):
             return True  # a job that is not applied has no timetable
-        if run["origin"] != "schedule" or model.partition(need.table, tick).tried < created:
+        as_scheduled = run["origin"] == "schedule" or model.replays.get(run["replay"], {}).get("repair")
+        if not as_scheduled or model.partition(need.table, tick).tried < created:
             return False
         for job in model.followed(need.table, tick):
             applied, first = job.versions[0]

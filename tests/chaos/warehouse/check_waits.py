@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from tests.chaos.warehouse.api import Api
-from tests.chaos.warehouse.check_starts import runs_of
+from tests.chaos.warehouse.check_starts import replay_of, runs_of
 from tests.chaos.warehouse.model import NEVER, Model, Wrong
 from tests.chaos.warehouse.specs import COMMAND
 from tests.chaos.warehouse.timetables import ms_of, short
@@ -54,7 +54,8 @@ class Waits:
             return ""
         if not model.is_tick(table, tick):
             return "which is no tick of that job"
-        if run["replay"] and len(model.replays[run["replay"]]["jobs"]) > 1:
+        replay = await replay_of(model, self._api, run)
+        if replay and len(replay["jobs"]) > 1:
             return ""  # it waits for the runs of its own replay
         if model.partition(table, tick).is_there:
             return "which has succeeded"

@@ -75,21 +75,21 @@ def _results_stay_with_the_name() -> list[Patch]:
 
 
 MUTANTS: Final = {
-    "a gate knows only remembered runs": Mutant(_gates_without_the_record, "which has succeeded", 0),
-    "past ticks are those of the present timetable": Mutant(_only_the_present_timetable, "no tick of that job", 1),
+    "a gate knows only remembered runs": Mutant(_gates_without_the_record, "which has succeeded", 21),
+    "past ticks are those of the present timetable": Mutant(_only_the_present_timetable, "no tick of that job", 3),
     "an incremental window forgets the old timetable": Mutant(
         lambda: [(intervals, "_by_timeline", _nothing)], "incremental windows meet", 1
     ),
-    "a rename leaves the results behind": Mutant(_results_stay_with_the_name, "which was tried", 5),
+    "a rename leaves the results behind": Mutant(_results_stay_with_the_name, "which was tried", 217),
     "a tick does not take the result that it follows": Mutant(
-        lambda: [(awaited_ticks, "_FOLLOWED", {})], "that it follows is", 10
+        lambda: [(awaited_ticks, "_FOLLOWED", {})], "that it follows is", 21
     ),
     "the past passes over a tick that is to come": Mutant(
-        lambda: [(past, "_PASSED_OVER", past._PASSED_OVER | {TickState.FOLLOWING})], "is still to come", 14
+        lambda: [(past, "_PASSED_OVER", past._PASSED_OVER | {TickState.FOLLOWING})], "is still to come", 540
     ),
-    "a clear keeps the old list": Mutant(lambda: [(items, "cleared", _nothing)], "is a success", 0),
+    "a clear keeps the old list": Mutant(lambda: [(items, "cleared", _nothing)], "is a success", 22),
     "a command keeps the place of its run": Mutant(
-        lambda: [(Places, "is_lent", _nothing), (Places, "is_lent_to", _nothing)], "waits for the place", 7
+        lambda: [(Places, "is_lent", _nothing), (Places, "is_lent_to", _nothing)], "waits for the place", 182
     ),
-    "a clear passes over items": Mutant(_downstream_without_items, "is a success", 0),
+    "a clear passes over items": Mutant(_downstream_without_items, "is a success", 69),
 }

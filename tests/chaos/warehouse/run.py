@@ -16,12 +16,12 @@ from types import SimpleNamespace
 from typing import Final
 
 from agent import outbound_http
-from agent.leader import tick_deadlines
+from agent.leader import repair_scheduler, tick_deadlines
 from agent.service import context
 from agent.worker import orphans
 from tests.chaos.agent import simulated_random
 from tests.chaos.mutants import Patch, patched
-from tests.chaos.warehouse import check_results
+from tests.chaos.warehouse import check_repair, check_results
 from tests.chaos.warehouse.api import Api
 from tests.chaos.warehouse.check_starts import Start, check_limit
 from tests.chaos.warehouse.check_waits import Waits
@@ -97,7 +97,7 @@ class Simulation:
             await Start(self.model, self._api, load).check()
 
     async def _live(self) -> None:
-        users, rng = Users(self.model, self._api, random.Random(f"{self.seed} users")), self._rng
+        users, rng = Users(self.model, self._api, self.seed), self._rng
         end_ms = self.model.now() + DAYS * DAY
         await users.begin()
         while self.model.now() < end_ms:
@@ -105,11 +105,26 @@ class Simulation:
                 await self._kill()
             await self._sleep(rng.randint(1, 14), 10 * MINUTE)
             await users.act()
+            while users.repeated:
+                with self._judging():
+                    await check_results.check_repeated(self.model, self._api, users.repeated.pop())
             await self._sleep(0, 15 * MINUTE + 30 * SECOND)  # work begins and ends at full minutes
             await self._look()
             if rng.random() < 0.1:
                 await self._check_records()
+        if self._sought in check_repair.RULE:
+            await self._repair(users)
         await self._check_records()
+
+    async def _repair(self, users: Users) -> None:
+        """End all troubles, and repair everything."""
+        self.tasks.calm()
+        await users.resume_all()
+        await self._sleep(8, 10 * MINUTE)  # for agents to return, and commands to be tried again
+        await check_repair.until_idle(self.model)
+        response = await users.start_repair(check_repair.EVERYTHING)
+        with self._judging():
+            await check_repair.check(self.model, self._api, response)
 
     async def _check_records(self) -> None:
         with self._judging():
@@ -164,12 +179,12 @@ class _Errors(logging.Handler):
 def _simulated(simulation: Simulation) -> Iterator[None]:
     """Give the product the simulation's time, ids and network. Loops that only look again now and then do so rarely."""
     cluster, logger = simulation.cluster, logging.getLogger("agent")
-    clock = SimpleNamespace(
-        monotonic=cluster.front.boottime_s, time=lambda: cluster.now() / 1000, time_ns=lambda: cluster.now() * 10**6
-    )
+    clock = SimpleNamespace(monotonic=cluster.front.boottime_s, thread_time=lambda: 0.0)
+    clock.time, clock.time_ns = lambda: cluster.now() / 1000, lambda: cluster.now() * 10**6
     patches: list[Patch] = [
         (context, "secrets", simulated_random(random.Random(f"{simulation.seed} ids"))),
         (outbound_http, "session", Doors(simulation.tasks).session),
+        (repair_scheduler, "AGAIN_S", DAY / 1000),
         (orphans, "CHECK_S", DAY / 1000),
         (tick_deadlines, "FOLLOWER_MS", 6 * HOUR),
         (logger, "handlers", [_Errors(cluster)]),

@@ -39,6 +39,10 @@ class Tasks:
         self.started: Callable[[Load, bool], None] = lambda _load, _first: None
         self._tries: Counter[tuple[object, ...]] = Counter()
 
+    def calm(self) -> None:
+        """From now on no attempt fails or is slow, and all commands and HTTP dependencies are met."""
+        self.failing = 0
+
     def _luck(self, *key: object) -> random.Random:
         """Return chances that do not depend on the order of other work, so that a seed survives most changes."""
         return random.Random(repr((self._seed, *key)))
@@ -98,6 +102,7 @@ class Tasks:
         else:
             previous = model.partition(load.table, model.before(load.table, load.tick) or 0)
             met = previous.is_there or previous.last is None
+        met = met or not self.failing
         load.ready |= met
         return Attempt(SECOND, 0 if met else 1)
 
@@ -116,7 +121,7 @@ class Tasks:
 
     def door(self, table: str, tick: str) -> bool:
         """Return whether the HTTP dependency of a tick is met."""
-        met = self._has_arrived(table, ms_of(tick))
+        met = self._has_arrived(table, ms_of(tick)) or not self.failing
         if met:
             self._model.opened.setdefault((table, ms_of(tick)), self._model.now())
         return met

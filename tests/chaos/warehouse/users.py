@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 import random
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from typing import Any, Final
 
 from tests.chaos.warehouse.api import Api, Refused
 from tests.chaos.warehouse.model import NEVER, Job, Load, Model, Pause
 from tests.chaos.warehouse.projects import POOL, Author
 from tests.chaos.warehouse.specs import COMMAND, LISTER, PROJECT, TASK, Spec, document
-from tests.chaos.warehouse.timetables import DAY, moment, ms_of, rfc3339
+from tests.chaos.warehouse.timetables import DAY, moment, ms_of, rfc3339, short
 
 NAMESPACES: Final = ("raw", "marts")
 JOBS_MAX: Final = 8
@@ -21,13 +22,17 @@ WHY: Final = {"reason": "a user wants it"}
 
 
 class Users:
-    """All of them. They act one after the other."""
+    """All of them. They act one after the other. repeated: retried and cleared runs, as they were before."""
 
-    def __init__(self, model: Model, api: Api, rng: random.Random) -> None:
-        self._model, self._api, self._rng = model, api, rng
-        self._author = Author(rng, moment(model.now()).date())
+    def __init__(self, model: Model, api: Api, seed: int) -> None:
+        self._model, self._api, self._rng = model, api, random.Random(f"{seed} users")
+        self._author = Author(random.Random(f"{seed} jobs"), moment(model.now()).date())
         self._pipelines: list[str] = []
-        self._weights = [weight * rng.choice([0, 1, 1, 3]) for weight, _routes in ACTIONS.values()]
+        self.repeated: list[Any] = []
+        self._weights = [
+            weight * random.Random(f"{seed} {action.__name__}").choice([0, 1, 1, 3])
+            for action, (weight, _routes) in ACTIONS.items()
+        ]
 
     async def begin(self) -> None:
         """Apply the project and its first jobs."""
@@ -44,6 +49,14 @@ class Users:
                 await self.resume(job)
         (action,) = self._rng.choices(list(ACTIONS), self._weights)
         await action(self)
+
+    async def resume_all(self) -> None:
+        """Apply and enable all jobs."""
+        for job in self._model.jobs.values():
+            if not self._is_applied(job):
+                await self.resume(job)
+        for job in self._model.jobs.values():
+            await self.resume(job)
 
     # -- choices and requests ----------------------------------------------------------------------------------------
 
@@ -155,11 +168,7 @@ class Users:
         """Apply a job that was deleted, or else enable its schedule."""
         if not self._is_applied(job):
             await self._apply(job, job.spec)
-            return
-        schedule = (await self._api("showJob", job=job.name))["schedule"]
-        if schedule["reason"] == "failures":  # once it is enabled, its ticks count as those of a disabled schedule
-            job.pauses.append(Pause("disabled", ms_of(schedule["disabled_at"])))
-        if await self._ask(job, "enableSchedules", {"jobs": [job.name]}):
+        elif await self._ask(job, "enableSchedules", {"jobs": [job.name]}):
             job.resume(self._model.now(), "disabled", "external")
 
     # -- runs --------------------------------------------------------------------------------------------------------
@@ -207,6 +216,7 @@ class Users:
         load = self._load(run)
         if await self._ask(load, operation, body, run=run["id"]):
             self._started_again(load, run["state"], whole=whole)
+            self.repeated.append(run)
 
     def _started_again(self, load: Load, state: str, *, whole: bool) -> None:
         self._model.partition(load.table, load.tick).skipped |= state == "skipped"
@@ -306,6 +316,40 @@ class Users:
             operation, body = ("resumeReplay", {"failed": True}) if replay["finished_at"] else ("cancelReplay", {})
             await self._ask(self._model.named(replay["job"]), operation, body, replay=replay["id"])
 
+    async def repair(self) -> None:
+        """Repair everything, or a job and the ticks below it."""
+        body: dict[str, Any] = {key: True for key in ("stale", "older") if self._chance(0.4)}
+        await self.start_repair(body | ({"project": PROJECT, "jobs": [self._job().name]} if self._chance(0.5) else {}))
+
+    async def start_repair(self, body: dict[str, Any]) -> Any:
+        """Start a repair, and return the response."""
+        response = await self._api("startRepair", body)
+        self._model.tell("", f"startRepair {body}")
+        for replay in response["repair"]["replays"] if response["repair"] else ():
+            self._model.replays[replay] = (await self._api("showReplay", replay=replay))["replay"]
+        for tick in response["plan"]["ticks"] + response["plan"]["left_out"]:
+            table, at_ms = self._model.named(tick["job"]).table, ms_of(tick["scheduled_at"])
+            verb = "leaves out" if "reason" in tick else "runs"
+            self._model.tell(table, f"the repair {verb} {table}[{short(at_ms)}]: {tick['why']}")
+            if tick.get("keeps"):
+                await self._keep(tick["run"], tick["keeps"])
+        return response
+
+    async def _keep(self, run_id: str, names: list[str]) -> None:
+        """Note what the next run of a tick takes over from this one, as far as that was really done."""
+        run = (await self._api("showRun", run=run_id))["run"]
+        old = self._load(run)
+        kept = {instance["item"] or "" for instance in run["instances"] if instance["name"] in names}
+        new = replace(old, began=NEVER, loaded=old.loaded & kept, read=dict(old.read), ready=COMMAND in names)
+        self._model.partition(old.table, old.tick).kept = new
+
+    async def dismiss(self) -> None:
+        """Dismiss a problem, or a group of stale ticks."""
+        listed, stale = await self._api("listProblems"), self._chance(0.2)
+        if groups := listed["stale" if stale else "problems"]:
+            body = {"problems": [self._rng.choice(groups)["id"]], "seen": listed["index"], **WHY}
+            self._model.dismissed |= bool(await self._ask(None, "dismissTicks", body)) and stale
+
     async def limit(self) -> None:
         """Change a pool or a limit, or drain an agent for a moment."""
         match self._rng.randrange(4):
@@ -353,6 +397,8 @@ ACTIONS: Final[dict[Callable[[Users], Awaitable[None]], tuple[int, tuple[str, ..
     Users.retry_pipeline: (1, ("retryPipeline",)),
     Users.replay: (5, ("createReplay",)),
     Users.steer_replay: (2, ("cancelReplay", "resumeReplay")),
+    Users.repair: (3, ("startRepair",)),
+    Users.dismiss: (2, ("dismissTicks",)),
     Users.limit: (2, ("setPool", "resetPool", "setLimits", "drainAgent")),
 }
 """What users do: how often, and with which routes."""
