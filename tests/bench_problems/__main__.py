@@ -49,12 +49,12 @@ def main() -> None:
 async def _measure(folder: Path, jobs: int) -> None:
     async with prime(folder, slots=64) as agent:
         await _outage(agent, jobs)
-        print("| request | CPU time | longest stall of the loop |\n|---|---|---|")
+        print("| request | CPU time | longest stall of the loop | full collections |\n|---|---|---|---|")
         await _request(agent, "the first after a start", PROBLEMS)
         problems = agent.service.problems
         while (await problems.survey(patience_s=60, reads=2 * jobs)).unread:
             pass
-        for _ in range(3):
+        for _ in range(5):
             await agent.replica.propose(c.AgentDraining(agent.replica.clock_ms(), AGENT, False))
             found = await _request(agent, "after a change of the run table", PROBLEMS)
         await _request(agent, "a scrape of the metrics", "/metrics")
@@ -98,16 +98,25 @@ def _job(number: int) -> str:
 
 
 async def _request(agent: Prime, what: str, path: str) -> Any:
-    """Send a request and print its cost. A stall is CPU time of the loop's thread, so other processes do not count."""
+    """Send a request and print its cost. A stall is CPU time of the loop's thread, so other processes do not count.
+
+    A full collection by Python visits all objects of the agent, whichever work has set it off. It is shown apart.
+    """
     stall_s = 0.0
+    collections_s: list[float] = []
+
+    def collecting(phase: str, info: dict[str, int]) -> None:
+        if info["generation"] == 2:
+            collections_s.append(time.thread_time() - (collections_s.pop() if phase == "stop" else 0))
 
     async def watch() -> None:
         nonlocal stall_s
         while True:
-            before_s = time.thread_time()
+            before_s = time.thread_time() - sum(collections_s)
             await asyncio.sleep(0.001)
-            stall_s = max(stall_s, time.thread_time() - before_s)
+            stall_s = max(stall_s, time.thread_time() - sum(collections_s) - before_s)
 
+    gc.callbacks.append(collecting)
     watcher, began_s = asyncio.create_task(watch()), time.process_time()
     async with agent.client.get(path) as response:
         assert response.ok, await response.text()
@@ -115,7 +124,9 @@ async def _request(agent: Prime, what: str, path: str) -> Any:
     took_s = time.process_time() - began_s
     await asyncio.sleep(0.002)  # for the watcher's last look
     watcher.cancel()
-    print(f"| {what} | {took_s:.2f} s | {1000 * stall_s:.0f} ms |", flush=True)
+    gc.callbacks.remove(collecting)
+    collected = ", ".join(f"{1000 * each_s:.0f} ms" for each_s in collections_s) or "none"
+    print(f"| {what} | {took_s:.2f} s | {1000 * stall_s:.0f} ms | {collected} |", flush=True)
     return found
 
 

@@ -91,7 +91,7 @@ def _gives_up_ms(run: Run) -> int | None:
     return min(filter(None, times), default=None)
 
 
-def _held_up(graph: WaitGraph, numbers: list[int]) -> tuple[str, ...]:
+def _held_up(graph: WaitGraph, numbers: tuple[int, ...]) -> tuple[str, ...]:
     """Return the nearest other jobs below some nodes."""
     todo, seen = list(numbers), set(numbers)
     jobs = {graph.nodes[numbers[0]].ticks.key: None}

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Final
+
+import msgspec
 
 from agent.runtable.ticks import job_names
 from agent.service.jobs import job_links
@@ -16,7 +18,7 @@ AHEAD_MS: Final = 24 * 3_600_000  # how far ticks that are not due yet are looke
 JOBS_MAX: Final = 500  # below one problem whose next ticks are looked at (P12)
 
 
-class Deadline(NamedTuple):
+class Deadline(msgspec.Struct, frozen=True, gc=False):
     """The deadline of a tick.
 
     Attributes:

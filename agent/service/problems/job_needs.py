@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import Final, NamedTuple
 
 from agent.jobspec.bundle import find_preset
 from agent.jobspec.jobspec import JobSpec, WindowSpec
 from agent.jobspec.needed_ticks import needed_ticks
 from agent.runtable.rows.catalog_rows import Job
+from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
+from agent.service.problems.pacing import Steps, paced
+from agent.service.problems.tick_ranges import job_of
 
+ON_PURPOSE: Final = frozenset({TickState.DISABLED, TickState.OVERLAP_SKIPPED})  # open only with an incremental window
 BATCH: Final = 100  # specs before other requests get their turn
 
 Presets = Mapping[str, Mapping[str, str]]
@@ -39,25 +43,33 @@ class JobNeeds:
         self._context, self._catalog = context, catalog
         self._known: dict[str, Needs] = {}
         self._specs: dict[str, str] = {}  # from which they were read
-        self._presets: dict[str, Presets] = {}  # by project
+        self._presets: Mapping[str, Presets] = {}  # by project
         self._reading = asyncio.Lock()
 
-    async def read(self) -> Mapping[str, Needs]:
-        """Return the needs by `project/job`."""
+    async def read(self, *, every: bool) -> Mapping[str, Needs]:
+        """Return the needs by `project/job`. every: also of jobs whose open ticks do not depend on them."""
         async with self._reading:
             rows = self._context.replica.table.rows
-            presets = {name: project.presets for name, project in rows.projects.items()}
-            changed = {name for name, windows in presets.items() if self._presets.get(name) != windows}
-            jobs = {f"{project}/{name}": job for project, named in rows.jobs.items() for name, job in named.items()}
-            for key in [key for key in self._specs if key not in jobs or key.partition("/")[0] in changed]:
-                del self._specs[key], self._known[key]
-            self._presets = {name: dict(windows) for name, windows in presets.items()}
-            missing = [
-                (key, job) for key, job in jobs.items() if self._specs.get(key) != job.spec and key in rows.records
-            ]
+            presets = {name: dict(project.presets) for name, project in rows.projects.items()}
+            changed = {name for name, windows in self._presets.items() if presets.get(name) != windows}
+            self._presets = presets
+            missing = await paced(self._missing(changed, every=every))
             for at in range(0, len(missing), BATCH):
                 await self._read(missing[at : at + BATCH])
             return dict(self._known)
+
+    def _missing(self, changed: Container[str], *, every: bool) -> Steps[list[tuple[str, Job]]]:
+        """Forget what is outdated, and return the jobs to read. changed: the projects that have other presets now."""
+        rows, missing = self._context.replica.table.rows, []
+        for key in list(rows.records.keys() | self._specs.keys()):
+            project, name = job_of(key)
+            job, record = rows.jobs.get(project, {}).get(name), rows.records.get(key)
+            if key in self._specs and (job is None or job.spec != self._specs[key] or project in changed):
+                del self._specs[key], self._known[key]
+            if job is not None and record is not None and key not in self._specs and (every or _matter(record)):
+                missing.append((key, job))
+            yield
+        return missing
 
     async def _read(self, jobs: list[tuple[str, Job]]) -> None:
         blobs = await self._catalog.job_blobs([job for _key, job in jobs])
@@ -65,6 +77,13 @@ class JobNeeds:
             if job.spec in blobs:
                 presets = self._presets.get(key.partition("/")[0], {})
                 self._known[key], self._specs[key] = _needs(blobs[job.spec].job, presets), job.spec
+
+
+def _matter(record: TickRecord) -> bool:
+    """Return whether needs decide about any tick: one before a success, or one that was left out on purpose."""
+    states = record.states.states
+    after_first = states[2:] if states[:1] == (TickState.NONE,) else states[1:]
+    return TickState.SUCCESS in after_first or not ON_PURPOSE.isdisjoint(states) or bool(record.stale.ends)
 
 
 def _needs(job: JobSpec, presets: Presets) -> Needs:

@@ -6,9 +6,10 @@ The rules are in docs/design/problems.md. Nothing here reads the history, a log 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
+
+import msgspec
 
 from agent.leader.due_ticks import Upcoming
 from agent.runtable.indexes import sla
@@ -27,7 +28,7 @@ from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, Span, TickRecord, Ti
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, replay_ticks, schedule_ticks
 from agent.runtable.ticks.awaited_ticks import missed_range
-from agent.service.problems.job_needs import Needs
+from agent.service.problems.job_needs import ON_PURPOSE, Needs
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, Timelines, job_of, one_tick
 from agent.service.problems.waits import holders_of, is_stuck
 
@@ -67,7 +68,6 @@ KINDS: Final = {
     TickState.OVERLAP_SKIPPED: OpenKind.MISSED,
 }
 """The states of ticks that have ended without their data."""
-ON_PURPOSE: Final = frozenset({TickState.DISABLED, TickState.OVERLAP_SKIPPED})  # open with an incremental window
 _CANDIDATES: Final = UNFINISHED | KINDS.keys()
 _NONE: Final = TickState.NONE
 _ALL: Final = Needs()
@@ -88,8 +88,7 @@ class OpenTicks(Ticks, frozen=True, gc=False):
     older: bool = False
 
 
-@dataclass(slots=True)
-class Unfinished:
+class Unfinished(msgspec.Struct, gc=False):
     """A tick that runs or waits.
 
     Attributes:
@@ -102,10 +101,14 @@ class Unfinished:
 
     ticks: Ticks
     run: Run | None
-    holders: list[Ticks]
+    holders: tuple[Ticks, ...]
     due_ms: int | None
     kind: OpenKind | None
     decided: bool = False
+
+
+_Own = tuple[tuple[OpenTicks, ...], tuple[Ticks, ...]]
+"""The ended open ticks of a job, and its unfinished ones. Unlike lists, tuples cost the cycle collector nothing."""
 
 
 class OpenTickFinder:
@@ -121,7 +124,7 @@ class OpenTickFinder:
         self._needs = needs
         self._upcoming = Upcoming()
         self._succeeded: dict[str, int] = {}
-        self._own: dict[str, tuple[list[OpenTicks], list[Ticks]]] = {}
+        self._own: dict[str, _Own] = {}
         self._unfinished: dict[tuple[str, int], Unfinished] = {}
 
     def needs(self, project: str, job: str) -> Needs:
@@ -157,11 +160,11 @@ class OpenTickFinder:
         )
         return [ticks for ticks in found if ticks is not None and not self.is_superseded(key, ticks.last_ms)]
 
-    def ended(self, key: str) -> list[OpenTicks]:
+    def ended(self, key: str) -> tuple[OpenTicks, ...]:
         """Return the open ticks of a job that wait for nothing: they have ended, or have no run. Oldest first."""
         return self._look(key)[0]
 
-    def going(self, key: str) -> list[Ticks]:
+    def going(self, key: str) -> tuple[Ticks, ...]:
         """Return the unfinished ticks of a job that can be open, one by one."""
         return self._look(key)[1]
 
@@ -189,14 +192,14 @@ class OpenTickFinder:
         project, job = job_of(key)
         return self.table.rows.records.get(key) if job in self.table.rows.jobs.get(project, ()) else None
 
-    def _look(self, key: str) -> tuple[list[OpenTicks], list[Ticks]]:
+    def _look(self, key: str) -> _Own:
         found = self._own.get(key)
         if found is None:
             record = self._record(key)
-            found = self._own[key] = ([], []) if record is None else self._from_record(key, record)
+            found = self._own[key] = ((), ()) if record is None else self._from_record(key, record)
         return found
 
-    def _from_record(self, key: str, record: TickRecord) -> tuple[list[OpenTicks], list[Ticks]]:
+    def _from_record(self, key: str, record: TickRecord) -> _Own:
         ended: list[OpenTicks] = []
         going: list[Ticks] = []
         states, needs = record.states, self._needs.get(key, _ALL)
@@ -214,8 +217,9 @@ class OpenTickFinder:
                     ended.append(
                         OpenTicks(key, ticks.first_ms, ticks.last_ms, ticks.count, state, KINDS[state], "", older)
                     )
-        undecided = self._undecided(key, record)
-        return sorted([*ended, *undecided], key=lambda ticks: ticks.first_ms) if undecided else ended, going
+        if undecided := self._undecided(key, record):
+            ended = sorted([*ended, *undecided], key=lambda ticks: ticks.first_ms)
+        return tuple(ended), tuple(going)
 
     def _undecided(self, key: str, record: TickRecord) -> list[OpenTicks]:
         """Return the open ticks that the schedule has not come to. It has none while an operator has stopped it."""
@@ -342,7 +346,7 @@ class OpenTickFinder:
             if run is not None and _had_no_success(self.table, run):
                 kind = OpenKind.REPAIRING
             kind = None if kind is None or self._is_closed(ticks) else kind
-            found = self._unfinished[key, tick_ms] = Unfinished(ticks, run, holders, due_ms, kind)
+            found = self._unfinished[key, tick_ms] = Unfinished(ticks, run, tuple(holders), due_ms, kind)
         return found
 
     def followed(self, ticks: Ticks) -> list[Ticks]:

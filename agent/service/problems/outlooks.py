@@ -36,7 +36,8 @@ class Outlooks:
         """Return the outlook of a run. None: it has succeeded, or the cluster has no tick records."""
         if not self._problems.available or (run.final and run.state not in RUN_UNSUCCESSFUL):
             return None
-        finder, endings, until_s = await self._problems.finder(), self._problems.endings, time.monotonic() + PATIENCE_S
+        finder = await self._problems.finder(all_needs=False)
+        endings, until_s = self._problems.endings, time.monotonic() + PATIENCE_S
         while True:
             graph = WaitGraph(finder, endings)
             awaited, above = await paced(_starts(graph, run))

@@ -68,12 +68,12 @@ class Problems:
         """Whether the cluster keeps tick records."""
         return self._context.replica.table.rows.level >= levels.OPEN_TICKS
 
-    async def finder(self) -> OpenTickFinder:
-        """Return the finder of open ticks for one request."""
+    async def finder(self, *, all_needs: bool = True) -> OpenTickFinder:
+        """Return the finder of open ticks for one request. all_needs: the caller asks it for the needs of any job."""
         if not self.available:
             text = f"open ticks need feature level {levels.OPEN_TICKS}; upgrade all agents of the cluster first"
             raise Refusal("feature_level", text, 409)
-        needs = await self._needs.read()
+        needs = await self._needs.read(every=all_needs)
         return OpenTickFinder(self._context.replica.table, needs, self._context.now_ms())
 
     async def census(self, min_index: int = 0, share: int = SHARE) -> Census:
@@ -87,7 +87,7 @@ class Problems:
             seen = self._context.replica.applied_index, 0
             if self._census is None or not self._census.serves(seen, min_index, share):
                 began_s = time.thread_time()
-                census = await paced(take_census(await self.finder(), seen[0]))
+                census = await paced(take_census(await self.finder(all_needs=False), seen[0]))
                 self._census = _Kept(census, seen, time.monotonic(), time.thread_time() - began_s)
             return self._census.result
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import heapq
+from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
@@ -182,14 +183,14 @@ def _views(graph: WaitGraph, jobs: Iterable[Sequence[int]], ends: ExpectedEnds) 
     return found
 
 
-def _by_job(graph: WaitGraph, numbers: Iterable[int]) -> Steps[dict[str, list[int]]]:
-    """Return nodes by their job, each job's oldest first."""
-    found: dict[str, list[int]] = {}
+def _by_job(graph: WaitGraph, numbers: Iterable[int]) -> Steps[dict[str, tuple[int, ...]]]:
+    """Return nodes by their job, each job's oldest first. Tuples cost the cycle collector nothing."""
+    found: dict[str, tuple[int, ...]] = {}
     for number in numbers:
-        found.setdefault(graph.nodes[number].ticks.key, []).append(number)
-        yield
-    for of_job in found.values():
-        of_job.sort(key=lambda number: graph.nodes[number].ticks.last_ms)
+        ticks = graph.nodes[number].ticks
+        others = found.get(ticks.key, ())
+        place = bisect_left(others, ticks.last_ms, key=lambda other: graph.nodes[other].ticks.last_ms)
+        found[ticks.key] = (*others[:place], number, *others[place:])
         yield
     return found
 

@@ -36,7 +36,7 @@ class Census:
 
     finder: OpenTickFinder
     index: int
-    open: dict[str, list[OpenTicks]]
+    open: dict[str, tuple[OpenTicks, ...]]
     stale: dict[str, list[Ticks]]
     stale_by: dict[str, dict[str, list[Ticks]]]
     kinds: Counter[OpenKind] = field(default_factory=Counter)
@@ -76,7 +76,7 @@ class Survey:
 
     census: Census
     graph: WaitGraph
-    nodes: dict[str, list[int]]
+    nodes: dict[str, tuple[int, ...]]
     groups: dict[str, Group]
     group_of: dict[int, Group]
     unread: int
@@ -106,7 +106,7 @@ def take_census(finder: OpenTickFinder, index: int) -> Steps[Census]:
             if not tick.decided:
                 yield from finder.decide(tick)
         if found := finder.open_ticks(project, job):
-            census.open[key] = found
+            census.open[key] = tuple(found)
         for each in found:
             census.kinds[each.kind] += each.count
         if record.stale.ends and (stale := finder.stale_ticks(project, job)):
@@ -118,7 +118,7 @@ def take_census(finder: OpenTickFinder, index: int) -> Steps[Census]:
     return census
 
 
-def follow(census: Census, endings: Endings) -> Steps[tuple[WaitGraph, dict[str, list[int]], list[int]]]:
+def follow(census: Census, endings: Endings) -> Steps[tuple[WaitGraph, dict[str, tuple[int, ...]], list[int]]]:
     """Return the graph of a census, the nodes of each job's open ticks, and the roots."""
     ranges = sum(map(len, census.open.values()))
     graph = WaitGraph(census.finder, endings, min(APART_MAX, APART_TOTAL // max(1, ranges)))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import chain
 from typing import Final
 
 import msgspec
@@ -16,7 +17,8 @@ from agent.runtable.ticks import job_names
 from agent.runtable.ticks.tick_runs import tick_run
 from agent.runtable.views.run_progress import Progress, progress_of
 from agent.service.problems.endings import EndedRun, Ending, Endings
-from agent.service.problems.open_ticks import KINDS, ON_PURPOSE, OpenKind, OpenTickFinder, OpenTicks
+from agent.service.problems.job_needs import ON_PURPOSE
+from agent.service.problems.open_ticks import KINDS, OpenKind, OpenTickFinder, OpenTicks
 from agent.service.problems.pacing import Steps
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of, one_tick
 from agent.service.problems.waits import is_stuck
@@ -74,10 +76,10 @@ class WaitGraph:
         self.nodes: list[Node] = []
         self.below: dict[int, list[int]] = {}
         self.unread: dict[EndedRun, int] = {}
-        self._ended: dict[str, tuple[list[int], list[int]]] = {}  # by job: its open nodes, and their last ticks
+        self._ended: dict[str, tuple[int, ...]] = {}  # by job: its open nodes that wait for nothing
         self._others: dict[Ticks, tuple[int, ...]] = {}
 
-    def of_job(self, key: str, open_ticks: Iterable[OpenTicks]) -> list[int]:
+    def of_job(self, key: str, open_ticks: Iterable[OpenTicks]) -> tuple[int, ...]:
         """Return the nodes of all open ticks of a job, oldest first."""
         going: list[int] = []
         for ticks in open_ticks:
@@ -85,8 +87,8 @@ class WaitGraph:
                 going += self.of_ticks(one_tick(key, ticks.last_ms, ticks.state))
             elif ticks.kind is OpenKind.BLOCKED:  # the backlog of its schedule
                 going.append(self._add(Node(ticks, ticks.kind)))
-        ended = self._open_ended(key)[0]
-        return sorted([*ended, *going], key=lambda number: self.nodes[number].ticks.last_ms) if going else ended
+        ended = self._open_ended(key)
+        return tuple(sorted([*ended, *going], key=self._last_ms) if ended else going)
 
     def prepare(self, ticks: Ticks) -> Steps[None]:
         """Do in steps what `of_ticks` might do at once for a long chain of waits."""
@@ -166,15 +168,14 @@ class WaitGraph:
         self.nodes.append(node)
         return len(self.nodes) - 1
 
-    def _open_ended(self, key: str) -> tuple[list[int], list[int]]:
+    def _last_ms(self, number: int) -> int:
+        return self.nodes[number].ticks.last_ms
+
+    def _open_ended(self, key: str) -> tuple[int, ...]:
         found = self._ended.get(key)
         if found is None:
-            numbers = [
-                number
-                for ticks in self.finder.ended(key)
-                for number in self._split(ticks, ticks.kind, older=ticks.older)
-            ]
-            found = self._ended[key] = numbers, [self.nodes[number].ticks.last_ms for number in numbers]
+            parts = (self._split(ticks, ticks.kind, older=ticks.older) for ticks in self.finder.ended(key))
+            found = self._ended[key] = tuple(chain.from_iterable(parts))
         return found
 
     def _cover(self, ticks: Ticks) -> Iterator[int]:
@@ -182,9 +183,9 @@ class WaitGraph:
             tick = self.finder.unfinished(ticks)
             yield self._add(Node(ticks, tick.kind, tick.run.id if tick.run is not None else ""))
             return
-        numbers, lasts = self._open_ended(ticks.key)
+        numbers = self._open_ended(ticks.key)
         after_ms = ticks.first_ms - 1
-        for place in range(bisect_left(lasts, ticks.first_ms), len(numbers)):
+        for place in range(bisect_left(numbers, ticks.first_ms, key=self._last_ms), len(numbers)):
             own = self.nodes[numbers[place]].ticks
             if own.first_ms > ticks.last_ms:
                 break
