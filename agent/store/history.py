@@ -220,6 +220,11 @@ class History:
         with self._read() as sql:
             return history_summaries.durations(sql, jobs, limit)
 
+    def run_of_tick(self, project: str, job: str, tick_ms: int, state: str) -> str | None:
+        """See `history_summaries.run_of_tick`."""
+        with self._read() as sql:
+            return history_summaries.run_of_tick(sql, project, job, tick_ms, state)
+
     def summaries_after(self, position: Position, limit: int) -> _Summaries:
         """See `history_summaries.after`."""
         with self._read() as sql:

@@ -51,6 +51,16 @@ def durations(sql: sqlite3.Connection, jobs: Iterable[tuple[str, str]], limit: i
     return [[took for (took,) in sql.execute(statement, (*key, limit)) if took is not None] for key in jobs]
 
 
+def run_of_tick(sql: sqlite3.Connection, project: str, job: str, tick_ms: int, state: str) -> str | None:
+    """Return the id of the newest run of a tick that has ended in a state, or None."""
+    row = sql.execute(
+        "SELECT run_id FROM finished_run WHERE latest = 1 AND project = ? AND job = ? AND state = ? "
+        "AND scheduled_at_ms = ? AND origin IN ('schedule', 'replay') ORDER BY created_at_ms DESC, run_id DESC LIMIT 1",
+        (project, job, state, tick_ms),
+    ).fetchone()
+    return None if row is None else str(row[0])
+
+
 def after(sql: sqlite3.Connection, position: Position, limit: int) -> list[RunSummary]:
     """Return the runs that ended after a position, in order."""
     rows = sql.execute(

@@ -35,7 +35,8 @@ LENGTH_MAX: Final = 300  # characters of a line
 _ESCAPE: Final = re.compile(r"\x1b\[[0-9;?]*[ -/]*[@-~]|\x1b.|[\x00-\x08\x0b-\x1f\x7f]")
 _STREAMS: Final[tuple[Literal["stderr", "stdout"], ...]] = ("stderr", "stdout")
 
-EndedRun = tuple[str, int | None]  # a run and its end: it may run again
+EndedRun = tuple[str, int | None] | tuple[str, str, int, str]
+"""A run and its end, as it may run again. If the table has forgotten its id: its project, job, tick and state."""
 ReadOutput = Callable[[Run, str, int, Literal["stderr", "stdout"]], Awaitable[str]]
 """Returns the last lines of an attempt (instance, number), wherever they are. Raises Refusal, LogsError."""
 
@@ -61,6 +62,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     explains: bool = False
     awaited: tuple[tuple[str, int, int], ...] = ()
     previous_ms: int | None = None
+    run_id: str = ""
     bundle: str = ""
     made_ms: int = 0
     again_s: float | None = None
@@ -131,7 +133,7 @@ class Endings:
             run, _ = self._wanted.popitem()
             self._reading.add(run)
             try:
-                ending = await self._ending(run[0])
+                ending = await self._ending(run)
             finally:
                 self._reading.discard(run)
             if len(self._known) >= KEPT_MAX:
@@ -145,10 +147,14 @@ class Endings:
             if self._wanted and not self._waiting:
                 await asyncio.sleep(PAUSE_S)
 
-    async def _ending(self, run_id: str) -> Ending:
+    async def _ending(self, wanted: EndedRun) -> Ending:
         replica, later_s = self._context.replica, time.monotonic() + AGAIN_S
-        run = replica.run(run_id)
+        run, run_id = None, wanted[0]
         try:
+            if len(wanted) != 2:
+                found = await asyncio.to_thread(replica.history.run_of_tick, *wanted)
+                run_id = found or ""
+            run = replica.run(run_id)
             row = await asyncio.to_thread(replica.history.get, run_id) if run is None else None
             run = run_of(row) if row is not None else run
         except HistoryError as error:
@@ -156,7 +162,7 @@ class Endings:
         if run is None:  # retention has deleted it, or this agent does not have it yet
             return Ending(again_s=later_s if replica.history.missing else None)
         made_ms = 0 if run.replay else run.created_at_ms  # a replay has the job as it was when the replay began
-        ending = msgspec.structs.replace(_from_record(run), bundle=run.bundle, made_ms=made_ms)
+        ending = msgspec.structs.replace(_from_record(run), run_id=run.id, bundle=run.bundle, made_ms=made_ms)
         try:
             async with asyncio.timeout(READ_S):
                 return msgspec.structs.replace(ending, output=await self._last_line(run))

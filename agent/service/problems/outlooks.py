@@ -42,8 +42,8 @@ class Outlooks:
             graph = WaitGraph(finder, endings)
             awaited, above = await paced(_starts(graph, run))
             reached = await paced(reach(above, graph.above))
-            run_ids = {graph.nodes[number].run_id for number in reached}
-            unread = [each for each in most_urgent(graph) if each[0] in run_ids]
+            runs = {graph.nodes[number].ended_run for number in reached}
+            unread = [each for each in most_urgent(graph) if each in runs]
             if not unread or time.monotonic() > until_s:
                 break
             await endings.read(unread, READS_MAX, until_s - time.monotonic())

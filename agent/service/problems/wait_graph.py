@@ -14,7 +14,7 @@ from agent.runtable.rows.model import Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs.past import tick_before
 from agent.runtable.ticks import job_names
-from agent.runtable.ticks.tick_runs import tick_run
+from agent.runtable.ticks.tick_runs import ENDED_AS, tick_run
 from agent.runtable.views.run_progress import Progress, progress_of
 from agent.service.problems.endings import EndedRun, Ending, Endings
 from agent.service.problems.job_needs import ON_PURPOSE
@@ -59,6 +59,7 @@ class Node(msgspec.Struct, gc=False):
     run_id: str = ""
     ending: Ending | None = None
     older: bool = False
+    ended_run: EndedRun | None = None
     awaited: tuple[int, ...] | None = None
     above: tuple[int, ...] = ()
 
@@ -144,7 +145,7 @@ class WaitGraph:
             why = "could not start, and nothing holds it up any more"
             return Ending(ending.why, why)
         elif state in _WITH_RUN:
-            why = UNREAD if ending is None and node.run_id else _GONE
+            why = UNREAD if ending is None else _GONE
         else:
             why = _WITHOUT_RECORD.get(state, "the tick that it runs after had failed")
         return Ending(why, why)
@@ -214,21 +215,21 @@ class WaitGraph:
             own = one_tick(key, tick_ms, state)
             if place == len(times) - 1:
                 own = Ticks(key, ticks.first_ms, tick_ms, ticks.count - place, state)
-            run_id, found = self._ending(key, tick_ms, place) if state in _WITH_RUN else ("", None)
+            run_id, found, run = self._ending(own, place) if state in _WITH_RUN else ("", None, None)
             ending = found if found is not None and (found.how or ending is None) else ending
-            numbers.append(self._add(Node(own, kind, run_id, ending, older)))
+            numbers.append(self._add(Node(own, kind, run_id, ending, older, run)))
         return numbers[::-1]
 
-    def _ending(self, key: str, tick_ms: int, place: int) -> tuple[str, Ending | None]:
-        table = self.finder.table
-        run_id, _state = tick_run(table, *job_of(key), tick_ms) or ("", None)
+    def _ending(self, ticks: Ticks, place: int) -> tuple[str, Ending | None, EndedRun]:
+        """Return the id of the last tick's run, its ending if that is read, and the name under which it is read."""
+        table, job = self.finder.table, job_of(ticks.key)
+        run_id, _state = tick_run(table, *job, ticks.last_ms) or ("", None)
         row = table.rows.finished.get(run_id)
-        if row is None:
-            return "", None
-        ending = self._endings.get((run_id, row.finished_at_ms))
+        run: EndedRun = (*job, ticks.last_ms, ENDED_AS[ticks.state]) if row is None else (run_id, row.finished_at_ms)
+        ending = self._endings.get(run)
         if ending is None:
-            self.unread[run_id, row.finished_at_ms] = place
-        return run_id, ending
+            self.unread[run] = place
+        return run_id or (ending.run_id if ending is not None else ""), ending, run
 
     # -- waits ---------------------------------------------------------------------------------------------------------
 

@@ -327,3 +327,16 @@ async def test_the_command_for_bad_data_ends_its_open_and_stale_ticks(tmp_path: 
         assert problem["command"].endswith(" --older --stale")
         found = await repaired(agent, problem)
         assert (found["open_ticks"], found["stale_ticks"]) == (0, 0)
+
+
+@in_loop
+async def test_the_history_has_the_cause_of_a_tick_whose_run_the_table_has_forgotten(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, "load", MOCK_EXIT_CODE=fails_on(2), MOCK_ERRORS=COLUMN)
+        start_schedules(agent)
+        await settled(agent)
+        await agent.replica.history_settled()
+        run = await run_of(agent, "load", TICKS[0])
+        agent.replica.table.forget_finished(run["id"])
+        (problem,) = (await problems(agent))["problems"]
+        assert (problem["output"], problem["roots"][0]["run"]) == (COLUMN, run["id"])
