@@ -268,7 +268,7 @@ def test_a_failed_run_is_repeated_with_the_mended_job_or_marked_by_hand(applied:
     changed = applied("run", "retry", failed, "--latest", "--config", "SCRIPT=exit 4", "-o", "json").json()["run"]["id"]
     assert applied("run", "wait", changed).code == 1
     assert applied("run", "retry", failed, "--param", "a=1").code == 2
-    assert applied("run", "retry", failed, "--latest", "--downstream").code == 2
+    assert applied("run", "retry", failed, "--latest", "--downstream").code == 4  # a manual run has nothing below it
     assert applied("run", "retry", "p-1234", "--latest").code == 2
     assert applied("run", "mark", other, "success").code == 4
     assert applied("run", "mark", other, "success", "--reason", "loaded by hand").code == 0
