@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
 from typing import Final
 
 from agent.jobspec.timeline import BEGINNING_MS, END_MS, Part, Timeline, reaching_back
@@ -41,8 +42,16 @@ def _timeline(table: Table, key: str, after_ms: int, through_ms: int, followers:
 
 
 def previous_ms(table: Table, project: str, job: str, tick_ms: int) -> int | None:
-    """Return `SubmitRun.previous_ms` for a run of a job at a time."""
+    """Return `SubmitRun.previous_ms` for a run of a job at a time.
+
+    It is not before a time without a timetable. A job that was followed then can still get ticks for that time (P13).
+    """
     try:
-        return timeline_of(table, project, job).previous_ms(tick_ms) if table.rows.records else None
+        timeline = timeline_of(table, project, job) if table.rows.records else Timeline()
+        found = timeline.previous_ms(tick_ms)
     except ValueError:  # such as a former time zone that this host does not know; the run is recorded by its own time
         return None
+    resumed = (
+        part.after_ms for before, part in pairwise(timeline.parts) if before.through_ms < part.after_ms < tick_ms
+    )
+    return None if found is None else max((found, *resumed))

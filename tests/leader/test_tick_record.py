@@ -430,6 +430,19 @@ def test_a_job_that_leaves_or_joins_another_has_each_tick_once() -> None:
     assert shown(line, "own") == [("03-02 05", 2, "success")]
 
 
+def test_a_followed_job_that_gets_its_schedule_later_adds_no_successful_tick_p13() -> None:
+    line = daily()
+    days(line, SUCCESS)
+    line.apply("j", "", after="p/late")
+    days(line, SUCCESS)
+    line.apply("j", "0 2 * * *", start_date="2026-03-01")
+    days(line, SUCCESS)
+    line.apply("late", "0 5 * * *", start_date="2026-03-01")
+    assert [each for each in shown(line) if each[2] == "success"] == [
+        (f"03-0{number} 02", 1, "success") for number in (2, 4)
+    ]
+
+
 def test_ticks_of_a_follower_that_is_disabled_or_deleted_are_missed() -> None:
     line = followed()
     line.disable("k")
