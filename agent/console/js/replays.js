@@ -109,7 +109,7 @@ function list(all) {
                       el("span", { class: "quiet" }, ` and ${count(replay.jobs.length - 1, "more job")}`),
                     replay.repair && [" ", el("span", { class: "label" }, "repair")],
                   ),
-                  el("td", { class: "nowrap" }, range(replay)),
+                  el("td", { class: "nowrap" }, replay.repair ? count(replay.ticks, "tick") : range(replay)),
                   el(
                     "td",
                     { class: "meter" },
@@ -146,6 +146,17 @@ function detail(replay, runs) {
   const spent = now() - Date.parse(replay.created_at);
   const left = !ended(replay) && finished && replay.round === 1 ? (spent / finished) * (replay.ticks - finished) : null;
   const failed = replay.counts.failed ?? 0;
+  const skipped = replay.passed - (replay.blocked ?? 0);
+  /** A repair passes over a tick mostly because it still cannot run. @param {Replay["jobs"][number]} job */
+  const stateOf = (job) =>
+    job.counts.failed
+      ? "failed"
+      : done(job) < job.ticks
+        ? "running"
+        : replay.repair && job.passed
+          ? "skipped"
+          : "success";
+  const rank = (/** @type {Replay["jobs"][number]} */ job) => Number(ended(replay) && stateOf(job) === "success");
   return el(
     "div",
     { class: "sheet" },
@@ -164,7 +175,7 @@ function detail(replay, runs) {
         el(
           "div",
           { class: "title" },
-          el("h1", {}, `${replay.repair ? nameOf(replay) : replay.job}, ${range(replay)}`),
+          el("h1", {}, replay.repair ? nameOf(replay) : `${replay.job}, ${range(replay)}`),
           badge(replay.state),
         ),
         el(
@@ -175,8 +186,8 @@ function detail(replay, runs) {
             {},
             el("b", {}, `${finished} of ${count(replay.ticks, "tick")}`),
             failed ? `, ${failed} failed` : "",
-            replay.passed ? `, ${replay.passed} skipped` : "",
-            replay.blocked ? `, ${replay.blocked} of them still without data` : "",
+            skipped ? `, ${skipped} skipped` : "",
+            replay.blocked ? `, ${replay.blocked} could not run` : "",
           ),
           el("span", {}, `${replay.parallel} in parallel${replay.reverse ? ", newest first" : ""}`),
           el("span", {}, `Started by ${replay.requested_by} `, time(replay.created_at)),
@@ -216,35 +227,34 @@ function detail(replay, runs) {
       el(
         "ul",
         { class: "list" },
-        replay.jobs.map((job) =>
-          el(
-            "li",
-            { key: `${job.project}/${job.job}` },
+        replay.jobs
+          .toSorted((one, other) => rank(one) - rank(other))
+          .map((job) =>
             el(
-              "span",
-              { class: "clip" },
-              el("a", { class: "name", href: jobPath({ project: job.project, name: job.job }) }, job.job),
-            ),
-            el("span", { class: "soft nowrap" }, `${done(job)} of ${count(job.ticks, "tick")}`),
-            el(
-              "div",
-              { class: "wide" },
-              progress(
-                done(job),
-                job.ticks,
-                job.counts.failed ? "failed" : done(job) === job.ticks ? "success" : "running",
-              ),
+              "li",
+              { key: `${job.project}/${job.job}` },
               el(
-                "p",
-                { class: "quiet small" },
-                Object.entries(job.counts)
-                  .map(([state, number]) => `${number} ${word(state).toLowerCase()}`)
-                  .join(", ") || "Not begun",
-                job.cursor && !ended(replay) ? [", at ", time(job.cursor)] : "",
+                "span",
+                { class: "clip" },
+                el("a", { class: "name", href: jobPath({ project: job.project, name: job.job }) }, job.job),
+              ),
+              el("span", { class: "soft nowrap" }, `${done(job)} of ${count(job.ticks, "tick")}`),
+              el(
+                "div",
+                { class: "wide" },
+                progress(done(job), job.ticks, stateOf(job)),
+                el(
+                  "p",
+                  { class: "quiet small" },
+                  Object.entries(job.counts)
+                    .map(([state, number]) => `${number} ${word(state).toLowerCase()}`)
+                    .concat(job.passed ? `${job.passed} not run` : [])
+                    .join(", ") || "Not begun",
+                  job.cursor && !ended(replay) ? [", at ", time(job.cursor)] : "",
+                ),
               ),
             ),
           ),
-        ),
       ),
     ),
     el(

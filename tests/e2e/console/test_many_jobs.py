@@ -1,4 +1,4 @@
-"""5,000 jobs and 20,000 runs: the first page is as quick as with ten, and an open one costs next to nothing."""
+"""5,000 jobs and 20,000 runs: the first page is as quick as with ten, and an open one costs little."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ NAMESPACES = ("core", "finance", "logistics", "sales", "web")
 JOBS, RUNS = 5000, 4
 FAILING = "web.job-0042"
 SHARE_MAX = 0.03  # of a processor, for an open overview; 0.01 is the aim, and the first one counts too
+CENSUS_SHARE_MAX = 0.12  # and for counting the open ticks, where 0.05 is the aim
 
 
 async def fill(agent: Prime) -> None:
@@ -85,11 +86,15 @@ async def _many_jobs(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await fill(agent)
         await asyncio.to_thread(browse, str(agent.client.make_url("/")))
-        began_s, used_s = time.monotonic(), 0.0
+        began_s, used_s, census_s = time.monotonic(), 0.0, 0.0
         while time.monotonic() - began_s < 4:  # somebody asks all the time, and things change
             await agent.apply("other")
+            first_s = time.thread_time()
+            await agent.service.problems.census()
             before_s = time.thread_time()
             await agent.service.overviews.of(None)
             used_s += time.thread_time() - before_s
+            census_s += before_s - first_s
             await asyncio.sleep(0.1)
         assert used_s / (time.monotonic() - began_s) < SHARE_MAX
+        assert census_s / (time.monotonic() - began_s) < CENSUS_SHARE_MAX
