@@ -246,7 +246,7 @@ audit list
 """
 # What these say of a success has no text of others.
 BRIEF = {"project apply", "run clear", "run retry", "run import", "run outputs", "event list", "token list"}
-BRIEF |= {"cluster limits", "cluster leases", "run note", "pool set", "pool reset", "problems"}
+BRIEF |= {"cluster limits", "cluster leases", "run note", "pool set", "pool reset", "problems", "repair --dry-run"}
 # Of these there is a test below, or they show nothing of others but names of files.
 OFFLINE = {"job validate", "job compile", "job next", "config show", "config check", "config sample", "dev"}
 OFFLINE |= {"agent start", "agent ready", "wal inspect", "wal verify", "completion", "version", "token bootstrap"}

@@ -37,6 +37,7 @@ from agent.service.actions.period_clears import PeriodClear
 from agent.service.context import Caller
 from agent.service.run_diff import DiffAnswer
 from agent.service.run_specs import RunSpecAnswer
+from agent.service.submit.runs import check_request
 from agent.store.errors import HistoryError
 from agent.store.history import RunFilter, decode_cursor
 from agent.util.shares import Shares
@@ -244,6 +245,7 @@ async def _retry(request: web.Request, sent: r.RetryBody) -> r.AcceptedAnswer:
     who = caller(request).stating(sent.reason, assume_stopped=sent.assume_stopped)
     if sent.latest:
         return await _repeat(request, sent, run, who)
+    check_request(RunRequest(key=idempotency_key(request)))  # the key has no effect here, but must be valid
     if sent.params or sent.config:
         raise Refusal(
             "invalid", "params and config can only be changed with latest: a retry uses those of the run", 422

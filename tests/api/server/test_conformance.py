@@ -36,6 +36,10 @@ expected-statuses = ["2xx", "3xx", "4xx", "504"]
 # A schema cannot say what makes a job valid, nor that an earlier request has lowered a limit.
 [checks.positive_data_acceptance]
 expected-statuses = ["2xx", "400", "404", "409", "410", "422", "429", "504"]
+
+# A list with too many items can also exceed the limit of a body.
+[checks.negative_data_rejection]
+expected-statuses = ["400", "401", "403", "404", "405", "406", "409", "413", "415", "422", "428", "429", "5xx"]
 """
 
 
@@ -50,7 +54,8 @@ async def test_every_route_keeps_to_its_document(tmp_path: Path, monkeypatch: py
         config = tmp_path / "schemathesis.toml"
         config.write_text(CONFIG.format(run=run["id"]))
         done = await asyncio.to_thread(_schemathesis, config, str(agent.client.make_url("/openapi.json")), tmp_path)
-        assert done.returncode == 0, done.stdout[-20_000:] + done.stderr[-2000:]
+        shown = "\n".join(line[:600] for line in done.stdout.splitlines())  # one body can have megabytes
+        assert done.returncode == 0, shown[-20_000:] + done.stderr[-2000:]
 
 
 def _schemathesis(config: Path, url: str, directory: Path) -> subprocess.CompletedProcess[str]:
