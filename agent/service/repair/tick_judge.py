@@ -15,7 +15,7 @@ from agent.runtable.rows.tick_rows import WITHOUT_RUN, TickState
 from agent.runtable.runs.past import tick_before
 from agent.runtable.runs.repair_ticks import UNDER_WAY, awaited, has_newer_data, holding_catch_up, is_stale
 from agent.runtable.runs.trigger_rules import Decision, decide
-from agent.runtable.ticks.awaited_ticks import awaited_tick_states
+from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states
 from agent.runtable.ticks.replay_ticks import claimants
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.jobs.dependencies import relative_name
@@ -218,8 +218,10 @@ class TickJudge:
         for gate in (gate for gate in gates if gate.kind is GateKind.TICKS):
             outcomes = {at: found for at in gate.ticks_ms if (found := self._outcome(gate.project, gate.job, at))}
             others = replace(gate, ticks_ms=tuple(at for at in gate.ticks_ms if at not in outcomes))
-            states = [*outcomes.values(), *awaited_tick_states(self._table, others)]
-            if decide(gate.rule, states) is Decision.UPSTREAM_FAILED:
+            states: list[str] = [NoRun.DISABLED if found is RunState.FAILED else found for found in outcomes.values()]
+            states += awaited_tick_states(self._table, others)  # DISABLED stands for all ticks that never end
+            decision = decide(gate.rule, states)
+            if decision is Decision.UPSTREAM_FAILED or (decision is Decision.WAIT and NoRun.DISABLED in states):
                 failed = (at for at in gate.ticks_ms if self._fails(gate, at, outcomes.get(at)))
                 return self._waits_for(tick, gate.project, gate.job, next(failed, gate.ticks_ms[0]))
         stale = (each for each in awaited(gates) if self._stays_stale(*each)) if tick.state is TickState.STALE else ()
@@ -246,8 +248,10 @@ class TickJudge:
         return RunState.FAILED if stuck else None
 
     def _fails(self, gate: GatePlan, tick_ms: int, outcome: RunState | None) -> bool:
-        states = [outcome] if outcome else awaited_tick_states(self._table, replace(gate, ticks_ms=(tick_ms,)))
-        return decide(GatePlan(GateKind.TICKS).rule, states) is Decision.UPSTREAM_FAILED
+        states: Sequence[str] = (
+            [outcome] if outcome else awaited_tick_states(self._table, replace(gate, ticks_ms=(tick_ms,)))
+        )
+        return NoRun.DISABLED in states or decide(GatePlan(GateKind.TICKS).rule, states) is Decision.UPSTREAM_FAILED
 
     def _stays_stale(self, project: str, job: str, tick_ms: int) -> bool:
         planned = self._plan.find(project, job, tick_ms)

@@ -140,6 +140,14 @@ async def test_a_tick_below_a_catch_up_that_a_left_out_tick_holds_up_is_left_out
 
 
 @in_loop
+async def test_a_tick_that_needs_any_result_of_a_run_that_waits_in_vain_is_left_out(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        report = job("report", {"job": "core", "trigger_rule": "all_done"})
+        await house.begin(*chain(load="broken")[:2], report, ticks=3)
+        assert (await house.plan(**{"except": ["load"]}))[1]["report 1"] == "below"
+
+
+@in_loop
 async def test_of_a_job_that_needs_its_latest_tick_only_that_and_the_awaited_ones_run(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
         house.down = {"load 1", "load 3", "load 4", "load 5"}
