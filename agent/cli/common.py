@@ -273,6 +273,22 @@ def moment(text: str, flag: str) -> str:
     return read_moment(text, flag).isoformat().replace("+00:00", "Z")
 
 
+def period_of_ticks(since: str | None, until: str | None, at: str | None = None) -> dict[str, str]:
+    """Return `since` and `until` of some ticks as RFC 3339, both included. A date stands for its whole day."""
+    if at is not None and (since is not None or until is not None):
+        fail("expected either --at, or --since and --until", USAGE)
+    period = {}
+    for name, text in (("since", at or since), ("until", at or until)):
+        if text is not None:
+            flag = f"--{'at' if at else name}"
+            whole_day = name == "until" and len(text) == len("2026-03-08") and text[4] == "-"
+            period[name] = read_moment(text, flag)  # first as it was typed, for the error message
+            period[name] = read_moment(f"{text}T23:59:59.999Z", flag) if whole_day else period[name]
+    if len(period) == 2 and period["since"] > period["until"]:
+        fail(f"expected --since before --until, got {since} and {until}", USAGE)
+    return {name: value.isoformat().replace("+00:00", "Z") for name, value in period.items()}
+
+
 def read_moment(text: str, flag: str) -> datetime:
     """Parse a time as `moment` does. The default time zone is UTC. Exits with code 2 if the text is not a time."""
     from datetime import UTC

@@ -129,6 +129,8 @@ def _show(
             continue
         click.echo(f"{MARKS.get(job['effect'], ' ')} {job['name']}{_ticks(job['next_tick'])}")
         _show_values(job["changes"])
+        if job.get("renamed_to"):
+            click.echo(f"    this job was renamed to {job['renamed_to']}: change its file, or it runs as a second job")
         for note in (job.get("schedule") or {}).get("notes", ()):  # an older agent sends none
             click.echo(f"    {plain(note)}")
         for name, text in job["texts"].items():

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
@@ -18,10 +17,9 @@ from agent.cli.common import (
     fail,
     format_option,
     job_of,
-    moment,
     online,
+    period_of_ticks,
     project_name,
-    read_moment,
 )
 from agent.cli.completion import applied_jobs
 from agent.cli.lazy import LazyGroup
@@ -35,7 +33,6 @@ NAMES_MAX: Final = 4  # jobs in one line
 DEADLINES_MAX: Final = 3
 UNREAD_S: Final = 5.0  # for how long it asks again while causes are being read
 READ_S: Final = 60.0  # a dismissal of a group waits for its causes
-_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d")
 _HAPPENED: Final = {
     "failed": "failed",
     "cancelled": "not finished",
@@ -230,7 +227,7 @@ def show_outlook(outlook: Json | None) -> None:
 @click.argument("jobs", nargs=-1, metavar="[JOB...]", shell_complete=applied_jobs)
 @click.option("--problem", "ids", multiple=True, help="A problem with what only it holds up. Repeatable.", metavar="ID")
 @click.option("--namespace", help="The jobs of this namespace.")
-@click.option("--at", help="Only this tick.", metavar="TIME")
+@click.option("--at", help="Only this tick, or the ticks of this date.", metavar="TIME")
 @click.option("--since", help="Only ticks at or after this time: RFC 3339, a date, or an age (90m).", metavar="TIME")
 @click.option("--until", help="Only ticks up to this time. A date includes that day.", metavar="TIME")
 @click.option("--stale", is_flag=True, help="Dismiss the ticks that are stale because of these ticks.")
@@ -246,24 +243,13 @@ def dismiss(client: Client, jobs: Sequence[str], ids: Sequence[str], project: st
     """
     if not options["reason"].strip() and not options["dry_run"]:
         fail("expected --reason TEXT, which says why these ticks need no repair", USAGE)
-    period = _period(options.pop("at"), options.pop("since"), options.pop("until"))
+    period = period_of_ticks(options.pop("since"), options.pop("until", options.pop("at")))
     by_job = jobs or period or options["namespace"]
     if bool(ids) == bool(by_job):
         fail("expected either --problem ID, or jobs, --namespace or a period", USAGE)
     selection = {"problems": ids} if ids else {**_jobs(jobs, project), **period}
     response = client.post(["problems", "dismiss"], {**options, **selection}, read_s=READ_S)
     formatting.output(response, lambda _: _show_dismissed(response, dry_run=options["dry_run"]))
-
-
-def _period(at: str | None, since: str | None, until: str | None) -> dict[str, str]:
-    if at is not None and (since is not None or until is not None):
-        fail("expected either --at, or --since and --until", USAGE)
-    if at is not None:
-        return dict.fromkeys(("since", "until"), moment(at, "--at"))
-    if until is not None and _DATE.fullmatch(until):
-        until += "T23:59:59.999Z"
-    period = {name: text for name, text in (("since", since), ("until", until)) if text is not None}
-    return {name: read_moment(text, f"--{name}").isoformat() for name, text in period.items()}
 
 
 def _jobs(jobs: Sequence[str], project: str | None) -> dict[str, object]:

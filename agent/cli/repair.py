@@ -19,6 +19,7 @@ from agent.cli.common import (
     job_of,
     moment,
     online,
+    period_of_ticks,
     reason_option,
     show_applied,
     with_reason,
@@ -102,16 +103,12 @@ def repair(
 def _body(
     since: str | None, until: str | None, tick: Sequence[str], project: str | None, **options: Any
 ) -> dict[str, Any]:
-    if until is not None and len(until) == len("2026-03-08") and until[4] == "-":
-        moment(until, "--until")
-        until += "T23:59:59.999Z"
     here = project or job_of("")[0]
     jobs, excepted, problems = options.pop("jobs"), options.pop("excepted"), options.pop("problem")
     return {
         "project": project or (None if jobs or problems or tick else here or None),  # these can be of other projects
         "jobs": [_within(here, name) for name in jobs],
-        "since": None if since is None else moment(since, "--since"),
-        "until": None if until is None else moment(until, "--until"),
+        **period_of_ticks(since, until),
         "ticks": [_named(here, text) for text in tick],
         "problems": problems,
         "except": [_within(here, name) for name in excepted],

@@ -16,8 +16,8 @@ from agent.cli.common import (
     format_option,
     list_format_option,
     listed,
-    moment,
     online,
+    period_of_ticks,
     project_name,
     project_option,
     show_applied,
@@ -155,7 +155,8 @@ def show_ticks(response: dict[str, Any]) -> None:
 @click.command("ticks", cls=Command)
 @click.argument("name", metavar="JOB", shell_complete=applied_jobs)
 @click.option("--since", help="Only ticks at or after this time: RFC 3339, a date, or an age (36h).", metavar="TIME")
-@click.option("--until", help="Only ticks before this time.", metavar="TIME")
+@click.option("--until", help="Only ticks up to this time. A date includes that day.", metavar="TIME")
+@click.option("--at", help="Only this tick, or the ticks of this date.", metavar="TIME")
 @click.option(
     "-L", "--limit", default=20, show_default=True, type=click.IntRange(1, 1000), help="Number of ranges, at most."
 )
@@ -167,7 +168,7 @@ def tick_record(client: Client, name: str, limit: int, project: str | None, **pe
 
     Successive ticks with the same state are one line. The result of a tick is kept longer than its run.
     """
-    times = {flag: moment(text, f"--{flag}") for flag, text in period.items() if text is not None}
+    times = period_of_ticks(**period)
     response = client.get(["projects", project_name(project), "jobs", name, "record"], **times, limit=limit)
     formatting.output(response, _show_record)
 

@@ -33,7 +33,7 @@ def interval_of(bundle: Bundle, scheduled_at: datetime) -> Interval:
             raise ValueError("the window must be in the years 1 to 9999 on the clock of its location") from error
     if _by_timeline(bundle, scheduled_at):
         return _between(bundle.timeline, scheduled_at)
-    return _interval(bundle.job, spec, scheduled_at)
+    return window_at(bundle.job, spec, scheduled_at)
 
 
 def _by_timeline(bundle: Bundle, scheduled_at: datetime) -> bool:
@@ -83,17 +83,18 @@ def span_before(bundle: Bundle, at: datetime, scheduled_at: datetime) -> Interva
     """
     job, spec = bundle.job, bundle.preset or bundle.job.task.window
     if spec is None or _is_incremental(job, spec):
-        found = _between(bundle.timeline, at) if _by_timeline(bundle, scheduled_at) else _interval(job, spec, at)
+        found = _between(bundle.timeline, at) if _by_timeline(bundle, scheduled_at) else window_at(job, spec, at)
         return Interval(found.start, at)
     unaligned = window.NO_TRUNCATION if job.version >= 3 else ""
-    return _interval(job, replace(spec, truncate_to=unaligned, offset="", shift_by=""), at)
+    return window_at(job, replace(spec, truncate_to=unaligned, offset="", shift_by=""), at)
 
 
 def _is_incremental(job: JobSpec, spec: WindowSpec | None) -> bool:
     return job.version >= 3 and (spec is None or not (spec.size or spec.shift_by or spec.truncate_to))
 
 
-def _interval(job: JobSpec, spec: WindowSpec | None, scheduled_at: datetime) -> Interval:
+def window_at(job: JobSpec, spec: WindowSpec | None, scheduled_at: datetime) -> Interval:
+    """Return the window of a job by its present timetable. spec: its own, or its preset's. Raises ValueError."""
     if _is_incremental(job, spec):
         return _incremental(job, scheduled_at)
     spec = spec or WindowSpec()
@@ -124,7 +125,7 @@ def has_length(job: JobSpec, spec: WindowSpec | None) -> bool:
     if _is_incremental(job, spec):
         return True
     try:
-        interval = _interval(job, spec, datetime(2020, 1, 15, tzinfo=UTC))
+        interval = window_at(job, spec, datetime(2020, 1, 15, tzinfo=UTC))
     except ValueError:  # so long that it leaves the calendar
         return True
     return interval.start != interval.end

@@ -72,11 +72,14 @@ def test_the_record_of_a_job_says_which_ticks_have_their_data(applied: Prime, fo
         assert applied("run", "import", "daily", "--at", f"2024-01-0{day}T00:00:00Z", "--state", "success").code == 0
     shell_job(folder, "daily", "true", DAILY.replace("@daily", "@weekly"))
     assert applied("job", "apply").code == 0
-    shown = applied("job", "ticks", "daily", "--until", "2024-01-05")
+    shown = applied("job", "ticks", "daily", "--until", "2024-01-04")
     assert ["success" in line for line in shown.out.splitlines() if "(2)" in line] == [True]
     assert ("2024-01-05" not in shown.out, "earlier" in shown.out, "@daily" in shown.err) == (True, True, True)
     assert applied("job", "ticks", "daily", "--until", "2024-01-01", "-o", "json").json()["ranges"] == []
-    assert applied("job", "ticks", "daily", "--since", "Tuesday").code == 2
+    (tuesday,) = applied("job", "ticks", "daily", "--at", "2024-01-02", "-o", "json").json()["ranges"]
+    assert (tuesday["state"], tuesday["count"]) == ("success", 1)
+    for wrong in ("--since Tuesday", "--since 2024-01-03 --until 2024-01-02", "--at 2024-01-02 --since 2024-01-01"):
+        assert applied("job", "ticks", "daily", *wrong.split()).code == 2
 
 
 def test_a_job_is_renamed_and_moved(applied: Prime, folder: Path) -> None:
@@ -84,6 +87,7 @@ def test_a_job_is_renamed_and_moved(applied: Prime, folder: Path) -> None:
     assert applied("job", "apply").code == 0
     done = applied("job", "rename", "old-name", "new-name")
     assert (done.code, done.out, "old-name" in done.err) == (0, "renamed old-name to new-name\n", True)
+    assert "renamed to new-name" in applied("job", "plan").out
     shell_job(folder / "more", "new-name", "true", DAILY)
     (folder / "jobs" / "old-name" / "job.yaml").unlink()
     with (folder / "optimus.yaml").open("a") as project:

@@ -12,7 +12,7 @@ from agent.service.board.day_grid import Day, JobDays
 
 
 class RecordQuery(ReadQuery, frozen=True):
-    """Which ticks to show: those from `since` and before `until`, in at most `limit` ranges. Default: all until now."""
+    """Which ticks to show: from `since` to `until`, both included, in at most `limit` ranges. Default: all."""
 
     since: Moment | None = None
     until: Moment | None = None

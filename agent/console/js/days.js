@@ -35,6 +35,8 @@ const [weekday, dated] = [
 ];
 /** @param {string[]} days */
 const during = (days) => [...new Set([days[0], days[days.length - 1]])].map(dated).join(" to ");
+/** The last moment of a day. @param {{until: string}} day */
+const endOf = (day) => new Date(Date.parse(day.until) - 1).toISOString();
 /** @param {Row} row */
 const keyOf = (row) => `${row.project}/${row.job}`;
 /** @template T @param {T[]} all @param {number} one @param {number} other */
@@ -157,7 +159,8 @@ export default function days() {
   /** Open the job with the ticks of a day. @param {Place | null} place */
   function open(place) {
     const row = place && answer?.jobs[place[0]];
-    if (row) session.go(jobPath({ ...row, name: row.job }) + query({ until: answer?.days[place[1]].until }));
+    const day = answer?.days[place[1]];
+    if (row) session.go(jobPath({ ...row, name: row.job }) + query({ until: day && endOf(day) }));
   }
   /** @param {Row | undefined} row none = that of the days */
   const hasRow = (row) =>
@@ -172,7 +175,7 @@ export default function days() {
     const [open, stale] = /** @type {const} */ (["open", "stale"]).map((key) =>
       cells.reduce((sum, cell) => sum + cell[key], 0),
     );
-    const [first, last] = [chosen[0].since, new Date(Date.parse(chosen[chosen.length - 1].until) - 1).toISOString()];
+    const [first, last] = [chosen[0].since, endOf(chosen[chosen.length - 1])];
     const paged = next_cursor !== null || parameters().has("cursor");
     const all = !selected.jobs.length && paged && !parameters().has("search");
     const wanted = all

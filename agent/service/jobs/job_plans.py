@@ -21,6 +21,8 @@ from agent.leader.due_ticks import Upcoming
 from agent.runtable.rows.catalog_rows import Job, Namespace, Project
 from agent.runtable.rows.model import TableImage
 from agent.runtable.rows.schedule_rows import ScheduleTerms
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
 from agent.runtable.ticks.schedules import key_of
 from agent.service.context import Context, JobFile
 from agent.service.jobs.catalog import JOBS_AT_A_TIME, Catalog, check_assets, check_name
@@ -70,6 +72,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     - `texts`: unified diffs of assets and of values with several lines.
     - `next_tick`: null if the schedule does not change.
     - `schedule`: what the change means for the job's ticks; null if it had no schedule, or they stay the same.
+    - `renamed_to`: of a new job: the present name of a job that had this one's name; else null.
     - `draft`: for the plan of dependencies. Its content is not specified.
     """
 
@@ -80,6 +83,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     next_tick: NextTickChangeView | None
     draft: bytes
     schedule: ScheduleChangeView | None = None
+    renamed_to: str | None = None
 
 
 class JobPlans:
@@ -138,7 +142,12 @@ class JobPlans:
                 plans.append(PlannedJobView(blob.job.name, effect, changes, texts, next_tick, draft))
         table = self._context.replica.table
         changed = await schedule_changes(table, project, jobs, scope.presets, self._context.now_ms())
-        return [msgspec.structs.replace(plan, schedule=changed.get(plan.name)) for plan in plans]
+        return [
+            msgspec.structs.replace(
+                plan, schedule=changed.get(plan.name), renamed_to=_renamed(table, project, plan.name)
+            )
+            for plan in plans
+        ]
 
     async def dependencies(
         self, project: str, drafts: Sequence[bytes], deleted: Collection[str] = ()
@@ -268,3 +277,8 @@ def _text(data: bytes | None) -> str:
         return (data or b"").decode()
     except UnicodeDecodeError:
         return NO_TEXT
+
+
+def _renamed(table: Table, project: str, name: str) -> str | None:
+    present = job_names.meant(table, key_of(project, name)).partition("/")[2]
+    return None if present == name else present

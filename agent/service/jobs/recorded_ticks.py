@@ -24,7 +24,7 @@ MEANING: Final[dict[str, str]] = {
     ELSEWHERE: "no result: another scheduler runs the job and has not reported it",
     TickState.NONE: "no run yet",
     TickState.FORGOTTEN: "its result is forgotten",
-    TickState.RUNNING: "its run has not ended",
+    TickState.RUNNING: "its run waits or is under way; see `run explain`",
     TickState.SUCCESS: "",
     TickState.SKIPPED: "its run was skipped",
     TickState.FAILED: "its run failed",

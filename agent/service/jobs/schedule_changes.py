@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from agent.jobspec.bundle import find_preset, with_window_rules
-from agent.jobspec.intervals import is_incremental
+from agent.jobspec.intervals import is_incremental, window_at
 from agent.jobspec.jobspec import JobSpec, WindowSpec
 from agent.jobspec.timeline import BEGINNING_MS, END_MS, Part, Timeline, reaching_back
 from agent.leader.due_ticks import spec_of
@@ -24,7 +24,7 @@ from agent.runtable.ticks import job_names
 from agent.runtable.ticks.schedules import key_of
 from agent.runtable.ticks.tick_record import period_of
 from agent.service.jobs.schedule_terms import terms_of
-from agent.util.timestamps import moment, timestamp
+from agent.util.timestamps import milliseconds, moment, timestamp
 
 AT_A_TIME: Final = 200  # jobs that are looked up in the table before other requests get their turn
 LEFT_MAX: Final = 5  # ranges of ticks that waited for a job which is no longer followed
@@ -150,13 +150,15 @@ def _view(
     replays = [found for ticks in past if (found := _replay(project, change.job.name, new, *ticks)) is not None]
     if change.only_dates and first_ms == old.next_ms(now_ms) and not replays:
         return None
-    window = None
-    if later is not None and first_ms is not None and _is_incremental(change.job, presets):
+    window, seam, (job, spec) = None, "", _window_of(change.job, presets)
+    if later is not None and first_ms is not None and not is_incremental(job, spec):
+        seam = "" if last_ms is None else _seam(job, spec, last_ms, later.before_ms(first_ms), first_ms)
+    elif later is not None and first_ms is not None:
         start_ms, usual_ms = new.previous_ms(first_ms), later.before_ms(first_ms)
         if start_ms is not None and start_ms != usual_ms:
             window = FirstWindowView(moment(start_ms), moment(first_ms), moment(usual_ms))
     last, first = (None if at_ms is None else moment(at_ms) for at_ms in (last_ms, first_ms))
-    notes = [_boundary(last_ms, first_ms) + _of_window(window), *map(_of_replay, replays)]
+    notes = [_boundary(last_ms, first_ms) + _of_window(window) + seam, *map(_of_replay, replays)]
     return ScheduleChangeView(last, first, window, replays, notes)
 
 
@@ -170,10 +172,24 @@ def _replay(
     return TicksToReplayView(moment(first_ms), moment(last_ms), timeline.count(after_ms, through_ms), reason, command)
 
 
-def _is_incremental(job: JobSpec, presets: Mapping[str, Mapping[str, str]]) -> bool:
+def _window_of(job: JobSpec, presets: Mapping[str, Mapping[str, str]]) -> tuple[JobSpec, WindowSpec | None]:
     window = job.task.window
     preset = find_preset(presets, window.preset) if window is not None else None
-    return is_incremental(with_window_rules(job), window if preset is None else WindowSpec(**preset))
+    return with_window_rules(job), window if preset is None else WindowSpec(**preset)
+
+
+def _seam(job: JobSpec, spec: WindowSpec | None, last_ms: int, usual_ms: int, first_ms: int) -> str:
+    """Say whether the first new window repeats data or leaves a gap, if the windows of the new ticks meet.
+
+    usual_ms: the tick before the first new one, by the new timetable.
+    """
+    last, usual, first = (window_at(job, spec, moment(at_ms)) for at_ms in (last_ms, usual_ms, first_ms))
+    hours = round((milliseconds(first.start) - milliseconds(last.end)) / 3_600_000, 3)
+    if not hours or usual.end != first.start or first.start == first.end:
+        return ""
+    return (
+        f"; no window covers the {hours:g}h between them" if hours > 0 else f"; its window repeats {-hours:g}h of data"
+    )
 
 
 def _boundary(last_ms: int | None, first_ms: int | None) -> str:

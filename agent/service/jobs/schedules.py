@@ -237,7 +237,7 @@ class Schedules:
     def record(
         self, project: str, name: str, since_ms: int | None, until_ms: int | None, limit: int
     ) -> tuple[list[TickRange], bool]:
-        """Return the newest ranges of a job's past ticks from one time and before another, and whether there are more.
+        """Return the newest ranges of a job's past ticks from one time to another, and whether there are more.
 
         Raises Refusal("unknown_job", "no_schedule", "feature_level").
         """
@@ -246,7 +246,7 @@ class Schedules:
         require_records(table)
         after_ms = NEVER if since_ms is None else max(NEVER, since_ms - 1)
         return newest_ranges(
-            table, project, name, after_ms, now_ms if until_ms is None else min(now_ms, until_ms - 1), limit
+            table, project, name, after_ms, now_ms if until_ms is None else min(now_ms, until_ms), limit
         )
 
     async def ticks(self, project: str, name: str, limit: int, following: int) -> JobTicks:

@@ -32,6 +32,7 @@ _NAMED: Final = frozenset(
         TickState.LOST,
     }
 )
+CHANGED_TASK: Final = "only a hook has failed; if the task has changed too, the repair needs --stale and runs it again"
 _RISKS: Final = {
     "older": "--older runs ticks after a later one; leave it out if each run replaces all data",
     "stale": "--stale runs tasks again that have succeeded; a load that appends doubles its rows",

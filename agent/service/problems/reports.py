@@ -21,7 +21,7 @@ from agent.service.problems.deadlines import Deadline, deadlines_of
 from agent.service.problems.endings import Ending
 from agent.service.problems.expected_ends import End, ExpectedEnds, UsualDurations
 from agent.service.problems.pacing import Steps, paced
-from agent.service.problems.remedies import remedy_of, repair_command
+from agent.service.problems.remedies import CHANGED_TASK, remedy_of, repair_command
 from agent.service.problems.survey import Group, Survey, kind_of, stale_id, total
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
 from agent.service.problems.wait_graph import WaitGraph, reach
@@ -109,6 +109,8 @@ class Reports:
             node = graph.nodes[numbers[-1]]
             if node.ending is not None and await self._changed.since(node.ticks.key, node.ending):
                 shown[place] = replace(shown[place], changed=True)
+                if node.ticks.state is TickState.FAILED_AFTER_TASK and CHANGED_TASK not in remedy.advice:
+                    remedy.advice.append(CHANGED_TASK)
         cause = cause_of(graph, first[0][-1])
         return v.ProblemGroupView(
             id=group.id,

@@ -169,5 +169,7 @@ def _job(table: Table, project: str | None, text: str) -> JobKey:
 def _check_tick(timelines: Timelines, key: JobKey, tick_ms: int, now_ms: int) -> None:
     latest_ms = timelines.of("/".join(key)).latest_ms(min(tick_ms, now_ms))
     if latest_ms != tick_ms:
-        hint = "it has none up to then" if latest_ms is None else f"the latest one up to then is {timestamp(latest_ms)}"
+        next_ms = timelines.of("/".join(key)).next_ms(tick_ms)
+        near = [timestamp(at_ms) for at_ms in (latest_ms, next_ms) if at_ms is not None and at_ms <= now_ms]
+        hint = f"the nearest: {', '.join(near)}" if near else "it has none"
         raise Refusal("no_ticks", f"{timestamp(tick_ms)} is no past tick of {key[1]}; {hint}", 422)

@@ -31,7 +31,7 @@ async def test_the_record_of_a_job_has_its_ticks_as_ranges_with_its_timetables_a
             last = await agent.ok("POST", f"{P}/jobs/daily/imported", report)
         await apply(agent, "daily", more=DAILY.replace("0 2", "0 3"))
         await agent.ok("POST", f"{P}/jobs/daily/rename", {"name": "nightly"})
-        record = await agent.ok("GET", f"{P}/jobs/nightly/record?until=2024-01-07T02:00:00Z")
+        record = await agent.ok("GET", f"{P}/jobs/nightly/record?until=2024-01-06T02:00:00Z")
         assert [(each["first"], each["count"], each["state"], each["run"]) for each in record["ranges"]] == [
             ("2024-01-05T02:00:00Z", 2, "earlier", None),
             ("2024-01-04T02:00:00Z", 1, "failed_elsewhere", last["run"]["id"]),

@@ -13,6 +13,7 @@ from agent.service.jobs.schedule_notes import NAMED_MAX, schedule_notes
 from agent.service.jobs.schedule_status import TickFinder
 from tests.api.harness import in_loop, job_yaml, prime
 from tests.leader.scheduling import Timeline, at
+from tests.runtable.builders import mentions
 
 DAILY = "0 2 * * *"
 JOB = """
@@ -58,6 +59,15 @@ def test_a_new_interval_has_its_last_old_and_first_new_tick_and_the_unusual_wind
     assert change.first_window == FirstWindowView(at("03-03 02:00"), at("03-04 05:00"), at("03-03 05:00"))
     assert changes(line, "preset: day", job=moved)["job"].first_window is None
     assert changes(line, "preset: incremental", job=timetable("0 2,14 * * *"))["job"].first_window is None
+
+
+def test_a_window_of_fixed_size_that_repeats_data_or_leaves_a_gap_is_reported() -> None:
+    def note(window: str, interval: str) -> str:
+        return changes(daily(), window, job=timetable(interval))["job"].notes[0]
+
+    assert mentions(note("size: 1d", "0 23 * * *"), "repeats", "24h")
+    assert mentions(note("size: 1d, truncate_to: None", "0 5 * * *"), "covers", "3h")
+    assert [";" in note(window, "0 5 * * *") for window in ("size: 1d", "size: 7d")] == [False, False]
 
 
 def test_a_schedule_that_is_removed_or_ends_has_no_new_tick() -> None:
