@@ -33,7 +33,8 @@ async def check(model: Model, api: Api, response: Any) -> None:
     shown = await ticks_of(model, api)
     again = (await api("planRepair", EVERYTHING))["plan"]
     still_open = _by_tick(model, again["ticks"] + again["left_out"])
-    left_out = _with_those_below(model, shown, _by_tick(model, plan["left_out"]))
+    timed_out = [key for key in planned if shown[key]["state"] == "failed" and _is_impatient(model, key[0])]
+    left_out = _with_those_below(model, shown, [*_by_tick(model, plan["left_out"]), *timed_out])
     for key, now in sorted(shown.items()):
         (table, tick), state = key, now["state"]
         if state in FAILED and model.jobs[table].spec.needs_all and not now["dismissed"] and key not in still_open:
@@ -48,6 +49,11 @@ async def check(model: Model, api: Api, response: Any) -> None:
         if key in planned and state == "success" and (newer := outdated_input(model, table, tick, shown)):
             raise _wrong(model, *key, f"was repaired without the newest {newer}")
     model.counts["repaired ticks"] += len(planned)
+
+
+def _is_impatient(model: Model, table: str) -> bool:
+    """Return whether the runs of a job can fail by its own time limits, while a large repair takes the slots."""
+    return not model.jobs[table].spec.extras.keys().isdisjoint(("behavior.timeout", "behavior.queue_timeout"))
 
 
 def _with_those_below(model: Model, shown: Shown, left_out: Iterable[tuple[str, int]]) -> set[tuple[str, int]]:

@@ -110,6 +110,8 @@ async def _record(model: Model, api: Api, job: Job) -> dict[int, Any]:
     for shown in (await api("getTickRecord", {"limit": 1000}, job=job.name))["ranges"]:
         first, last = ms_of(shown["first"]), ms_of(shown["last"])
         ticks = model.between(job.table, first - 1, last)
+        if first == last and not ticks and await runs_of(model, api, job.table, first):
+            continue  # a user has imported or replayed a time that is no tick
         if (ticks[:1], ticks[-1:], len(ticks)) != ([first], [last], shown["count"]):
             text = (
                 f"{job.table} has {shown['count']} from {short(first)} to {short(last)}, not {list(map(short, ticks))}"
