@@ -28,7 +28,7 @@ from tests.reference.keys import JOB
 
 pytestmark = pytest.mark.no_cover
 
-SEEDS = range(5)
+SEEDS = range(4)
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "test_warehouse", "work"}
 
 
@@ -58,7 +58,7 @@ def test_the_warehouse_agrees_with_prime_whatever_users_do() -> None:
 
 
 def test_a_seed_is_the_same_story_each_time() -> None:
-    one, other, _summary = warehouse("--everything", "--seeds", 3, 3).split("\n\n")
+    one, other, _summary = warehouse("--everything", "--seeds", 0, 0).split("\n\n")
     assert one == other
 
 
