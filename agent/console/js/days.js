@@ -159,7 +159,7 @@ export default function days() {
   /** Open the job with the ticks of a day. @param {Place | null} place */
   function open(place) {
     const row = place && answer?.jobs[place[0]];
-    const day = answer?.days[place[1]];
+    const day = place && answer?.days[place[1]];
     if (row) session.go(jobPath({ ...row, name: row.job }) + query({ until: day && endOf(day) }));
   }
   /** @param {Row | undefined} row none = that of the days */
