@@ -15,6 +15,7 @@ from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.replay_rows import TICKS_MAX
 from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.runs.repair_ticks import last_run
+from agent.runtable.ticks import job_names
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.context import Context
 from agent.service.jobs import job_links
@@ -69,9 +70,7 @@ class Planner:
             return
         above = [plan.jobs[upstream] for upstream in job_links.upstreams(self._table, key) if upstream in plan.jobs]
         candidates = self._candidates(key, everything=bool(above) or key in plan.jobs)
-        if self._table.rows.schedules["/".join(key)].terms.after:  # closed ticks would get a run too
-            followed = (at for job in above for at, tick in job.ticks.items() if tick.left is None)
-            candidates |= {at: state_of(self._table, *key, at) for at in followed if self._judge.follows(key, at)}
+        candidates |= {at: state_of(self._table, *key, at) for at in self._following(key, above)}
         if not candidates and not any(tick.left is None for job in above for tick in job.ticks.values()):
             return
         job, needs = plan.jobs.pop(key, None) or PlannedJob(key), self._finder.needs(*key)
@@ -110,6 +109,15 @@ class Planner:
             if run.origin in TICK_ORIGINS and run.only_waits and timeline.previous_ms(run.scheduled_at_ms) is not None:
                 found[run.scheduled_at_ms] = TickState.RUNNING
         return found
+
+    def _following(self, key: JobKey, above: Iterable[PlannedJob]) -> Iterator[int]:
+        """Yield the ticks, also closed ones, that `schedule.after` gives a run when those of the plan succeed."""
+        text = "/".join(key)
+        followed = job_names.meant(self._table, self._table.rows.schedules[text].terms.after)
+        for job in (job for job in above if "/".join(job.key) == followed):
+            timeline = self._finder.timelines.of(text)
+            ticks = (at for at, tick in job.ticks.items() if tick.left is None and self._judge.follows(key, at))
+            yield from (at for at in ticks if timeline.next_ms(at - 1) == at)
 
     def _outdated(self, key: JobKey, upstreams: Upstreams, above: Iterable[PlannedJob]) -> Iterator[int]:
         """Yield successful ticks of a job that may wait for ticks which run again."""

@@ -127,6 +127,17 @@ async def test_a_job_that_runs_after_a_repaired_one_gets_no_tick_older_than_its_
 
 
 @in_loop
+async def test_a_job_that_runs_after_one_job_gets_no_run_for_the_tick_of_another_upstream(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load", "rates"}
+        noon = {"start_date": "2024-01-01", "end_date": "2024-01-02", "interval": "0 12 * * *"}
+        follower = job("copy", "rates", schedule={"after": "load"})
+        await house.begin(job("load", days=2), job("rates", schedule=noon), follower, ticks=3)
+        ticks = (await house.agent.ok("POST", PLANS, {}))["plan"]["ticks"]
+        assert [tick["scheduled_at"] for tick in ticks if tick["job"] == "copy"] == [day(1), day(2)]
+
+
+@in_loop
 async def test_a_tick_below_a_catch_up_that_a_left_out_tick_holds_up_is_left_out(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
         past = {"catch_up": True, "depends_on_past": True, "retry": {"count": 0}}

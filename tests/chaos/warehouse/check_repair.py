@@ -31,6 +31,8 @@ async def check(model: Model, api: Api, response: Any) -> None:
     planned = _by_tick(model, plan["ticks"])
     await _until_ended(model, api, response["repair"])
     shown = await ticks_of(model, api)
+    for key in planned.keys() - shown.keys():
+        raise _wrong(model, *key, "is planned, and is no tick of that job")
     again = (await api("planRepair", EVERYTHING))["plan"]
     still_open = _by_tick(model, again["ticks"] + again["left_out"])
     timed_out = [key for key in planned if shown[key]["state"] == "failed" and _is_impatient(model, key[0])]
