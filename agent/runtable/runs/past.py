@@ -12,6 +12,7 @@ a new one does (`concurrency.py`).
 from __future__ import annotations
 
 from collections.abc import Collection
+from itertools import islice
 from typing import Final, NamedTuple
 
 from agent.runtable import commands as c
@@ -30,6 +31,7 @@ _PASSED_OVER: Final = MISSED | {
     TickState.OVERLAP_SKIPPED,
     TickState.OVERLAP_CANCELLED,
 }
+_UNREAD: Final = _PASSED_OVER | {TickState.SKIPPED, TickState.FOLLOWED_SKIPPED}
 _DONE: Final = frozenset(
     {
         TickState.SUCCESS,
@@ -92,6 +94,23 @@ def tick_before(table: Table, project: str, job: str, tick_ms: int, previous_ms:
     if span.state is TickState.FORGOTTEN and row is not None:  # the table still knows its run
         return Before(span.through_ms, state_of_row(row), run_id, row)
     return Before(span.through_ms, span.state, run_id, row)
+
+
+def is_needed(table: Table, key: str) -> bool:
+    """Return whether a job (`project/job`) with a tick record depends on its past, as it is applied now."""
+    return key in table.rows.records and table.rows.schedules[key].terms.depends_on_past
+
+
+def as_input(table: Table, project: str, job: str, previous_ms: int | None) -> tuple[GatePlan, ...]:
+    """Return the earlier tick whose data a run builds on, in the form of a dependency. Empty if there is none.
+
+    That is the tick which the run waits for, or the one before skipped ticks. previous_ms: as in `SubmitRun`.
+    """
+    key = f"{project}/{job}"
+    if previous_ms is None or not is_needed(table, key):
+        return ()
+    spans = (span for span in table.rows.records[key].states.back_from(previous_ms) if span.state not in _UNREAD)
+    return tuple(GatePlan(GateKind.TICKS, project, job, ticks_ms=(span.through_ms,)) for span in islice(spans, 1))
 
 
 def verdict(table: Table, run: Run) -> GateState:

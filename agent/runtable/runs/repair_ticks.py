@@ -125,12 +125,13 @@ def decide_tick(table: Table, replay: Replay, tick: RepairedTick) -> Step:
         or state_of(table, job.project, job.job, tick.tick_ms) is not TickState.SUCCESS
     ):
         return step
-    stale = (above for above in awaited(tick.gates) if is_stale(table, *above))
+    inputs = (*tick.gates, *past.as_input(table, job.project, job.job, tick.previous_ms))
+    stale = (above for above in awaited(inputs) if is_stale(table, *above))
     if any(ended_at(last_run(table, *above)[1]) <= terms.seen_index for above in stale):  # else the flag is behind
         return Step.BLOCKED  # it would be stale again
     index = ended_at(last_run(table, job.project, job.job, tick.tick_ms)[1])
     flagged = index <= terms.seen_index and is_stale(table, job.project, job.job, tick.tick_ms)
-    return step if flagged or has_changed(table, tick.gates, index) else Step.PASS
+    return step if flagged or has_changed(table, inputs, index) else Step.PASS
 
 
 def _is_wanted(table: Table, replay: Replay, terms: RepairTerms, tick: RepairedTick) -> bool:

@@ -25,6 +25,7 @@ from agent.runtable.rows.model import (
 )
 from agent.runtable.rows.replay_rows import ReplayJob
 from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.runs import past
 from agent.runtable.runs.repair_ticks import WROTE, ended_at, has_changed, last_run
 from agent.runtable.table import Table
 from agent.runtable.ticks.stale_ticks import read_index
@@ -58,8 +59,9 @@ class EarlierRuns:
         run_id, row = last_run(table, job.project, job.job, tick_ms)
         state = state_of(table, job.project, job.job, tick_ms)
         run = (await self.read([run_id])).get(run_id)
-        fresh = run is not None and not has_new_input(table, run, gates)
         plans, bundle = codec.run_of(job).instances, await self._bundle(job.bundle)
+        own = past.as_input(table, job.project, job.job, bundle.timeline.previous_ms(tick_ms))
+        fresh = run is not None and not has_new_input(table, run, (*gates, *own))
         kept = await self.kept(run, bundle, plans) if run is not None and fresh and state not in WHOLE else ()
         alarms = () if run is None else (*run.alarms, run.id) if run.alarmed else run.alarms
         index = row.index if isinstance(row, FinishedRow) else 0

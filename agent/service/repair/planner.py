@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Iterator
 from functools import cache, partial
-from itertools import chain
+from itertools import chain, islice
 from typing import Final
 
 from agent.errors import Refusal
@@ -14,6 +14,7 @@ from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.replay_rows import TICKS_MAX
 from agent.runtable.rows.tick_rows import TickRecord, TickState
+from agent.runtable.runs import past
 from agent.runtable.runs.repair_ticks import last_run
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.tick_record import state_of
@@ -31,6 +32,7 @@ from agent.store.errors import BlobError
 from agent.util.timestamps import moment
 
 AT_ONCE: Final = 100  # ticks or jobs that are processed before other tasks get their turn
+LATER_MAX: Final = 1000  # ticks of one job that a plan lists as left out, because an earlier one will outdate them
 
 
 class Planner:
@@ -52,6 +54,7 @@ class Planner:
             key = retried.project, retried.job
             tick = PlannedTick(key, retried.tick_ms, TickState.RUNNING, follows=True)
             self._plan.jobs[key] = PlannedJob(key, ticks={retried.tick_ms: tick})
+            self._judge.will_write(tick)
         keys = dict.fromkeys(sorted({*self._selection.times, *self._selection.named, *self._plan.jobs}))
         for key in (line := list(keys)):  # grows in the loop
             new = [below for below in job_links.downstreams(table, key) if below not in keys]
@@ -69,9 +72,12 @@ class Planner:
         if row is None or "/".join(key) not in self._table.rows.records:
             return
         above = [plan.jobs[upstream] for upstream in job_links.upstreams(self._table, key) if upstream in plan.jobs]
-        candidates = self._candidates(key, everything=bool(above) or key in plan.jobs)
+        chained = key in self._selection.times or key in self._selection.named
+        chained = chained and past.is_needed(self._table, "/".join(key))  # its later ticks are below the selected ones
+        candidates = self._candidates(key, everything=bool(above) or key in plan.jobs or chained)
         candidates |= {at: state_of(self._table, *key, at) for at in self._following(key, above)}
-        if not candidates and not any(tick.left is None for job in above for tick in job.ticks.values()):
+        renewed = key in self._judge.writing or any(tick.left is None for job in above for tick in job.ticks.values())
+        if not candidates and not renewed:
             return
         job, needs = plan.jobs.pop(key, None) or PlannedJob(key), self._finder.needs(*key)
         job.latest, job.ordered = not needs.all, not needs.all or (needs.by_window and not self._rules.older)
@@ -132,6 +138,14 @@ class Planner:
                     within = timeline.within(after_ms, through_ms) if state is TickState.SUCCESS else ()
                     yield from (at for at in within if not self._finder.is_superseded(text, at))
 
+    def _later(self, key: JobKey, after_ms: int) -> Iterator[int]:
+        """Yield the successful ticks of a job that build on one which runs again (`depends_on_past`)."""
+        text, rules = "/".join(key), self._rules
+        spans = self._table.rows.records[text].states.within(after_ms)
+        timeline = self._finder.timelines.of(text)
+        ticks = (at for span in spans if span.state is TickState.SUCCESS for at in timeline.within(*span[:2]))
+        return islice(ticks, None if rules.stale else LATER_MAX if rules.retried is None else 0)
+
     def _limited(self, ticks: Iterable[int]) -> Iterator[int]:
         for tick_ms in ticks:
             self._count += 1
@@ -141,17 +155,38 @@ class Planner:
             yield tick_ms
 
     async def _add_ticks(self, job: PlannedJob, upstreams: Upstreams, states: dict[int, TickState]) -> None:
-        ticks = sorted(states.keys() - job.ticks.keys())
+        """Judge ticks in their order. With `depends_on_past`, the first one that runs brings in the later successes."""
+        ticks, writing = sorted(states.keys() - job.ticks.keys()), self._judge.writing
+        if job.key not in writing:
+            ticks = await self._judge_ticks(job, upstreams, ticks, states, until_written=True)
+        if job.key in writing:
+            later = list(self._limited(at for at in self._later(job.key, writing[job.key]) if at not in states))
+            states = dict.fromkeys(later, TickState.STALE) | states
+            await self._judge_ticks(job, upstreams, sorted(ticks + later), states, until_written=False)
+        job.ticks = dict(sorted(job.ticks.items()))
+
+    async def _judge_ticks(
+        self,
+        job: PlannedJob,
+        upstreams: Upstreams,
+        ticks: list[int],
+        states: dict[int, TickState],
+        *,
+        until_written: bool,
+    ) -> list[int]:
+        """Judge ticks, and return those that are left. until_written: stop once the job is in `TickJudge.writing`."""
         for first in range(0, len(ticks), AT_ONCE):
             batch = ticks[first : first + AT_ONCE]
             gates = await asyncio.to_thread(_gates, upstreams, batch) if upstreams.bundle.dependencies else {}
             run_ids = {tick_ms: last_run(self._table, *job.key, tick_ms)[0] for tick_ms in batch}
             runs = await self._earlier.read([run_ids[at] for at in batch if states[at] is not TickState.STALE])
-            for tick_ms in batch:
+            for number, tick_ms in enumerate(batch, first + 1):
                 tick = PlannedTick(job.key, tick_ms, states[tick_ms], run_ids[tick_ms])
                 await self._judge.add(job, tick, runs.get(tick.run_id), gates.get(tick_ms, ()))
+                if until_written and job.key in self._judge.writing:
+                    return ticks[number:]
             await asyncio.sleep(0)
-        job.ticks = dict(sorted(job.ticks.items()))
+        return []
 
 
 def _gates(upstreams: Upstreams, ticks: Iterable[int]) -> dict[int, tuple[GatePlan, ...]]:

@@ -11,9 +11,9 @@ from msgspec.structs import replace
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import InstanceState, Run, RunState
-from agent.runtable.rows.tick_rows import WITHOUT_RUN, TickState
-from agent.runtable.runs.past import tick_before
-from agent.runtable.runs.repair_ticks import UNDER_WAY, awaited, has_newer_data, holding_catch_up, is_stale
+from agent.runtable.rows.tick_rows import WITHOUT_RUN, TickRecord, TickState
+from agent.runtable.runs.past import as_input, is_needed, tick_before
+from agent.runtable.runs.repair_ticks import UNDER_WAY, WROTE, awaited, has_newer_data, holding_catch_up
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states
 from agent.runtable.ticks.replay_ticks import claimants
@@ -71,6 +71,7 @@ class TickJudge:
 
     Attributes:
         open: by job, the ticks that the selection can mean.
+        writing: for jobs with `depends_on_past`, the last tick so far whose task the plan runs.
     """
 
     def __init__(
@@ -79,20 +80,25 @@ class TickJudge:
         self._finder, self._earlier, self._plan, self._selection, self._rules = finder, earlier, plan, selection, rules
         self._table = finder.table
         self.open: dict[JobKey, set[int]] = {}
+        self.writing: dict[JobKey, int] = {}
+        self._stale_anew: set[tuple[JobKey, int]] = set()  # ticks that run, and read a stale one
 
     async def add(self, job: PlannedJob, tick: PlannedTick, run: Run | None, gates: Sequence[GatePlan]) -> None:
         """Add a tick if it is selected, or below a tick of the plan. run: its present one."""
         assert job.prepared is not None
         above = [found for each in awaited(gates) if (found := self._plan.find(*each)) is not None]
-        renewed = any(each.left is None for each in above)
-        before = self._before(job, tick.tick_ms)
-        earlier = job.ticks.get(before[0]) if before is not None else None
-        freed = renewed or (earlier is not None and earlier.left is None)
+        before, own = self._before(job, tick.tick_ms), self._own_input(tick)
+        rewritten = any(self.writing.get(job.key) in gate.ticks_ms for gate in own)
+        renewed, inputs = rewritten or any(each.left is None for each in above), (*gates, *own)
+        waited = job.ticks.get(before[0]) if before is not None else None
+        earlier = waited or next((job.ticks.get(gate.ticks_ms[0]) for gate in own), None)
+        freed = renewed or (waited is not None and waited.left is None and tick.state is not TickState.STALE)
         selected = tick.tick_ms in self.open[job.key] and self._selection.has(job.key, tick.tick_ms)
         if not (selected or above or earlier):
             return
-        obstacle = self._obstacle(tick, gates, before)
-        if not (selected or freed or (obstacle and tick.tick_ms in self.open[job.key])):
+        obstacle = self._obstacle(tick, gates, before) or self._stale_again(tick, inputs)
+        listed = tick.tick_ms in self.open[job.key] or (earlier is not None and tick.state is TickState.STALE)
+        if not (selected or freed or (obstacle and listed)):
             return
         if tick.state is TickState.SUCCESS:
             self._plan.notes.append(f"{self._name(tick)} has succeeded; `prime replay create` runs it again")
@@ -103,8 +109,9 @@ class TickJudge:
             return
         job.ticks[tick.tick_ms] = tick
         if tick.follows:
+            self.will_write(tick)
             return
-        fresh = run is not None and tick.state not in WHOLE and not (renewed or has_new_input(self._table, run, gates))
+        fresh = run is not None and tick.state not in WHOLE and not (renewed or has_new_input(self._table, run, inputs))
         kept = await self._earlier.kept(run, job.prepared.bundle, job.prepared.plans) if run and fresh else ()
         again = tick.state is TickState.STALE or repeats_task(run, tick.state, kept)
         reason = self._is_taken(tick, run, freed=freed or bool(obstacle)) or self._danger(job, tick, run, again=again)
@@ -118,8 +125,16 @@ class TickJudge:
         tick.action = RepairAction.TAKE_OVER if waits else RepairAction.CONTINUE if kept else RepairAction.RUN
         tick.why = _WHY.get(tick.state, "it got no run")
         tick.needs = [each for each in above if self._plan.jobs[each.key].latest]
-        if any(self._stays_stale(*each) for each in awaited(gates)):
+        if not (tick.state in WROTE and tick.keeps):  # else only hooks run
+            self.will_write(tick)
+        if any(self._stays_stale(*each) for each in awaited(inputs)):
             tick.why += "; it will be stale, as its input is"
+            self._stale_anew.add((tick.key, tick.tick_ms))
+
+    def will_write(self, tick: PlannedTick) -> None:
+        """Note that the task of a tick runs, which outdates the later ticks of a job with `depends_on_past`."""
+        if is_needed(self._table, "/".join(tick.key)):
+            self.writing[tick.key] = tick.tick_ms
 
     def _follows_retry(self, job: PlannedJob, tick: PlannedTick, run: Run | None) -> bool:
         """Return whether a tick below a retried one belongs to the plan. Note if it goes on without the repair."""
@@ -209,8 +224,19 @@ class TickJudge:
         before = tick_before(self._table, *job.key, tick_ms, previous_ms)
         return None if before is None else (before.tick_ms, before.done)
 
+    def _own_input(self, tick: PlannedTick) -> tuple[GatePlan, ...]:
+        """Return the earlier tick whose data the run of this one would build on, as `past.as_input` will by then."""
+        key = "/".join(tick.key)
+        if not is_needed(self._table, key):
+            return ()
+        found = as_input(self._table, *tick.key, self._finder.timelines.of(key).previous_ms(tick.tick_ms))
+        planned_ms = self.writing.get(tick.key, tick.tick_ms)
+        if planned_ms < tick.tick_ms and all(gate.ticks_ms[0] < planned_ms for gate in found):
+            return (GatePlan(GateKind.TICKS, *tick.key, ticks_ms=(planned_ms,)),)
+        return found
+
     def _obstacle(self, tick: PlannedTick, gates: Sequence[GatePlan], before: tuple[int, bool] | None) -> str:
-        """Return why the run of a tick could not begin, or would be stale at once; "" = there is no reason."""
+        """Return why the run of a tick could not begin; "" = there is no reason."""
         if before is not None and not before[1]:
             outcome = self._outcome(*tick.key, before[0])
             if outcome is RunState.FAILED or not (outcome or state_of(self._table, *tick.key, before[0]) in UNDER_WAY):
@@ -224,7 +250,11 @@ class TickJudge:
             if decision is Decision.UPSTREAM_FAILED or (decision is Decision.WAIT and NoRun.DISABLED in states):
                 failed = (at for at in gate.ticks_ms if self._fails(gate, at, outcomes.get(at)))
                 return self._waits_for(tick, gate.project, gate.job, next(failed, gate.ticks_ms[0]))
-        stale = (each for each in awaited(gates) if self._stays_stale(*each)) if tick.state is TickState.STALE else ()
+        return ""
+
+    def _stale_again(self, tick: PlannedTick, inputs: Sequence[GatePlan]) -> str:
+        """Return why a stale tick would stay so after a run; "" = there is no reason."""
+        stale = (each for each in awaited(inputs) if self._stays_stale(*each)) if tick.state is TickState.STALE else ()
         return next((f"it would be stale again: {self._missing(tick, *each)}" for each in stale), "")
 
     def _outcome(self, project: str, job: str, tick_ms: int) -> RunState | None:
@@ -255,9 +285,11 @@ class TickJudge:
 
     def _stays_stale(self, project: str, job: str, tick_ms: int) -> bool:
         planned = self._plan.find(project, job, tick_ms)
-        if planned is None:
-            return is_stale(self._table, project, job, tick_ms)
-        return planned.state is TickState.STALE and planned.left not in _COMING
+        if planned is not None and planned.left in _COMING:
+            return (planned.key, tick_ms) in self._stale_anew
+        record = self._table.rows.records.get(f"{project}/{job}", TickRecord())
+        flagged = record.stale.at(tick_ms) is not TickState.NONE and record.states.at(tick_ms) in WROTE
+        return flagged or (planned is not None and planned.state is TickState.STALE)
 
     def _waits_for(self, tick: PlannedTick, project: str, job: str, tick_ms: int) -> str:
         return f"it would wait in vain: {self._missing(tick, project, job, tick_ms)}"
@@ -266,6 +298,8 @@ class TickJudge:
         """Return why an awaited tick does not run, and what to do."""
         name, key = relative_name(tick.key[0], (project, job)), f"{project}/{job}"
         what = f"{name} {timestamp(tick_ms)}"
+        if ((project, job), tick_ms) in self._stale_anew:
+            return f"{what} will be stale"
         if self._plan.find(project, job, tick_ms) is not None:
             return f"{what} is left out"
         if self._finder.is_superseded(key, tick_ms):

@@ -19,6 +19,7 @@ from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import NEVER, FinishedRow, Origin, Run
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, Span, StaleEdit, TickRecord, TickResult, TickState
+from agent.runtable.runs import past
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, stale_ticks
 from agent.runtable.ticks.tick_record import state_of
@@ -50,6 +51,7 @@ class Examination:
         self.matters = False
         self._edited: dict[str, TickRecord] = {}  # only their stale ticks count
         self._later: dict[str, dict[int, TickResult]] = {}  # results that will be judged, by job and number
+        self._bare_ms: dict[str, int] = {}  # after this time a job has no data, except what `_later` will judge
 
     async def examine_next(self) -> bool:
         """Examine one more result. Return False if there is none, or another agent was faster. Raises BlobError."""
@@ -59,6 +61,7 @@ class Examination:
         key = self._key(result)
         self._list_results()
         self._later.get(key, {}).pop(self.through + 1, None)
+        self._bare_ms[key] = max(self._bare_ms.get(key, FOR_EVER), result.tick_ms)
         try:
             await self._examine(key, result)
         except ValueError as error:  # such as a former time zone that this host does not know
@@ -112,16 +115,25 @@ class Examination:
         table, roots = self._table, list[str]()
         oldest = next(iter(table.rows.finished.values()), None)
         in_doubt = result.resumed and result.changed and (oldest is None or oldest.index > result.read_index)
-        for upstream in job_links.upstreams(table, job_of(key)):
+        before = await self._past(key, result)
+        for upstream in (*job_links.upstreams(table, job_of(key)), *([job_of(key)] if before else ())):
             above, changed = "/".join(upstream), table.changed.get(upstream, 0) > result.read_index
             if changed or in_doubt or self._stale(above).stale.ends:
-                ticks = await self._links.awaited(key, result.tick_ms, upstream)
+                ticks = before if above == key else await self._links.awaited(key, result.tick_ms, upstream)
                 roots += self._roots(above, ticks)
                 if changed and any(row.changed_index > result.read_index for row in self._runs(upstream, ticks)):
                     roots.append(above)
                 if in_doubt and any(self._is_undated(upstream, tick_ms) for tick_ms in ticks):
                     roots.append(above)  # it may have changed since the older work, and nothing can tell
         return list(dict.fromkeys(roots))
+
+    async def _past(self, key: str, result: TickResult) -> tuple[int, ...]:
+        """Return the earlier tick of its own job that the tick of a result builds on, if there is one."""
+        previous_ms: int | None = result.after_ms
+        if previous_ms == result.tick_ms - 1 and past.is_needed(self._table, key):  # its run knew no tick before it
+            job = await self._links.job(key)
+            previous_ms = None if job is None else job.bundle.timeline.previous_ms(result.tick_ms)
+        return tuple(gate.ticks_ms[0] for gate in past.as_input(self._table, *job_of(key), previous_ms))
 
     def _is_undated(self, job: JobKey, tick_ms: int) -> bool:
         """Return whether the table has forgotten the run that last changed the data of a tick."""
@@ -136,10 +148,15 @@ class Examination:
     # -- the ticks below it ------------------------------------------------------------------------------------------
 
     def _has_data_after(self, key: str, after_ms: int) -> bool:
-        """Return whether a job has data that a later tick of an upstream can have outdated. Usually it has none."""
+        """Return whether a job has data that a tick after a time can have outdated. Usually it has none."""
+        if after_ms >= self._bare_ms.get(key, FOR_EVER):
+            return False
         states = self._table.rows.records.get(key, _NO_RECORD).states
         spans = takewhile(lambda span: span.through_ms > after_ms, states.back_from(FOR_EVER))
-        return any(self._with_data(JobSpan(key, max(after_ms, span.after_ms), span.through_ms)).ends for span in spans)
+        if any(self._with_data(JobSpan(key, max(after_ms, span.after_ms), span.through_ms)).ends for span in spans):
+            return True
+        self._bare_ms[key] = after_ms
+        return False
 
     def _with_data(self, span: JobSpan) -> Ranges:
         """Return the ticks whose task has done work, and that no later result will judge."""

@@ -1,4 +1,4 @@
-"""The dependencies between ticks: which ticks of other jobs await a span, and which ticks a tick awaits."""
+"""The dependencies between ticks: which ticks await a span, and which ticks a tick awaits."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import Ranges, Span, TickState
+from agent.runtable.runs import past
 from agent.runtable.table import Table
 from agent.service.jobs import job_links
 from agent.service.submit.gates import Upstreams
@@ -70,8 +71,10 @@ class TickLinks:
     ) -> None:
         """Visit the ticks that await a span, then those that await these, and so on. No tick is visited twice.
 
+        With `depends_on_past`, all later ticks of a job await a tick. They are visited as one span.
+
         Args:
-            start: the span, which is not visited itself.
+            start: the span. Its ticks are visited only if they await its first one.
             wanted: whether the ticks of a job after a time can matter. It spares the computation.
             visit: gets ticks, and returns the spans among them with which to go on.
         """
@@ -79,13 +82,23 @@ class TickLinks:
         table, todo, seen = self._table, deque([start]), dict[str, Ranges]()
         while todo:
             above = todo.popleft()
-            for key in map("/".join, job_links.downstreams(table, job_of(above.key))):
-                span = await self._awaiting(key, above) if wanted(key, above.after_ms) else None
+            own = [above.key] if past.is_needed(table, above.key) else []
+            for key in (*own, *map("/".join, job_links.downstreams(table, job_of(above.key)))):
+                if key in own:
+                    span = await self._later(above) if wanted(key, above.after_ms + 1) else None
+                else:
+                    span = await self._awaiting(key, above) if wanted(key, above.after_ms) else None
                 if span is None:
                     continue
                 for new in list(parts(seen.get(key, Ranges()), *span, inside=False)):
                     todo += (JobSpan(key, *more) for more in await visit(JobSpan(key, *new)))
                 seen[key] = seen.get(key, Ranges()).put(Span(*span, TickState.STALE))
+
+    async def _later(self, above: JobSpan) -> tuple[int, int] | None:
+        """Return the span of the past ticks of a job after the first of these, or None."""
+        job, now_ms = await self.job(above.key), self._table.rows.time_ms
+        bounds = None if job is None else job.bundle.timeline.bounds(above.after_ms, min(above.through_ms, now_ms))
+        return (bounds[0], now_ms) if bounds is not None and bounds[0] < now_ms else None
 
     async def _awaiting(self, key: str, above: JobSpan) -> tuple[int, int] | None:
         """Return the span of the past ticks of a job that await any of these, or None."""

@@ -36,7 +36,10 @@ async def check(model: Model, api: Api, response: Any) -> None:
     again = (await api("planRepair", EVERYTHING))["plan"]
     still_open = _by_tick(model, again["ticks"] + again["left_out"])
     timed_out = [key for key in planned if shown[key]["state"] == "failed" and _is_impatient(model, key[0])]
-    left_out = _with_those_below(model, shown, [*_by_tick(model, plan["left_out"]), *timed_out])
+    # The next scheduled run of a job with `cancel_previous` also cancels that of a repair.
+    cancelled = [key for key in planned if shown[key]["state"] == "cancelled"]
+    displaced = [key for key in cancelled if model.jobs[key[0]].spec.overlap == "cancel_previous"]
+    left_out = _with_those_below(model, shown, [*_by_tick(model, plan["left_out"]), *timed_out, *displaced])
     for key, now in sorted(shown.items()):
         (table, tick), state = key, now["state"]
         if state in FAILED and model.jobs[table].spec.needs_all and not now["dismissed"] and key not in still_open:
@@ -48,7 +51,8 @@ async def check(model: Model, api: Api, response: Any) -> None:
             gates = (await api("explainRun", run=run))["gates"] if run else []
             why = "; ".join([still_open[key]["why"], *(gate["why"] for gate in gates if gate["state"] != "open")])
             raise _wrong(model, *key, f"is {'stale' if now['stale'] else state}: {why}")
-        if key in planned and state == "success" and (newer := outdated_input(model, table, tick, shown)):
+        is_repaired = key in planned and state == "success" and not (now["stale"] and key in left_out)
+        if is_repaired and (newer := outdated_input(model, table, tick, shown)):
             raise _wrong(model, *key, f"was repaired without the newest {newer}")
     model.counts["repaired ticks"] += len(planned)
 
@@ -59,7 +63,7 @@ def _is_impatient(model: Model, table: str) -> bool:
 
 
 def _with_those_below(model: Model, shown: Shown, left_out: Iterable[tuple[str, int]]) -> set[tuple[str, int]]:
-    """Return the ticks that are left out, and those without a success that wait for them."""
+    """Return the ticks that are left out, and those that wait for them or stay stale below them."""
     found = set(left_out)
     for (table, tick), now in shown.items():  # jobs come after those that they name, and ticks in their order
         job = model.jobs[table]
@@ -67,7 +71,8 @@ def _with_those_below(model: Model, shown: Shown, left_out: Iterable[tuple[str, 
         above += [(one.table, tick) for one in model.followed(table, tick)[1:]]
         if job.spec.past or job.spec.catch_up:
             above += [(table, at) for at in model.between(table, -NEVER, tick - 1)]
-        if now["state"] != "success" and not found.isdisjoint(above):
+        held = found.intersection(above)
+        if (now["state"] != "success" and held) or (now["stale"] and any(shown[key]["stale"] for key in held)):
             found.add((table, tick))
     return found
 

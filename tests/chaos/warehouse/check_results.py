@@ -60,7 +60,7 @@ class Records:
 
     def _check_fresh(self, job: Job, tick: int, shown: Shown) -> None:
         never_stale = job.paused(-NEVER, NEVER, "external", "deleted") or not all(
-            spec.needs_all and (spec.needs, spec.window) == (job.spec.needs, job.spec.window)
+            spec.needs_all and (spec.needs, spec.window, spec.past) == (job.spec.needs, job.spec.window, job.spec.past)
             for _since, spec in job.versions
         )
         newer = "" if never_stale or self._model.dismissed else outdated_input(self._model, job.table, tick, shown)

@@ -72,6 +72,8 @@ class Tasks:
         load.working += 1
         load.loaded.discard(item)
         inputs = [(need.table, tick) for need in spec.needs for tick in model.inputs(spec, load.tick, need.table)]
+        if spec.past and (before := model.before(load.table, load.tick)) is not None:
+            inputs.append((load.table, before))
         load.read[item] = {key: model.partition(*key).written for key in inputs}
         model.touch(load)
         model.unchecked[load.run] = None

@@ -7,6 +7,7 @@ import random
 from dataclasses import dataclass, field
 
 import pytest
+from msgspec.structs import replace
 
 from agent.jobspec.bundle import Bundle
 from agent.leader.timelines import timeline_of
@@ -36,12 +37,13 @@ class Jobs(Hourly):
     sizes: dict[str, int] = field(default_factory=dict)
     reads: int = 0
 
-    def add(self, name: str, *upstreams: str, size: int = 1, external: bool = False) -> None:
+    def add(self, name: str, *upstreams: str, size: int = 1, external: bool = False, past: bool = False) -> None:
         """Apply a job. size: of its window in hours; with 0 it needs only its latest tick."""
         named = tuple(Dependency(DependencyKind.JOB, project="p", name=each) for each in upstreams)
         row = Job("n", "0" * 64, "me", "", "0 * * * *", "bq2bq", self.now_ms, named)
         self.sizes[name] = size
-        assert self.say(c.PutScheduledJobs(self.now_ms, "p", {name: row}, {}, {name: HOURLY}, external)).ok
+        terms = replace(HOURLY, depends_on_past=past)
+        assert self.say(c.PutScheduledJobs(self.now_ms, "p", {name: row}, {}, {name: terms}, external)).ok
 
     def say(self, command: AnyCommand, *, checked: bool = True) -> Applied:
         if isinstance(command, c.SubmitRun):  # as if each run came from another replay
@@ -105,6 +107,27 @@ def test_ticks_that_succeed_in_order_concern_nothing_and_no_job_is_read(d: Jobs)
     for hour in (1, 2, 3):
         d.run_all(hour)
         assert (d.examine().matters, d.stale(), d.reads) == (False, {}, 0)
+
+
+def test_ticks_that_build_on_their_past_read_no_job_in_order_and_become_stale_as_one_range(d: Jobs) -> None:
+    d.add("cum", past=True)
+    for hour in range(1, 7):
+        d.ran("cum", hour)
+    assert (d.examine().matters, d.reads) == (False, 0)
+    d.prompt = False
+    d.ran("cum", 2)
+    assert len(d.examine().edits) == 1
+    assert d.roots("cum") == {"cum": [3, 4, 5, 6]}
+
+
+def test_staleness_passes_over_a_tick_of_the_past_that_has_no_run(d: Jobs) -> None:
+    d.add("cum", past=True)
+    for hour in (1, 2, 4, 1, 4, 5):
+        d.ran("cum", hour)
+    assert d.stale() == {"cum": [2, 4, 5]}
+    for hour in (2, 4, 5):
+        d.ran("cum", hour)
+    assert d.stale() == {}
 
 
 def test_a_reload_makes_the_ticks_below_it_stale_and_a_repair_in_order_leaves_none(d: Jobs) -> None:
