@@ -67,6 +67,15 @@ class Bench:
         self.pids.append(pid)
         return pid
 
+    def client(self) -> Client:
+        """An agent of the last watchdog, or of the next one if that had nothing left to do and has ended."""
+        try:
+            return Client(self.data)
+        except ConnectionError:
+            wait_gone(self.pids[-1])
+            self.watchdog()
+            return Client(self.data)
+
     def task(self, script: str) -> tuple[AttemptSpec, dict[str, object], Path]:
         """Start a local attempt, which then goes on alone. Returns it, how to end it, and its evidence."""
         evidence = self.root / f"evidence-{len(self.specs)}"
@@ -195,9 +204,9 @@ def test_the_agent_after_one_that_was_killed_learns_when(bench: Bench, watchdog:
     if watchdog == "the next":
         wait_gone(pid)  # it has ended the work
         bench.watchdog()
-    with Client(bench.data) as one:
+    with bench.client() as one:
         assert before_ms < one.told["agent_killed_ms"] <= time.time_ns() // 10**6
-    with Client(bench.data) as one:
+    with bench.client() as one:
         assert one.told["agent_killed_ms"] == 0
 
 
@@ -226,7 +235,7 @@ def test_only_what_was_sent_a_signal_is_said_to_have_been_stopped(bench: Bench) 
     wait_until(lambda: bench.fenced() == {done.name, stopped.name})
     wait_until(lambda: not left_of(stopped))
     for _ in range(2):
-        with Client(bench.data) as agent:
+        with bench.client() as agent:
             for spec, expected in ((done, False), (stopped, True)):
                 wait_until(lambda spec=spec: agent.say("look", name=spec.name)["stopped"] is not None)
                 assert agent.say("look", name=spec.name)["stopped"] is expected

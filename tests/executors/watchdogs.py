@@ -64,11 +64,17 @@ class Client:
         self._sock = socket.socket(socket.AF_UNIX)
         self._sock.settimeout(WAIT_S)
         folder = os.open(directory, os.O_PATH)
-        self._sock.connect(f"/proc/self/fd/{folder}/{watchdog.SOCKET}")
-        os.close(folder)
         self._file = self._sock.makefile("rb")
         self.events: list[dict[str, Any]] = []
-        self.told = self.say("hello")
+        try:
+            self._sock.connect(f"/proc/self/fd/{folder}/{watchdog.SOCKET}")
+            self.told = self.say("hello")
+        except ConnectionError:
+            self._file.close()
+            self._sock.close()
+            raise
+        finally:
+            os.close(folder)
 
     def say(self, do: str, **words: object) -> dict[str, Any]:
         """Its answer. The events before it are kept, and an "over" is answered."""
@@ -86,7 +92,8 @@ class Client:
 
     def _receive(self) -> dict[str, Any]:
         line = self._file.readline()
-        assert line, "the watchdog has hung up"
+        if not line:
+            raise ConnectionResetError("the watchdog has hung up")
         message: dict[str, Any] = json.loads(line)
         if "event" in message:
             self.events.append(message)
