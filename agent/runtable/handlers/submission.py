@@ -18,7 +18,7 @@ from agent.runtable.rows.schedule_rows import Missed, MissedReason
 from agent.runtable.runs import concurrency, gates, past, replays, requests
 from agent.runtable.runs.plan_validation import well_formed
 from agent.runtable.table import DERIVED_TICK_ORIGINS, Table
-from agent.runtable.ticks import schedule_ticks, schedules
+from agent.runtable.ticks import claims, schedule_ticks, schedules
 from agent.runtable.ticks.tick_runs import tick_run
 
 PIPELINE_RUNS_MAX: Final = 200  # P12
@@ -112,6 +112,7 @@ def _run(table: Table, cmd: c.SubmitRun, ticks: c.ScheduleTicks | None = None) -
         run.catching_up, run.start_within_ms = ticks.catching_up, ticks.start_within_ms
         run.overtaken = ticks.behind and not ticks.follows  # ticks that follow others come in the order of success
         run.missed = tick_notifications.notified(table, run)
+        claims.claim_new(table, run)
     if code is None and concurrency.queue_is_full(table, run):
         code = "line_full"
     if code is not None:

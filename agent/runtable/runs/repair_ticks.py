@@ -168,6 +168,8 @@ class _Outlook:
         tick, job = self._tick, self._replay.plan.jobs[self._tick.position]
         if any(self._comes_first(*above) for above in awaited(tick.gates)):
             return Step.WAIT
+        if any(self._is_at_work(*above) for above in awaited(tick.gates)):  # even if a trigger rule can do without it
+            self._found.add(Step.WAIT)
         if codec.run_of(job).depends_on_past:
             self._at_past(past.tick_before(self._table, job.project, job.job, tick.tick_ms, tick.previous_ms))
         for gate in tick.gates:
@@ -180,6 +182,11 @@ class _Outlook:
         """Return whether an earlier replay, or an earlier job of this repair, has yet to consider a tick."""
         own = _rank(self._replay, self._tick.position)
         return any(_rank(*other) < own for other in claimants(self._table, project, job, tick_ms))
+
+    def _is_at_work(self, project: str, job: str, tick_ms: int) -> bool:
+        """Return whether the run of a tick has begun, or only waits for its job's place."""
+        _run_id, run = last_run(self._table, project, job, tick_ms)
+        return isinstance(run, Run) and not (run.claimed or any(gate.waits for gate in run.gates))
 
     def _at_gate(self, gate: GatePlan) -> None:
         states = awaited_tick_states(self._table, gate) if gate.kind is GateKind.TICKS else None

@@ -35,11 +35,9 @@ async def check(model: Model, api: Api, response: Any) -> None:
         raise _wrong(model, *key, "is planned, and is no tick of that job")
     again = (await api("planRepair", EVERYTHING))["plan"]
     still_open = _by_tick(model, again["ticks"] + again["left_out"])
-    timed_out = [key for key in planned if shown[key]["state"] == "failed" and _is_impatient(model, key[0])]
-    # The next scheduled run of a job with `cancel_previous` also cancels that of a repair.
-    cancelled = [key for key in planned if shown[key]["state"] == "cancelled"]
-    displaced = [key for key in cancelled if model.jobs[key[0]].spec.overlap == "cancel_previous"]
-    left_out = _with_those_below(model, shown, [*_by_tick(model, plan["left_out"]), *timed_out, *displaced])
+    ended = [key for key in planned if _is_ended_by_its_job(model, key[0], shown[key]["state"])]
+    left_out = _with_those_below(model, shown, _by_tick(model, plan["left_out"]), stale=False)
+    left_out |= _with_those_below(model, shown, ended, stale=True)
     for key, now in sorted(shown.items()):
         (table, tick), state = key, now["state"]
         if state in FAILED and model.jobs[table].spec.needs_all and not now["dismissed"] and key not in still_open:
@@ -57,13 +55,18 @@ async def check(model: Model, api: Api, response: Any) -> None:
     model.counts["repaired ticks"] += len(planned)
 
 
-def _is_impatient(model: Model, table: str) -> bool:
-    """Return whether the runs of a job can fail by its own time limits, while a large repair takes the slots."""
-    return not model.jobs[table].spec.extras.keys().isdisjoint(("behavior.timeout", "behavior.queue_timeout"))
+def _is_ended_by_its_job(model: Model, table: str, state: str) -> bool:
+    """Return whether a job's own keys explain the end of a repair's run: its time limits, or its next tick."""
+    spec = model.jobs[table].spec
+    if state in ("cancelled", "cancelled_after_task", "overlap_cancelled"):
+        return spec.overlap == "cancel_previous"
+    return state == "failed" and not spec.extras.keys().isdisjoint(("behavior.timeout", "behavior.queue_timeout"))
 
 
-def _with_those_below(model: Model, shown: Shown, left_out: Iterable[tuple[str, int]]) -> set[tuple[str, int]]:
-    """Return the ticks that are left out, and those that wait for them or stay stale below them."""
+def _with_those_below(
+    model: Model, shown: Shown, left_out: Iterable[tuple[str, int]], *, stale: bool
+) -> set[tuple[str, int]]:
+    """Return the ticks that are left out, and those without a success that wait for them. stale: also stale ones."""
     found = set(left_out)
     for (table, tick), now in shown.items():  # jobs come after those that they name, and ticks in their order
         job = model.jobs[table]
@@ -71,8 +74,7 @@ def _with_those_below(model: Model, shown: Shown, left_out: Iterable[tuple[str, 
         above += [(one.table, tick) for one in model.followed(table, tick)[1:]]
         if job.spec.past or job.spec.catch_up:
             above += [(table, at) for at in model.between(table, -NEVER, tick - 1)]
-        held = found.intersection(above)
-        if (now["state"] != "success" and held) or (now["stale"] and any(shown[key]["stale"] for key in held)):
+        if (now["state"] != "success" or (stale and now["stale"])) and not found.isdisjoint(above):
             found.add((table, tick))
     return found
 

@@ -130,6 +130,35 @@ def test_a_tick_waits_for_running_work_above_it_and_leaves_that_alone() -> None:
     assert (driver.replay().state, driver.replay().passed) == (ReplayState.SUCCESS, 1)
 
 
+def test_a_tick_waits_for_work_above_it_although_a_skipped_tick_has_decided_its_gate() -> None:
+    driver = cluster(b=[on("a", 0, 1)])
+    driver.report("a", 0, RunState.SKIPPED)
+    driver.failed("a", 1)
+    driver.ran("b", 1)
+    driver.repair(repaired("a", 1), repaired("b", 1), stale=True)
+    assert (driver.lead(), driver.replay().passed) == (["a1"], 0)
+    driver.finish("a1")
+    assert (driver.lead(), driver.state("b", 1)) == ([], TickState.SKIPPED)
+
+
+@pytest.mark.parametrize("cancelled", [False, True])
+def test_a_run_that_a_schedule_gives_a_claimed_tick_waits_for_the_repair(cancelled: bool) -> None:
+    driver = cluster(b=["a"])
+    driver.failed("a", 0)
+    driver.repair(*ALL[:2])
+    assert driver.lead() == ["a0"]
+    if cancelled:
+        driver.plan()
+        assert (driver.stop().ok, driver.replay().final) == (True, False)
+    run = replace(template(job="b", origin=Origin.SCHEDULE), run_id="s", scheduled_at_ms=at(0))
+    rows = driver.table.rows
+    seen = ("0" * 64, rows.schedules["p/b"].revision, rows.high_water["p/b"])
+    assert driver.say(c.ScheduleTicks(driver.now_ms, "p", "b", *seen, at(0), (), run, gives=True)).ok
+    assert driver.run("s").begun is cancelled
+    if not cancelled:
+        assert (driver.work(), driver.run("s").state) == (["a0", "b0"], RunState.CANCELLED)
+
+
 def test_a_later_repair_waits_for_the_ticks_of_an_earlier_one_also_through_waiting_runs() -> None:
     driver, b, _c_run = late_report()
     driver.repair(ALL[0], parallel=1)
