@@ -108,6 +108,8 @@ class Planner:
             for first_ms, last_ms in whole if everything else selection.times.get(key, ()):
                 within = timeline.within(max(first_ms, ticks.first_ms) - 1, min(last_ms, ticks.last_ms))
                 found.update(dict.fromkeys(self._limited(within), ticks.state))
+        withheld = (at for at in self._judge.withheld(key) if everything or selection.has(key, at))
+        found |= {at: state_of(table, *key, at) for at in withheld}  # not open yet, but they will be missed
         self._judge.open[key] = set(found)
         index = table.concurrency
         for run_id in (*index.active(key), *index.held(key), *index.behind(key)) if everything else ():

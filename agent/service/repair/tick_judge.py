@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import cache, partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -11,10 +12,12 @@ from msgspec.structs import replace
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import InstanceState, Run, RunState
+from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.tick_rows import WITHOUT_RUN, TickRecord, TickState
 from agent.runtable.runs.past import as_input, is_needed, tick_before
 from agent.runtable.runs.repair_ticks import UNDER_WAY, WROTE, awaited, has_newer_data, holding_catch_up
 from agent.runtable.runs.trigger_rules import Decision, decide
+from agent.runtable.table import Table
 from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states
 from agent.runtable.ticks.replay_ticks import claimants
 from agent.runtable.ticks.tick_record import state_of
@@ -66,11 +69,23 @@ class Rules:
     failed: bool = True
 
 
+def _withheld(table: Table, key: JobKey) -> dict[int, Replay]:
+    """Return the ticks of a job that unfinished repairs keep from getting a run, each with its repair."""
+    found = ((table.rows.replays[one], position) for one, position in table.replaying.of_jobs.get(key, {}).items())
+    return {
+        tick_ms: replay
+        for replay, position in found
+        for of, tick_ms in (replay.plan.repair.withheld if replay.plan.repair is not None else ())
+        if of == position and state_of(table, *key, tick_ms) in WITHOUT_RUN
+    }
+
+
 class TickJudge:
     """Adds ticks to a plan. Each must come after those that it waits for.
 
     Attributes:
         open: by job, the ticks that the selection can mean.
+        withheld: gives the ticks of a job that unfinished repairs keep from getting a run.
         writing: for jobs with `depends_on_past`, the last tick so far whose task the plan runs.
     """
 
@@ -80,6 +95,7 @@ class TickJudge:
         self._finder, self._earlier, self._plan, self._selection, self._rules = finder, earlier, plan, selection, rules
         self._table = finder.table
         self.open: dict[JobKey, set[int]] = {}
+        self.withheld = cache(partial(_withheld, finder.table))
         self.writing: dict[JobKey, int] = {}
         self._stale_anew: set[tuple[JobKey, int]] = set()  # ticks that run, and read a stale one
 
@@ -166,6 +182,7 @@ class TickJudge:
     def _is_taken(self, tick: PlannedTick, run: Run | None, *, freed: bool) -> Reason | None:
         """Return why a tick is left to other work. freed: the plan has something that its run waits for."""
         others = [replay for replay, _position in claimants(self._table, *tick.key, tick.tick_ms)]
+        others += filter(None, [self.withheld(tick.key).get(tick.tick_ms)])
         going = run is not None and not run.final
         if run is not None and going and (own := self._table.rows.replays.get(run.replay)) and not own.final:
             others.append(own)
@@ -259,6 +276,8 @@ class TickJudge:
 
     def _outcome(self, project: str, job: str, tick_ms: int) -> RunState | None:
         """Return how an awaited tick will end, if that differs from its state: it runs again, or waits in vain."""
+        if tick_ms in self.withheld((project, job)):
+            return RunState.FAILED
         planned = self._plan.find(project, job, tick_ms)
         if planned is not None and planned.left in _COMING:
             return RunState.SUCCESS
