@@ -71,7 +71,7 @@ def ended(table: Table, run: Run) -> None:
         changed = had_data is not (run.state is RunState.SUCCESS)
     run.changes_data, run.changed_index = False, rows.index if changed else run.changed_index
     empty = (run.state is RunState.SKIPPED and not run.displaced) or (changed and run.origin is Origin.EXTERNAL)
-    resumed = 0 < read < run.last_end_index or any(each.kept and each.read_index for each in run.instances)
+    resumed = 0 < read < run.last_end_index  # a repair keeps only work whose inputs it knows to be unchanged
     run.last_end_index = rows.index
     if changed or read or empty:
         after_ms, tick_ms, _state = tick_record.span_of(table, run, TickState.NONE)

@@ -26,13 +26,15 @@ from agent.runtable.rows.model import (
 from agent.runtable.rows.replay_rows import ReplayJob
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs import past
-from agent.runtable.runs.repair_ticks import WROTE, ended_at, has_changed, last_run
+from agent.runtable.runs.repair_ticks import WROTE, awaited, ended_at, last_run
 from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
 from agent.runtable.ticks.stale_ticks import read_index
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.actions.retry_selection import for_retry
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
+from agent.service.stale.changes import changed_at, is_undated, may_have_forgotten
 from agent.service.submit.gates import ticks_gates
 from agent.store.errors import BlobError
 from agent.store.run_records import run_of
@@ -99,9 +101,21 @@ def repeats_task(run: Run | None, state: TickState, kept: Sequence[c.KeptInstanc
 
 
 def has_new_input(table: Table, run: Run, gates: Sequence[GatePlan]) -> bool:
-    """Return whether the data of an awaited tick has changed after the successful work of a run began."""
-    worked = any(map(_has_worked, run.instances))
-    return worked and has_changed(table, gates, read_index(run) or ended_at(table.rows.finished.get(run.id)))
+    """Return whether the data of an awaited tick has changed after the successful work of a run began, or may have.
+
+    If the table has forgotten when it changed, no items are kept. A whole task is, unless its tick is stale.
+    """
+    if not any(map(_has_worked, run.instances)):
+        return False
+    read, above = read_index(run), [((project, job), tick_ms) for project, job, tick_ms in awaited(gates)]
+    index = read or ended_at(table.rows.finished.get(run.id))
+    if any(changed_at(table, job, (tick_ms,)) > index for job, tick_ms in above):
+        return True
+    record = table.rows.records.get(job_names.known_as(table, f"{run.project}/{run.job}", run.created_at_ms))
+    at_ms = run.scheduled_at_ms
+    settled = record is not None and record.states.at(at_ms) in WROTE and record.stale.at(at_ms) is TickState.NONE
+    in_doubt = read > 0 and not settled and may_have_forgotten(table, read)
+    return in_doubt and any(is_undated(table, *each) for each in above)
 
 
 def kept_instances(run: Run, old: Bundle, new: Bundle, plans: Sequence[InstancePlan]) -> tuple[c.KeptInstance, ...]:

@@ -15,16 +15,15 @@ from itertools import takewhile
 from typing import Final
 
 from agent.jobspec.needed_ticks import needed_ticks
-from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.model import NEVER, FinishedRow, Origin, Run
+from agent.runtable.rows.model import NEVER, FinishedRow, Origin
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, Span, StaleEdit, TickRecord, TickResult, TickState
 from agent.runtable.runs import past
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, stale_ticks
-from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS, counting_run
 from agent.service.jobs import job_links
+from agent.service.stale.changes import changed_at, is_undated, may_have_forgotten
 from agent.service.stale.tick_links import JobSpan, Read, TickLinks, job_of, parts
 
 log = logging.getLogger(__name__)
@@ -113,17 +112,16 @@ class Examination:
     async def _causes(self, key: str, result: TickResult) -> list[str]:
         """Return the roots of the awaited ticks that are stale, and the jobs whose ticks changed after it read them."""
         table, roots = self._table, list[str]()
-        oldest = next(iter(table.rows.finished.values()), None)
-        in_doubt = result.resumed and result.changed and (oldest is None or oldest.index > result.read_index)
+        in_doubt = result.resumed and result.changed and may_have_forgotten(table, result.read_index)
         before = await self._past(key, result)
         for upstream in (*job_links.upstreams(table, job_of(key)), *([job_of(key)] if before else ())):
             above, changed = "/".join(upstream), table.changed.get(upstream, 0) > result.read_index
             if changed or in_doubt or self._stale(above).stale.ends:
                 ticks = before if above == key else await self._links.awaited(key, result.tick_ms, upstream)
                 roots += self._roots(above, ticks)
-                if changed and any(row.changed_index > result.read_index for row in self._runs(upstream, ticks)):
+                if changed and changed_at(table, upstream, ticks) > result.read_index:
                     roots.append(above)
-                if in_doubt and any(self._is_undated(upstream, tick_ms) for tick_ms in ticks):
+                if in_doubt and any(is_undated(table, upstream, tick_ms) for tick_ms in ticks):
                     roots.append(above)  # it may have changed since the older work, and nothing can tell
         return list(dict.fromkeys(roots))
 
@@ -134,16 +132,6 @@ class Examination:
             job = await self._links.job(key)
             previous_ms = None if job is None else job.bundle.timeline.previous_ms(result.tick_ms)
         return tuple(gate.ticks_ms[0] for gate in past.as_input(self._table, *job_of(key), previous_ms))
-
-    def _is_undated(self, job: JobKey, tick_ms: int) -> bool:
-        """Return whether the table has forgotten the run that last changed the data of a tick."""
-        has_changed = state_of(self._table, *job, tick_ms) in _WITH_DATA | {TickState.MARKED_FAILED}
-        return has_changed and not any(row.changed_index for row in self._runs(job, (tick_ms,)))
-
-    def _runs(self, job: JobKey, ticks: Sequence[int]) -> Iterator[Run | FinishedRow]:
-        rows = self._table.rows
-        run_ids = (run_id for tick_ms in ticks for run_id in self._table.awaiting.runs_of(*job, tick_ms))
-        return filter(None, (rows.runs.get(run_id) or rows.finished.get(run_id) for run_id in run_ids))
 
     # -- the ticks below it ------------------------------------------------------------------------------------------
 

@@ -127,6 +127,19 @@ async def test_a_job_that_runs_after_a_repaired_one_gets_no_tick_older_than_its_
 
 
 @in_loop
+async def test_a_tick_that_an_unfinished_repair_withholds_is_in_the_next_plan_and_lets_none_run(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load 1", "report"}
+        follower = job("copy", schedule={"after": "load"}, **BY_WINDOW)
+        await house.begin(job("load", days=2), follower, job("report"), ticks=4)
+        house.down, house.slow = set(), {"load"}
+        await house.agent.ok("POST", REPAIRS, {"jobs": ["load"]})
+        await house.agent.until(lambda: house.written == ["load 1 v1"])
+        await house.apply(job("report", "copy"))
+        assert await house.plan() == ([], {"load 1": "in_repair", "copy 1": "in_repair", "report 1": "below"})
+
+
+@in_loop
 async def test_a_job_that_runs_after_one_job_gets_no_run_for_the_tick_of_another_upstream(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
         house.down = {"load", "rates"}
@@ -214,6 +227,23 @@ async def test_only_the_failed_items_of_a_task_run_again_also_in_a_second_repair
         house.down.clear()
         assert (await house.repair())["state"] == "success"
         assert house.written == ["ads.1 1 v1", "ads.2 1 v1"]
+
+
+@in_loop
+async def test_no_item_is_kept_if_nothing_tells_when_its_input_changed_but_a_whole_task_is(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"ads.1", "bids.check"}
+        ads = job("ads", "load", task={"for_each": {"values": ["de", "fr"]}})
+        await house.begin(job("load"), ads, job("bids", "load", hooks=[hook("check", "post")]), ticks=3)
+        await house.agent.until(lambda: not house.agent.replica.table.rows.runs)
+        house.down.clear()
+        assert await house.plan() == (["ads 1", "bids 1"], {})
+        await house.agent.replica.history_settled()
+        house.agent.replica.table.forget_finished((await house.run("load"))["id"])
+        assert await house.plan() == (["bids 1"], {"ads 1": "stale"})
+        await house.repair(stale=True)
+        assert sorted(house.written) == ["ads.0 1 v1", "ads.1 1 v1", "bids.check 1 v1"]
+        assert await house.wrong() == (0, 0)
 
 
 # -- requests ----------------------------------------------------------------------------------------------------------

@@ -42,9 +42,7 @@ async def check(model: Model, api: Api, response: Any) -> None:
         (table, tick), state = key, now["state"]
         if state in FAILED and model.jobs[table].spec.needs_all and not now["dismissed"] and key not in still_open:
             raise _wrong(model, *key, f"is {state}, and no repair knows of it")
-        # Kept items count as stale if the table has forgotten the runs above them. The next rule judges their data.
-        has_kept = state == "success" and key in planned and planned[key]["keeps"]
-        if tick <= began and key in still_open and key not in left_out and not has_kept:
+        if tick <= began and key in still_open and key not in left_out:
             run = still_open[key]["run"]
             gates = (await api("explainRun", run=run))["gates"] if run else []
             why = "; ".join([still_open[key]["why"], *(gate["why"] for gate in gates if gate["state"] != "open")])
