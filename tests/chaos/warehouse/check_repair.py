@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from typing import Any, Final
 
 from tests.chaos.warehouse.api import Api
@@ -36,8 +36,9 @@ async def check(model: Model, api: Api, response: Any) -> None:
     again = (await api("planRepair", EVERYTHING))["plan"]
     still_open = _by_tick(model, again["ticks"] + again["left_out"])
     ended = [key for key in planned if _is_ended_by_its_job(model, key[0], shown[key]["state"])]
-    left_out = _with_those_below(model, shown, _by_tick(model, plan["left_out"]), stale=False)
-    left_out |= _with_those_below(model, shown, ended, stale=True)
+    filled = {key for key in planned if planned[key]["state"] != "stale"}  # stale inputs hold up no missing data
+    left_out = _with_those_below(model, shown, _by_tick(model, plan["left_out"]), may_be_stale=filled)
+    left_out |= _with_those_below(model, shown, ended, may_be_stale=shown)
     for key, now in sorted(shown.items()):
         (table, tick), state = key, now["state"]
         if state in FAILED and model.jobs[table].spec.needs_all and not now["dismissed"] and key not in still_open:
@@ -62,9 +63,12 @@ def _is_ended_by_its_job(model: Model, table: str, state: str) -> bool:
 
 
 def _with_those_below(
-    model: Model, shown: Shown, left_out: Iterable[tuple[str, int]], *, stale: bool
+    model: Model, shown: Shown, left_out: Iterable[tuple[str, int]], *, may_be_stale: Container[tuple[str, int]]
 ) -> set[tuple[str, int]]:
-    """Return the ticks that are left out, and those without a success that wait for them. stale: also stale ones."""
+    """Return the ticks that are left out, and those without a success that wait for them.
+
+    may_be_stale: successful ticks that count too, if they have read one of these and it is stale.
+    """
     found = set(left_out)
     for (table, tick), now in shown.items():  # jobs come after those that they name, and ticks in their order
         job = model.jobs[table]
@@ -72,7 +76,9 @@ def _with_those_below(
         above += [(one.table, tick) for one in model.followed(table, tick)[1:]]
         if job.spec.past or job.spec.catch_up:
             above += [(table, at) for at in model.between(table, -NEVER, tick - 1)]
-        if (now["state"] != "success" or (stale and now["stale"])) and not found.isdisjoint(above):
+        if now["state"] == "success":
+            above = [key for key in above if (table, tick) in may_be_stale and key in shown and shown[key]["stale"]]
+        if not found.isdisjoint(above):
             found.add((table, tick))
     return found
 
