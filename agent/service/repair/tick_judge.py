@@ -110,10 +110,13 @@ class TickJudge:
         earlier = waited or next((job.ticks.get(gate.ticks_ms[0]) for gate in own), None)
         freed = renewed or (waited is not None and waited.left is None and tick.state is not TickState.STALE)
         selected = tick.tick_ms in self.open[job.key] and self._selection.has(job.key, tick.tick_ms)
-        if not (selected or above or earlier):
+        outdated = tick.state is TickState.STALE and self.writing.get(job.key, tick.tick_ms) < tick.tick_ms
+        if not (selected or above or earlier or outdated):
             return
         obstacle = self._obstacle(tick, gates, before) or self._stale_again(tick, inputs)
-        listed = tick.tick_ms in self.open[job.key] or (earlier is not None and tick.state is TickState.STALE)
+        listed = (
+            tick.tick_ms in self.open[job.key] or outdated or (earlier is not None and tick.state is TickState.STALE)
+        )
         if not (selected or freed or (obstacle and listed)):
             return
         if tick.state is TickState.SUCCESS:

@@ -164,6 +164,23 @@ async def test_a_tick_below_a_catch_up_that_a_left_out_tick_holds_up_is_left_out
 
 
 @in_loop
+async def test_a_success_that_a_repair_outdates_across_a_dismissed_tick_is_in_its_plan(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load 2"}
+        past = {"catch_up": True, "depends_on_past": True, "retry": {"count": 0}}
+        await house.begin(job("load", days=3, behavior=past), ticks=3)
+        await house.act("load", "mark", 1, state="failed", reason="bad data")
+        await house.agent.service.stale.catch_up()
+        await house.act("load", "mark", 3, state="success")
+        second = {"project": "p", "jobs": ["load"], "since": day(2), "until": day(2), "reason": "no source"}
+        await house.agent.ok("POST", "/api/v1/problems/dismiss", second)
+        assert await house.wrong() == (1, 0)
+        assert await house.plan(stale=True) == (["load 1"], {"load 3": "below"})
+        await house.repair(stale=True)
+        assert await house.wrong() == (0, 1)
+
+
+@in_loop
 async def test_a_tick_that_needs_any_result_of_a_run_that_waits_in_vain_is_left_out(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
         report = job("report", {"job": "core", "trigger_rule": "all_done"})
