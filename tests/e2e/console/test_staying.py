@@ -71,7 +71,7 @@ def visit(page: Page, scene: Scene, path: str) -> None:
 
 
 PAGES = {
-    "": ".attention .button",
+    "": ".attention button",
     "jobs": "tbody .name",
     "jobs/p/load": ".grid tbody a",
     "runs/{run}": ".timeline .line",
