@@ -39,7 +39,7 @@ def claim_runs(table: Table, replay_ids: Collection[str]) -> None:
 def claim_new(table: Table, run: Run) -> None:
     """Keep a run that a schedule creates from beginning, if a repair has yet to come to its tick."""
     for replay, _position in claimants(table, run.project, run.job, run.scheduled_at_ms):
-        if replay.plan.repair is not None and replay.goes_on:
+        if replay.plan.repair is not None:
             run.claimed, run.deadline_ms = replay.id, 0
 
 

@@ -159,6 +159,16 @@ def test_a_run_that_a_schedule_gives_a_claimed_tick_waits_for_the_repair(cancell
         assert (driver.work(), driver.run("s").state) == (["a0", "b0"], RunState.CANCELLED)
 
 
+def test_a_replay_that_is_no_repair_holds_up_no_scheduled_run() -> None:
+    driver = cluster()
+    assert driver.say(c.CreateReplay(driver.now_ms, "r-9", ReplayPlan((ALL[1],)), "me", "a1", "", "", HOUR_MS)).ok
+    run = replace(template(job="b", origin=Origin.SCHEDULE), run_id="s", scheduled_at_ms=at(0))
+    rows = driver.table.rows
+    seen = ("0" * 64, rows.schedules["p/b"].revision, rows.high_water["p/b"])
+    assert driver.say(c.ScheduleTicks(driver.now_ms, "p", "b", *seen, at(0), (), run, gives=True)).ok
+    assert driver.run("s").begun
+
+
 def test_a_later_repair_waits_for_the_ticks_of_an_earlier_one_also_through_waiting_runs() -> None:
     driver, b, _c_run = late_report()
     driver.repair(ALL[0], parallel=1)
