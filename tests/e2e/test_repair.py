@@ -43,11 +43,13 @@ def test_the_late_report_is_repaired_once_although_the_leader_is_killed(tmp_path
         leader = three.leader()
         leader.kill()
         three.leader(but=leader.id)
-        leader.start(wait=False)
+        leader.start(wait=False)  # it may have the running task
+        others = [one for one in three.members if one is not leader]
+        words = ("repair", "--host", ",".join(one.url for one in others))
         (tmp_path / "gate").touch()
         again = prime(*words, "--yes", "--wait")
         assert again.code == 0, again.err
-        ended = three.client().get(f"/api/v1/repairs/{started['repair']['id']}", consistent=True)["repair"]
+        ended = three.client(others).get(f"/api/v1/repairs/{started['repair']['id']}", consistent=True)["repair"]
         assert (ended["state"], evidence.read_text().split()) == ("success", list(JOBS))
         nothing = prime(*words, "-o", "json")
         assert (nothing.code, nothing.json()["plan"]["total"]) == (0, 0)
