@@ -525,6 +525,20 @@ def test_two_jobs_that_swap_their_names_keep_their_own_results() -> None:
     assert shown(line, "k") == [("03-02 02", 1, "followed_failed"), ("03-03 02", 2, "success")]
 
 
+def test_a_name_that_two_jobs_have_had_leads_each_old_run_to_its_own_job() -> None:
+    line = daily()
+    days(line, FAILED)
+    of_first = run_of(line, day(2))
+    assert rename(line, "j", "first") == "ok"
+    line.sleep("03-02 13:00")
+    line.apply("j", "0 5 * * *", start_date="2026-03-01")
+    days(line, FAILED)
+    of_second = run_of(line, day(3, 5))
+    assert rename(line, "j", "second") == "ok"
+    assert (retry(line, of_first).ok, retry(line, of_second).ok) == (True, True)
+    assert (line.driver.run(of_first).job, line.driver.run(of_second).job) == ("first", "second")
+
+
 def test_a_new_job_with_a_former_name_has_no_past_and_takes_over_the_followers() -> None:
     line = followed()
     days(line, SUCCESS)
