@@ -29,7 +29,7 @@ def fit(head: Sequence[str], rows: Sequence[Sequence[str]], width: int) -> list[
     """Return the head and the rows with fewer and shorter cells, so that a line has at most `width` characters.
 
     Columns without a value are left out first, then those of LEAST. Then the widest cells are shortened. The first
-    column stays, as it has the names. A last column with spaces stays too, because `lines` breaks its texts.
+    column has the names and is not shortened. Neither is a last column with spaces, because `lines` wraps it.
     """
     columns = [list(column) for column in zip(head, *rows, strict=True)]
     empty = [column[0] for column in columns[1:] if rows and set(column[1:]) <= {"-", ""}]

@@ -54,7 +54,7 @@ def _by_timeline(bundle: Bundle, scheduled_at: datetime) -> bool:
 
 
 def _between(timeline: Timeline, at: datetime) -> Interval:
-    """Return the interval from the tick before a time to the first one that is not before it, which must exist."""
+    """Return the interval between the two ticks around a time. The timeline must have a tick at or after it."""
     at_ms = milliseconds(at)
     part, end_ms = next((part, found) for part in timeline.parts if (found := part.first_ms(at_ms - 1)) is not None)
     start_ms = timeline.latest_ms(at_ms - 1)

@@ -149,6 +149,14 @@ class Timeline:
         found = ((part, part.bounds(after_ms, through_ms)) for part in self.parts)
         return sum(part.schedule.count(*map(moment, bounds)) for part, bounds in found if bounds is not None)
 
+    def extent(self, after_ms: int, through_ms: int) -> tuple[int, int, int] | None:
+        """Return the first and the last tick after one time and up to another, and their number. None: it has none."""
+        first_ms = self.next_ms(after_ms)
+        if first_ms is None or first_ms > through_ms:
+            return None
+        last_ms = first_ms if first_ms == through_ms else self.latest_ms(through_ms) or first_ms
+        return first_ms, last_ms, 1 if first_ms == last_ms else self.count(after_ms, through_ms)
+
     def cut(self, after_ms: int, through_ms: int) -> Iterator[Part]:
         """Yield its parts as far as they are in force after one time and up to another."""
         for part in self.parts:

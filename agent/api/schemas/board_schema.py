@@ -56,8 +56,8 @@ class JobStateView(View, frozen=True):
     - `state`: the most urgent of these. `failed`, `upstream_failed`: the last run ended like this, and its tick has
       not succeeded since. `late`: a tick has had no run for 5 minutes, or a run that can start has not started for 5
       minutes. `waiting`: a run waits for dependencies. `running`, `queued`. Otherwise the state of the last run,
-      `disabled` for a disabled schedule, or `none`. An open tick counts as well, however old it is; one that is
-      missed or overdue as `late`.
+      `disabled` for a disabled schedule, or `none`. An open tick of any age sets the state too. A missed or
+      overdue one gives `late`.
     - `open_ticks`: their number, as in `GET /api/v1/problems`.
     - `failures`: how many of its last runs have failed in a row, at most 20.
     - `median_seconds`: the usual duration of a successful run, null if there was none lately.

@@ -1,4 +1,4 @@
-"""The ticks of jobs with `schedule.after`: which are due, and what becomes of those that wait for nothing any more."""
+"""The ticks of jobs with `schedule.after`: when they are due, and when they are missed."""
 
 from __future__ import annotations
 

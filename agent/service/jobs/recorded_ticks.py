@@ -139,10 +139,7 @@ def _stopped(row: Schedule) -> TickState | None:
 
 def _ticks(timeline: Timeline, after_ms: int, through_ms: int, *, own: bool) -> tuple[int, int, int] | None:
     """Return the first and the last tick of a span and their number. own: its one millisecond may be that of a run."""
-    first_ms, last_ms = timeline.next_ms(after_ms), timeline.latest_ms(through_ms)
-    if first_ms is None or last_ms is None or first_ms > through_ms:
-        return (through_ms, through_ms, 1) if own and through_ms - after_ms == 1 else None
-    return first_ms, last_ms, timeline.count(after_ms, through_ms) if first_ms < last_ms else 1
+    return (through_ms, through_ms, 1) if own and through_ms - after_ms == 1 else timeline.extent(after_ms, through_ms)
 
 
 def _joined(ranges: Iterator[TickRange]) -> Iterator[TickRange]:

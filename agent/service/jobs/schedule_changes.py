@@ -165,11 +165,12 @@ def _view(
 def _replay(
     project: str, job: str, timeline: Timeline, after_ms: int, through_ms: int, reason: str
 ) -> TicksToReplayView | None:
-    first_ms, last_ms = timeline.next_ms(after_ms), timeline.latest_ms(through_ms)
-    if first_ms is None or last_ms is None or first_ms > through_ms:
+    extent = timeline.extent(after_ms, through_ms)
+    if extent is None:
         return None
+    first_ms, last_ms, count = extent
     command = f"prime replay create {job} {timestamp(first_ms)} {timestamp(last_ms)} --reprocess none -p {project}"
-    return TicksToReplayView(moment(first_ms), moment(last_ms), timeline.count(after_ms, through_ms), reason, command)
+    return TicksToReplayView(moment(first_ms), moment(last_ms), count, reason, command)
 
 
 def _window_of(job: JobSpec, presets: Mapping[str, Mapping[str, str]]) -> tuple[JobSpec, WindowSpec | None]:

@@ -27,7 +27,7 @@ from agent.service.stale.stale_ticks import StaleTicks
 
 SHARE: Final = 20  # a result is used again for so many times as long as it took, so it costs 5 % of a processor
 KEPT_S: Final = 1.0  # and for so long while nothing changes; deadlines pass without a change
-CHEAP_S: Final = 0.02  # a result that took less is made anew after each change
+CHEAP_S: Final = 0.02  # a result that costs less than this is computed again after each change
 PATIENCE_S: Final = 1.0  # a list waits no longer for causes
 READS_MAX: Final = 200  # runs that a list waits for
 ACTION_PATIENCE_S: Final = 20.0  # the same for an action on a group, which needs all causes

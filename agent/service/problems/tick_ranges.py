@@ -98,11 +98,7 @@ def _bounds(source: Timeline | Timetable, after_ms: int, through_ms: int) -> tup
     """Return the first and the last tick of a range, and their number."""
     try:
         timeline = source if isinstance(source, Timeline) else Timeline.of(spec_of(source))
-        first_ms = timeline.next_ms(after_ms)
-        if first_ms is None or first_ms > through_ms:
-            return None
-        last_ms = first_ms if first_ms == through_ms else timeline.latest_ms(through_ms) or first_ms
-        return first_ms, last_ms, 1 if first_ms == last_ms else timeline.count(after_ms, through_ms)
+        return timeline.extent(after_ms, through_ms)
     except ValueError:  # this host does not know the time zone. A range usually ends with a tick.
         return through_ms, through_ms, 1
 

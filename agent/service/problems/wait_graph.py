@@ -49,7 +49,7 @@ class Node(msgspec.Struct, gc=False):
     Attributes:
         kind: None = they are not open.
         run_id: of the last tick; "" = none is known.
-        ending: of that run, or of the next later one that is known.
+        ending: how that run ended. If it is unknown, that of the next known run.
         awaited: what they wait for, or have ended for. None = not looked at yet.
         above: those of `awaited` that are at fault. A node without any is a root.
     """

@@ -238,7 +238,7 @@ def _replay_plan(batch: Batch, terms: RepairTerms, finder: OpenTickFinder, paral
 
 
 def _notes(plan: RepairPlan, repair_id: str) -> Iterator[str]:
-    """Yield what becomes of the ticks below a retried run."""
+    """Yield notes on the ticks below a retried run: which run again, and which do not."""
     if repair_id:
         names = listed([f"{tick.key[1]} {timestamp(tick.tick_ms)}" for tick in plan.ticks])
         yield f"the repair {repair_id} runs these after it, with the jobs as they are applied now: {names}"

@@ -13,7 +13,7 @@ from tests.chaos.warehouse.specs import Spec
 from tests.chaos.warehouse.timetables import short
 
 NEVER: Final = math.inf
-STORY_LINES: Final = 25  # about tasks and runs; all changes of the jobs are told as well
+STORY_LINES: Final = 25  # lines about tasks and runs; every change of a job is printed too
 
 
 class Wrong(AssertionError):

@@ -30,7 +30,7 @@ class Tasks:
 
     Attributes:
         failing: the share of attempts that fail or are slow.
-        started: is told of each start of a task, and whether it is the first of its run.
+        started: called at each start of a task, with whether it is the first of its run.
     """
 
     def __init__(self, model: Model, seed: int, failing: float) -> None:

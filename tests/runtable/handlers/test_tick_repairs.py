@@ -1,4 +1,4 @@
-"""Repairs in the run table: which ticks get a run and when, what becomes of waiting runs, cancel and resume."""
+"""Repairs in the run table: which ticks get a run and when, the takeover of waiting runs, cancel and resume."""
 
 from __future__ import annotations
 
