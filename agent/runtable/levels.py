@@ -37,4 +37,10 @@ TICK_RECORDS: Final = 5  # each job has a record of its ticks, and keeps it and 
 OPEN_TICKS: Final = 5  # `needs_ticks`, dismissed and stale ticks, and marking a successful run as failed
 TICK_REPAIRS: Final = 5  # `prime repair`
 
-NEWEST: Final = 5  # the highest level that this program understands
+# 0.7.0
+FILES: Final = 6  # the key `files`, and the plugins that ship with prime
+WORKSPACES: Final = 6  # `behavior.workspace`
+HOOK_RETRIES: Final = 6  # `hooks[].retry`
+PULL_POLICY: Final = 6  # a job's own pull policy
+
+NEWEST: Final = 6  # the highest level that this program understands
