@@ -106,12 +106,12 @@ async def _instance(request: web.Request) -> web.Response:
 
 async def _files_packed(request: web.Request) -> web.StreamResponse:
     """Send `in/` as a tar archive."""
-    workspace = request.app[CONTEXT].worker.workspace(_capability(request))
-    if workspace is None:
+    folder = request.app[CONTEXT].worker.attempt_folder(_capability(request))
+    if folder is None:
         raise Refusal("forbidden", NO_ATTEMPT, 403)
     response = web.StreamResponse(headers={"Content-Type": "application/x-tar"})
     await response.prepare(request)
-    pieces = workspace.packed()
+    pieces = folder.packed()
     while piece := await asyncio.to_thread(next, pieces, b""):
         await response.write(piece)
     return response

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from agent.store.journal import Journal
+from agent.worker.attempt_folder import AttemptFolder
 from agent.worker.engine_retry import ENGINE_WAIT_S
-from agent.worker.workspace import Workspace
 from executors.base import Executor
 from executors.errors import EngineUnreachable, ExecutorError
 
@@ -102,7 +102,7 @@ class AttemptCleaner:
 
     def _remove_directories(self, directories: list[Path]) -> None:
         for directory in directories:
-            Workspace(directory).remove(self._attempts)
+            AttemptFolder(directory).remove(self._attempts)
 
     async def _remove_from(self, executor: Executor, name: str, directory: Path) -> None:
         """Stop an attempt, then remove it: an attempt that the table has closed must not run (P3).

@@ -33,8 +33,8 @@ from agent.store.errors import StoreError
 from agent.store.logs import LogStore
 from agent.util.timestamps import moment
 from agent.worker.attempt import LocalAttempt
+from agent.worker.attempt_folder import AttemptFolder
 from agent.worker.output_collector import CollectedOutputs, collect
-from agent.worker.workspace import Workspace
 from executors.base import AttemptSpec, PodOptions, Resources
 from executors.given import NAME as GIVEN
 from executors.given import RESULT
@@ -102,7 +102,7 @@ def _collect_and_scrub(root: Path, directory: Path, secrets: Callable[[], Collec
     try:
         return collect(root, directory, secrets)
     finally:
-        Workspace(directory).scrub()
+        AttemptFolder(directory).scrub()
 
 
 def _unchecked_outputs(attempt: LocalAttempt, error: Exception) -> CollectedOutputs:
@@ -191,7 +191,7 @@ class Preparer:
         if isinstance(compiled, Exception):
             raise compiled
         spec = self._spec(attempt, run, self._renderer.bundle(run.bundle), compiled)
-        Workspace(spec.directory).fill(compiled)
+        AttemptFolder(spec.directory).fill(compiled)
         return spec, attempt.compiled
 
     async def find_items(self, run: Run, outputs: Mapping[str, InstanceOutputs]) -> tuple[str, ...]:
@@ -203,7 +203,7 @@ class Preparer:
 
     def forget(self, run_id: str, instance: str, number: int) -> None:
         """Remove the files of an attempt that another agent has adopted: that agent has all of its output. Blocks."""
-        Workspace(self.directory(run_id, instance, number)).remove(self._settings.attempts)
+        AttemptFolder(self.directory(run_id, instance, number)).remove(self._settings.attempts)
         self._logs.drop(run_id, instance, number)
 
     async def collect_outputs(

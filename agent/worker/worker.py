@@ -33,6 +33,7 @@ from agent.store.logs import LogStore
 from agent.util.ids import AttemptKey
 from agent.util.timestamps import moment, timestamp
 from agent.worker.attempt import LocalAttempt, attempt_name, open_intents
+from agent.worker.attempt_folder import AttemptFolder
 from agent.worker.attempt_records import AttemptRecords, ends_the_agent
 from agent.worker.attempt_runner import AttemptRunner
 from agent.worker.cleanup import AttemptCleaner
@@ -41,7 +42,6 @@ from agent.worker.orphans import OrphanCleaner
 from agent.worker.preparation import CallbackPayload, Preparer
 from agent.worker.preparation import Settings as Settings
 from agent.worker.reporter import Network, Report, Reporter
-from agent.worker.workspace import Workspace
 from executors.base import Adoptable, Executor, Queueing
 
 log = logging.getLogger(__name__)
@@ -237,10 +237,10 @@ class Worker:
             files=compiled.files,
         )
 
-    def workspace(self, capability: str) -> Workspace | None:
+    def attempt_folder(self, capability: str) -> AttemptFolder | None:
         """Return the directory of the attempt with this capability. None: there is no such attempt."""
         attempt = self._with_capability(capability)
-        return None if attempt is None else Workspace(self._directory(attempt))
+        return None if attempt is None else AttemptFolder(self._directory(attempt))
 
     def _with_capability(self, capability: str) -> LocalAttempt | None:
         running = (attempt for attempt in self.attempts.values() if not attempt.ended)
@@ -292,7 +292,7 @@ class Worker:
         seq = await self._journaled(partial(self.journal.ended, attempt.name, msgspec.msgpack.encode(note)))
         directory = self._directory(attempt)
         if not attempt.scrubbed:
-            await asyncio.to_thread(Workspace(directory).scrub)
+            await asyncio.to_thread(AttemptFolder(directory).scrub)
         attempt.ended = True
         await self._lease.release(attempt.name)
         level = self.replica.table.rows.level

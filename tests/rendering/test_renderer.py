@@ -22,7 +22,7 @@ from agent.jobspec.timing.window import Interval
 from agent.rendering import renderer
 from agent.rendering.renderer import OpenedSecrets, encrypted_secrets
 from agent.store.errors import BlobMissing
-from agent.worker.workspace import Workspace, safe_path, shell_lines
+from agent.worker.attempt_folder import AttemptFolder, safe_path, shell_lines
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 
 SECRET = "hunter2 and a half"
@@ -175,11 +175,11 @@ def compiled(files: dict[str, bytes]) -> Compiled:
     )
 
 
-def test_a_workspace_holds_what_the_attempt_finds(tmp_path: Path) -> None:
-    workspace = Workspace(tmp_path / "run" / "task" / "1")
+def test_the_folder_of_an_attempt_holds_what_the_attempt_finds(tmp_path: Path) -> None:
+    attempt = AttemptFolder(tmp_path / "run" / "task" / "1")
     for _ in range(2):  # the second time as after a crash
-        workspace.fill(compiled({"a/b.sql": b"select", "c": b"\xff"}))
-    into = workspace.directory / "in"
+        attempt.fill(compiled({"a/b.sql": b"select", "c": b"\xff"}))
+    into = attempt.directory / "in"
     assert (into / "a" / "b.sql").read_bytes() == b"select"
     assert (into / ".env").read_text() == "PLAIN='it'\\''s'\n"
     assert (into / ".secret").read_text() == f"PASSWORD='{SECRET}'\n"
@@ -189,52 +189,52 @@ def test_a_workspace_holds_what_the_attempt_finds(tmp_path: Path) -> None:
 def test_p8_an_image_of_any_user_can_read_all_and_no_user_of_the_host_comes_this_far(
     tmp_path: Path, umask: int
 ) -> None:
-    workspace = Workspace(tmp_path / "run" / "task" / "1")
+    attempt = AttemptFolder(tmp_path / "run" / "task" / "1")
     before = os.umask(umask)
     try:
-        workspace.fill(replace(compiled({"a/b.sql": b"select", "tool": b""}), executable=frozenset({"tool"})))
+        attempt.fill(replace(compiled({"a/b.sql": b"select", "tool": b""}), executable=frozenset({"tool"})))
     finally:
         os.umask(before)
-    found = {path.name: path.stat().st_mode & 0o777 for path in (workspace.directory, *workspace.directory.rglob("*"))}
+    found = {path.name: path.stat().st_mode & 0o777 for path in (attempt.directory, *attempt.directory.rglob("*"))}
     assert found == {
         "1": 0o755, "in": 0o755, "a": 0o755, "b.sql": 0o644, "tool": 0o755, ".env": 0o644, ".secret": 0o644,
         "out": 0o777,
     }  # fmt: skip
-    with tarfile.open(fileobj=io.BytesIO(b"".join(workspace.packed()))) as packed:
+    with tarfile.open(fileobj=io.BytesIO(b"".join(attempt.packed()))) as packed:
         assert {entry.name for entry in packed if entry.mode & 0o111} == {"tool"}
-    assert workspace.directory.parent.stat().st_mode & 0o777 == 0o700
+    assert attempt.directory.parent.stat().st_mode & 0o777 == 0o700
 
 
 def test_p8_what_is_there_already_is_not_where_the_secrets_go(tmp_path: Path) -> None:
-    workspace = Workspace(tmp_path / "run" / "task" / "1")
-    into = workspace.directory / "in"
+    attempt = AttemptFolder(tmp_path / "run" / "task" / "1")
+    into = attempt.directory / "in"
     into.mkdir(parents=True)
     for name in (".env", ".secret"):
         (into / name).write_text("old and long" * 100)
-    workspace.fill(compiled({}))
+    attempt.fill(compiled({}))
     assert (into / ".secret").read_text() == f"PASSWORD='{SECRET}'\n"
     elsewhere = tmp_path / "elsewhere"
     (into / ".secret").unlink()
     (into / ".secret").symlink_to(elsewhere)
-    workspace.fill(compiled({}))
+    attempt.fill(compiled({}))
     assert not elsewhere.exists()
     assert not (into / ".secret").is_symlink()
 
 
 def test_p8_scrubbing_removes_all_that_may_hold_secrets_and_leaves_the_output(tmp_path: Path) -> None:
-    workspace = Workspace(tmp_path / "run" / "task" / "1")
-    workspace.fill(compiled({"login": SECRET.encode()}))
-    (workspace.directory / "out" / "result").touch()
+    attempt = AttemptFolder(tmp_path / "run" / "task" / "1")
+    attempt.fill(compiled({"login": SECRET.encode()}))
+    (attempt.directory / "out" / "result").touch()
     for _ in range(2):
-        workspace.scrub()
-    assert [path.name for path in workspace.directory.rglob("*")] == ["out", "result"]
+        attempt.scrub()
+    assert [path.name for path in attempt.directory.rglob("*")] == ["out", "result"]
 
 
 def test_removing_an_attempt_leaves_other_attempts_and_the_root(tmp_path: Path) -> None:
     root = tmp_path / "attempts"
-    first, second = (Workspace(root / "run" / "task" / number) for number in "12")
-    for workspace in (first, second):
-        workspace.fill(compiled({}))
+    first, second = (AttemptFolder(root / "run" / "task" / number) for number in "12")
+    for attempt in (first, second):
+        attempt.fill(compiled({}))
     first.remove(root)
     assert second.directory.is_dir()
     second.remove(root)
@@ -250,8 +250,8 @@ def test_what_stands_in_the_place_of_an_attempts_directory_is_removed_and_not_fo
     tmp_path: Path, by: str, replaced: str
 ) -> None:
     root, elsewhere = tmp_path / "attempts", tmp_path / "elsewhere"
-    Workspace(elsewhere / "task" / "1").fill(compiled({"a": b"kept"}))
-    Workspace(elsewhere).fill(compiled({"a": b"kept"}))
+    AttemptFolder(elsewhere / "task" / "1").fill(compiled({"a": b"kept"}))
+    AttemptFolder(elsewhere).fill(compiled({"a": b"kept"}))
     before = sorted(elsewhere.rglob("*"))
     place = root / replaced
     place.parent.mkdir(parents=True)
@@ -263,21 +263,21 @@ def test_what_stands_in_the_place_of_an_attempts_directory_is_removed_and_not_fo
         place.touch()
     else:
         os.mkfifo(place)
-    workspace = Workspace(root / "run" / "task" / "1")
+    attempt = AttemptFolder(root / "run" / "task" / "1")
     if replaced == "run/task/1":
-        workspace.scrub()
-    workspace.remove(root)
+        attempt.scrub()
+    attempt.remove(root)
     assert list(root.iterdir()) == []
     assert sorted(elsewhere.rglob("*")) == before
 
 
 def test_what_stands_in_the_place_of_what_an_attempt_was_given_is_removed_and_not_followed(tmp_path: Path) -> None:
-    workspace = Workspace(tmp_path / "run" / "task" / "1")
-    workspace.directory.mkdir(parents=True)
+    attempt = AttemptFolder(tmp_path / "run" / "task" / "1")
+    attempt.directory.mkdir(parents=True)
     (tmp_path / "elsewhere").mkdir()
-    (workspace.directory / "in").symlink_to(tmp_path / "elsewhere")
-    workspace.scrub()
-    assert list(workspace.directory.iterdir()) == []
+    (attempt.directory / "in").symlink_to(tmp_path / "elsewhere")
+    attempt.scrub()
+    assert list(attempt.directory.iterdir()) == []
     assert (tmp_path / "elsewhere").is_dir()
 
 
@@ -285,9 +285,9 @@ def test_what_stands_in_the_place_of_what_an_attempt_was_given_is_removed_and_no
 def test_p8_a_path_that_leaves_its_folder_is_refused(tmp_path: Path, path: str) -> None:
     with pytest.raises(ValueError, match=re.escape(repr(path))):
         safe_path(path)
-    workspace = Workspace(tmp_path / "1")
+    attempt = AttemptFolder(tmp_path / "1")
     with pytest.raises(ValueError, match=re.escape(repr(path))):
-        workspace.fill(compiled({path: b"x"}))
+        attempt.fill(compiled({path: b"x"}))
 
 
 @pytest.mark.parametrize("path", ["a", "a/b.sql", "...", "a..b/c", "./a"])

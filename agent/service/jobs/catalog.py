@@ -68,7 +68,7 @@ from agent.service.pools import size_notes
 from agent.store.errors import BlobError
 from agent.util.text import listed
 from agent.util.timestamps import moment
-from agent.worker.workspace import safe_path
+from agent.worker.attempt_folder import safe_path
 
 log: Final = logging.getLogger(__name__)
 

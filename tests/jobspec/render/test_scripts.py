@@ -21,7 +21,7 @@ from agent.jobspec.render.compile import Compiled, compile_instance, with_secret
 from agent.jobspec.render.dry_run import Trial, try_bundle
 from agent.jobspec.render.launch import launch
 from agent.jobspec.template_lookups import Masked
-from agent.worker.workspace import Workspace
+from agent.worker.attempt_folder import AttemptFolder
 
 AT = datetime(2026, 3, 2, 2, tzinfo=UTC)
 SECRET = "s3cr3t 'x' \"$y\"\r\nz"
@@ -65,7 +65,7 @@ def run(folder: Path, place: str, text: str) -> tuple[int, str, str]:
     start = launch(of, made.instance, config, "docker" if place == "container" else "process", made.secrets)
     assert "s3cr3t" not in str(start)
     directory = folder / "an attempt"
-    Workspace(directory).fill(made)
+    AttemptFolder(directory).fill(made)
     environment = {"PATH": os.environ["PATH"], "JOB_DIR": str(directory), **config}
     done = subprocess.run(
         start.entrypoint or start.argv, env=environment, cwd=directory, capture_output=True, check=False

@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 PIECE_BYTES: Final = 256 * 1024
 
 
-class Workspace:
+class AttemptFolder:
     """The directory of one attempt. `in/` has its input, `out/` is for its own files."""
 
     def __init__(self, directory: Path) -> None:
