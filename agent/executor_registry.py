@@ -7,11 +7,14 @@ for, never given up (P3). The table lists only executors that answer, so the oth
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
+import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from importlib.metadata import EntryPoint, entry_points
 from typing import Final
 
+from agent.config import task_environment
 from agent.config.settings import AgentConfig
 from agent.errors import ConfigError
 from executors import given
@@ -52,7 +55,11 @@ def executors_of(config: AgentConfig) -> dict[str, Executor]:
 def executor_settings(config: AgentConfig) -> dict[str, dict[str, str]]:
     """Return the settings of the built-in executors by name."""
     return {
-        "process": {"attempts_root": str(config.data_dir / "attempts"), "run_as": config.run_as},
+        "process": {
+            "attempts_root": str(config.data_dir / "attempts"),
+            "run_as": config.run_as,
+            "environment": json.dumps(task_environment.passed(config, os.environ)),
+        },
         "docker": {"network": config.docker_network},
         "kubernetes": {
             "context": config.kubernetes_context,

@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
+import json
 import logging
 import os
 import re
@@ -80,14 +81,15 @@ def _connection(state: Path) -> Iterator[socket.socket | None]:
 class ProcessExecutor:
     """`executors.base.Executor` for local processes.
 
-    An attempt's environment is exactly the one of its spec, with defaults for PATH, HOME and LANG, and JOB_DIR, its
-    directory. Its memory limit holds for all its processes together (`memory_limit.py`). `cpu_cores`, `image` and
-    `pull` have no effect here. When an attempt ends, all processes that it started are ended.
+    An attempt's environment is the one of its spec, with defaults for PATH, HOME, LANG and those of `environment`, and
+    JOB_DIR, its directory. Its memory limit holds for all its processes together (`memory_limit.py`). `cpu_cores`,
+    `image` and `pull` have no effect here. When an attempt ends, all processes that it started are ended.
 
     Args:
         attempts_root: the directory above all attempts' directories. The state of the attempts is in its sibling with
             the same name and the suffix `-state`.
         user: the user that attempts run as; None = the agent's own. This user then owns their directories.
+        environment: variables for all attempts. The usual folders of programs follow those of its PATH.
     """
 
     kind = "process"
@@ -96,8 +98,13 @@ class ProcessExecutor:
     start_window_s = 10.0
     absence_is_proof = False  # a supervisor may have an order and not have written its record yet
 
-    def __init__(self, attempts_root: Path, user: User | None = None) -> None:
+    def __init__(
+        self, attempts_root: Path, user: User | None = None, environment: Mapping[str, str] | None = None
+    ) -> None:
         root = attempts_root.absolute()
+        self._environment = dict(environment or {})
+        folders = f"{self._environment.get('PATH', '')}:{_DEFAULT_PATH}".split(":")
+        self._environment["PATH"] = ":".join(dict.fromkeys(filter(None, folders)))
         self._root, self._user = root, user
         self._states = root.with_name(f"{root.name}-state")
         self._supervisors = SupervisorClient()
@@ -186,9 +193,10 @@ class ProcessExecutor:
         if not command:
             raise ExecutorError(f"{spec.name}: no command; only images have a default command")
         marks = self.marks(spec.name, spec.directory)
-        defaults = {"PATH": _DEFAULT_PATH, "HOME": str(Path("~").expanduser()), "LANG": "C.UTF-8"}
+        defaults = {"HOME": str(Path("~").expanduser()), "LANG": "C.UTF-8"}
         if self._user is not None:
             defaults |= {"HOME": self._user.home, "USER": self._user.name, "LOGNAME": self._user.name}
+        defaults |= self._environment
         return Order(
             name=spec.name,
             state=str(self.state(spec.name)),
@@ -473,8 +481,8 @@ def _has_labels(state: Path, name: str, labels: Mapping[str, str]) -> bool:
 def create(config: Mapping[str, str]) -> ProcessExecutor:
     """Create the executor; the entry point.
 
-    config: {"attempts_root": path}, and optionally "run_as", the name of the user that attempts run as. Raises
-    ExecutorError if the path is missing or that user cannot be used.
+    config: {"attempts_root": path}, and optionally "run_as", the name of the user that attempts run as, and
+    "environment", a JSON object. Raises ExecutorError if the path is missing or that user cannot be used.
     """
     if "attempts_root" not in config:
         raise ExecutorError("executor process: attempts_root is missing: the directory that holds the attempts")
@@ -482,4 +490,4 @@ def create(config: Mapping[str, str]) -> ProcessExecutor:
         user = look_up(config["run_as"]) if config.get("run_as") else None
     except ValueError as error:
         raise ExecutorError(f"executor process: {error}") from error
-    return ProcessExecutor(Path(config["attempts_root"]), user)
+    return ProcessExecutor(Path(config["attempts_root"]), user, json.loads(config.get("environment", "{}")))

@@ -52,6 +52,7 @@ def dev(data_dir: Path | None, http: str, agents: int, log_level: str) -> None:
     If Docker is not available, jobs with the executor docker run as local processes, without their images.
     """
     from agent.config.settings import AgentConfig, host_port
+    from agent.config.task_environment import for_development
     from agent.errors import ConfigError
     from agent.project.folder import find_folder
 
@@ -67,6 +68,7 @@ def dev(data_dir: Path | None, http: str, agents: int, log_level: str) -> None:
             database=f"sqlite:///{(data_dir / 'runs.db').resolve()}",
             fallback=(("docker", "process"),),
             tests=True,
+            task_environment=for_development(os.environ),
         )
     except ConfigError as error:
         fail(str(error), USAGE)
@@ -114,6 +116,7 @@ def _run_many(config: AgentConfig, count: int, host: str, port: int, root: Path 
             *("--http", f"{host}:{http_port}", "--bind", f"{host}:{peer_port}", "--join", join),
             *("--bootstrap-expect", str(count), "--cluster-key", str(key), "--database", config.database),
             *("--config", "", "--fallback", "docker=process", "--tests", "--log-level", log_level),
+            *("--task-environment", ",".join(config.task_environment)),
         ]
         agents.append(subprocess.Popen(command))
     try:

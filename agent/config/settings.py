@@ -35,6 +35,7 @@ PUBLIC_URL_EXAMPLE: Final = "https://prime.example.com"
 WILDCARDS: Final = frozenset({"*", "0.0.0.0", "::"})  # noqa: S104  compared with, not bound
 _ADDRESS: Final = f"expected HOST:PORT, such as {DEFAULT_HTTP}"
 _ORIGIN: Final = re.compile(r"https?://([\w.-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?")
+_VARIABLE: Final = re.compile(r"(?=.*\w)[\w*]+", re.ASCII)
 _UNITS: Final = re.compile(r"_(bytes|s)$")
 
 
@@ -173,6 +174,12 @@ class AgentConfig:
         "User that local processes run as. The agent needs root or six capabilities: docs/security.md.",
         example="prime-jobs",
     )
+    task_environment: tuple[str, ...] = _setting(
+        (),
+        kinds.LIST,
+        "Variables of the agent's environment that local processes get. Names may contain *: docs/executors.md.",
+        example="PATH,SSL_CERT_FILE,UV_*",
+    )
     docker_network: str = _setting("", kinds.TEXT, "Network that containers join.", example="jobs")
     pull: str = _setting("missing", kinds.one_of(*PULL_POLICIES), "When to pull images.")
     kubernetes_context: str = _setting(
@@ -302,6 +309,8 @@ class AgentConfig:
             yield Fault(("http_rate",), "expected a number of requests per second, or 0 for no limit")
         if self.slots < 0:
             yield Fault(("slots",), "expected a number of attempts, or 0 for four per core")
+        if not all(map(_VARIABLE.fullmatch, self.task_environment)):
+            yield Fault(("task_environment",), "expected names of variables without values, such as PATH or UV_*")
         for setting in SETTINGS.values():
             if setting.kind.choices and getattr(self, setting.field) not in setting.kind.choices:
                 *others, last = setting.kind.choices

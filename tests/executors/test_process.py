@@ -87,6 +87,18 @@ class TestTheTask:
             assert await output(executor, spec) == f"{spec.directory}\n"
 
     @in_loop
+    async def test_it_gets_the_variables_of_its_executor_unless_its_spec_has_them(self, processes: Processes) -> None:
+        passed = {"PATH": "/opt/bin:/bin", "A": "agent", "B": "an\udcffagent"}
+        async with ProcessExecutor(processes.root / "attempts", environment=passed) as executor:
+            spec = replace(processes.spec('echo "$A ${B%%[!a-z]*} $PATH"'), environment={"A": "job"})
+            await run(executor, spec)
+            folders = "/opt/bin:/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin"
+            assert await output(executor, spec) == f"job an {folders}\n"
+            stored = [file.read_bytes() for file in state_of(spec).iterdir() if file.is_file()]
+            assert stored
+            assert not any(b"/opt/bin" in content for content in stored)
+
+    @in_loop
     async def test_it_leads_a_session_with_plain_signals_and_three_open_files(self, processes: Processes) -> None:
         script = (
             "import os, signal; print(os.getsid(0) == os.getpgid(0) == os.getpid());"
