@@ -32,6 +32,7 @@ from executors.exit_waiters import Waiters
 from executors.local.attempt_socket import address
 from executors.local.cgroups import CgroupParent, NoCgroups, find_parent, remove_cgroup
 from executors.local.process_records import End, Record, as_executor_errors, load, load_if_valid
+from executors.local.python_tools import PythonCache
 from executors.local.supervisor_order import Order
 from executors.log_segments import Cursor
 from executors.pidfd import open_pidfd, send_signal
@@ -90,6 +91,7 @@ class ProcessExecutor:
             the same name and the suffix `-state`.
         user: the user that attempts run as; None = the agent's own. This user then owns their directories.
         environment: variables for all attempts. The usual folders of programs follow those of its PATH.
+        python: the cache for Python environments. With it, attempts get the variables of `PythonCache.variables`.
     """
 
     kind = "process"
@@ -99,13 +101,18 @@ class ProcessExecutor:
     absence_is_proof = False  # a supervisor may have an order and not have written its record yet
 
     def __init__(
-        self, attempts_root: Path, user: User | None = None, environment: Mapping[str, str] | None = None
+        self,
+        attempts_root: Path,
+        user: User | None = None,
+        environment: Mapping[str, str] | None = None,
+        python: PythonCache | None = None,
     ) -> None:
         root = attempts_root.absolute()
         self._environment = dict(environment or {})
         folders = f"{self._environment.get('PATH', '')}:{_DEFAULT_PATH}".split(":")
         self._environment["PATH"] = ":".join(dict.fromkeys(filter(None, folders)))
-        self._root, self._user = root, user
+        self._environment |= python.variables(user) if python is not None else {}
+        self._root, self._user, self._python = root, user, python
         self._states = root.with_name(f"{root.name}-state")
         self._supervisors = SupervisorClient()
         self._cgroups: CgroupParent | None = None
@@ -127,6 +134,8 @@ class ProcessExecutor:
                 self._let_through(self._user)
         except OSError as error:
             raise EngineUnreachable(f"the state of attempts cannot be stored in {self._states}: {error}") from error
+        if self._python is not None:
+            self._python.create(self._user)
         try:
             self._cgroups = await asyncio.to_thread(find_parent)
         except NoCgroups as error:
@@ -481,8 +490,9 @@ def _has_labels(state: Path, name: str, labels: Mapping[str, str]) -> bool:
 def create(config: Mapping[str, str]) -> ProcessExecutor:
     """Create the executor; the entry point.
 
-    config: {"attempts_root": path}, and optionally "run_as", the name of the user that attempts run as, and
-    "environment", a JSON object. Raises ExecutorError if the path is missing or that user cannot be used.
+    config: {"attempts_root": path}, and optionally "run_as", the name of the user that attempts run as,
+    "environment", a JSON object, and "python_cache" with "python_cache_bytes". Raises ExecutorError if the path is
+    missing or that user cannot be used.
     """
     if "attempts_root" not in config:
         raise ExecutorError("executor process: attempts_root is missing: the directory that holds the attempts")
@@ -490,4 +500,6 @@ def create(config: Mapping[str, str]) -> ProcessExecutor:
         user = look_up(config["run_as"]) if config.get("run_as") else None
     except ValueError as error:
         raise ExecutorError(f"executor process: {error}") from error
-    return ProcessExecutor(Path(config["attempts_root"]), user, json.loads(config.get("environment", "{}")))
+    cache = config.get("python_cache")
+    python = PythonCache(Path(cache).absolute(), int(config["python_cache_bytes"])) if cache else None
+    return ProcessExecutor(Path(config["attempts_root"]), user, json.loads(config.get("environment", "{}")), python)

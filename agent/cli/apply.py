@@ -71,7 +71,10 @@ def apply_jobs(
 
     move: let them come from other namespaces.
     """
+    from agent.cli.plugin_files import refuse_unapplied
+
     assert folder.project is not None
+    refuse_unapplied(client, folder.project.name, folder, jobs)
     requests = [
         (["projects", folder.project.name, "namespaces", name, "jobs"], batch) for name, batch in batches_of(jobs)
     ]

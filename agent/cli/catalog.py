@@ -119,6 +119,23 @@ def apply_plugins(client: Client, where: Path) -> None:
     )
 
 
+@plugin.command("add")
+@click.argument("name")
+@click.option("--as", "new_name", metavar="NAME", help="Name of the copy. Default: that of the plugin.")
+@format_option
+def add_plugin(name: str, new_name: str | None) -> None:
+    """Copy a plugin that ships with prime (python, sql, dbt) into plugins/, to change it.
+
+    Jobs can use these plugins without a copy. No file is overwritten.
+    """
+    from agent.cli.plugin_files import copy_shipped
+
+    folder, new_name = open_folder(), name if new_name is None else new_name
+    files = [folder.shown(folder.name(path)) for path in copy_shipped(folder, name, new_name)]
+    lines = [*(f"created {file}" for file in files), "after your changes, run `prime plugin apply`"]
+    formatting.output({"plugin": new_name, "files": files}, "\n".join(lines))
+
+
 @plugin.command("list")
 @project_option
 @list_format_option
@@ -132,6 +149,7 @@ def _show_plugins(response: dict[str, Any]) -> None:
     rows = [
         (
             plugin["name"],
+            "built in" if plugin["built_in"] else "shipped" if plugin.get("shipped") else "project",
             plugin["kind"],
             plugin["hook_type"] if plugin["kind"] != "task" else None,
             plugin["executor"] or None,
@@ -140,7 +158,7 @@ def _show_plugins(response: dict[str, Any]) -> None:
         )
         for plugin in response["plugins"]
     ]
-    formatting.table(["NAME", "KIND", "HOOK", "EXECUTOR", "IMAGE", "DESCRIPTION"], rows)
+    formatting.table(["NAME", "SOURCE", "KIND", "HOOK", "EXECUTOR", "IMAGE", "DESCRIPTION"], rows)
 
 
 @click.group(cls=LazyGroup)

@@ -52,7 +52,7 @@ def dev(data_dir: Path | None, http: str, agents: int, log_level: str) -> None:
     If Docker is not available, jobs with the executor docker run as local processes, without their images.
     """
     from agent.config.settings import AgentConfig, host_port
-    from agent.config.task_environment import for_development
+    from agent.config.task_environment import for_development, shared_python_cache
     from agent.errors import ConfigError
     from agent.project.folder import find_folder
 
@@ -69,6 +69,7 @@ def dev(data_dir: Path | None, http: str, agents: int, log_level: str) -> None:
             fallback=(("docker", "process"),),
             tests=True,
             task_environment=for_development(os.environ),
+            python_cache=shared_python_cache(os.environ),
         )
     except ConfigError as error:
         fail(str(error), USAGE)
@@ -116,7 +117,7 @@ def _run_many(config: AgentConfig, count: int, host: str, port: int, root: Path 
             *("--http", f"{host}:{http_port}", "--bind", f"{host}:{peer_port}", "--join", join),
             *("--bootstrap-expect", str(count), "--cluster-key", str(key), "--database", config.database),
             *("--config", "", "--fallback", "docker=process", "--tests", "--log-level", log_level),
-            *("--task-environment", ",".join(config.task_environment)),
+            *("--task-environment", ",".join(config.task_environment), "--python-cache", config.python_cache),
         ]
         agents.append(subprocess.Popen(command))
     try:

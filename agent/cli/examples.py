@@ -25,6 +25,7 @@ EXAMPLES: Final = {
     "job compile": ("prime job compile load --at 2026-01-05T02:00:00Z",),
     "job graph": ("prime job graph load --downstream", "prime job graph -o mermaid"),
     "job disable": ('prime job disable load --reason "the source is down"',),
+    "plugin add": ("prime plugin add python", "prime plugin add sql --as warehouse"),
     "run list": (
         "prime run list load",
         "prime run list --state failed --since 24h",

@@ -152,10 +152,9 @@ def run(
     if file is not None:
         if scope is not None or check_dependencies:
             fail("--file runs a single spec at once: apply it to run it with its dependencies or dependents", USAGE)
-        body["spec"], in_namespace, in_project, names = _adhoc(file)
+        body["spec"], in_namespace, project, names = _adhoc(client, file, project)
         body["spec"]["assets"] |= body.pop("assets", {})
         body["config"] = config_of(config, "--config", names)
-        project = project or in_project
         url = ["projects", project, "namespaces", namespace or in_namespace, "runs"]
     else:
         assert name is not None
@@ -194,10 +193,11 @@ def _show_id(run_id: str) -> None:
     formatting.note(f"see `prime run show {run_id}`, or follow it with `prime run logs {run_id} -f`")
 
 
-def _adhoc(file: Path) -> tuple[dict[str, Any], str, str, ConfigNames]:
+def _adhoc(client: Client, file: Path, project: str | None) -> tuple[dict[str, Any], str, str, ConfigNames]:
     """Return a spec from a file of any name, the namespace and the project that contain it, and its config's names."""
+    from agent.cli.plugin_files import refuse_unapplied
     from agent.jobspec.errors import has_errors
-    from agent.project.folder import Folder, find_folder, load_project
+    from agent.project.folder import Folder, find_folder, load_folder, load_project
     from agent.project.offline_checks import names_of_config
 
     root = find_folder(Path.cwd() if file == STDIN else file)
@@ -207,7 +207,9 @@ def _adhoc(file: Path) -> tuple[dict[str, Any], str, str, ConfigNames]:
         show_problems([problem_view(problem) for problem in folder.problems], folder)
         fail(f"{file} cannot be run", USAGE)
     show_problems([problem_view(problem) for problem in folder.ignored], folder)
-    project = folder.project.name if folder.project is not None else ADHOC
+    project = project or (folder.project.name if folder.project is not None else ADHOC)
+    if root is not None:
+        refuse_unapplied(client, project, load_folder(root), [job])
     return job_body(job), job.namespace or ADHOC, project, names_of_config(job)
 
 

@@ -180,6 +180,15 @@ class AgentConfig:
         "Variables of the agent's environment that local processes get. Names may contain *: docs/executors.md.",
         example="PATH,SSL_CERT_FILE,UV_*",
     )
+    python_cache: str = _setting(
+        "",
+        kinds.TEXT,
+        "Directory for the packages of Python tasks: docs/python.md. Default: python-cache in the data directory.",
+        example="/var/cache/prime-python",
+    )
+    python_cache_max_bytes: int = _setting(
+        5 * 1024**3, kinds.SIZE, "Maximum size of that cache. Beyond it the environments used longest ago are deleted."
+    )
     docker_network: str = _setting("", kinds.TEXT, "Network that containers join.", example="jobs")
     pull: str = _setting("missing", kinds.one_of(*PULL_POLICIES), "When to pull images.")
     kubernetes_context: str = _setting(

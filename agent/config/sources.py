@@ -29,15 +29,19 @@ OTHERS: Final = frozenset(
     for name in (
         "ATTEMPT",
         "CA",
+        "CACHE",
+        "CACHE_BYTES",
         "CONFIG",
         "CONTEXT",
         "HOST",
         "IMAGE",
         "OPTIMUS_PASSED",
+        "PYTHON",
         "RUN_ID",
         "TOKEN",
         "TOKEN_FILE",
         "UNPACK",
+        "UV",
     )
 )
 """Variables that are not settings: commands, tasks and Compose use them."""

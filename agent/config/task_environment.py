@@ -68,3 +68,16 @@ def _own(config: AgentConfig) -> Iterator[str]:
     if config.secret_sources:
         for entries in read_sources(Path(config.secret_sources)).values():
             yield from (source.place[0] for source in entries.values() if source.kind == VARIABLE)
+
+
+def shared_python_cache(environment: Mapping[str, str]) -> str:
+    """Return the setting `python-cache` for `prime dev` and `prime test`, which keep packages between their starts.
+
+    It is "" if the user has no folder for caches that can be written.
+    """
+    if named := environment.get(SETTINGS["python_cache"].variable):
+        return named
+    caches = Path(environment.get("XDG_CACHE_HOME") or Path(environment.get("HOME", ""), ".cache"))
+    folder = caches / "prime" / "python"
+    existing = next(path for path in (folder, *folder.parents) if os.access(path, os.F_OK))
+    return str(folder) if folder.is_absolute() and os.access(existing, os.W_OK) else ""

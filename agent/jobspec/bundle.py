@@ -1,7 +1,7 @@
 """The bundle of a run: everything that its instances need to be rendered, fixed when the run is accepted.
 
-It is stored as one JSON blob, which the run table names by its hash. It contains no secrets, and assets only by their
-hash.
+It is stored as one JSON blob, which the run table names by its hash. It contains no secrets, and assets and programs
+only by their hash.
 """
 
 from __future__ import annotations
@@ -122,6 +122,12 @@ class Bundle:
     timetables: tuple[Part, ...] | msgspec.UnsetType = msgspec.UNSET
 
     @property
+    def blobs(self) -> tuple[str, ...]:
+        """The hashes of all blobs that it references."""
+        programs = (digest for plugin in self.plugins.values() for digest in plugin.programs.values())
+        return (*self.assets.values(), *programs)
+
+    @property
     def timeline(self) -> Timeline:
         """The ticks of the job."""
         return Timeline(self.timetables) if self.timetables else Timeline.of(self.job.schedule)
@@ -186,7 +192,7 @@ def used_plugins(job: JobSpec, plugins: Mapping[str, Plugin]) -> dict[str, Plugi
         plugin = plugins.get(name) or BUILTIN.get(name)
         if plugin is None:
             raise PluginError(f"there is no plugin {name!r}; apply it with `prime plugin apply`")
-        used[name] = plugin
+        used[name] = replace(plugin, sources={}) if plugin.sources else plugin
     return used
 
 

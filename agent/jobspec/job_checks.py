@@ -11,6 +11,7 @@ from agent.jobspec.bundle import INCREMENTAL, find_preset, hooks_before, instanc
 from agent.jobspec.errors import PluginError, Position, Problem, Severity
 from agent.jobspec.files.asset_parsers import IN_FOLDER
 from agent.jobspec.files.plugin import BUILTIN, CONTAINER, SHELL, Plugin, PluginKind, script_asset
+from agent.jobspec.files.plugin_programs import FOLDER as PROGRAMS_FOLDER
 from agent.jobspec.files.pools import DEFAULT_QUEUE, QUEUE_LABEL, pool_of
 from agent.jobspec.jobspec import (
     BehaviorSpec,
@@ -55,7 +56,7 @@ def check_job(
     """Check a job against everything that it names. Return all problems; raises nothing.
 
     Args:
-        plugins: the project's own plugins by name. The built-in ones are always known.
+        plugins: the project's plugins by name, with the shipped ones. The built-in ones are always known.
         file: the job's file, for problems.
         positions: those of `ParsedJob`, so that problems name the right line.
         presets: the names of the project's window presets.
@@ -251,6 +252,13 @@ def _check_instance(
     config = {**plugin.default_config, **instance.config}
     if plugin is CONTAINER and not config.get(CONTAINER.image_key, "").strip():
         report(f"{path}.config", "the plugin container needs the config IMAGE: the image to run")
+    if plugin.programs and any(path.partition("/")[0] == PROGRAMS_FOLDER for path in assets or ()):
+        report(
+            "assets", f"{PROGRAMS_FOLDER} is the folder of the programs of the plugin {plugin.name}; rename the asset"
+        )
+    if plugin.executor == "process" and not instance.executor and instance.config.get(plugin.image_key):
+        message = "has no effect, because the plugin runs as a local process; set executor to docker or kubernetes"
+        report(f"{path}.config.{plugin.image_key}", message, Severity.WARNING)
     has_script = bool(config.get(SHELL.script_key, "").strip()) or assets is None or script_asset(assets) is not None
     if plugin is SHELL and not has_script:
         report(f"{path}.config", "the plugin shell needs the config SCRIPT or an asset script.sh")

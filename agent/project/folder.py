@@ -76,6 +76,7 @@ class Folder:
 
     Attributes:
         project: None outside a project, or if optimus.yaml has errors. `is_project` tells the two cases apart.
+        plugin_files: (path, text) of each plugin, with the content of its `program_files`.
         problems: errors in its files, and unreadable files.
         ignored: those of the problems that are files and folders that look like a part of a job and are not read.
         unread: the folders that could not be searched for jobs.
@@ -87,6 +88,7 @@ class Folder:
     presets: dict[str, WindowPreset] = field(default_factory=dict)
     plugins: dict[str, Plugin] = field(default_factory=dict)
     plugin_files: list[tuple[str, str]] = field(default_factory=list)
+    program_files: list[Path] = field(default_factory=list)
     problems: list[Problem] = field(default_factory=list)
     ignored: dict[Problem, None] = field(default_factory=dict)
     unread: list[str] = field(default_factory=list)
@@ -343,6 +345,17 @@ def _load_presets(folder: Folder) -> None:
     folder.problems += problems
 
 
+def _with_programs(folder: Folder, text: str) -> str:
+    """Return the text of a plugin with its programs, which are in the folder of its name."""
+    from agent.jobspec.files.plugin_programs import listed_programs, with_programs
+
+    name, paths = listed_programs(text)
+    files = {path: folder.root / PLUGINS / name / path for path in paths}
+    found = {path: file for path, file in files.items() if os.path.lexists(file)}
+    folder.program_files += found.values()
+    return with_programs(text, {path: folder.read(file) for path, file in found.items()})
+
+
 def _load_plugins(folder: Folder) -> None:
     from agent.jobspec.files.plugin import parse_plugin
 
@@ -362,6 +375,7 @@ def _load_plugins(folder: Folder) -> None:
         if not path.match("*.[yY]*[mM][lL]") or _LEFTOVER.fullmatch(path.name):
             continue
         name, text = folder.name(path), folder.read(path)
+        text = _with_programs(folder, text)
         folder.plugin_files.append((name, text))
         if not text and any(problem.file == name for problem in folder.problems):  # it cannot be read
             continue

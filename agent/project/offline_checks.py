@@ -27,6 +27,7 @@ from agent.jobspec.render.dry_run import can_be_tried, try_bundle, unrelated, wi
 from agent.jobspec.render.resources import Resources, lasting_resources
 from agent.jobspec.template_lookups import Masked
 from agent.jobspec.yaml_document import nearest, nearest_to_few
+from agent.plugins import with_shipped
 from agent.project.folder import ASSETS, PROJECT_FILE, Folder, FolderJob, JobOnDisk
 from agent.util.text import listed
 
@@ -238,7 +239,7 @@ def check(folder: Folder, job: FolderJob, *, elsewhere: bool = False) -> tuple[P
     ]
     found = check_job(
         spec,
-        folder.plugins,
+        with_shipped(folder.plugins),
         file.path,
         positions=parsed.positions,
         presets=folder.presets if _presets_are_read(folder) else None,
@@ -392,7 +393,7 @@ def bundle_of(folder: Folder, job: FolderJob, spec: JobSpec, values: Mapping[str
         job=bundles.with_window_rules(spec),
         project=project.name,
         namespace=job.namespace,
-        plugins=bundles.used_plugins(spec, folder.plugins),
+        plugins=bundles.used_plugins(spec, with_shipped(folder.plugins)),
         variables=bundles.variables_of(
             project.config,
             scope.config if scope is not None else {},

@@ -262,7 +262,9 @@ class Renderer:
         if instance.left is not None:
             files = {LEFT_FILE: self.blobs.get(instance.left), **files}
         reads_secrets = not isinstance(secrets, Masked) or secrets.was_read
-        return replace(compiled, instance=name, files=files, reads_secrets=reads_secrets)
+        plugin = bundle.plugins[bundles.spec_of(bundle.job, instance.plan.in_job).name]
+        programs = {path: self.blobs.get(digest) for path, digest in plugin.programs.items()}
+        return replace(compiled, instance=name, files=files, reads_secrets=reads_secrets, programs=programs)
 
     def items(self, run: Run, outputs: Mapping[str, InstanceOutputs]) -> tuple[str, ...]:
         """Return the values of the task's `for_each`, each as JSON. Raises SpecError, BlobError."""

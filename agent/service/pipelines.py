@@ -118,7 +118,7 @@ class Pipelines:
             context.reason(request.why),
         )
         refuse_large(command, "run a part of the pipeline")
-        assets = {digest for run in prepared for digest in run.bundle.assets.values()}
+        assets = {digest for run in prepared for digest in run.bundle.blobs}
         await context.store([bundles.encode(run.bundle) for run in prepared], also=assets)
         applied = await context.propose(command)
         notes = dict.fromkeys(note for run in prepared for note in run.notes)

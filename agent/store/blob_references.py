@@ -32,7 +32,7 @@ def blob_references(kind: str, data: bytes) -> Iterable[str]:
     if kind == "job":
         return msgspec.json.decode(data, type=JobBlob).assets.values()
     if kind == "bundle":
-        return bundles.decode(data).assets.values()
+        return bundles.decode(data).blobs
     if kind == "outputs":
         return ()
     manifest: dict[str, Any] = msgspec.json.decode(data)

@@ -81,6 +81,7 @@ def _files_read(index: JobIndex) -> Iterator[str]:
     """Yield the names of the files that the project and its jobs consist of."""
     yield from _of_project(index.folder)
     yield from (name for name, _text in index.folder.plugin_files)
+    yield from map(index.folder.name, index.folder.program_files)
     for file in (index.source(name).file for name in index.names):
         yield from (file.path, *(name for name, _text in file.parents))
         yield from (str(PurePosixPath(file.path).parent / ASSETS / name) for name in file.assets)

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path, PurePosixPath
 from typing import Final
 
+from agent.jobspec.files.plugin_programs import FOLDER as PROGRAMS_FOLDER
 from agent.jobspec.limits import leaves_folder
 from agent.jobspec.render.compile import Compiled
 from agent.jobspec.render.launch import SCRIPT_FILE
@@ -37,7 +38,8 @@ class AttemptFolder:
         for folder, mode in ((self.directory, 0o755), (into, 0o755), (out, 0o777)):
             folder.mkdir(exist_ok=True)
             folder.chmod(mode)  # independent of the agent's umask
-        for path, data in compiled.files.items():
+        programs = {f"{PROGRAMS_FOLDER}/{path}": data for path, data in compiled.programs.items()}
+        for path, data in (compiled.files | programs).items():
             target = into / safe_path(path)
             if target.parent != into:
                 target.parent.mkdir(parents=True, exist_ok=True)

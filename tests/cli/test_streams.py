@@ -253,6 +253,7 @@ OFFLINE |= {"agent start", "agent ready", "wal inspect", "wal verify", "completi
 OFFLINE |= {f"cluster {one}" for one in ("init", "recover", "key list", "key new", "key rotate")}
 OFFLINE |= {f"cluster snapshot {one}" for one in ("save", "inspect", "restore")}
 OFFLINE |= {
+    "plugin add",
     "secret set",
     "secret import",
     "test",

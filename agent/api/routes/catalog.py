@@ -12,6 +12,7 @@ from agent.api.server.auth import caller
 from agent.api.server.routing import JOBS_BODY_BYTES_MAX, Route, context_of
 from agent.jobspec.files.job import dump_job
 from agent.jobspec.files.plugin import BUILTIN, Plugin, PluginKind
+from agent.plugins import shipped
 from agent.runtable.rows.catalog_rows import Namespace, Role
 from agent.service import JobFile
 from agent.service.jobs.dependency_plans import DependencyPlanView
@@ -71,6 +72,7 @@ def _plugin(plugin: Plugin) -> c.PluginView:
         executor=plugin.executor,
         image=f"{version.image}:{version.tag}".rstrip(":") if version is not None else "",
         built_in=plugin.name in BUILTIN,
+        shipped=plugin is shipped().get(plugin.name),
     )
 
 

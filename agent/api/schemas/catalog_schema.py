@@ -150,7 +150,7 @@ class JobDetailView(View, frozen=True):
 
 
 class PluginView(View, frozen=True):
-    """A plugin that jobs of the project can name."""
+    """A plugin that jobs of the project can name. shipped: it comes with prime, and the project may replace it."""
 
     name: str
     kind: str
@@ -159,6 +159,7 @@ class PluginView(View, frozen=True):
     executor: str
     image: str
     built_in: bool
+    shipped: bool
 
 
 class PluginsView(View, frozen=True):

@@ -7,9 +7,11 @@ whether a plugin is for tasks or hooks, so such a plugin can be used for both.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from hashlib import sha256
 from typing import Final
 
 from agent.jobspec.errors import PluginError, Problem, Severity
@@ -17,6 +19,7 @@ from agent.jobspec.files import asset_parsers
 from agent.jobspec.files.asset_parsers import AssetParser, read_asset_parsers
 from agent.jobspec.files.instance import INSTANCE_EXPECTED, INSTANCE_NAME, read_executor
 from agent.jobspec.files.node_reader import Reader, Reading
+from agent.jobspec.files.plugin_programs import SEPARATOR, read_programs
 from agent.jobspec.jobspec import HookType
 from agent.jobspec.limits import argument_problem, asset_problems
 from agent.jobspec.yaml_document import MappingNode, Problems, Scalar, compose, nearest, shorten
@@ -32,6 +35,7 @@ _NOTES: Final = {
     "secretpath": "has no effect; a secret is reached through .secret.NAME in a config value",
 }
 _HOOK_TYPES = "pre, post or fail"
+_CONFIG_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
 class PluginKind(StrEnum):
@@ -74,8 +78,10 @@ class Plugin:
         command: what the process executor runs instead of an image.
         destination_urn_template: the name of the resource that a task writes.
         asset_parsers: where the queries of a task are, from which its upstreams are inferred.
-        image_key, script_key: the config values from which a built-in plugin takes its image and its script; "" for
-            others.
+        image_key: the config value that names the image, in place of the version's; "" = none.
+        script_key: the config value from which a built-in plugin takes its script; "" for others.
+        programs: {path: hash of the blob} of the files that each of its instances gets, see `plugin_programs`.
+        sources: the content of the programs, by hash. A bundle leaves it out.
     """
 
     name: str
@@ -93,6 +99,8 @@ class Plugin:
     asset_parsers: tuple[AssetParser, ...] = ()
     image_key: str = ""
     script_key: str = ""
+    programs: dict[str, str] = field(default_factory=dict)
+    sources: dict[str, str] = field(default_factory=dict, repr=False)
 
     def version(self, name: str = "") -> PluginVersion:
         """Return a version; "" or `default` mean the default one. Raises PluginError for an unknown one."""
@@ -112,11 +120,10 @@ class Plugin:
             PluginError: the version is unknown, or no image is named.
         """
         found = self.version(version)
-        if self.image_key:
-            image = (config or {}).get(self.image_key, "").strip()
-            if not image:
-                raise PluginError(f"plugin {self.name} runs the image that the config {self.image_key} names: set it")
+        if self.image_key and (image := (config or {}).get(self.image_key, "").strip()):
             return image
+        if self.image_key and not found.image:
+            raise PluginError(f"plugin {self.name} runs the image that the config {self.image_key} names: set it")
         if not found.image:
             raise PluginError(f"plugin {self.name} names no image; add one, or run it with the executor process")
         return f"{found.image}:{found.tag}" if found.tag else found.image
@@ -131,6 +138,11 @@ class Plugin:
         if self.image_key and self.script_key and not (config or {}).get(self.script_key, "").strip():
             return None
         return found if found.script else None
+
+    @property
+    def newer_key(self) -> str:
+        """A key of its file that releases before 0.7.0 cannot read; "" = it has none."""
+        return "programs" if self.programs else "image_config" if self.image_key and not self.script_key else ""
 
 
 SCRIPT_ASSET: Final = "script.sh"
@@ -181,19 +193,20 @@ def parse_plugin(text: str, file: str) -> tuple[Plugin | None, tuple[Problem, ..
     The plugin is None exactly if there is an error.
 
     Args:
-        text: the content of the YAML file.
+        text: the content of the YAML file, with its programs (`plugin_programs.with_programs`).
         file: the file name in problems.
     """
     problems = Problems()
+    text, _, appended = text.partition(SEPARATOR)
     reader = Reader.of_document(compose(text, file, problems), file, Reading(problems, _NOTES))
-    plugin = _plugin(reader)
+    plugin = _plugin(reader, appended)
     parsers, ignored = read_asset_parsers(reader.find(asset_parsers.KEY))
     reader.close()
     problems.extend(ignored)
     return None if problems.refused else replace(plugin, asset_parsers=parsers), problems.listed()
 
 
-def _plugin(reader: Reader) -> Plugin:
+def _plugin(reader: Reader, appended: str) -> Plugin:
     name = reader.required("name", INSTANCE_EXPECTED, pattern=INSTANCE_NAME)
     if name in BUILTIN:
         reader.problem("name", f"the plugin {name} is built in; choose another name")
@@ -202,6 +215,8 @@ def _plugin(reader: Reader) -> Plugin:
         reader.find(key)
     executor, command = read_executor(reader), _command(reader)
     versions, default_version = _newer_versions(reader) if newer else _older_version(reader)
+    sources = read_programs(reader, name, appended)
+    programs = {path: sha256(text.encode()).hexdigest() for path, text in sources.items()}
     plugin = Plugin(
         name=name,
         description=reader.string("description", ""),
@@ -215,6 +230,9 @@ def _plugin(reader: Reader) -> Plugin:
         executor=executor,
         command=command,
         destination_urn_template=reader.string("destination_urn_template", ""),
+        image_key=reader.string("image_config", "", pattern=_CONFIG_NAME, expected="the name of a config value"),
+        programs=programs,
+        sources={programs[path]: text for path, text in sources.items()},
     )
     _check_runnable(reader, plugin, newer=newer)
     _check_limits(reader, plugin, newer=newer)
@@ -322,7 +340,7 @@ def _check_runnable(reader: Reader, plugin: Plugin, *, newer: bool) -> None:
             reader.missing("command", "the process executor runs a command or an entrypoint's script")
     elif plugin.executor in ("", "docker", "kubernetes"):
         for name, version in plugin.versions.items():
-            if not version.image:
+            if not version.image and not plugin.image_key:
                 reader.missing(f"plugin_versions.{name}.image" if newer else "image", "the image to run is required")
 
 

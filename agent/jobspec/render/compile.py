@@ -61,6 +61,7 @@ class Compiled:
         files: {path below in/: bytes}.
         executable: the files that the task can execute.
         script: the config's script if it needs a file, else empty. See `launch.script_file`.
+        programs: those of the instance's plugin, by path. They are not rendered, and only an agent adds them.
         reads_secrets: whether any of it may depend on a secret.
         params: the parameters of the run.
         left_out: {asset: reason} for assets that are not in `files`, because they read outputs of a later instance.
@@ -76,6 +77,7 @@ class Compiled:
     executable: frozenset[str] = frozenset()
     reads_secrets: bool = True
     script: bytes = field(default=b"", repr=False)
+    programs: dict[str, bytes] = field(default_factory=dict, repr=False)
 
 
 def compile_instance(

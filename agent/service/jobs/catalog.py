@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
-from functools import cache
+from functools import cache, lru_cache
 from importlib.metadata import entry_points
 from typing import Final, NamedTuple
 
@@ -16,7 +16,7 @@ import msgspec
 
 from agent.errors import Refusal
 from agent.executor_registry import GROUP
-from agent.jobspec.bundle import INCREMENTAL, Bundle
+from agent.jobspec.bundle import INCREMENTAL, Bundle, used_plugins
 from agent.jobspec.errors import Position, Problem, Severity, has_errors, in_text_order
 from agent.jobspec.files.job import ParsedJob, parse_job
 from agent.jobspec.files.plugin import BUILTIN, parse_plugin, script_asset
@@ -35,6 +35,7 @@ from agent.jobspec.timeline import Timeline
 from agent.jobspec.timing.window import NO_TRUNCATION
 from agent.leader.due_ticks import spec_of
 from agent.leader.timelines import FOLLOWED_MAX, timeline_of
+from agent.plugins import with_shipped
 from agent.project.resource_rows import resource_row
 from agent.runtable import codec, levels
 from agent.runtable import commands as c
@@ -57,7 +58,14 @@ from agent.service.context import ANONYMOUS, Accepted, Caller, Context, JobFile,
 from agent.service.jobs import job_links
 from agent.service.jobs.dependencies import broken_circles, dependency_rows, missing_jobs, refuse_circle, relative_name
 from agent.service.jobs.followed_jobs import follower_notes, follower_warnings
-from agent.service.jobs.job_validation import Scope, invalid, kept_positions, refuse_newer_features, scope_of
+from agent.service.jobs.job_validation import (
+    Scope,
+    invalid,
+    kept_positions,
+    refuse_newer_features,
+    refuse_newer_plugins,
+    scope_of,
+)
 from agent.service.jobs.schedule_changes import schedule_changes
 from agent.service.jobs.schedule_notes import NAMED_MAX, schedule_notes, schedules_before
 from agent.service.jobs.schedule_status import TickFinder
@@ -73,6 +81,7 @@ from agent.worker.attempt_folder import safe_path
 log: Final = logging.getLogger(__name__)
 
 JOB_BLOBS_MAX: Final = 256  # cached in memory; fewer than a pipeline's jobs would make the cache useless for it
+PLUGINS_MAX: Final = 128  # cached in memory, because every request for a run reads those of its project
 JOBS_AT_A_TIME: Final = 16  # checked in a thread before other requests get their turn
 NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_\-.]{0,219}")
 
@@ -142,9 +151,9 @@ class Catalog:
     # -- plugins ---------------------------------------------------------------------------------------------------
 
     def plugins(self, project: str) -> dict[str, PluginSpec]:
-        """Return the plugins that jobs of the project can use, including the built-in ones."""
+        """Return the plugins that jobs of the project can use, including the built-in and the shipped ones."""
         rows = self._context.replica.table.rows.plugins.get(project, {})
-        return {**BUILTIN, **{name: _parsed(name, row.yaml) for name, row in rows.items()}}
+        return {**BUILTIN, **with_shipped({name: _parsed(name, row.yaml) for name, row in rows.items()})}
 
     async def put_plugins(self, project: str, files: Sequence[tuple[str, str]], caller: Caller = ANONYMOUS) -> Accepted:
         """Apply plugins, all or none. files: (path, YAML text). Raises Refusal("spec_invalid") with every problem."""
@@ -155,6 +164,7 @@ class Catalog:
             problems += plugin_problems
             if plugin is None:
                 continue
+            refuse_newer_plugins(self._context, [plugin])
             if plugin.name in rows:
                 problems.append(Problem(path, 1, 1, "name", f"two of the files define the plugin {plugin.name}"))
             rows[plugin.name] = Plugin(text, self._context.now_ms())
@@ -383,8 +393,10 @@ class Catalog:
         move: bool,
     ) -> c.PutJobs | c.ApplyJobs | c.PutScheduledJobs:
         """Return the newest command to store jobs that all agents know."""
+        plugins = self.plugins(project)
         for blob in blobs.values():
             refuse_newer_features(self._context, blob.job)
+            refuse_newer_plugins(self._context, used_plugins(blob.job, plugins).values())
         level = self._context.replica.table.rows.level
         if level < codec.LEVELS[c.ApplyJobs] and not move:
             return c.PutJobs(now_ms, project, rows, by)
@@ -604,6 +616,7 @@ def _installed_executors() -> frozenset[str]:
     return frozenset(point.name for point in entry_points(group=GROUP))
 
 
+@lru_cache(maxsize=PLUGINS_MAX)
 def _parsed(name: str, text: str) -> PluginSpec:
     """Parse a plugin from the run table. It was checked before it was applied."""
     plugin, problems = parse_plugin(text, f"plugin {name}")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
@@ -146,6 +146,14 @@ def refuse_newer_features(context: Context, job: JobSpec) -> None:
     if context.replica.table.rows.level < levels.OPEN_TICKS and isinstance(job.behavior.needs_ticks, NeedsTicks):
         text = f"{job.name}: behavior.needs_ticks needs feature level {levels.OPEN_TICKS}"
         raise Refusal("feature_level", f"{text}; upgrade all agents of the cluster first", 409)
+
+
+def refuse_newer_plugins(context: Context, plugins: Iterable[Plugin]) -> None:
+    """Raise Refusal("feature_level") for a plugin, shipped or not, that older agents of the cluster cannot run."""
+    for plugin in plugins if context.replica.table.rows.level < levels.FILES else ():
+        if plugin.newer_key:
+            text = f"the plugin {plugin.name} has the key {plugin.newer_key}, which needs feature level {levels.FILES}"
+            raise Refusal("feature_level", f"{text}; upgrade all agents of the cluster first", 409)
 
 
 def _retry_of(config: Mapping[str, str]) -> RetrySpec:

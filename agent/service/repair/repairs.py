@@ -184,7 +184,7 @@ class TickRepairs:
         command = replace(stated, time_ms=context.now_ms(), plans=plans, ends=ends)
         refuse_large(command, "repair fewer jobs at once")
         contents = [job.prepared.bundle for job in planned if job.prepared is not None]
-        assets = {digest for bundle in contents for digest in bundle.assets.values()}
+        assets = {digest for bundle in contents for digest in bundle.blobs}
         await context.store(list(map(bundles.encode, contents)), also=assets)
         return command
 

@@ -70,7 +70,7 @@ class Repairs:
         later = held_up_by(context.replica.table, run)
         waits = run.origin is Origin.SCHEDULE or bool(run.gates) or any(i.plan.sensor for i in run.instances)
         plans = prepared.plans if waits else without_sensors(prepared.plans)
-        await context.store([bundles.encode(prepared.bundle)], also=prepared.bundle.assets.values())
+        await context.store([bundles.encode(prepared.bundle)], also=prepared.bundle.blobs)
         new = prepared.command(
             context,
             caller,

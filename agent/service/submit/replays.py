@@ -71,7 +71,7 @@ class Replays:
             raise Refusal("too_large", text, 413)
         if self._earlier_request(request, caller) is None:
             self._refuse_obstacle(plan)
-        assets = {digest for prepared in draft.prepared for digest in prepared.bundle.assets.values()}
+        assets = {digest for prepared in draft.prepared for digest in prepared.bundle.blobs}
         await context.store([bundles.encode(prepared.bundle) for prepared in draft.prepared], also=assets)
         replay_id = f"{ids.REPLAY}{new_id()}"
         key, keep_ms = request_key(context, request.run, request.project, caller)

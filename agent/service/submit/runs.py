@@ -39,6 +39,7 @@ from agent.service.jobs.job_validation import (
     invalid,
     overridden_keys,
     refuse_newer_features,
+    refuse_newer_plugins,
     scope_of,
     with_config,
 )
@@ -181,7 +182,7 @@ class Runs:
         else:
             gates = await ticks_gates(self._catalog, prepared.bundle, at) if waits else ()
         bundle = bundles.encode(prepared.bundle)
-        await context.store([bundle], also=prepared.bundle.assets.values(), names=[prepared.digest])
+        await context.store([bundle], also=prepared.bundle.blobs, names=[prepared.digest])
         key, keep_ms = request_key(context, request, project, caller)
         command = prepared.command(
             context,
@@ -238,7 +239,9 @@ class Runs:
         at: datetime,
         scope: Scope | None = None,
     ) -> Prepared:
-        """Check a run and return everything that it is proposed with (P11). Stores nothing. Raises Refusal.
+        """Check a run and return everything that it is proposed with (P11). Raises Refusal, BlobError.
+
+        Stores only the programs of its plugins, on this agent.
 
         at: the scheduled time of the run. scope: the namespace's scope, if the caller has it.
         """
@@ -294,6 +297,9 @@ class Runs:
     ) -> Prepared:
         behavior = bundle.job.behavior
         refuse_newer_features(self._context, bundle.job)
+        refuse_newer_plugins(self._context, bundle.plugins.values())
+        if sources := [text.encode() for name in bundle.plugins for text in scope.plugins[name].sources.values()]:
+            await asyncio.to_thread(self._context.blobs.put_all, sources, but_recent=True)
         return Prepared(
             bundle,
             name_of(bundles.encode(bundle)),
@@ -311,7 +317,7 @@ class Runs:
         try:
             trial = await in_thread(scope.project, self._render, scope, bundle, blob, at)
         except BlobMissing:
-            await self._context.fetch_missing(bundle.assets.values())
+            await self._context.fetch_missing(bundle.blobs)
             trial = await in_thread(scope.project, self._render, scope, bundle, blob, at)
         overridden = overridden_keys(request.config)
         sent = {relocate(Problem(path, 1, 1, "", ""), blob.path, {}, request.assets).file for path in request.assets}

@@ -166,7 +166,7 @@ class ScheduledRuns:
                 refused[key] = prepared
             else:
                 made[key], contents[prepared.digest] = self._shared(origin, prepared), prepared.bundle
-        assets = {digest for bundle in contents.values() for digest in bundle.assets.values()}
+        assets = {digest for bundle in contents.values() for digest in bundle.blobs}
         try:
             await self._context.store(list(map(bundles.encode, contents.values())), assets)
         except (Refusal, BlobError) as error:
@@ -181,6 +181,8 @@ class ScheduledRuns:
             return await self._runs.prepare_scheduled(origin.scope, blob)
         except Refusal as refusal:
             return refusal
+        except BlobError as error:
+            return Refusal("not_stored", str(error), 503)
         except Exception as error:  # an error in one job must not stop the schedules of all others
             log.exception("a scheduled run could not be prepared", extra={"project": key[0], "job": key[1]})
             return Refusal("internal", f"{type(error).__name__}: {error}", 422)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from agent.plugins import shipped
 from tests.api.harness import in_loop, job_yaml, prime
 
 P = "/api/v1/projects/p"
@@ -76,7 +77,7 @@ async def test_plugins_are_applied_and_listed_with_the_built_in_ones(tmp_path: P
         done = await agent.ok("POST", f"{P}/plugins", {"plugins": [{"path": "plugins/a.yaml", "yaml": PLUGIN}]})
         assert done["names"] == ["sql2sql"]
         listed = {one["name"]: one["built_in"] for one in (await agent.ok("GET", f"{P}/plugins"))["plugins"]}
-        assert listed == {"sql2sql": False, "shell": True, "container": True}
+        assert listed == {**dict.fromkeys(("sql2sql", *shipped()), False), "shell": True, "container": True}
         bad = {"plugins": [{"path": "plugins/b.yaml", "yaml": "name: [\n"}]}
         assert await agent.refused("POST", f"{P}/plugins", bad) == (422, "spec_invalid")
 

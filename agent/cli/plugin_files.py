@@ -1,0 +1,69 @@
+"""The shipped plugins and a project's folder: copying one into it, and not using one in place of the folder's own."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Sequence
+from pathlib import Path
+
+from agent.cli.common import REFUSED, USAGE, fail, listed
+from agent.client import Client
+from agent.client_errors import Refused
+from agent.jobspec.files.instance import INSTANCE_EXPECTED, INSTANCE_NAME
+from agent.jobspec.files.job import parse_job
+from agent.jobspec.files.plugin import BUILTIN
+from agent.plugins import FILE_PREFIX, FOLDER, shipped, shipped_files
+from agent.project.folder import PLUGINS, Folder, FolderJob
+from agent.project.offline_checks import plugins_named
+
+
+def copy_shipped(folder: Folder, name: str, new_name: str) -> list[Path]:
+    """Copy a shipped plugin into a project, and return the new files. Exits if it would replace anything."""
+    if name not in shipped_files():
+        fail(f"no plugin {name!r} ships with prime; expected one of {listed(list(shipped_files()))}", USAGE)
+    if not INSTANCE_NAME.fullmatch(new_name):
+        fail(f"--as {new_name!r}: expected {INSTANCE_EXPECTED}", USAGE)
+    if new_name in BUILTIN:
+        fail(f"--as {new_name}: that plugin is built in; choose another name", USAGE)
+    file, programs = folder.root / PLUGINS / f"{FILE_PREFIX}{new_name}.yaml", folder.root / PLUGINS / new_name
+    remedy = "choose another name with --as"
+    if new_name in folder.plugins:
+        fail(f"the project has a plugin {new_name} already; {remedy}", REFUSED)
+    for path in (file, programs):
+        if path.is_symlink() or path.exists():
+            fail(f"{folder.shown(folder.name(path))} exists already; {remedy}", REFUSED)
+    text = shipped_files()[name].read_text(encoding="utf-8").replace(f"\nname: {name}\n", f'\nname: "{new_name}"\n', 1)
+    copies = {programs / path: FOLDER / path for path in shipped()[name].programs}
+    try:
+        for copy, original in copies.items():
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(original, copy)
+        file.write_text(text, encoding="utf-8")
+    except OSError as error:
+        shutil.rmtree(programs, ignore_errors=True)
+        fail(f"{error.filename or file} cannot be written: {error.strerror}", USAGE)
+    return [file, *copies]
+
+
+def refuse_unapplied(client: Client, project: str, folder: Folder, jobs: Sequence[FolderJob]) -> None:
+    """Raise Refused if a job would get a shipped plugin, because the folder's own of that name is not applied yet."""
+    own = folder.plugins.keys() & shipped_files().keys()
+    if not own:
+        return
+    try:
+        own -= {
+            one["name"] for one in client.get(["projects", project, "plugins"])["plugins"] if not one.get("shipped")
+        }
+    except Refused as error:
+        if error.code != "unknown_project":
+            raise
+    problems = []
+    for job in jobs if own else ():
+        parsed = parse_job(job.file.text, job.file.path, job.file.parents)
+        for key, name in plugins_named(parsed.job).items() if parsed.job is not None else ():
+            if name in own:
+                message = f"the project's own plugin {name} is not applied; run `prime plugin apply` first"
+                place = parsed.positions[key]._asdict()
+                problems.append({**place, "key": key, "message": message, "severity": "error"})
+    if problems:
+        raise Refused(422, "spec_invalid", problems[0]["message"], problems)

@@ -1,0 +1,39 @@
+"""The plugins that ship with prime. They are ordinary plugin files, which a project gets unless it has its own."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from agent.jobspec.files.plugin import Plugin, parse_plugin
+from agent.jobspec.files.plugin_programs import listed_programs, with_programs
+
+FOLDER: Final = Path(__file__).parent
+FILE_PREFIX: Final = "optimus-plugin-"
+
+
+@cache
+def shipped_files() -> Mapping[str, Path]:
+    """Return the file of each shipped plugin, by name."""
+    return {path.stem.removeprefix(FILE_PREFIX): path for path in sorted(FOLDER.glob(f"{FILE_PREFIX}*.yaml"))}
+
+
+@cache
+def shipped() -> Mapping[str, Plugin]:
+    """Return the shipped plugins by name."""
+    return {name: _read(path) for name, path in shipped_files().items()}
+
+
+def with_shipped(own: Mapping[str, Plugin]) -> dict[str, Plugin]:
+    """Return a project's own plugins, and the shipped ones whose names it does not use."""
+    return {**shipped(), **own}
+
+
+def _read(path: Path) -> Plugin:
+    text = path.read_text(encoding="utf-8")
+    programs = {name: (FOLDER / name).read_text(encoding="utf-8") for name in listed_programs(text)[1]}
+    plugin, problems = parse_plugin(with_programs(text, programs), path.name)
+    assert plugin is not None, problems
+    return plugin

@@ -1,0 +1,17 @@
+version: 1
+name: python
+description: Runs the Python script that the config FILE names, with its packages
+executor: process
+image_config: IMAGE
+programs:
+  - programs/__init__.py
+  - programs/environment.py
+  - programs/packages.py
+  - programs/python_start.py
+plugin_versions:
+  default:
+    image: ghcr.io/astral-sh/uv
+    tag: 0.13-python3.13-trixie-slim
+    entrypoint: cd "$JOB_DIR/in/.prime-plugin" && exec "${PRIME_PYTHON:-python3}" -E -S -B -m programs.python_start
+default_config:
+  FILE: main.py

@@ -1,0 +1,305 @@
+"""The virtual environment of an attempt, from a cache that the attempts of a host share.
+
+An environment is named after everything that decides its content (`packages.Request.key`). A start that finds it needs
+neither uv nor a network. The cache has these parts:
+
+    environments/KEY/        the environment. Its file `ready` is written last, and has the time of the last use
+    environments/KEY.use     locked shared by every attempt that uses or builds it, and exclusively for its removal
+    environments/KEY.build   locked by the attempt that builds it
+    downloads/               uv's own cache, whose files the environments link to
+    downloads.use            locked shared during every build, and exclusively for the removal of the downloads
+    pythons/                 interpreters that uv has downloaded
+
+The kernel releases the locks of an attempt however it ends. The process executor sets PRIME_UV, PRIME_CACHE and
+PRIME_CACHE_BYTES. In a container they are missing: uv is on the PATH, and the cache ends with the container.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import shlex
+import signal
+import sys
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final, NoReturn
+
+from .packages import Request, RequestError, request_of
+
+WRONG_CONFIG: Final = 2
+NOT_INSTALLED: Final = 69  # EX_UNAVAILABLE of sysexits.h, so that a retry rule can tell it from a failure of the task
+READY: Final = "ready"
+_PIP_SETTINGS: Final = {
+    "PIP_INDEX_URL": ("UV_DEFAULT_INDEX", "UV_INDEX_URL"),
+    "PIP_EXTRA_INDEX_URL": ("UV_INDEX", "UV_EXTRA_INDEX_URL"),
+    "PIP_CERT": ("SSL_CERT_FILE",),
+    "REQUESTS_CA_BUNDLE": ("SSL_CERT_FILE",),
+}
+"""Variables that uv does not read, each with the names under which it reads the same."""
+
+
+def fail(message: str, code: int = WRONG_CONFIG) -> NoReturn:
+    """Print an error and end the attempt."""
+    _note(f"error: {message}")
+    raise SystemExit(code)
+
+
+def _note(message: str) -> None:
+    sys.stderr.write(f"{message}\n")
+    sys.stderr.flush()
+
+
+def flag(name: str, *, default: bool) -> bool:
+    """Return a config value that is true or false."""
+    text = os.environ.get(name, "").strip().lower()
+    if text not in ("", "true", "false"):
+        fail(f"{name}: expected true or false, got {text!r}")
+    return text == "true" if text else default
+
+
+def words(name: str) -> list[str]:
+    """Return the words of a config value. Quotes work as in a shell, and nothing is expanded."""
+    try:
+        return shlex.split(os.environ.get(name, ""))
+    except ValueError as error:
+        fail(f"{name} cannot be split into words ({str(error).lower()}); quote it as for a shell")
+
+
+def enter_inputs() -> Path:
+    """Make `in/` the working directory, and return it."""
+    inputs = Path(os.environ["JOB_DIR"], "in")
+    os.chdir(inputs)
+    return inputs
+
+
+def prepare(packages: Sequence[str] = (), *, script: Path | None = None) -> Path:
+    """Return the interpreter for the attempt, and put its folder first on the PATH. Changes to `in/`.
+
+    The config INSTALL, PYTHON and REQUIREMENTS apply. The environment stays locked until the attempt ends.
+
+    Args:
+        packages: requirements to install if the config has no REQUIREMENTS.
+        script: a script whose own requirements (PEP 723) are installed then.
+    """
+    enter_inputs()
+    if flag("INSTALL", default=True):
+        settings = _uv_settings()
+        try:
+            folder = _environment(request_of(settings, packages, script), settings)
+        except RequestError as error:
+            fail(str(error))
+        except OSError as error:
+            fail(f"the environment cannot be made: {error}", NOT_INSTALLED)
+        os.environ["VIRTUAL_ENV"] = str(folder)
+        python = folder / "bin" / "python"
+    else:
+        python = _installed_python()
+    os.environ["PATH"] = os.pathsep.join((str(python.parent), os.environ.get("PATH", os.defpath)))
+    return python
+
+
+def execute(program: Path, *arguments: str) -> NoReturn:
+    """Replace this process by a program."""
+    sys.stdout.flush()
+    for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them, and the program would inherit that
+        signal.signal(number, signal.SIG_DFL)
+    try:
+        os.execv(program, [str(program), *arguments])  # noqa: S606  no shell is wanted
+    except OSError as error:
+        fail(f"{program} cannot be started: {error.strerror}", NOT_INSTALLED)
+
+
+def execute_module(python: Path, module: str) -> NoReturn:
+    """Replace this process by another of these programs, with that interpreter. Files in `in/` shadow no module."""
+    start = "import sys; sys.path[:] = [sys.argv.pop(1), *filter(None, sys.path)]; import runpy; "
+    start += f"runpy.run_module('{__package__}.{module}', run_name='__main__', alter_sys=True)"
+    execute(python, "-c", start, str(Path(__file__).parent.parent))
+
+
+def _installed_python() -> Path:
+    """Return the interpreter that the config PYTHON names: a path, a program on the PATH or a version."""
+    import shutil
+
+    name = os.environ.get("PYTHON") or "python3"
+    found = shutil.which(f"python{name}" if name[0].isdigit() else name)
+    if found is None:
+        fail(f"PYTHON: {name} is not found; with INSTALL false, it must name an installed Python")
+    return Path(found).absolute()
+
+
+def _uv_settings() -> dict[str, str]:
+    """Return the variables of the attempt, with those of pip under the names that uv reads."""
+    settings = dict(os.environ)
+    for name, names in _PIP_SETTINGS.items():
+        if settings.get(name) and not any(settings.get(other) for other in names):
+            settings[names[0]] = settings[name]
+    return settings
+
+
+# -- the cache ---------------------------------------------------------------------------------------------------------
+
+
+def _environment(request: Request, settings: dict[str, str]) -> Path:
+    """Return the folder of an environment, which is built if no attempt has done that."""
+    cache = Path(settings.get("PRIME_CACHE") or _own_cache())
+    folder = cache / "environments" / request.key
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    os.set_inheritable(_lock(folder.with_suffix(".use"), fcntl.LOCK_SH), True)
+    if not _is_ready(folder):
+        with _locked(folder.with_suffix(".build"), fcntl.LOCK_EX, "another attempt installs the same packages"):
+            if not _is_ready(folder):
+                try:
+                    _build(request, settings, cache, folder)
+                finally:
+                    if limit := settings.get("PRIME_CACHE_BYTES"):
+                        _prune(cache, int(limit))
+    (folder / READY).touch()
+    return folder
+
+
+def _own_cache() -> str:
+    import tempfile
+
+    return tempfile.mkdtemp(prefix="prime-python-")
+
+
+def _is_ready(folder: Path) -> bool:
+    """Return whether an environment is complete, and the interpreter that it links to still exists."""
+    return (folder / READY).exists() and (folder / "bin" / "python").exists()
+
+
+def _lock(path: Path, operation: int) -> int:
+    """Lock a file and return its descriptor. Raises BlockingIOError with LOCK_NB."""
+    while True:
+        descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+        try:
+            fcntl.flock(descriptor, operation)
+        except OSError:
+            os.close(descriptor)
+            raise
+        if os.fstat(descriptor).st_nlink:  # else the previous holder has removed it
+            return descriptor
+        os.close(descriptor)
+
+
+@contextlib.contextmanager
+def _locked(path: Path, operation: int, reason: str = "") -> Iterator[None]:
+    """Hold a lock. reason: why it may take long, for the log."""
+    try:
+        descriptor = _lock(path, operation | fcntl.LOCK_NB)
+    except BlockingIOError:
+        if reason:
+            _note(f"waiting: {reason}")
+        descriptor = _lock(path, operation)
+    try:
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _build(request: Request, settings: dict[str, str], cache: Path, folder: Path) -> None:
+    """Make an environment with uv. It is built in its place, because its scripts contain their path."""
+    import shutil
+    import subprocess
+
+    uv = shutil.which(settings.get("PRIME_UV") or "uv")
+    if uv is None:
+        where = settings.get("PRIME_UV") or "uv on the PATH"
+        fail(
+            f'this task cannot run {where}; install uv, or install the packages and set INSTALL: "false"', NOT_INSTALLED
+        )
+    variables = {
+        "UV_PYTHON_PREFERENCE": "system",
+        "UV_PYTHON_INSTALL_DIR": str(cache / "pythons"),
+        **settings,
+        "PATH": os.pathsep.join((str(Path(sys.executable).parent), settings.get("PATH", os.defpath))),
+        "UV_CACHE_DIR": str(cache / "downloads"),
+        "UV_LINK_MODE": "hardlink",  # symbolic links would break when the downloads are removed
+        "UV_NO_PROGRESS": "1",
+        "UV_PROJECT_ENVIRONMENT": str(folder),
+        "VIRTUAL_ENV": str(folder),
+    }
+    for name in ("PYTHONPATH", "UV_PYTHON", "UV_SYSTEM_PYTHON"):  # they would lead uv out of the environment
+        variables.pop(name, None)
+    _remove(folder)
+    with _locked(cache / "downloads.use", fcntl.LOCK_SH):
+        create = ("venv", "--quiet", "--no-project", "--python", request.python or sys.executable, str(folder))
+        install = (*request.install, "--python", str(folder / "bin" / "python")) if request.install else ()
+        for arguments, failure in (
+            (create, f"no environment with Python {request.python or sys.executable} can be made"),
+            (install, f"the packages of {request.source} cannot be installed"),
+        ):
+            if arguments and subprocess.run((uv, *arguments), env=variables, check=False).returncode:
+                _remove(folder)
+                fail(f"{failure}; uv gives the reason above", NOT_INSTALLED)
+    if "PRIME_CACHE" in settings:
+        _sync(folder)
+    (folder / READY).touch()
+
+
+def _sync(folder: Path) -> None:
+    """Write the file system of a folder to its disk. Else a power cut could leave `ready` beside empty files."""
+    import ctypes
+
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(folder))
+    finally:
+        os.close(descriptor)
+
+
+def _remove(folder: Path) -> None:
+    """Remove an environment or the downloads. An environment that is half removed is not ready."""
+    import shutil
+
+    (folder / READY).unlink(missing_ok=True)
+    with contextlib.suppress(FileNotFoundError):
+        shutil.rmtree(folder)
+
+
+def _prune(cache: Path, limit_bytes: int) -> None:
+    """Remove the downloads, then the least recently used environments, until the cache is within its limit.
+
+    Only a build makes the cache grow, so each build ends with this. What an attempt has locked stays.
+    """
+    environments = [lock.with_suffix("") for lock in cache.glob("environments/*.use")]
+    parts = [cache / "downloads", *sorted(environments, key=_last_use)]
+    files = {part: _files(part) for part in (*parts, cache / "pythons")}
+    for part in parts:
+        used_bytes = sum({inode: size for sizes in files.values() for inode, size in sizes.items()}.values())
+        if used_bytes <= limit_bytes and files[part]:  # an empty part is the lock that a failed build has left
+            continue
+        try:
+            descriptor = _lock(part.with_suffix(".use"), fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            continue
+        try:
+            _remove(part)
+            part.with_suffix(".build").unlink(missing_ok=True)
+            part.with_suffix(".use").unlink()
+            del files[part]
+        except OSError as error:
+            _note(f"warning: {part} cannot be removed from the cache: {error}")
+        finally:
+            os.close(descriptor)
+
+
+def _last_use(folder: Path) -> int:
+    try:
+        return (folder / READY).stat().st_mtime_ns
+    except FileNotFoundError:
+        return 0
+
+
+def _files(folder: Path) -> dict[int, int]:
+    """Return the bytes on disk of the files below a folder, by inode: several environments link to the same file."""
+    sizes = {}
+    for directory, _folders, names in os.walk(folder):
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):  # another attempt has removed it
+                status = os.lstat(f"{directory}/{name}")
+                sizes[status.st_ino] = status.st_blocks * 512
+    return sizes

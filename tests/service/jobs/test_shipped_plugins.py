@@ -1,0 +1,52 @@
+"""Shipped plugins on an agent: who wins, what a run keeps, and mixed clusters."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from agent.jobspec.files.plugin_programs import with_programs
+from agent.plugins import shipped
+from agent.runtable import levels
+from agent.store.blob_references import blob_references
+from tests.api.harness import in_loop, prime
+
+PROJECT = "/api/v1/projects/p"
+TASK = "version: 3\nname: hello\nowner: me\ntask: {name: python}\n"
+HOOK = "version: 3\nname: hello\nowner: me\ntask: {name: shell, config: {SCRIPT: x}}\nhooks: [{name: python}]\n"
+OWN = "name: python\nplugintype: task\nexecutor: process\ncommand: exit 0\n"
+
+
+def spec(text: str) -> dict[str, str]:
+    return {"path": "job.yaml", "yaml": text}
+
+
+@in_loop
+async def test_a_run_keeps_the_shipped_programs_when_the_project_gets_its_own_plugin_p1(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+
+        async def blobs_of_a_run() -> set[str]:
+            run = agent.replica.table.rows.runs[(await agent.ok("POST", f"{PROJECT}/jobs/hello/runs", {}))["run"]["id"]]
+            return set(blob_references("bundle", agent.service.context.blobs.get(run.bundle)))
+
+        await agent.ok("POST", f"{PROJECT}/namespaces/n/jobs", {"specs": [spec(TASK)]})
+        stored = {digest: agent.service.context.blobs.get(digest).decode() for digest in await blobs_of_a_run()}
+        assert stored == shipped()["python"].sources
+        await agent.ok("POST", f"{PROJECT}/plugins", {"plugins": [spec(OWN)]})
+        assert await blobs_of_a_run() == set()
+
+
+@in_loop
+async def test_older_agents_get_neither_shipped_plugins_nor_programs_but_own_plugins_work(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        agent.replica.table.rows.level = levels.FILES - 1
+        for path, sent in (
+            ("namespaces/n/jobs", {"specs": [spec(TASK)]}),
+            ("namespaces/n/jobs", {"specs": [spec(HOOK)]}),
+            ("namespaces/n/runs", {"spec": spec(TASK)}),
+            ("plugins", {"plugins": [spec(with_programs(f"{OWN}programs: [a]", {"a": ""}))]}),
+            ("plugins", {"plugins": [spec(f"{OWN}image_config: IMAGE")]}),
+        ):
+            assert await agent.refused("POST", f"{PROJECT}/{path}", sent) == (409, "feature_level")
+        await agent.ok("POST", f"{PROJECT}/plugins", {"plugins": [spec(OWN)]})
+        await agent.ok("POST", f"{PROJECT}/namespaces/n/jobs", {"specs": [spec(TASK)]})
+        await agent.ok("POST", f"{PROJECT}/jobs/hello/runs", {})
