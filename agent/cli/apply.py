@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -10,15 +11,17 @@ from agent.cli import formatting
 from agent.cli.common import REFUSED, USAGE, count, fail, listed, problem_view, show_applied, show_problems
 from agent.cli.project_settings import Change, applied_settings, changes_of, lines_of
 from agent.client_errors import Refused
-from agent.project.requests import EXECUTABLE, job_body, project_body
+from agent.project.requests import EXECUTABLE, FILES, job_body, project_body, send_jobs
 
 if TYPE_CHECKING:
     from agent.client import ApiPath, Client
     from agent.jobspec.files.job import ParsedJob
     from agent.jobspec.jobspec import JobSpec
     from agent.project.folder import Folder, FolderJob
+    from agent.project.job_files import Packed
 
 APPLY_BATCH_BYTES: Final = 24 * 1024 * 1024  # size of one request
+ARCHIVES_BATCH_BYTES: Final = 40 * 1024 * 1024  # in addition, if the agent lacks all of them
 APPLY_S: Final = 300.0
 
 
@@ -31,13 +34,14 @@ def read_jobs(folder: Folder, where: Path) -> tuple[list[FolderJob], list[str]]:
     """
     from agent.jobspec.errors import Severity, has_errors
     from agent.jobspec.files.job import parse_job
-    from agent.project.offline_checks import duplicate_names, folder_problems, validate
+    from agent.project.offline_checks import duplicate_names, files_problems, folder_problems, validate
 
     selection = where if where.resolve() != folder.root.resolve() else None
     jobs = list(folder.jobs(selection))
     parsed = [parse_job(job.file.text, job.file.path, job.file.parents) for job in jobs]
     problems = [*folder_problems(folder), *(item for parsed_job in parsed for item in parsed_job.problems)]
     problems += duplicate_names(zip((job.file.path for job in jobs), parsed, strict=True))
+    problems += [item for job, one in zip(jobs, parsed, strict=True) for item in files_problems(folder, job, one)]
     if has_errors(problems):
         errors = [problem_view(problem) for problem in validate(folder, selection, elsewhere=True).of(Severity.ERROR)]
         show_problems(errors, folder)
@@ -123,14 +127,15 @@ def post_jobs(
     client: Client, url: ApiPath, body: dict[str, Any], *, key: str = "", read_s: float | None = None
 ) -> dict[str, Any]:
     """POST a body with jobs. An agent of an older release, as during an upgrade, gets them without execute bits."""
+    post = partial(client.post, url, key=key, read_s=read_s)
     try:
-        response: dict[str, Any] = client.post(url, body, key=key, read_s=read_s)
+        response: dict[str, Any] = send_jobs(post, body)
     except Refused as error:
         if error.code != "invalid" or f"`{EXECUTABLE}`" not in error.detail:
             raise
         for job in (*body.get("specs", ()), body.get("spec", {})):
             job.pop(EXECUTABLE, None)
-        response = client.post(url, body, key=key, read_s=read_s)
+        response = send_jobs(post, body)
         formatting.note("note: this agent is older than the command; the assets lose their execute bits")
     return response
 
@@ -146,15 +151,31 @@ def batches_of(jobs: Sequence[FolderJob]) -> list[tuple[str, list[dict[str, Any]
 def _batches(jobs: Sequence[FolderJob]) -> list[list[dict[str, Any]]]:
     """Split jobs into requests of bounded size. An agent applies a request completely or not at all."""
     batches: list[list[dict[str, Any]]] = [[]]
-    size = 0
+    size, share, archives = 0, 0.0, set[str]()
     for job in jobs:
+        body = job_body(job)
         job_size = sum(len(data) for data in job.file.assets.values()) + len(job.file.text)
-        if batches[-1] and size + job_size > APPLY_BATCH_BYTES:
+        shares = {one.digest: _share(one) for one in body.get(FILES, {}).values()}
+        added = sum(part for digest, part in shares.items() if digest not in archives)
+        if batches[-1] and (size + job_size > APPLY_BATCH_BYTES or (added and share + added > 1)):
             batches.append([])
-            size = 0
-        batches[-1].append(job_body(job))
-        size += job_size
+            size, share, archives, added = 0, 0.0, set(), sum(shares.values())
+        batches[-1].append(body)
+        size, share = size + job_size, share + added
+        archives.update(shares)
     return batches
+
+
+def _share(archive: Packed) -> float:
+    """Return the part of a request's limits that an archive takes."""
+    from agent.jobspec.limits import REQUEST_FILES_BYTES_MAX, REQUEST_FILES_MAX
+
+    listing = archive.listing
+    return max(
+        len(archive.data) / ARCHIVES_BATCH_BYTES,
+        listing.size / REQUEST_FILES_BYTES_MAX,
+        (len(listing.files) + len(listing.folders)) / REQUEST_FILES_MAX,
+    )
 
 
 def _with_advice(error: Refused, client: Client, folder: Folder, jobs: Sequence[FolderJob]) -> Refused:

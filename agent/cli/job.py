@@ -202,7 +202,7 @@ def _adhoc(client: Client, file: Path, project: str | None) -> tuple[dict[str, A
 
     root = find_folder(Path.cwd() if file == STDIN else file)
     folder = load_project(root) if root is not None else Folder(file.parent)
-    job = _from_stdin() if file == STDIN else folder.job(file)
+    job = _from_stdin(folder) if file == STDIN else folder.job(file)
     if has_errors(folder.problems):
         show_problems([problem_view(problem) for problem in folder.problems], folder)
         fail(f"{file} cannot be run", USAGE)
@@ -213,15 +213,15 @@ def _adhoc(client: Client, file: Path, project: str | None) -> tuple[dict[str, A
     return job_body(job), job.namespace or ADHOC, project, names_of_config(job)
 
 
-def _from_stdin() -> FolderJob:
-    """Return a spec from stdin. It has no assets and no namespace."""
+def _from_stdin(folder: Folder) -> FolderJob:
+    """Return a spec from stdin. It has no assets and no namespace, and all its `files` start at the folder."""
     from agent.project.folder import UNNAMED, FolderJob, JobOnDisk
 
     try:
         text = sys.stdin.buffer.read().decode()
     except UnicodeDecodeError as error:
         fail(f"stdin is not UTF-8: {error.reason}", USAGE)
-    return FolderJob(UNNAMED, JobOnDisk("<stdin>", text, {}, ()))
+    return FolderJob(UNNAMED, JobOnDisk("<stdin>", text, {}, ()), folder.packer)
 
 
 @job.command("list")
@@ -284,6 +284,8 @@ def _show_job(response: dict[str, Any]) -> None:
     formatting.exact(response["yaml"].rstrip())
     for asset, digest in response["assets"].items():
         click.echo(f"# asset {asset} {digest[:12]}")
+    for entry, digest in response.get("files", {}).items():  # older agents do not send it
+        click.echo(f"# files {entry} {digest[:12]}")
 
 
 @job.command()
@@ -468,6 +470,7 @@ def compile_(
             fail(f"the job {name} has no instance {instance!r}{nearest(instance, names)}", USAGE)
     compiled = _checked(folder, lambda: offline_checks.compile_job(bundle, job, moment, instance))
     texts = {path: _text(data) for path, data in compiled.files.items()}
+    packed = _checked(folder, lambda: offline_checks.packed_files(folder, job))
     if formatting.wants_document():
         task = compiled
         if compiled.instance != spec.task.name:
@@ -481,6 +484,7 @@ def compile_(
                 "envs": compiled.environment,
                 "secrets": dict.fromkeys(compiled.secrets, MASK),
                 "assets": texts,
+                **({"files": {entry: list(one.listing.files) for entry, one in packed.items()}} if packed else {}),
                 "destination": resources.destination or None,
                 "sources": resources.sources,
             }
@@ -490,6 +494,8 @@ def compile_(
     formatting.table(["NAME", "VALUE"], [*compiled.environment.items(), *((key, MASK) for key in compiled.secrets)])
     for path, text in texts.items():
         formatting.exact(f"\n--- {path}\n{formatting.file_text(text)}")
+    for entry, one in packed.items():
+        click.echo(f"\n--- files {entry}: {count(len(one.listing.files), 'file')}, not rendered; -o json lists them")
 
 
 def _changed(

@@ -482,6 +482,8 @@ def _took(seconds: float | None) -> str | None:
 
 def _split_field(name: str) -> tuple[str, str]:
     """Split `sql.env.TABLE` into (`sql`, `env.TABLE`). A field of the run itself, such as `state`, has no instance."""
+    if name.startswith("files/"):
+        return "", name
     for kind in (".env.", ".window."):
         instance, separator, field = name.partition(kind)
         if separator:
@@ -516,6 +518,8 @@ def _show_assets(response: dict[str, Any], run_id: str) -> None:
             formatting.exact(f"{key}={value}")
         for name, reason in rendered.get("left_out", {}).items():
             click.echo(f"--- {name}: left out: {reason}")
+        for entry, digest in rendered.get("files", {}).items():
+            click.echo(f"--- files {entry}: not rendered; archive {digest[:12]}")
         for name, text in rendered["assets"].items():
             first = shown.setdefault((name, text), rendered["instance"])
             if first != rendered["instance"]:

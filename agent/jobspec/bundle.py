@@ -1,7 +1,7 @@
 """The bundle of a run: everything that its instances need to be rendered, fixed when the run is accepted.
 
-It is stored as one JSON blob, which the run table names by its hash. It contains no secrets, and assets and programs
-only by their hash.
+It is stored as one JSON blob, which the run table names by its hash. It contains no secrets, and assets, files and
+programs only by their hash.
 """
 
 from __future__ import annotations
@@ -102,6 +102,7 @@ class Bundle:
         given: of a test: the results of the instances that do nothing, one for each attempt, the last for all further
             ones. Also of HTTP dependencies, as `http:NAME`: no result = it is met. Also of items (`results_of`).
         timetables: those that the job has had and has. Unset, and missing in the blob, if it has never had another one.
+        files: {entry of the job's `files`: hash of its archive}. Unset, and missing in the blob, if it has none.
     """
 
     job: JobSpec
@@ -120,12 +121,13 @@ class Bundle:
     own_assets: tuple[str, ...] = ()
     given: dict[str, tuple[GivenResult, ...]] = field(default_factory=dict)
     timetables: tuple[Part, ...] | msgspec.UnsetType = msgspec.UNSET
+    files: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def blobs(self) -> tuple[str, ...]:
         """The hashes of all blobs that it references."""
         programs = (digest for plugin in self.plugins.values() for digest in plugin.programs.values())
-        return (*self.assets.values(), *programs)
+        return (*self.assets.values(), *(self.files or {}).values(), *programs)
 
     @property
     def timeline(self) -> Timeline:

@@ -5,6 +5,8 @@
     │   └── SecretsNeeded    the only problems are secrets that are missing or have a wrong value
     └── ValueError
         ├── PluginError       a plugin does not have the requested version or image
+        ├── ArchiveError      an entry of `files` cannot be packed, or its archive is invalid
+        │   └── ArchiveTooLarge
         └── ...               durations, cron expressions and windows: a plain message; the reader adds the place
 
 Readers (`parse_job`, `parse_plugin`, ...) collect `Problem` values and raise nothing.
@@ -73,6 +75,14 @@ class SpecError(Exception):
 
 class SecretsNeeded(SpecError):
     """Secrets must be set first: they are missing, or have a wrong value."""
+
+
+class ArchiveError(ValueError):
+    """An entry of `files` cannot be packed, or its archive is invalid."""
+
+
+class ArchiveTooLarge(ArchiveError):
+    """An entry of `files` is beyond a limit."""
 
 
 class PluginError(ValueError):

@@ -17,6 +17,7 @@ class JobBlob(msgspec.Struct, frozen=True):
         executable: the assets with an execute bit.
         project_retry: whether the file has no `behavior.retry`, so that the project's default applies. Jobs that prime
             0.2.0 has stored keep what they have.
+        files: {entry of the job's `files`: hash of its archive}. Unset, and missing in the blob, if it has none.
     """
 
     job: JobSpec
@@ -25,3 +26,9 @@ class JobBlob(msgspec.Struct, frozen=True):
     positions: dict[str, Position] = {}
     executable: tuple[str, ...] = ()
     project_retry: bool = False
+    files: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
+
+    @property
+    def blobs(self) -> tuple[str, ...]:
+        """The hashes of all blobs that it references."""
+        return (*self.assets.values(), *(self.files or {}).values())

@@ -9,6 +9,7 @@ from typing import Final, Protocol
 
 from agent.jobspec.bundle import INCREMENTAL, find_preset, hooks_before, instance_name, place_of
 from agent.jobspec.errors import PluginError, Position, Problem, Severity
+from agent.jobspec.file_archive import Listing, files_problems
 from agent.jobspec.files.asset_parsers import IN_FOLDER
 from agent.jobspec.files.plugin import BUILTIN, CONTAINER, SHELL, Plugin, PluginKind, script_asset
 from agent.jobspec.files.plugin_programs import FOLDER as PROGRAMS_FOLDER
@@ -364,6 +365,17 @@ def relocate(problem: Problem, file: str, positions: Mapping[str, Position], ass
         return replace(problem, file=f"{folder}/assets/{problem.file}" if folder else f"assets/{problem.file}")
     place = _place(problem.key, file, positions)
     return replace(problem, file=place.file, line=place.line, column=place.column)
+
+
+def check_files(
+    job: JobSpec,
+    plugins: Mapping[str, Plugin],
+    listings: Mapping[str, Listing],
+    assets: Collection[str],
+) -> Iterator[str]:
+    """Yield a message for each reason why the archives of a job's `files` cannot be in `in/`. listings: by entry."""
+    plugin = plugins.get(job.task.name)
+    return files_problems(listings, {*assets, *(plugin.default_assets if plugin is not None else ())})
 
 
 def encoding_problems(assets: Mapping[str, bytes], file: str) -> list[Problem]:

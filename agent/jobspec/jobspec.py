@@ -377,3 +377,6 @@ class JobSpec:
     dependencies: tuple[DependencySpec, ...] = ()
     metadata: MetadataSpec = field(default_factory=MetadataSpec)
     params: dict[str, ParamSpec] = field(default_factory=dict)
+    files: tuple[str, ...] | UnsetType = (
+        UNSET  # see `file_entries.py`. A job without entries is encoded without the key
+    )

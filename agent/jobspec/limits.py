@@ -17,6 +17,12 @@ ENVIRONMENT_BYTES_MAX: Final = 1536 * 1024
 """Of all `NAME=VALUE` together. Arguments and environment share 2 MiB, a quarter of the usual stack."""
 ASSET_BYTES_MAX: Final = 16 * 1024 * 1024
 JOB_ASSETS_BYTES_MAX: Final = 64 * 1024 * 1024
+ENTRIES_MAX: Final = 100  # of the key `files`
+FILES_MAX: Final = 20_000  # in all entries of a job
+FILES_BYTES_MAX: Final = JOB_ASSETS_BYTES_MAX  # of all entries of a job, unpacked
+ARCHIVE_BYTES_MAX: Final = ASSET_BYTES_MAX  # of one entry, packed: it is one blob
+REQUEST_FILES_MAX: Final = 200_000  # files and folders in the different archives of one request
+REQUEST_FILES_BYTES_MAX: Final = 512 * 1024 * 1024
 PATH_BYTES_MAX: Final = 1024
 """Of an asset's path. The limit of a whole path is 4096, including the folders of the attempt above it."""
 NAME_BYTES_MAX: Final = 255
@@ -63,13 +69,18 @@ def _path_problem(path: str) -> str | None:
     parts = _parts(path)
     if leaves_folder(path):
         return "leaves its folder; use a relative path without '..'"
-    if _UNPRINTABLE.search(path):
-        return "has a character in its name that is none of a text, such as a line end; rename it"
     if parts[0] in RESERVED:
         return f"has the name of a file that every attempt finds ({', '.join(RESERVED)}); rename it"
+    return name_problem(path)
+
+
+def name_problem(path: str) -> str | None:
+    """Return why a path is too long or cannot be shown, None if it is valid."""
+    if _UNPRINTABLE.search(path):
+        return "has a character in its name that is none of a text, such as a line end; rename it"
     if len(path.encode()) > PATH_BYTES_MAX:
         return f"has a path of {len(path.encode())} bytes; the limit is {PATH_BYTES_MAX}"
-    longest = max(len(part.encode()) for part in parts)
+    longest = max(map(len, path.encode().split(b"/")))
     if longest > NAME_BYTES_MAX:
         return f"has a name of {longest} bytes; the limit between two slashes is {NAME_BYTES_MAX}"
     return None

@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from agent.jobspec.errors import Problem, Severity
+from agent.project.job_files import EXECUTE_BITS, LEFTOVER, Packer
 
 if TYPE_CHECKING:
     from agent.jobspec.files.plugin import Plugin
@@ -32,9 +33,6 @@ PARENT_FILE: Final = "this.yaml"
 ASSETS: Final = "assets"
 PLUGINS: Final = "plugins"
 UNNAMED: Final = ""  # the namespace of jobs outside any project
-_LEFTOVER: Final = re.compile(
-    r"\.DS_Store|Thumbs\.db|desktop\.ini|\.[_#].*|~\$.*|#.*#|.*~|\..*\.sw[a-p]", re.IGNORECASE
-)
 _ALMOST: Final = {
     **{name: re.compile(rf"{name}?", re.IGNORECASE) for name in (ASSETS, PLUGINS)},
     **{
@@ -68,6 +66,7 @@ class FolderJob:
 
     namespace: str
     file: JobOnDisk
+    packer: Packer | None = field(default=None, repr=False, compare=False)  # that of its folder
 
 
 @dataclass(slots=True)
@@ -80,6 +79,7 @@ class Folder:
         problems: errors in its files, and unreadable files.
         ignored: those of the problems that are files and folders that look like a part of a job and are not read.
         unread: the folders that could not be searched for jobs.
+        packer: reads the entries of the jobs' `files`, when they are needed.
     """
 
     root: Path
@@ -93,6 +93,10 @@ class Folder:
     ignored: dict[Problem, None] = field(default_factory=dict)
     unread: list[str] = field(default_factory=list)
     _searched: set[tuple[Path, str]] = field(default_factory=set, repr=False)  # by `warn_of_almost`
+    packer: Packer = field(init=False, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        self.packer = Packer(self.root)
 
     def jobs(self, below: Path | None = None) -> Iterator[FolderJob]:
         """Yield the jobs of all namespaces, ordered by path. below: only those in this folder, or this one file.
@@ -196,7 +200,7 @@ class Folder:
         base = path.parent / ASSETS
         assets = self._assets(base)
         executable = frozenset(asset for asset in assets if _is_executable(base / asset))
-        return FolderJob(namespace, JobOnDisk(self.name(path), text, assets, parents, executable))
+        return FolderJob(namespace, JobOnDisk(self.name(path), text, assets, parents, executable), self.packer)
 
     def _parents(self, directory: Path, namespace: str) -> Iterator[Path]:
         """Yield the `this.yaml` files from the job's folder up to the project's, nearest first."""
@@ -233,7 +237,7 @@ class Folder:
             for path in (Path(directory, name) for name in folders):
                 if os.path.islink(path):  # noqa: PTH114  never raises
                     self.ignore(path, _LINK)
-            paths += [Path(directory, name) for name in files if not _LEFTOVER.fullmatch(name)]
+            paths += [Path(directory, name) for name in files if not LEFTOVER.fullmatch(name)]
         return {path.relative_to(base).as_posix(): self._bytes(path) for path in sorted(paths)}
 
     def read(self, path: Path, *, named: bool = False) -> str:
@@ -267,10 +271,20 @@ class Folder:
             self.problems.append(problem)
 
 
+def entries_of(file: JobOnDisk) -> tuple[str, ...]:
+    """Return the valid entries of a job's `files`, also of one with errors."""
+    if not any("files" in text for text in (file.text, *(text for _path, text in file.parents))):
+        return ()  # saves parsing
+    from agent.jobspec.files.job import parse_job
+
+    draft = parse_job(file.text, file.path, file.parents).draft
+    return (draft.files or ()) if draft is not None else ()
+
+
 def _is_executable(path: Path) -> bool:
     """Return whether a file has an execute bit. A file that cannot be read has none."""
     try:
-        return bool(path.stat().st_mode & (stat.S_IXUSR | stat.S_IXGRP | stat.S_IXOTH))
+        return bool(path.stat().st_mode & EXECUTE_BITS)
     except OSError:
         return False
 
@@ -372,7 +386,7 @@ def _load_plugins(folder: Folder) -> None:
     for path in paths:
         if path.match("*.[yY]*[mM][lL].txt"):
             folder.ignore(path, f"is ignored; rename it to {path.stem}")
-        if not path.match("*.[yY]*[mM][lL]") or _LEFTOVER.fullmatch(path.name):
+        if not path.match("*.[yY]*[mM][lL]") or LEFTOVER.fullmatch(path.name):
             continue
         name, text = folder.name(path), folder.read(path)
         text = _with_programs(folder, text)

@@ -19,7 +19,14 @@ from agent.jobspec.files.params import Value
 from agent.jobspec.files.plugin import BUILTIN, script_asset
 from agent.jobspec.files.pools import pools_of
 from agent.jobspec.files.project import project_positions
-from agent.jobspec.job_checks import check_job, dependency_key, encoding_problems, relocate, without_schedule
+from agent.jobspec.job_checks import (
+    check_files,
+    check_job,
+    dependency_key,
+    encoding_problems,
+    relocate,
+    without_schedule,
+)
 from agent.jobspec.limits import size_problems
 from agent.jobspec.render.compile import Compiled, compile_instance, render_instance
 from agent.jobspec.render.config_names import ConfigNames, config_names
@@ -29,6 +36,7 @@ from agent.jobspec.template_lookups import Masked
 from agent.jobspec.yaml_document import nearest, nearest_to_few
 from agent.plugins import with_shipped
 from agent.project.folder import ASSETS, PROJECT_FILE, Folder, FolderJob, JobOnDisk
+from agent.project.job_files import Packed
 from agent.util.text import listed
 
 if TYPE_CHECKING:
@@ -228,6 +236,7 @@ def check(folder: Folder, job: FolderJob, *, elsewhere: bool = False) -> tuple[P
     problems = [problem for problem in parsed.problems if file.text or problem.file not in unreadable]
     problems += encoding_problems(file.assets, file.path)
     spec = parsed.draft
+    problems += files_problems(folder, job, parsed)
     resources = Resources()
     if spec is None or folder.project is None:
         return parsed, problems, resources
@@ -255,6 +264,25 @@ def check(folder: Folder, job: FolderJob, *, elsewhere: bool = False) -> tuple[P
     sizes = {path: len(data) for path, data in file.assets.items()}
     problems += [Problem(file.path, 1, 1, "assets", text) for text in size_problems(sizes)]
     return parsed, in_text_order(problems, file.path), resources
+
+
+def files_problems(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Problem]:
+    """Return the problems of the entries of a job's `files`, which are packed for that."""
+    file, spec = job.file, parsed.draft
+    if spec is None or not spec.files:
+        return []
+    packed, messages = folder.packer.pack(file.path, spec.files)
+    listings = {entry: archive.listing for entry, archive in packed.items()}
+    messages += check_files(spec, {**BUILTIN, **folder.plugins}, listings, file.assets)
+    return [relocate(Problem(file.path, 1, 1, "files", message), file.path, parsed.positions) for message in messages]
+
+
+def packed_files(folder: Folder, job: FolderJob) -> dict[str, Packed]:
+    """Return the archives of a job's `files` by entry. Raises SpecError."""
+    parsed = parse_job(job.file.text, job.file.path, job.file.parents)
+    if problems := files_problems(folder, job, parsed):
+        raise SpecError(problems)
+    return folder.packer.pack(job.file.path, (parsed.draft.files if parsed.draft is not None else None) or ())[0]
 
 
 def plugins_named(spec: JobSpec) -> dict[str, str]:

@@ -3,24 +3,79 @@
 from __future__ import annotations
 
 import base64
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
+
+from agent.client_errors import Refused
+from agent.project.folder import entries_of
 
 if TYPE_CHECKING:
     from agent.project.folder import Folder, FolderJob
+    from agent.project.job_files import Packed
 
 EXECUTABLE: Final = "executable"  # key of a job in a request, unknown to agents of 0.2.0 and older
+FILES: Final = "files"
 
 
 def job_body(job: FolderJob) -> dict[str, Any]:
-    """Return a job in the form of a request."""
-    file = job.file
+    """Return a job in the form of a request, for `send_jobs`. Raises Refused if an entry of `files` has errors."""
+    file, archives = job.file, _archives(job)
     return {
         "path": file.path,
         "yaml": file.text,
         "assets": {path: base64.b64encode(data).decode() for path, data in file.assets.items()},
         "parents": [{"path": path, "yaml": text} for path, text in file.parents],
         **({EXECUTABLE: sorted(file.executable)} if file.executable else {}),
+        **({FILES: archives} if archives else {}),
     }
+
+
+def _archives(job: FolderJob) -> dict[str, Packed]:
+    file, entries = job.file, entries_of(job.file)
+    if job.packer is None or not entries:
+        return {}
+    packed, messages = job.packer.pack(file.path, entries)
+    if messages:
+        from agent.jobspec.files.job import parse_job
+
+        place = parse_job(file.text, file.path, file.parents).positions[FILES]._asdict()
+        problems = [{**place, "key": FILES, "message": message, "severity": "error"} for message in messages]
+        raise Refused(422, "spec_invalid", f"{file.path}: {FILES}: {messages[0]}", problems)
+    return packed
+
+
+def send_jobs(post: Callable[[dict[str, Any]], Any], body: dict[str, Any]) -> Any:
+    """Send a request whose `spec` or `specs` are from `job_body`, and return the response. Raises what `post` raises.
+
+    The request names archives by their hashes. If the agent lacks some, it is repeated with these.
+    """
+    specs = body.get("specs") or [body.get("spec", {})]
+    archives: dict[str, Packed] = {one.digest: one for spec in specs for one in spec.get(FILES, {}).values()}
+    if not archives:
+        return post(body)
+    sent: dict[str, str] = {}
+    while True:  # the next try may reach another agent, which lacks others
+        named = _with_hashes(specs, sent)
+        try:
+            return post({**body, **({"specs": named} if "specs" in body else {"spec": named[0]})})
+        except Refused as error:
+            if error.code == "invalid" and f"unknown field `{FILES}`" in error.detail:
+                text = f"this agent is too old for the job key {FILES}; upgrade all agents of the cluster first"
+                raise Refused(409, "feature_level", text) from error
+            missing = {problem["key"].removeprefix("archives.") for problem in error.problems}
+            wanted = (missing & archives.keys()) - sent.keys()
+            if error.code != "archives_missing" or not wanted:
+                raise
+        sent |= {digest: base64.b64encode(archives[digest].data).decode() for digest in wanted}
+
+
+def _with_hashes(specs: Sequence[dict[str, Any]], archives: dict[str, str]) -> list[dict[str, Any]]:
+    """Return jobs with the hashes of their archives. The first one carries the archives that are sent."""
+    named = [
+        {**spec, FILES: {entry: one.digest for entry, one in spec[FILES].items()}} if FILES in spec else spec
+        for spec in specs
+    ]
+    return [{**named[0], "archives": archives}, *named[1:]] if archives else named
 
 
 def project_body(folder: Folder) -> dict[str, Any]:

@@ -21,6 +21,7 @@ from agent.errors import AgentStopped
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.errors import Problem, SecretsNeeded, SpecError
+from agent.jobspec.file_archive import LEFT_FILE
 from agent.jobspec.render.compile import Compiled, compile_instance, with_secrets_apart
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.http_dependency import HttpRequest, http_request
@@ -37,7 +38,6 @@ from agent.store.blobs import BlobStore, name_of
 from agent.util.shares import Shares
 from agent.util.timestamps import moment
 
-LEFT_FILE: Final = ".outputs.json"  # in `in/`: the outputs that an attempt has left for the next one
 STOPPING: Final = "the agent is stopping"
 THREADS: Final = 4  # for templates: only one of them computes at a time, and each of the others delays the event loop
 
@@ -304,6 +304,7 @@ class Renderer:
             "secrets": dict.fromkeys(compiled.secrets, MASK),
             **({"params": compiled.params} if compiled.params else {}),
             **({"left_out": compiled.left_out} if compiled.left_out else {}),
+            **({"files": compiled.archives} if compiled.archives else {}),  # the bundle keeps these blobs
             "assets": {path: name_of(data) for path, data in compiled.files.items()},
         }
         data = msgspec.json.encode(manifest, order="deterministic")

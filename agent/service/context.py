@@ -92,6 +92,8 @@ class JobFile:
     Args:
         parents: (path, text) of the `this.yaml` files above it, nearest first.
         executable: the assets with an execute bit.
+        files: the hash of the archive for each entry of the job's `files`.
+        archives: archives by their hashes, for any job of the request.
     """
 
     path: str
@@ -99,6 +101,8 @@ class JobFile:
     assets: Mapping[str, bytes] = field(default_factory=dict)
     parents: Sequence[tuple[str, str]] = ()
     executable: Collection[str] = ()
+    files: Mapping[str, str] = field(default_factory=dict)
+    archives: Mapping[str, bytes] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

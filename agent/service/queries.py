@@ -25,7 +25,9 @@ from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.views.explain import Explanation, Unproven, explain
 from agent.runtable.views.explain_gates import GateExplanation, explain_gates
 from agent.service.context import Context, not_found
-from agent.service.run_diff import SPEC, DiffAnswer, Side, compare, log_of, rendered_of
+from agent.service.file_archives import FileArchives
+from agent.service.file_changes import file_differences
+from agent.service.run_diff import NO_FILES, SPEC, DiffAnswer, Side, compare, log_of, rendered_of
 from agent.store.errors import BlobError, HistoryError, LogsError
 from agent.store.history import HistoryRow, RunFilter, decode_cursor, encode_cursor
 from agent.store.run_records import run_of
@@ -417,7 +419,11 @@ class Queries:
             text = f"{after.job} has no {kind} before {after.id}; name another run to compare it with"
             raise Refusal("no_previous_run", text, 404)
         sides = [await self._side(run, tail) for run in (before, after)]
-        return await asyncio.to_thread(compare, *sides)
+        old, new = (side.bundle for side in sides)
+        files = NO_FILES
+        if old is not None and new is not None:
+            files = await file_differences(FileArchives(self._context), old.files or {}, new.files or {})
+        return await asyncio.to_thread(compare, sides[0], sides[1], files)
 
     async def _side(self, run: Run, tail: Tail | None) -> Side:
         """Collect everything that is stored of a run. Missing parts are listed in `untold`."""

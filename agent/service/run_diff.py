@@ -6,7 +6,7 @@ Parts that were deleted or are not available now are not compared, but listed wi
 from __future__ import annotations
 
 import difflib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -51,6 +51,26 @@ class Side:
     unavailable: Mapping[str, str] = field(default_factory=dict)
 
 
+@dataclass(frozen=True, slots=True)
+class FileDifferences:
+    """The differences in the files of the key `files`.
+
+    Args:
+        values: (what, before, after) for each file.
+        texts: both versions of changed texts, by the same names.
+        summary: one line for each file.
+        unavailable: why they cannot be compared, "" if they can.
+    """
+
+    values: Sequence[tuple[str, str | None, str | None]] = ()
+    texts: Mapping[str, tuple[str, str]] = field(default_factory=dict)
+    summary: str = ""
+    unavailable: str = ""
+
+
+NO_FILES: Final = FileDifferences()
+
+
 class ChangeView(msgspec.Struct, frozen=True):
     """One value that differs between two runs."""
 
@@ -62,7 +82,8 @@ class ChangeView(msgspec.Struct, frozen=True):
 class DiffAnswer(msgspec.Struct, frozen=True):
     """The differences between two runs.
 
-    - `texts`: unified diffs of the job, of rendered assets, and of the last lines of output.
+    - `changes`: the values that differ. `files/PATH` is a file of the key `files`: null on the side that lacks it.
+    - `texts`: unified diffs of the job, of rendered assets, of files, and of the last lines of output.
     - `untold`: what could not be compared, with the reason: it was deleted, or is not available now.
     """
 
@@ -73,7 +94,7 @@ class DiffAnswer(msgspec.Struct, frozen=True):
     untold: dict[str, str]
 
 
-def compare(before: Side, after: Side) -> DiffAnswer:
+def compare(before: Side, after: Side, files: FileDifferences = NO_FILES) -> DiffAnswer:
     """Compare two runs."""
     unavailable = {
         part: "; ".join(
@@ -83,6 +104,10 @@ def compare(before: Side, after: Side) -> DiffAnswer:
     }
     facts, facts_after = dict(_facts(before, unavailable)), dict(_facts(after, unavailable))
     texts, texts_after = dict(_texts(before, unavailable)), dict(_texts(after, unavailable))
+    for what, old, new in files.values:
+        facts[what], facts_after[what] = old, new
+    for name, (old, new) in files.texts.items():
+        texts[name], texts_after[name] = old, new
     return DiffAnswer(
         run=after.run.id,
         against=before.run.id,
@@ -96,7 +121,7 @@ def compare(before: Side, after: Side) -> DiffAnswer:
             for name in sorted({*texts, *texts_after})
             if texts.get(name, "") != texts_after.get(name, "")
         },
-        untold=unavailable,
+        untold={**unavailable, **({"files": files.unavailable} if files.unavailable else {})},
     )
 
 

@@ -8,9 +8,11 @@ from datetime import datetime
 import msgspec
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.file_entries import KEY
 from agent.jobspec.files.job_dump import dump_job
 from agent.runtable.rows.model import Run
 from agent.service.context import Context
+from agent.service.file_changes import file_differences
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.job_validation import with_config
 from agent.service.queries import Queries
@@ -25,7 +27,8 @@ class RunSpecAnswer(msgspec.Struct, frozen=True):
 
     - `applied_at`: when the job was last changed. Null if it is not applied; nothing is compared then.
     - `texts`: unified diffs from the run's spec to the applied one, empty if they are the same. Their names are `spec`,
-      `assets/PATH`, `plugins/NAME` and `variables`, which also has the default executor and the window's preset.
+      `assets/PATH`, `files/PATH`, `plugins/NAME` and `variables`, which also has the default executor and the window's
+      preset. `files` lists all files of that key that differ, of which only the first have a diff.
     """
 
     run: str
@@ -60,8 +63,12 @@ class RunSpecs:
         for path in sorted({*own.assets, *applied.assets}):
             if own.assets.get(path) != applied.assets.get(path):
                 pairs[f"assets/{path}"] = (await self._asset(own, path), await self._asset(applied, path))
+        files = await file_differences(self._catalog.archives, own.files or {}, applied.files or {})
+        pairs |= files.texts
         in_thread = self._context.renderer.in_thread
-        return {name: await in_thread(run.project, unified, *pair, run.id, "applied") for name, pair in pairs.items()}
+        texts = {name: await in_thread(run.project, unified, *pair, run.id, "applied") for name, pair in pairs.items()}
+        summary = files.summary or files.unavailable
+        return {**({KEY: summary} if summary else {}), **texts}
 
     async def _asset(self, bundle: Bundle, path: str) -> str:
         if path not in bundle.assets:

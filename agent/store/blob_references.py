@@ -30,7 +30,7 @@ def named_by_run(run: Run) -> Iterator[Root]:
 def blob_references(kind: str, data: bytes) -> Iterable[str]:
     """Return the digests that a blob of this kind references."""
     if kind == "job":
-        return msgspec.json.decode(data, type=JobBlob).assets.values()
+        return msgspec.json.decode(data, type=JobBlob).blobs
     if kind == "bundle":
         return bundles.decode(data).blobs
     if kind == "outputs":

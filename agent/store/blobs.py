@@ -1,4 +1,4 @@
-"""The blob store: content-addressed files for assets, rendered assets and bundles.
+"""The blob store: content-addressed files for assets, archives of files, rendered assets and bundles.
 
 A blob is durable before anything references it (P1).
 
@@ -107,18 +107,19 @@ class BlobStore:
     def get(self, digest: str) -> bytes:
         """Return a blob's bytes, checked against its name. Raises BlobMissing, BlobDamaged."""
         path = self.path(digest)
-        try:
+        with _reading(path):
             data = path.read_bytes()
-        except FileNotFoundError as error:
-            raise BlobMissing(f"blob {digest} is missing on this agent ({path}); apply its job again") from error
-        except OSError as error:
-            raise BlobDamaged(f"{path}: could not be read: {error.strerror}. Check the disk.") from error
-        if hashlib.sha256(data).hexdigest() != digest:
-            raise BlobDamaged(
-                f"{path}: its {len(data)} bytes do not match its name: the disk has changed them. "
-                "Check the disk, then apply the job again, which replaces damaged blobs."
-            )
+        _check(path, hashlib.sha256(data).hexdigest(), len(data))
         return data
+
+    def pieces(self, digest: str) -> Iterator[bytes]:
+        """Yield a blob's bytes in pieces, after all of them were checked. Raises BlobMissing, BlobDamaged."""
+        path = self.path(digest)
+        with _reading(path), path.open("rb") as file:
+            _check(path, hashlib.file_digest(file, "sha256").hexdigest(), file.tell())
+            file.seek(0)
+            while piece := file.read(_READ_BYTES):
+                yield piece
 
     def put(self, data: bytes) -> str:
         """Store one blob durably and return its name. Raises BlobTooLarge, BlobError.
@@ -293,6 +294,24 @@ class BlobStore:
                 "check the disk, then start the agent again"
             )
             raise
+
+
+@contextmanager
+def _reading(path: Path) -> Iterator[None]:
+    try:
+        yield
+    except FileNotFoundError as error:
+        raise BlobMissing(f"blob {path.name} is missing on this agent ({path}); apply its job again") from error
+    except OSError as error:
+        raise BlobDamaged(f"{path}: could not be read: {error.strerror}. Check the disk.") from error
+
+
+def _check(path: Path, digest: str, size: int) -> None:
+    if digest != path.name:
+        raise BlobDamaged(
+            f"{path}: its {size} bytes do not match its name: the disk has changed them. "
+            "Check the disk, then apply the job again, which replaces damaged blobs."
+        )
 
 
 def _is_sound(file: int, digest: str) -> bool:

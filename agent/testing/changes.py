@@ -13,7 +13,7 @@ from typing import Final
 from agent.errors import PrimeError
 from agent.jobspec.errors import SpecError, has_errors
 from agent.jobspec.files.plugin import BUILTIN, parse_plugin
-from agent.project.folder import ASSETS, JOB_FILE, PARENT_FILE, PLUGINS, PROJECT_FILE, Folder, load_folder
+from agent.project.folder import ASSETS, JOB_FILE, PARENT_FILE, PLUGINS, PROJECT_FILE, Folder, entries_of, load_folder
 from agent.project.offline_checks import plugins_named
 from agent.testing.case import Case, Scope
 from agent.testing.case_files import SUFFIX
@@ -40,10 +40,11 @@ def affected_tests(index: JobIndex, cases: Sequence[Case], revision: str) -> Aff
     """Return those of some tests that the changes since the branch left a revision can affect. Raises NoRevision."""
     root = index.folder.root.resolve()
     base = _git(root, "merge-base", "--", revision, "HEAD").decode().strip()
-    files = _changed_names(index, cases, _changed_paths(root, base))
-    jobs: set[str] = set()
+    paths = _changed_paths(root, base)
+    files = _changed_names(index, cases, paths)
+    jobs, in_entries = _with_changed_entries(index, paths)
     for file in sorted(files):
-        concerned = _concerned(index, file)
+        concerned = _concerned(index, file, in_entry=file in in_entries)
         if concerned is None:
             return Affected(cases, file)
         jobs |= concerned
@@ -75,6 +76,25 @@ def _changed_names(index: JobIndex, cases: Iterable[Case], paths: Collection[Pat
         if any(place in paths for step in _links_from(root / name) for place in (step, *step.parents)):
             found.add(name)
     return found
+
+
+def _with_changed_entries(index: JobIndex, paths: set[Path]) -> tuple[set[str], set[str]]:
+    """Return the jobs with one of these changed paths in an entry of `files`, and the names of those paths."""
+    packer, root = index.folder.packer, index.folder.root.resolve()
+    removed = [path for path in paths if not os.path.lexists(path)]
+    changed: dict[tuple[Path, str], set[Path]] = {}  # by entry, which many jobs can share
+    jobs = set()
+    for name in index.names:
+        file = index.source(name).file
+        for entry in entries_of(file):
+            start = packer.start(file.path, entry)
+            if start not in changed:
+                read = {step for path in packer.paths(file.path, [entry]) for step in _links_from(path)}
+                above = {folder for parent in {path.parent for path in read} for folder in (parent, *parent.parents)}
+                changed[start] = paths & (read | above) | {one for one in removed if not read.isdisjoint(one.parents)}
+            if changed[start]:
+                jobs.add(name)
+    return jobs, {os.path.relpath(path, root) for found in changed.values() for path in found}
 
 
 def _files_read(index: JobIndex) -> Iterator[str]:
@@ -163,8 +183,11 @@ def _index_at(root: Path, commit: str, place: Path) -> JobIndex | None:
     return None
 
 
-def _concerned(index: JobIndex, file: str) -> set[str] | None:
-    """Return the jobs that read a file. None: it belongs to no particular job, so any test may depend on it."""
+def _concerned(index: JobIndex, file: str, *, in_entry: bool) -> set[str] | None:
+    """Return the jobs that read a file. None: it belongs to no particular job, so any test may depend on it.
+
+    in_entry: whether it belongs to the `files` of some job. Those jobs are not returned.
+    """
     path = PurePosixPath(file)
     if file in _of_project(index.folder) or (path.name == JOB_FILE and not index.of_folder(file)):
         return None
@@ -175,7 +198,7 @@ def _concerned(index: JobIndex, file: str) -> set[str] | None:
         folder = PurePosixPath(index.source(name).file.path).parent
         if path.is_relative_to(folder) or (path.name == PARENT_FILE and folder.is_relative_to(path.parent)):
             found.add(name)
-    return found if found or file.endswith(SUFFIX) else None
+    return found if found or in_entry or file.endswith(SUFFIX) else None
 
 
 def _users(index: JobIndex, file: str) -> Iterator[str]:

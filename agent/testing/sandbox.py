@@ -6,13 +6,14 @@ import os
 import uuid
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from agent.client import Client
 from agent.errors import PrimeError
 from agent.project.folder import Folder
-from agent.project.requests import job_body, project_body
+from agent.project.requests import job_body, project_body, send_jobs
 from agent.runtable.indexes.dependencies import JobKey, reached
 from agent.testing.case import FILE, HTTP, Address, Case, Given, Result, Scope, Secret, World, in_folder, with_texts
 from agent.testing.job_index import IndexedJob, JobIndex
@@ -114,7 +115,7 @@ class Sandbox:
         for job in self.jobs:
             by_namespace.setdefault(job.source.namespace, []).append(job_body(job.source))
         for namespace, specs in by_namespace.items():
-            self.client.post(["projects", self.name, "namespaces", namespace, "jobs"], {"specs": specs})
+            send_jobs(partial(self.client.post, [*project, "namespaces", namespace, "jobs"]), {"specs": specs})
 
     def submit(self) -> dict[str, Any]:
         """Start the run or the pipeline of the test, and return the response."""

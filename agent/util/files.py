@@ -84,7 +84,7 @@ def write_whole(path: Path, text: str, *, replace: bool = False) -> None:
     sync_directory(path.parent)
 
 
-def write_all(file: int, data: bytes) -> None:
+def write_all(file: int, data: bytes | memoryview) -> None:
     """Write all bytes to an open file. Raises OSError."""
     view = memoryview(data)
     while view:

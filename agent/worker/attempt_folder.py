@@ -6,10 +6,12 @@ import logging
 import os
 import shutil
 import tarfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path, PurePosixPath
 from typing import Final
 
+from agent.jobspec.errors import ArchiveError
+from agent.jobspec.file_archive import Unpacker, files_problems
 from agent.jobspec.files.plugin_programs import FOLDER as PROGRAMS_FOLDER
 from agent.jobspec.limits import leaves_folder
 from agent.jobspec.render.compile import Compiled
@@ -51,11 +53,34 @@ class AttemptFolder:
         _write_new(into / ".env", shell_lines(compiled.environment).encode(), 0o644)
         _write_new(into / ".secret", shell_lines(compiled.secrets).encode(), 0o644)
 
+    def unpack(self, entry: str, archive: Iterable[bytes], assets: Collection[str]) -> None:
+        """Write the files of an entry of `files` into `in/`, after `fill`. Blocks; raises ArchiveError, OSError.
+
+        assets: the paths that `fill` has written. The plugin may have got new ones since the job was applied.
+        """
+        into, unpacker = self.directory / "in", Unpacker(archive)
+        for message in files_problems({entry: unpacker.listing}, assets):
+            raise ArchiveError(f"files: {message}")
+        for name in sorted(unpacker.listing.folders):
+            (into / name).mkdir(exist_ok=True)
+            (into / name).chmod(0o755)
+        for member in unpacker.listing.files.values():
+            _write_pieces(f"{into}/{member.path}", unpacker.content(member), 0o755 if member.executable else 0o644)
+
     def packed(self) -> Iterator[bytes]:
         """Yield `in/` as a tar archive in pieces, for attempts that cannot access the directory.
 
         Blocks; raises OSError.
         """
+        gathered = bytearray()  # each piece costs its reader a change of threads
+        for part in self._tar_parts():
+            gathered += part
+            if len(gathered) >= PIECE_BYTES:
+                yield bytes(gathered)
+                gathered.clear()
+        yield bytes(gathered) + bytes(2 * tarfile.BLOCKSIZE)
+
+    def _tar_parts(self) -> Iterator[bytes]:
         into = self.directory / "in"
         for path in sorted(into.rglob("*")):
             if path.is_symlink() or not path.is_file():
@@ -68,7 +93,6 @@ class AttemptFolder:
                     yield piece
             if left := -entry.size % tarfile.BLOCKSIZE:
                 yield bytes(left)
-        yield bytes(2 * tarfile.BLOCKSIZE)
 
     def scrub(self) -> None:
         """Remove files that may hold secrets, after the work has ended."""
@@ -128,10 +152,19 @@ def _remove(path: Path) -> None:
 
 def _write_new(path: Path, data: bytes, mode: int) -> None:
     """Write a new file, which replaces anything at that path. mode: independent of the agent's umask."""
-    path.unlink(missing_ok=True)
-    fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)  # a third of the cost of a file object
+    _write_pieces(str(path), [data], mode)
+
+
+def _write_pieces(path: str, pieces: Iterable[bytes | memoryview], mode: int) -> None:
+    flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
+    try:
+        fd = os.open(path, flags, mode)  # a third of the cost of a file object
+    except FileExistsError:
+        Path(path).unlink()
+        fd = os.open(path, flags, mode)
     try:
         os.fchmod(fd, mode)
-        write_all(fd, data)
+        for piece in pieces:
+            write_all(fd, piece)
     finally:
         os.close(fd)

@@ -44,6 +44,7 @@ log = logging.getLogger(__name__)
 NOTHING: Final = Launch(image="", entrypoint=None, argv=())
 STOP_GRACE_S: Final = 10.0
 DEFAULT_ENVIRONMENT: Final = {"PYTHONUNBUFFERED": "1"}  # else Python holds back up to 8 KiB of output
+UNPACKING_MAX: Final = 2  # archives at a time, so that threads stay free for other work on the disk
 ROOM_BYTES: Final = 8 * 1024 * 1024  # that must be free to prepare an attempt: space for its first files and its log
 
 
@@ -117,6 +118,7 @@ class Preparer:
         self._renderer = renderer
         self._logs = logs
         self._settings = settings
+        self._unpacking = asyncio.Semaphore(UNPACKING_MAX)
 
     def directory(self, run_id: str, instance: str, number: int) -> Path:
         """Return the attempt's directory."""
@@ -146,7 +148,12 @@ class Preparer:
         No message quotes a secret.
         """
         rendered = await self._renderer.in_thread(run.project, self._compile, attempt, run, sealed, outputs)
-        return await asyncio.to_thread(self._write, attempt, run, *rendered)
+        prepared = await asyncio.to_thread(self._write, attempt, run, *rendered)
+        for entry, digest in rendered[0].archives.items():
+            async with self._unpacking:
+                unpack = AttemptFolder(prepared[0].directory).unpack
+                await asyncio.to_thread(unpack, entry, self._renderer.blobs.pieces(digest), rendered[0].files)
+        return prepared
 
     def _compile(
         self, attempt: LocalAttempt, run: Run, sealed: SealedSecrets, outputs: Mapping[str, InstanceOutputs]

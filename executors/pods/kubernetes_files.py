@@ -9,7 +9,7 @@ from typing import Any
 
 from executors.base import AttemptSpec, Outcome
 from executors.errors import ExecutorError
-from executors.pods.kubernetes_manifest import OUTPUTS_FILE, File, Manifests, manifests
+from executors.pods.kubernetes_manifest import MOUNTS_MAX, OUTPUTS_FILE, SECRET_BYTES_MAX, File, Manifests, manifests
 from executors.pods.kubernetes_parse import Pod, outputs_of
 
 
@@ -35,9 +35,11 @@ def pod_template(path: str) -> dict[str, Any]:
 
 
 def read_manifests(spec: AttemptSpec, secret: str, fetch_image: str, template: Mapping[str, Any]) -> Manifests:
-    """Read `in/`, and return the manifests for it and the spec."""
+    """Return the manifests for the spec and `in/`. Files that cannot fit into a Secret are not read."""
     root = spec.directory / "in"
     found = sorted(path for path in root.rglob("*") if path.is_file() and not path.is_symlink())
+    if len(found) > MOUNTS_MAX or sum(path.stat().st_size for path in found) > SECRET_BYTES_MAX:
+        return manifests(spec, {}, secret, fetch_image, template, unread=len(found))
     files = {str(path.relative_to(root)): File(path.read_bytes(), path.stat().st_mode & 0o777) for path in found}
     return manifests(spec, files, secret, fetch_image, template)
 

@@ -109,7 +109,13 @@ def merge_template(template: Mapping[str, Any], manifest: Mapping[str, Any]) -> 
 
 
 def manifests(
-    spec: AttemptSpec, files: Mapping[str, File], secret: str, fetch_image: str, template: Mapping[str, Any]
+    spec: AttemptSpec,
+    files: Mapping[str, File],
+    secret: str,
+    fetch_image: str,
+    template: Mapping[str, Any],
+    *,
+    unread: int = 0,
 ) -> Manifests:
     """Return the attempt as a Pod that waits for the Secret with that name. Raises ExecutorError for invalid values.
 
@@ -120,15 +126,16 @@ def manifests(
         secret: the name of the Secret.
         fetch_image: the image of that init container.
         template: see `merge_template`.
+        unread: the number of further files, which are known not to fit.
     """
     if not spec.image:
         raise ExecutorError(f"attempt {spec.name} has no image, which the kubernetes executor needs")
     values = {f"env.{i}": value.encode() for i, value in enumerate(spec.environment.values())}
-    mounted = _fits(values, files)
+    mounted = not unread and _fits(values, files)
     if mounted:
         values |= {f"file.{i}": file.data for i, file in enumerate(files.values())}
     else:
-        values["files-url"] = _files_url(spec, values, files).encode()
+        values["files-url"] = _files_url(spec, values, len(files) + unread).encode()
     data = {"name": "data"}
     pod_spec: dict[str, Any] = {
         "restartPolicy": "Never",
@@ -162,13 +169,13 @@ def _fits(values: Mapping[str, bytes], files: Mapping[str, File]) -> bool:
     return size <= SECRET_BYTES_MAX and len(files) <= MOUNTS_MAX and not any(":" in path for path in files)
 
 
-def _files_url(spec: AttemptSpec, values: Mapping[str, bytes], files: Mapping[str, File]) -> str:
+def _files_url(spec: AttemptSpec, values: Mapping[str, bytes], files: int) -> str:
     size = sum(map(len, values.values())) + len(spec.files_url)
     if size > SECRET_BYTES_MAX:
         raise ExecutorError(f"the environment has {size} bytes, and Kubernetes takes {SECRET_BYTES_MAX} in a Secret")
     if not spec.files_url:
         raise ExecutorError(
-            f"its {len(files)} files do not fit into a Secret ({SECRET_BYTES_MAX} bytes, {MOUNTS_MAX} files), and pods "
+            f"its {files} files do not fit into a Secret ({SECRET_BYTES_MAX} bytes, {MOUNTS_MAX} files), and pods "
             "do not know where to fetch them: start the agent with --kubernetes-callback-host"
         )
     return spec.files_url

@@ -22,7 +22,7 @@ from agent.util.timestamps import moment
 def job_file(sent: s.JobSpecFile) -> JobFile:
     """Convert a submitted job file."""
     parents = [(parent.path, parent.yaml) for parent in sent.parents]
-    return JobFile(sent.path, sent.yaml, sent.assets, parents, sent.executable)
+    return JobFile(sent.path, sent.yaml, sent.assets, parents, sent.executable, sent.files, sent.archives)
 
 
 async def _list_projects(request: web.Request, _parameters: s.ReadQuery) -> c.ProjectsView:
@@ -108,6 +108,7 @@ async def _show_job(request: web.Request, _parameters: s.ReadQuery) -> c.JobDeta
         job=views.job(project, name, row, service.schedules.state(project, name, row)),
         spec=msgspec.to_builtins(blob.job),
         assets=blob.assets,
+        files=blob.files or {},
         yaml=dump_job(blob.job),
         config_names=sorted(names.config),
         variables=sorted(names.variables or ()),

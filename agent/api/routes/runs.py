@@ -79,6 +79,10 @@ def body_hash(path: str, sent: s.Request) -> str:
     for name in LATER_FIELDS:
         if not fields.get(name):
             fields.pop(name, None)
+    if spec := fields.get("spec"):
+        del spec["archives"]  # a client sends them only if the agent lacks them
+        if not spec["files"]:
+            del spec["files"]
     return hashlib.sha256(msgspec.json.encode([path, fields], order="sorted")).hexdigest()
 
 

@@ -138,6 +138,7 @@ class JobDetailView(View, frozen=True):
     - `config_names`: names of the task's config values, including the plugin's defaults.
     - `variables`: further names that the task's scripts read. A run can set both kinds with `config`.
     - `schedule`: null if the job has none.
+    - `files`: for each entry of the key `files`, the hash of its archive.
     """
 
     job: JobView
@@ -147,6 +148,7 @@ class JobDetailView(View, frozen=True):
     config_names: list[str] = []
     variables: list[str] = []
     schedule: ScheduleView | None = None
+    files: dict[str, str] = {}
 
 
 class PluginView(View, frozen=True):

@@ -401,6 +401,7 @@ class AssetsView(View, frozen=True):
 
     - `assets`: by path; null for an asset that is not text.
     - `left_out`: assets that were not rendered because they read outputs of a later instance, with the reason.
+    - `files`: for each entry of the job's key `files`, the hash of its archive. These are not rendered.
     """
 
     instance: str
@@ -411,6 +412,7 @@ class AssetsView(View, frozen=True):
     assets: dict[str, str | None]
     params: dict[str, Any] = {}
     left_out: dict[str, str] = {}
+    files: dict[str, str] = {}
 
 
 class OutputsView(View, frozen=True):

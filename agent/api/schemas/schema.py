@@ -72,6 +72,9 @@ class JobSpecFile(Request, frozen=True):
     - `assets`: the job's assets in base64, by path.
     - `parents`: the `this.yaml` files of the folders above it, nearest first.
     - `executable`: the assets that tasks can execute.
+    - `files`: for each entry of the job's key `files`, the SHA-256 of its archive.
+    - `archives`: archives in base64, by their SHA-256, for any job of the request. Only those that the agent lacks are
+      needed: the refusal `archives_missing` names them.
     """
 
     path: str
@@ -79,6 +82,8 @@ class JobSpecFile(Request, frozen=True):
     assets: dict[str, bytes] = {}
     parents: list[SpecFile] = []
     executable: list[str] = []
+    files: dict[str, Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$", max_length=64)]] = {}
+    archives: dict[str, bytes] = {}
 
 
 class AppliedView(View, frozen=True):

@@ -7,7 +7,7 @@ Merging works on located nodes, before any value is read from them. So an inheri
   `labels` and `config` a key without a value counts as given;
 - of a window only `INHERITED_WINDOW` is inherited, and `offset` has no effect on a job of version 3;
 - lists of `LIST_KEYS` merge item by item if the items' keys are equal, and other inherited items are appended;
-- lists of `UNIONS` keep their own items and append the inherited ones that are new;
+- lists of `UNIONS` keep their own items and append the inherited ones that are new. `files: []` inherits none;
 - any other list is taken whole.
 """
 
@@ -30,7 +30,7 @@ LIST_KEYS: Final = {
 }
 """Lists that merge item by item, with the keys that identify an item."""
 
-UNIONS: Final = frozenset({"behavior.notify[].channels"})
+UNIONS: Final = frozenset({"behavior.notify[].channels", "files"})
 
 NEVER_INHERITED: Final = "name"
 """The key that belongs to one job alone."""
@@ -114,7 +114,7 @@ def _merge(own: Node, inherited: Node, path: str, problems: Problems) -> Node:
     if isinstance(own, SequenceNode) and isinstance(inherited, SequenceNode):
         if path in LIST_KEYS:
             return _lists(own, inherited, path, problems)
-        if path in UNIONS:
+        if path in UNIONS and (own.items or path != "files"):
             return _union(own, inherited)
         return own
     if not isinstance(own, type(inherited)):

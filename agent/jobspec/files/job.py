@@ -16,6 +16,7 @@ from typing import Final
 from msgspec import UNSET
 
 from agent.jobspec.errors import Position, Problem, Severity
+from agent.jobspec.file_entries import normal_entry
 from agent.jobspec.files import params
 from agent.jobspec.files.inherit import inherit
 from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location, read_task
@@ -60,6 +61,7 @@ from agent.jobspec.jobspec import (
     WhenDisabled,
     WindowSpec,
 )
+from agent.jobspec.limits import ENTRIES_MAX
 from agent.jobspec.timing import cron
 from agent.jobspec.timing.cron_sets import EXCEPT, EXCEPT_MAX, days_of
 from agent.jobspec.yaml_document import MappingNode, Problems, compose, shorten
@@ -180,11 +182,20 @@ def _job(reader: Reader) -> JobSpec:
         dependencies=tuple(dependencies),
         metadata=_metadata(reader.child("metadata")),
         params=_params(reader),
+        files=_files(reader) or UNSET,
     )
     for key in ("asset", "notify", "window"):
         reader.find(key)
     reader.close(_MOVED)
     return job
+
+
+def _files(reader: Reader) -> tuple[str, ...]:
+    texts = reader.strings("files")
+    if len(texts) > ENTRIES_MAX:
+        reader.problem("files", f"there are {len(texts)} entries; a job has at most {ENTRIES_MAX}, so name folders")
+        return ()
+    return tuple(dict.fromkeys(map(normal_entry, texts))) if reader.check_items("files", normal_entry) else ()
 
 
 def _version(reader: Reader) -> int:

@@ -42,7 +42,10 @@ DAYS_MAX: Final = 10_000  # a query is rendered once for each day
 _PLACEHOLDER: Final = re.compile(r"<(\w+)>")  # in a plugin's destination_urn_template
 _START: Final = (1, 1)  # line and column in a file if no better place is known
 _NUMBERS_MAX: Final = 10  # warnings about the actions of one text that are only a number
-_AS_TEXT: Final = '; if the braces are not meant for prime, write {{ "{{" }}, or end the name of the file with .tpl'
+_AS_TEXT: Final = (
+    '; if the braces are not meant for prime, write {{ "{{" }}, or end the name of the file with .tpl. Code such as a '
+    "dbt project belongs outside assets: name its folder in the job's key `files`, and it arrives unchanged"
+)
 ITEM: Final = "item"  # the value of `task.for_each` that an instance is for
 UNKNOWN_ITEM: Final = "{{ .item }}"
 DAILY_QUERIES: Final = frozenset({"bq2bq", "mc2mc"})
@@ -65,6 +68,7 @@ class Compiled:
         reads_secrets: whether any of it may depend on a secret.
         params: the parameters of the run.
         left_out: {asset: reason} for assets that are not in `files`, because they read outputs of a later instance.
+        archives: {entry of the job's `files`: hash of its archive}. They are unpacked, never rendered.
     """
 
     instance: str
@@ -78,6 +82,7 @@ class Compiled:
     reads_secrets: bool = True
     script: bytes = field(default=b"", repr=False)
     programs: dict[str, bytes] = field(default_factory=dict, repr=False)
+    archives: dict[str, str] = field(default_factory=dict)
 
 
 def compile_instance(
@@ -283,6 +288,7 @@ class _Compiler:
             params=self.bundle.params,
             left_out={path: problem.message for path, problem in self.left_out.items()},
             executable=frozenset(self.bundle.executable) & files.keys(),
+            archives=self.bundle.files or {},
             script=script_file(self.bundle.plugins[spec.name], given),
         )
 

@@ -18,6 +18,7 @@ from agent.errors import Refusal
 from agent.executor_registry import GROUP
 from agent.jobspec.bundle import INCREMENTAL, Bundle, used_plugins
 from agent.jobspec.errors import Position, Problem, Severity, has_errors, in_text_order
+from agent.jobspec.file_archive import Listing
 from agent.jobspec.files.job import ParsedJob, parse_job
 from agent.jobspec.files.plugin import BUILTIN, parse_plugin, script_asset
 from agent.jobspec.files.plugin import Plugin as PluginSpec
@@ -55,8 +56,10 @@ from agent.runtable.rows.catalog_rows import (
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.service.context import ANONYMOUS, Accepted, Caller, Context, JobFile, not_found
+from agent.service.file_archives import FileArchives
 from agent.service.jobs import job_links
 from agent.service.jobs.dependencies import broken_circles, dependency_rows, missing_jobs, refuse_circle, relative_name
+from agent.service.jobs.file_checks import keep_unchanged, sent_files_problems
 from agent.service.jobs.followed_jobs import follower_notes, follower_warnings
 from agent.service.jobs.job_validation import (
     Scope,
@@ -104,6 +107,7 @@ class Catalog:
         self._context = context
         self._job_blobs: dict[str, JobBlob] = {}  # by hash, the most recently used at the end
         self._ticks = TickFinder()
+        self.archives = FileArchives(context)
 
     @property
     def table(self) -> Table:
@@ -301,7 +305,10 @@ class Catalog:
         await self._ensure_project(project, caller)
         if not move:
             self._refuse_other_namespace(project, namespace, names)
-        digests = await self._context.store([msgspec.json.encode(blob, order="deterministic") for blob in checked])
+        checked, file_notes = await keep_unchanged(self.archives, checked, await self._with_files(project, checked))
+        archives = {digest for blob in checked for digest in (blob.files or {}).values()}
+        encoded = [msgspec.json.encode(blob, order="deterministic") for blob in checked]
+        digests = await self._context.store(encoded, also=archives)
         now_ms = self._context.now_ms()
         rows = {
             blob.job.name: _row(project, namespace, digest, blob, now_ms)
@@ -322,7 +329,13 @@ class Catalog:
         notes += follower_notes(table, project, names, self._ticks)
         notes += waiting_notes(table, project, changed)
         notes += self._notes(empty, reads_queries=bool(resources))
-        return Accepted(applied.index, names=tuple(names), warnings=warnings, notes=notes)
+        return Accepted(applied.index, names=tuple(names), warnings=warnings, notes=(*file_notes, *notes))
+
+    async def _with_files(self, project: str, blobs: Sequence[JobBlob]) -> dict[str, JobBlob]:
+        """Return the applied versions of those of these jobs that have `files`, by name."""
+        rows = {blob.job.name: row for blob in blobs if blob.files and (row := self.applied(project, blob.job.name))}
+        found = await self.job_blobs(list(rows.values())) if rows else {}
+        return {name: found[row.spec] for name, row in rows.items() if row.spec in found}
 
     def _notes(self, empty: Sequence[str], *, reads_queries: bool) -> tuple[str, ...]:
         """Return what the owners of these jobs should know, one sentence for all jobs concerned.
@@ -430,7 +443,7 @@ class Catalog:
         """
         for file in files:
             check_assets(file)
-        check = self._checker(project, trial_namespace)
+        check = self._checker(project, trial_namespace, await self.archives.receive(project, files, store=True))
         checked: list[_Checked] = []
         for first in range(0, len(files), JOBS_AT_A_TIME):
             checked += await self._context.renderer.in_thread(
@@ -445,7 +458,9 @@ class Catalog:
         known = {name: task for name, task in resources.items() if task != JobResources()}
         return blobs, tuple(dict.fromkeys(problems)), known
 
-    def _checker(self, project: str, trial_namespace: str | None) -> Callable[[JobFile], _Checked]:
+    def _checker(
+        self, project: str, trial_namespace: str | None, listings: Mapping[str, Listing]
+    ) -> Callable[[JobFile], _Checked]:
         """Return a function that parses and checks a job against the current run table. That function blocks."""
         table = self._context.replica.table
         row = table.rows.projects.get(project, Project())
@@ -478,6 +493,7 @@ class Catalog:
                 trial_problems, resources = _trial(scope, file, parsed, now, check_secret, launch=launch)
                 problems += unrelated(without_reported(trial_problems, spec_problems), parsed.problems)
             problems += encoding_problems(file.assets, file.path)
+            problems += sent_files_problems(file, parsed, plugins, listings)
             return _Checked(parsed, in_text_order(problems, file.path), resources)
 
         return judge
@@ -493,6 +509,7 @@ class Catalog:
             kept_positions(parsed.positions),
             tuple(sorted(file.assets.keys() & set(file.executable))),
             project_retry="behavior.retry" not in parsed.positions,
+            files=dict(file.files) or msgspec.UNSET,
         )
 
     async def delete_job(self, project: str, namespace: str, name: str, caller: Caller = ANONYMOUS) -> Accepted:

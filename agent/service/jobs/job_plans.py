@@ -25,6 +25,7 @@ from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.schedules import key_of
 from agent.service.context import Context, JobFile
+from agent.service.file_changes import Comparison, values_of
 from agent.service.jobs.catalog import JOBS_AT_A_TIME, Catalog, check_assets, check_name
 from agent.service.jobs.dependency_plans import DependencyPlanView, draft_of, plan_dependencies
 from agent.service.jobs.job_validation import Scope, invalid, scope_of
@@ -39,6 +40,7 @@ from agent.util.timestamps import moment
 OF_PROJECT: Final = "of the project"  # the value of behavior.retry in a job that sets none
 APPLIED: Final = "applied"
 PLANNED: Final = "planned"
+FILES_NAMED_MAX: Final = 20  # for each job: hundreds of jobs can share the changed folder
 
 
 class Effect(StrEnum):
@@ -68,7 +70,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     """What an apply would change about a job.
 
     - `effect`: new, changed or unchanged.
-    - `changes`: the values that differ.
+    - `changes`: the values that differ, and as `files/PATH` the files of the key `files`.
     - `texts`: unified diffs of assets and of values with several lines.
     - `next_tick`: null if the schedule does not change.
     - `schedule`: what the change means for the job's ticks; null if it had no schedule, or they stay the same.
@@ -114,6 +116,8 @@ class JobPlans:
         check_name(namespace)
         for file in files:
             check_assets(file)
+        archives = self._catalog.archives
+        comparison = Comparison(archives, await archives.receive(project, files, store=False))
         row = self._context.replica.table.rows.projects.get(project, Project())
         config = row.config if config is None else config
         external = runs_elsewhere(config)
@@ -138,6 +142,9 @@ class JobPlans:
             for file, blob, draft in zip(batch, blobs, drafts, strict=True):
                 before = rows[blob.job.name]
                 effect, changes, texts = await self._compare(project, namespace, file, blob, before, applied)
+                if before is not None and before.spec in applied:
+                    changes += await _changed_files(comparison, applied[before.spec], blob)
+                    effect = Effect.CHANGED if changes else effect
                 next_tick = self._next_tick(project, blob, before, external=external)
                 plans.append(PlannedJobView(blob.job.name, effect, changes, texts, next_tick, draft))
         table = self._context.replica.table
@@ -230,6 +237,14 @@ class JobPlans:
         return self._upcoming.next_ms(timetable, 0 if from_start else now_ms)
 
 
+async def _changed_files(comparison: Comparison, applied: JobBlob, planned: JobBlob) -> list[PlannedValueView]:
+    try:
+        changes = await comparison.changes(applied.files or {}, planned.files or {})
+    except BlobError:
+        return [PlannedValueView("files", "(not available)", "(those of the folder)")]
+    return [PlannedValueView(*value) for value in values_of(changes, FILES_NAMED_MAX)]
+
+
 def _read(files: Sequence[JobFile]) -> list[JobBlob]:
     """Return the jobs as an apply would store them. Raises Refusal("spec_invalid") with the errors of all files."""
     parsed = [parse_job(file.text, file.path, file.parents) for file in files]
@@ -242,6 +257,7 @@ def _read(files: Sequence[JobFile]) -> list[JobBlob]:
             {path: name_of(data) for path, data in file.assets.items()},
             executable=tuple(sorted(file.assets.keys() & set(file.executable))),
             project_retry="behavior.retry" not in job.positions,
+            files=dict(file.files) or msgspec.UNSET,
         )
         for file, job in zip(files, parsed, strict=True)
         if job.job is not None

@@ -71,6 +71,7 @@ class Scope:
             preset=WindowSpec(**preset) if preset is not None else None,
             assets=blob.assets,
             executable=blob.executable,
+            files=blob.files,
             executor=self.executor,
             params=params.defaults(blob.job.params),
         )
@@ -145,6 +146,9 @@ def refuse_newer_features(context: Context, job: JobSpec) -> None:
         raise Refusal("feature_level", f"{text}; upgrade all agents of the cluster first", 409)
     if context.replica.table.rows.level < levels.OPEN_TICKS and isinstance(job.behavior.needs_ticks, NeedsTicks):
         text = f"{job.name}: behavior.needs_ticks needs feature level {levels.OPEN_TICKS}"
+        raise Refusal("feature_level", f"{text}; upgrade all agents of the cluster first", 409)
+    if context.replica.table.rows.level < levels.FILES and job.files:
+        text = f"{job.name}: files needs feature level {levels.FILES}"
         raise Refusal("feature_level", f"{text}; upgrade all agents of the cluster first", 409)
 
 

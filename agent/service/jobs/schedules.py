@@ -149,7 +149,7 @@ class Schedules:
             raise Refusal("exists", f"the project {project} has a job {new_name!r} already", 409)
         blob = await self._catalog.job_blob(row)
         blob = msgspec.structs.replace(blob, job=replace(blob.job, name=new_name))
-        (digest,) = await context.store([msgspec.json.encode(blob, order="deterministic")], also=blob.assets.values())
+        (digest,) = await context.store([msgspec.json.encode(blob, order="deterministic")], also=blob.blobs)
         now_ms = context.now_ms()
         new_row = msgspec.structs.replace(row, spec=digest, updated_at_ms=now_ms)
         refuse_circle(table, project, {new_name: new_row}, {new_name: blob})

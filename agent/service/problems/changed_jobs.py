@@ -6,6 +6,7 @@ import asyncio
 from typing import Final
 
 from agent.errors import Refusal
+from agent.jobspec.bundle import Bundle
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.job_validation import scope_of
@@ -24,7 +25,7 @@ class ChangedJobs:
         self._known: dict[tuple[str, str], bool] = {}  # by bundle and applied spec
 
     async def since(self, key: str, ending: Ending) -> bool:
-        """Return whether the file or the assets of a job differ from those of a run. False if that is unknown."""
+        """Return whether spec, assets or files of a job differ from those of a run. False if that is unknown."""
         context, (project, name) = self._context, job_of(key)
         job = self._catalog.applied(project, name)
         if job is None or not ending.bundle or job.updated_at_ms < ending.made_ms:
@@ -38,5 +39,9 @@ class ChangedJobs:
                 return False
             if len(self._known) >= KEPT_MAX:
                 self._known.clear()
-            self._known[ending.bundle, job.spec] = (own.job, own.assets) != (applied.job, applied.assets)
+            self._known[ending.bundle, job.spec] = _content(own) != _content(applied)
         return self._known[ending.bundle, job.spec]
+
+
+def _content(bundle: Bundle) -> object:
+    return bundle.job, bundle.assets, bundle.files

@@ -161,5 +161,5 @@ def _has_loaded(run: Run) -> bool:
 def _task_of(bundle: Bundle) -> tuple[object, ...]:
     """Return everything in a bundle that can change what its task writes."""
     task = replace(bundle.job.task, timeout_s=None, alert=AlertSpec())
-    values = (bundle.variables, bundle.params, bundle.preset, bundle.interval, bundle.assets)
+    values = (bundle.variables, bundle.params, bundle.preset, bundle.interval, bundle.assets, bundle.files)
     return task, bundle.job.version, bundle.plugins.get(task.name), *values

@@ -1,0 +1,275 @@
+"""The archive of one entry of `files`: its format, and the checks of everything in it (docs/design/data.md).
+
+    prime files 1\\n                              the mark
+    one zlib stream of:
+        [[path, size, executable, sha256], ...]\\n   the listing as JSON, sorted by path
+        the content of each file, in that order
+
+The format has only regular files. It cannot express links, devices, owners or times.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import zlib
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from itertools import combinations
+from typing import Annotated, Final
+
+import msgspec
+
+from agent.jobspec.errors import ArchiveError, ArchiveTooLarge
+from agent.jobspec.file_entries import place_of
+from agent.jobspec.limits import ARCHIVE_BYTES_MAX, FILES_BYTES_MAX, FILES_MAX, RESERVED, leaves_folder, name_problem
+from agent.jobspec.yaml_document import shorten
+
+MARK: Final = b"prime files 1\n"
+PIECE_BYTES: Final = 256 * 1024
+LISTING_BYTES_MAX: Final = 8 * 1024 * 1024
+LEFT_FILE: Final = ".outputs.json"  # in `in/`: the outputs that an attempt has left for the next one
+OWN_PREFIX: Final = ".prime-"  # of the scripts and programs that prime writes into `in/`
+LEAVE_OUT: Final = "list what no task needs in .primeignore"
+_LEVEL: Final = 6
+
+
+class Member(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True, gc=False):
+    """A file in an archive. path: below `in/`. digest: the SHA-256 of its content."""
+
+    path: str
+    size: Annotated[int, msgspec.Meta(ge=0)]
+    executable: bool
+    digest: str
+
+
+_decoder: Final = msgspec.json.Decoder(list[Member])
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """What an archive contains. Archives with equal listings unpack to the same files, however they are compressed.
+
+    Attributes:
+        files: by path, in the order of the archive.
+        folders: the paths of all folders above them.
+        size: the bytes of all files.
+        tops: the names of the files and folders directly in `in/`.
+        common: the longest path that all files are at or below, "" if there is none.
+    """
+
+    files: Mapping[str, Member]
+    folders: frozenset[str]
+    size: int
+    tops: frozenset[str]
+    common: str
+
+    @classmethod
+    def of(cls, members: Collection[Member]) -> Listing:
+        """Return the listing of these files. Raises ArchiveError unless all can be written below one folder."""
+        size = sum(member.size for member in members)
+        check_amounts(len(members), size)
+        files: dict[str, Member] = {}
+        folders: set[str] = set()
+        for member in members:
+            path = member.path
+            if leaves_folder(path) or not {"", "."}.isdisjoint(path.split("/")):
+                raise ArchiveError(f"expected a relative path without '..', '.' and '//', got {shorten(path)}")
+            if message := name_problem(path):
+                raise ArchiveError(f"the file {shorten(path)} {message}")
+            if files.setdefault(path, member) is not member:
+                raise ArchiveError(f"the file {shorten(path)} is in it twice")
+            while (path := path.rpartition("/")[0]) and path not in folders:
+                folders.add(path)
+            if len(folders) > FILES_MAX:
+                raise ArchiveTooLarge(f"it has more than {FILES_MAX} folders; {LEAVE_OUT}")
+        if both := folders & files.keys():
+            raise ArchiveError(f"{shorten(min(both))} is both a file and a folder in it")
+        tops = frozenset(path.partition("/")[0] for path in files)
+        common, last = min(files, default=""), max(files, default="")  # all others are between these two
+        while common and common != last and not (common in folders and last.startswith(f"{common}/")):
+            common = common.rpartition("/")[0]
+        return cls(files, frozenset(folders), size, tops, common)
+
+    def collision(self, path: str) -> str | None:
+        """Return the file or folder of the archive that leaves no room for another file at a path, or None."""
+        if path in self.folders:
+            return path
+        while path and path not in self.files:
+            path = path.rpartition("/")[0]
+        return path or None
+
+
+def check_amounts(count: int, size: int) -> None:
+    """Raise ArchiveTooLarge if so many files, or so many bytes, are too much for a job."""
+    if count > FILES_MAX:
+        raise ArchiveTooLarge(f"there are more than {FILES_MAX} files, the limit for a job; {LEAVE_OUT}")
+    if size > FILES_BYTES_MAX:
+        raise ArchiveTooLarge(f"the files have more than {FILES_BYTES_MAX >> 20} MiB, the limit for a job; {LEAVE_OUT}")
+
+
+def pack(contents: Mapping[str, bytes], executable: Collection[str] = ()) -> tuple[bytes, Listing]:
+    """Return the archive of files, which are given by their paths below `in/`, and its listing. Raises ArchiveError."""
+    paths = sorted(contents)
+    members = [
+        Member(path, len(contents[path]), path in executable, hashlib.sha256(contents[path]).hexdigest())
+        for path in paths
+    ]
+    listing, line = Listing.of(members), msgspec.json.encode(members)
+    _check_listing_size(len(line))
+    stream = zlib.compressobj(_LEVEL)
+    parts = (line, b"\n", *(contents[path] for path in paths))
+    data = b"".join([MARK, *map(stream.compress, parts), stream.flush()])
+    check_packed_size(len(data))
+    return data, listing
+
+
+def check_packed_size(size: int) -> None:
+    """Raise ArchiveTooLarge if an archive of this size cannot be stored."""
+    if size > ARCHIVE_BYTES_MAX:
+        limit = f"the limit for an entry is {ARCHIVE_BYTES_MAX >> 20} MiB"
+        raise ArchiveTooLarge(f"it has {size} bytes after compression, and {limit}; split it, or {LEAVE_OUT}")
+
+
+def _check_listing_size(size: int) -> None:
+    if size > LISTING_BYTES_MAX:
+        raise ArchiveTooLarge(f"the list of its files has more than {LISTING_BYTES_MAX >> 20} MiB; {LEAVE_OUT}")
+
+
+class Unpacker:
+    """Reads an archive from its start to its end. It holds the listing and one piece in memory.
+
+    Every method raises ArchiveError for an archive that `pack` cannot have made.
+    """
+
+    def __init__(self, pieces: Iterable[bytes]) -> None:
+        """Read the listing. pieces: the bytes of the archive. The first piece has the whole mark."""
+        self._pieces = iter(pieces)
+        self._stream = zlib.decompressobj()
+        self._input = next(self._pieces, b"")
+        if not self._input.startswith(MARK):
+            raise ArchiveError(f"expected an archive that begins with {MARK.decode().strip()!r}")
+        self._input = self._input[len(MARK) :]
+        self._output = memoryview(b"")
+        self.listing = self._read_listing()
+
+    @classmethod
+    def of(cls, data: bytes) -> Unpacker:
+        """Return the reader of an archive in memory."""
+        return cls(data[at : at + PIECE_BYTES] for at in range(0, len(data), PIECE_BYTES))
+
+    def _read_listing(self) -> Listing:
+        line, found = bytearray(), b""
+        while not found:
+            piece, found, rest = self._next_piece().partition(b"\n")
+            line += piece
+            _check_listing_size(len(line))
+        self._output = memoryview(rest)
+        try:
+            return Listing.of(_decoder.decode(line))
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+            raise ArchiveError(f"expected a list of [path, size, executable, sha256]: {error}") from error
+
+    def content(self, member: Member) -> Iterator[memoryview]:
+        """Yield the content of the next file in pieces. Call it for each file of the listing, in order."""
+        left, digest = member.size, hashlib.sha256()
+        while left:
+            self._output = self._output or memoryview(self._next_piece())
+            piece, self._output = self._output[:left], self._output[left:]
+            left -= len(piece)
+            digest.update(piece)
+            yield piece
+        if digest.hexdigest() != member.digest:
+            raise ArchiveError(f"the content of {shorten(member.path)} does not match its hash")
+
+    def skip(self, member: Member) -> None:
+        """Check the next file, and keep nothing of it."""
+        for _piece in self.content(member):
+            pass
+
+    def check(self) -> Listing:
+        """Read all files, check that nothing follows them, and return the listing."""
+        for member in self.listing.files.values():
+            self.skip(member)
+        if self._output or self._inflate() or self._stream.unused_data or next(self._pieces, b""):
+            raise ArchiveError("it has more bytes than its listing states")
+        return self.listing
+
+    def _next_piece(self) -> bytes:
+        piece = self._inflate()
+        if not piece:
+            raise ArchiveError("it has fewer bytes than its listing states")
+        return piece
+
+    def _inflate(self) -> bytes:
+        """Return the next piece of the stream, b"" at its end."""
+        while not self._stream.eof:
+            try:
+                piece = self._stream.decompress(self._input, PIECE_BYTES)
+            except zlib.error as error:
+                raise ArchiveError(f"it cannot be decompressed: {error}") from error
+            self._input = self._stream.unconsumed_tail
+            if piece or self._stream.eof:
+                return piece
+            self._input = next(self._pieces, b"")
+            if not self._input:
+                raise ArchiveError("it is cut off")
+        return b""
+
+
+def files_problems(listings: Mapping[str, Listing], assets: Collection[str]) -> Iterator[str]:
+    """Yield a message for each reason why these entries cannot be in one `in/` folder, with these assets.
+
+    Hundreds of jobs may name one large folder, so this looks up their few own paths in it, and not the reverse.
+
+    listings: by entry.
+    """
+    try:
+        check_amounts(sum(len(one.files) for one in listings.values()), sum(one.size for one in listings.values()))
+    except ArchiveTooLarge as error:
+        yield str(error)
+        return
+    for entry, listing in listings.items():
+        yield from (f"{entry}: {message}" for message in _entry_problems(place_of(entry), listing, assets))
+    for (entry, one), (other_entry, other) in combinations(listings.items(), 2):
+        both = _both(one.files, other.files) or _both(one.folders, other.files) or _both(one.files, other.folders)
+        if both:
+            yield f"{entry} and {other_entry} both have {shorten(f'in/{min(both)}')}; keep one, or rename the file"
+
+
+def _both(one: Collection[str], other: Collection[str]) -> list[str]:
+    fewer, more = sorted((one, other), key=len)
+    return list(filter(more.__contains__, fewer))
+
+
+def _entry_problems(place: str, listing: Listing, assets: Collection[str]) -> Iterator[str]:
+    if not listing.files:
+        yield "it has no files, or all of them are left out; see .primeignore"
+    elif place and not f"{listing.common}/".startswith(f"{place}/"):
+        yield f"expected only files at or below {shorten(place)} in its archive"
+    for name in sorted(listing.tops):
+        if name in (*RESERVED, LEFT_FILE) or name.startswith(OWN_PREFIX):
+            yield f"prime itself writes {shorten(f'in/{name}')}; rename the file, or {LEAVE_OUT}"
+    for asset in sorted(assets):
+        if path := listing.collision("/".join(part for part in asset.split("/") if part not in ("", "."))):
+            yield f"{shorten(f'in/{path}')} collides with the asset {shorten(asset)}; keep one, or rename it"
+
+
+@dataclass(frozen=True, slots=True)
+class FileChange:
+    """A file that differs between two versions of a job. None: that version does not have it."""
+
+    path: str
+    before: Member | None
+    after: Member | None
+
+    @property
+    def kind(self) -> str:
+        """The word for it: added, removed or changed."""
+        return "added" if self.before is None else "removed" if self.after is None else "changed"
+
+
+def changed_files(before: Iterable[Listing], after: Iterable[Listing]) -> list[FileChange]:
+    """Return the files that differ between two sets of archives, sorted by path."""
+    old, new = ({path: file for one in side for path, file in one.files.items()} for side in (before, after))
+    paths = sorted(path for path in old.keys() | new.keys() if old.get(path) != new.get(path))
+    return [FileChange(path, old.get(path), new.get(path)) for path in paths]

@@ -1,0 +1,33 @@
+"""The entries of the job key `files`: where each starts, and where it arrives below `in/`.
+
+An entry starts at the project's folder, or with `./` at the job's. The rest of it is its place below `in/`.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from agent.jobspec.limits import leaves_folder, name_problem
+from agent.jobspec.yaml_document import shorten
+
+KEY: Final = "files"
+OF_JOB: Final = "./"
+WHOLE_PROJECT: Final = "."
+
+
+def normal_entry(text: str) -> str:
+    """Return an entry without needless slashes and dots. Raises ValueError if it is not a path in the project."""
+    place = "/".join(part for part in text.split("/") if part not in ("", "."))
+    if not text.strip() or text.startswith("/") or (place and leaves_folder(place)):
+        raise ValueError(
+            f"expected a path in the project, got {shorten(text)}; paths start at the folder of optimus.yaml, or with "
+            f"{OF_JOB} at that of the job, and have no '..'"
+        )
+    if place and (message := name_problem(place)):
+        raise ValueError(f"{shorten(text)} {message}")
+    return f"{OF_JOB}{place}" if text.startswith(OF_JOB) else place or WHOLE_PROJECT
+
+
+def place_of(entry: str) -> str:
+    """Return the path below `in/` at which an entry arrives. "" is `in/` itself."""
+    return "" if entry == WHOLE_PROJECT else entry.removeprefix(OF_JOB)

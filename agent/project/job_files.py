@@ -1,0 +1,222 @@
+"""The entries of the job key `files`, read from disk and packed. Each is packed once, however many jobs name it.
+
+A link counts as what it points to, which must be in the project. `.primeignore` files work as `.gitignore` files do.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+import stat
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from agent.jobspec.errors import ArchiveError, ArchiveTooLarge
+
+if TYPE_CHECKING:
+    from pathspec import GitIgnoreSpec
+
+    from agent.jobspec.file_archive import Listing
+
+IGNORE_FILE: Final = ".primeignore"
+NEVER_SENT: Final = frozenset({".git", ".env", ".venv", "__pycache__", ".prime", IGNORE_FILE})  # .prime: of `prime dev`
+LEFTOVER: Final = re.compile(r"\.DS_Store|Thumbs\.db|desktop\.ini|\.[_#].*|~\$.*|#.*#|.*~|\..*\.sw[a-p]", re.IGNORECASE)
+"""The files that editors and desktops leave behind."""
+EXECUTE_BITS: Final = stat.S_IXUSR | stat.S_IXGRP | stat.S_IXOTH
+
+_Rules = tuple[tuple[str, "GitIgnoreSpec"], ...]
+"""The `.primeignore` files that apply, nearest first. Each has the path of its folder, with a final slash."""
+
+
+@dataclass(frozen=True, slots=True)
+class Packed:
+    """The archive of an entry, with its hash."""
+
+    digest: str
+    data: bytes = field(repr=False)
+    listing: Listing = field(repr=False)
+
+
+class Packer:
+    """The reader of the entries of one project. It keeps each result, so it does not see later changes on disk."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root.resolve()
+        self._packed: dict[tuple[Path, str], Packed | str] = {}
+        self._rules: dict[str, _Rules] = {}
+
+    def pack(self, job: str, entries: Iterable[str]) -> tuple[dict[str, Packed], list[str]]:
+        """Return the archives of a job by entry, and a message for each entry that has none.
+
+        job: the name of the job's file in the project.
+        """
+        packed, messages = {}, []
+        for entry in entries:
+            start = self.start(job, entry)
+            if start not in self._packed:
+                try:
+                    self._packed[start] = self._pack(*start)
+                except ArchiveError as error:
+                    self._packed[start] = str(error)
+            result = self._packed[start]
+            if isinstance(result, str):
+                messages.append(f"{entry}: {result}")
+            else:
+                packed[entry] = result
+        return packed, messages
+
+    def paths(self, job: str, entries: Iterable[str]) -> Iterator[Path]:
+        """Yield the paths whose change can change these entries: files, folders and `.primeignore` files.
+
+        Some of them may not exist. No content is read. The paths of an entry end at its first error.
+        """
+        for entry in entries:
+            base, place = self.start(job, entry)
+            yield base / place
+            yield from (folder / IGNORE_FILE for folder in self._above(base / place, base))
+            with suppress(ArchiveError):
+                for path, status in self._walk(base, place):
+                    yield Path(path)
+                    if stat.S_ISDIR(status.st_mode) and self._rules_in(path):
+                        yield Path(path, IGNORE_FILE)
+
+    def start(self, job: str, entry: str) -> tuple[Path, str]:
+        """Return the folder at which an entry starts, and its path from there."""
+        from agent.jobspec.file_entries import OF_JOB, place_of
+
+        return (self._root / job).parent.resolve() if entry.startswith(OF_JOB) else self._root, place_of(entry)
+
+    def _pack(self, base: Path, place: str) -> Packed:
+        from agent.jobspec.file_archive import pack
+
+        files = [(path, status) for path, status in self._walk(base, place) if stat.S_ISREG(status.st_mode)]
+        contents, executable, prefix = {}, set(), os.path.join(base, "")  # noqa: PTH118
+        for path, status in files:
+            name = path.removeprefix(prefix).replace(os.sep, "/")
+            contents[name] = self._read(path)
+            if status.st_mode & EXECUTE_BITS:
+                executable.add(name)
+        data, listing = pack(contents, executable)
+        return Packed(hashlib.sha256(data).hexdigest(), data, listing)
+
+    def _walk(self, base: Path, place: str) -> Iterator[tuple[str, os.stat_result]]:
+        """Yield the folders and files of an entry. Raises ArchiveError, at a limit before anything is read."""
+        from agent.jobspec.file_archive import LEAVE_OUT, check_amounts
+        from agent.jobspec.limits import FILES_MAX
+
+        top = str(base / place)
+        pending = [(top, self._rules_above(base, place), tuple[tuple[int, int], ...]())]
+        files = folders = size = 0
+        while pending:
+            path, rules, above = pending.pop()
+            status = self._status(path, base, resolve=path == top)
+            yield path, status
+            if stat.S_ISREG(status.st_mode):
+                files, size = files + 1, size + status.st_size
+                check_amounts(files, size)
+                continue
+            if (identity := (status.st_dev, status.st_ino)) in above:
+                raise ArchiveError(f"{self._name(path)} is a link to a folder above it; remove it, or {LEAVE_OUT}")
+            if (folders := folders + 1) > FILES_MAX:
+                raise ArchiveTooLarge(f"it has more than {FILES_MAX} folders; {LEAVE_OUT}")
+            rules = (*self._rules_in(path), *rules)
+            pending += [(child, rules, (*above, identity)) for child in self._children(path, rules)]
+
+    def _children(self, folder: str, rules: _Rules) -> list[str]:
+        try:
+            with os.scandir(folder) as found:
+                kept = [one.path for one in found if not _is_left_out(one.path, rules, folder=os.path.isdir(one))]  # noqa: PTH112
+        except OSError as error:
+            raise self._unreadable(folder, error) from error
+        return sorted(kept, reverse=True)  # the same error comes first on every disk
+
+    def _status(self, path: str, base: Path, *, resolve: bool) -> os.stat_result:
+        """Return the status of a file or folder, through links. resolve: the folders above it may be links too."""
+        try:
+            status = os.lstat(path)
+            if resolve or stat.S_ISLNK(status.st_mode):
+                real = Path(os.path.realpath(path))
+                if not (real.is_relative_to(self._root) or real.is_relative_to(base)):
+                    text = f"{self._name(path)} leads to {real}, outside the project; copy it into the project"
+                    raise ArchiveError(text)
+                status = os.stat(path)  # noqa: PTH116
+        except FileNotFoundError as error:
+            raise ArchiveError(self._missing(path)) from error
+        except OSError as error:
+            raise self._unreadable(path, error) from error
+        if not (stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)):
+            raise ArchiveError(f"{self._name(path)} is a pipe, a socket or a device; list it in {IGNORE_FILE}")
+        return status
+
+    def _missing(self, path: str) -> str:
+        name = self._name(path)
+        if os.path.islink(path):  # noqa: PTH114
+            return f"{name} is a link to nothing; remove it, or list it in {IGNORE_FILE}"
+        if re.search(r"[*?]", name):
+            return f"{name} does not exist; name a file or a folder, not a pattern"
+        return f"{name} does not exist; paths start at the folder of optimus.yaml, or with ./ at that of the job"
+
+    def _above(self, path: Path, base: Path) -> Sequence[Path]:
+        """Return the folders above a path whose rules apply to it, from the top down."""
+        top = self._root if base.is_relative_to(self._root) else base  # a namespace can be outside the project
+        return [folder for folder in reversed(path.parents) if folder.is_relative_to(top)]
+
+    def _rules_above(self, base: Path, place: str) -> _Rules:
+        """Return the rules of the folders above an entry. Raises ArchiveError if they leave the entry out."""
+        path, rules = base / place, _Rules()
+        steps = [*self._above(path, base), path]
+        for folder, below in zip(steps, steps[1:], strict=False):  # noqa: RUF007
+            rules = (*self._rules_in(str(folder)), *rules)
+            if folder.is_relative_to(base) and _is_left_out(str(below), rules, folder=below.is_dir()):
+                why = f"a {IGNORE_FILE} lists it" if not _is_left_out(str(below), (), folder=False) else "of its name"
+                raise ArchiveError(f"{self._name(str(below))} is never sent, because {why}")
+        return rules
+
+    def _rules_in(self, folder: str) -> _Rules:
+        """Return the rules of a folder's own `.primeignore`."""
+        if folder not in self._rules:
+            path = os.path.join(folder, IGNORE_FILE)  # noqa: PTH118
+            self._rules[folder] = ((path.removesuffix(IGNORE_FILE), self._parse(path)),) if os.path.isfile(path) else ()  # noqa: PTH113
+        return self._rules[folder]
+
+    def _parse(self, path: str) -> GitIgnoreSpec:
+        from pathspec import GitIgnoreSpec
+
+        try:
+            return GitIgnoreSpec.from_lines(self._read(path).decode("utf-8-sig").splitlines())
+        except UnicodeDecodeError as error:
+            raise ArchiveError(f"{self._name(path)} is not UTF-8: {error.reason}; save the file as UTF-8") from error
+        except ArchiveError:
+            raise
+        except (ValueError, re.error) as error:
+            raise ArchiveError(f"{self._name(path)} has an invalid pattern: {error}") from error
+
+    def _read(self, path: str) -> bytes:
+        try:
+            with open(path, "rb", buffering=0) as file:  # noqa: PTH123
+                return file.readall()
+        except OSError as error:
+            raise self._unreadable(path, error) from error
+
+    def _unreadable(self, path: str, error: OSError) -> ArchiveError:
+        return ArchiveError(f"{self._name(path)} cannot be read: {error.strerror or error}")
+
+    def _name(self, path: str) -> str:
+        """Return a path from the project's folder, as a text that can be printed."""
+        return os.fsencode(Path(os.path.relpath(path, self._root)).as_posix()).decode(errors="replace")
+
+
+def _is_left_out(path: str, rules: _Rules, *, folder: bool) -> bool:
+    """Return whether a file or folder is left out. The nearest `.primeignore` with a matching pattern decides."""
+    name = os.path.basename(path)  # noqa: PTH119
+    if name in NEVER_SENT or LEFTOVER.fullmatch(name):
+        return True
+    for above, spec in rules:
+        listed = spec.check_file(path.removeprefix(above) + ("/" if folder else "")).include
+        if listed is not None:
+            return listed
+    return False

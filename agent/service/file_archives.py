@@ -1,0 +1,125 @@
+"""The archives of `files` on an agent: each is received, checked and stored once, however many jobs name it."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Collection, Iterable, Sequence
+from typing import Final
+
+from agent.errors import Refusal
+from agent.jobspec.errors import ArchiveError, ArchiveTooLarge, Problem
+from agent.jobspec.file_archive import Listing, Unpacker, check_packed_size
+from agent.jobspec.limits import REQUEST_FILES_BYTES_MAX, REQUEST_FILES_MAX
+from agent.jobspec.yaml_document import shorten
+from agent.service.context import Context, JobFile
+from agent.store.blobs import name_of
+from agent.store.errors import BlobDamaged, BlobMissing
+
+log: Final = logging.getLogger(__name__)
+
+CHECKED_MAX: Final = 10_000  # hashes in memory (P12)
+LISTED_MAX: Final = 50_000  # files in the listings in memory
+
+
+class FileArchives:
+    """The archives that this agent has checked, and the listings of the most recently used ones."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._checked: dict[str, None] = {}
+        self._listings: dict[str, Listing] = {}  # the most recently used at the end
+        self._listed = 0
+
+    async def receive(self, project: str, files: Sequence[JobFile], *, store: bool) -> dict[str, Listing]:
+        """Check the archives that jobs name, and return their listings by hash.
+
+        An archive is either in the request, with any of its jobs, or on this agent's disk.
+
+        Raises Refusal: "archives_missing" with a problem for each that the client must send, "invalid_archive",
+        "too_large".
+        """
+        sent = {digest: data for file in files for digest, data in file.archives.items()}
+        named = {digest: f"{file.path}: files: {shorten(one)}" for file in files for one, digest in file.files.items()}
+        listings: dict[str, Listing] = {}
+        count = size = 0
+        for digest, where in named.items():
+            try:
+                listing = await self._receive(project, digest, sent.get(digest), store=store)
+            except (BlobMissing, BlobDamaged):
+                continue
+            except ArchiveTooLarge as error:
+                raise Refusal("too_large", f"{where}: {error}", 413) from error
+            except ArchiveError as error:
+                raise Refusal("invalid_archive", f"{where}: {error}", 422) from error
+            listings[digest] = listing
+            count, size = count + len(listing.files) + len(listing.folders), size + listing.size
+            if count > REQUEST_FILES_MAX or size > REQUEST_FILES_BYTES_MAX:
+                limit = f"{REQUEST_FILES_MAX} files and folders, and {REQUEST_FILES_BYTES_MAX >> 20} MiB"
+                raise Refusal("too_large", f"the archives of a request can have at most {limit}; send fewer jobs", 413)
+        if missing := [digest for digest in named if digest not in listings]:
+            problems = [Problem("", 0, 0, f"archives.{digest}", f"is missing: {named[digest]}") for digest in missing]
+            text = f"this agent lacks {len(missing)} of the archives; repeat the request with them in `archives`"
+            raise Refusal("archives_missing", text, 409, problems=problems)
+        return listings
+
+    async def _receive(self, project: str, digest: str, sent: bytes | None, *, store: bool) -> Listing:
+        blobs, listing = self._context.blobs, self._listings.get(digest)
+        if listing is not None and digest in self._checked and blobs.are_recent([digest]):
+            return self._remember(digest, listing)
+        data = await asyncio.to_thread(blobs.get, digest) if sent is None else sent
+        check_packed_size(len(data))
+        if sent is not None and await asyncio.to_thread(name_of, sent) != digest:
+            raise ArchiveError(f"the SHA-256 of its archive is not {digest}")
+        if digest not in self._checked:
+            listing = await self._context.renderer.in_thread(project, lambda: Unpacker.of(data).check())
+            log.info("checked an archive", extra={"blob": digest, "files": len(listing.files), "bytes": listing.size})
+            self._checked[digest] = None
+            if len(self._checked) > CHECKED_MAX:
+                del self._checked[next(iter(self._checked))]
+        if store:  # also renews the age of a stored one, so that it is not deleted before a job refers to it
+            await asyncio.to_thread(blobs.put, data)
+        if listing is None:
+            listing = await asyncio.to_thread(_listing_of, data)
+        return self._remember(digest, listing)
+
+    async def contents(self, digests: Iterable[str], paths: Collection[str]) -> dict[str, bytes]:
+        """Return those of some files that these archives have, by path. Raises BlobError."""
+        found: dict[str, bytes] = {}
+        for digest in digests:
+            if wanted := (await self.listing(digest)).files.keys() & paths:
+                found |= await asyncio.to_thread(_contents_of, await self._context.load(digest), wanted)
+        return found
+
+    async def listing(self, digest: str) -> Listing:
+        """Return the listing of an archive that a job or a run names. Raises BlobError."""
+        listing = self._listings.get(digest)
+        if listing is None:
+            listing = await asyncio.to_thread(_listing_of, await self._context.load(digest))
+        return self._remember(digest, listing)
+
+    def _remember(self, digest: str, listing: Listing) -> Listing:
+        if self._listings.pop(digest, None) is None:
+            self._listed += _weight(listing)
+        self._listings[digest] = listing
+        while self._listed > LISTED_MAX:
+            self._listed -= _weight(self._listings.pop(next(iter(self._listings))))
+        return listing
+
+
+def _listing_of(data: bytes) -> Listing:
+    return Unpacker.of(data).listing
+
+
+def _contents_of(data: bytes, paths: Collection[str]) -> dict[str, bytes]:
+    unpacker, found = Unpacker.of(data), {}
+    for member in unpacker.listing.files.values():
+        if member.path in paths:
+            found[member.path] = b"".join(unpacker.content(member))
+        else:
+            unpacker.skip(member)
+    return found
+
+
+def _weight(listing: Listing) -> int:
+    return 1 + len(listing.files) + len(listing.folders)

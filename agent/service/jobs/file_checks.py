@@ -1,0 +1,63 @@
+"""The key `files` in an apply: whether the archives fit their jobs, and which files have changed."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from agent.jobspec.errors import Problem
+from agent.jobspec.file_archive import Listing
+from agent.jobspec.file_entries import KEY
+from agent.jobspec.files.job import ParsedJob
+from agent.jobspec.files.plugin import Plugin
+from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.job_checks import check_files, relocate
+from agent.jobspec.yaml_document import shorten
+from agent.service.context import JobFile
+from agent.service.file_archives import FileArchives
+from agent.service.file_changes import Comparison
+from agent.service.jobs.schedule_notes import NAMED_MAX
+from agent.store.errors import BlobError
+from agent.util.text import listed
+
+
+def sent_files_problems(
+    file: JobFile, parsed: ParsedJob, plugins: Mapping[str, Plugin], listings: Mapping[str, Listing]
+) -> list[Problem]:
+    """Return the problems of the archives that a request names for a job. listings: by hash."""
+    if parsed.job is None:
+        return []
+    entries = parsed.job.files or ()
+    messages = [f"{entry}: the request has no archive for it" for entry in entries if entry not in file.files]
+    if other := sorted(file.files.keys() - set(entries)):
+        messages.append(f"the request has an archive for {shorten(other[0])}, which is not an entry of the job")
+    if entries and not messages:
+        by_entry = {entry: listings[file.files[entry]] for entry in entries}
+        messages += check_files(parsed.job, plugins, by_entry, file.assets)
+    return [relocate(Problem(file.path, 1, 1, KEY, message), file.path, parsed.positions) for message in messages]
+
+
+async def keep_unchanged(
+    archives: FileArchives, blobs: Sequence[JobBlob], applied: Mapping[str, JobBlob]
+) -> tuple[list[JobBlob], tuple[str, ...]]:
+    """Return the jobs with the applied archives of unchanged entries, and notes that name the changed files.
+
+    applied: the applied jobs by name.
+    """
+    comparison, kept = Comparison(archives), []
+    paths: dict[str, set[str]] = {}  # by kind of change
+    for blob in blobs:
+        before = applied[blob.job.name].files if blob.job.name in applied else None
+        if not before or not blob.files or before == blob.files:
+            kept.append(blob)
+            continue
+        files = await comparison.without_repacked(before, blob.files)
+        kept.append(msgspec.structs.replace(blob, files=files))
+        try:
+            changes = await comparison.changes(before, files)
+        except BlobError:  # the apply replaces the missing archive
+            continue
+        for change in changes:
+            paths.setdefault(change.kind, set()).add(change.path)
+    return kept, tuple(f"files {kind}: {listed(sorted(paths[kind]), NAMED_MAX)}" for kind in sorted(paths))
