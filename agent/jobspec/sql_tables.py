@@ -64,6 +64,7 @@ _OPENS: Final = frozenset({TokenType.L_PAREN, TokenType.L_BRACKET, TokenType.L_B
 _CLOSES: Final = frozenset({TokenType.R_PAREN, TokenType.R_BRACKET, TokenType.R_BRACE})
 _QUERY: Final = frozenset({TokenType.SELECT, TokenType.WITH, TokenType.VALUES, TokenType.FROM})
 _BEFORE_TABLE: Final = frozenset({TokenType.LATERAL, TokenType.ONLY, TokenType.TABLE})
+_AFTER_COLUMN: Final = frozenset({TokenType.COMMA, TokenType.R_PAREN})
 _COPIES: Final = frozenset({"CLONE", "COPY"})
 _NAMES: Final = frozenset({TokenType.VAR, TokenType.IDENTIFIER})
 _STRINGS: Final = frozenset({TokenType.STRING, TokenType.HEREDOC_STRING, TokenType.RAW_STRING})
@@ -117,6 +118,9 @@ class _Level:
         aliases: the names of the tables in the FROM clause, in lower case.
         derived: whether the brackets stand for a table. They cannot refer to the tables beside them.
         cases: the CASE expressions of the FROM clause that have not ended.
+        expressions: the names of the common table expressions that are defined here, in lower case.
+        defining: the name of one whose query has not ended. In that query the name still means a table.
+        recursive: whether the WITH clause has RECURSIVE.
     """
 
     has_from: bool = False
@@ -124,12 +128,13 @@ class _Level:
     aliases: set[str] = field(default_factory=set)
     derived: bool = False
     cases: int = 0
+    expressions: set[str] = field(default_factory=set)
+    defining: str = ""
+    recursive: bool = False
 
 
 def tables_read(text: str, dialect: str) -> frozenset[Table]:
     """Return the names of the tables that a text reads. Tables that it only writes are left out.
-
-    Names of common table expressions are included, as they cannot be told from other names with one part.
 
     Args:
         text: statements, with comments. The work is in proportion to its length, which the caller limits.
@@ -228,6 +233,7 @@ class _Scan:
                 self._open(place, expected=expected)
                 place, first = place + 1, True
                 continue
+            self._note_expression(place, level)
             if expected and kind in _BEFORE_TABLE:
                 place += 1
                 continue
@@ -283,6 +289,34 @@ class _Scan:
             line = self._tokens[place].line
             raise SqlError(f"line {line} of the query closes a bracket that was not opened")
         self._levels.pop()
+        level = self._levels[-1]
+        if level.defining and self._kind(place + 1) is not TokenType.ALIAS:  # else it was the list of its columns
+            level.expressions.add(level.defining)
+            level.defining = ""
+
+    def _note_expression(self, place: int, level: _Level) -> None:
+        """Note the name of a common table expression, if one is defined at a token."""
+        before = self._kind(place - 1)
+        follows = before is TokenType.COMMA and bool(level.expressions) and self._kind(place - 2) is TokenType.R_PAREN
+        if not (follows or before in (TokenType.WITH, TokenType.RECURSIVE)):
+            return
+        after = place + 1
+        if self._kind(after) is TokenType.L_PAREN:  # its columns
+            after += 2
+            while self._kind(after) is TokenType.COMMA:
+                after += 2
+            after += 1
+        if self._kind(after) is TokenType.ALIAS and self._kind(place) is not TokenType.RECURSIVE:
+            words = (token.text.upper() for token in self._tokens[after + 1 : after + 2])
+            if any(word in ("(", "NOT", "MATERIALIZED") for word in words):
+                level.defining = self._tokens[place].text.lower()
+                level.recursive = level.recursive or before is TokenType.RECURSIVE
+
+    def _is_expression(self, name: tuple[str, ...]) -> bool:
+        word = name[0].lower()
+        return len(name) == 1 and any(
+            word in level.expressions or (level.recursive and word == level.defining) for level in self._levels
+        )
 
     def _end_statement(self) -> None:
         if len(self._levels) > 1:
@@ -302,7 +336,8 @@ class _Scan:
             return True
         if kind in (TokenType.JOIN, TokenType.STRAIGHT_JOIN, TokenType.USING):
             level.in_from = True
-            return True
+            columns = self._kind(place + 1) is TokenType.L_PAREN and self._kind(place + 3) in _AFTER_COLUMN
+            return kind is not TokenType.USING or not columns  # JOIN b USING (id, day)
         if kind is TokenType.COMMA:
             return level.in_from
         if kind is TokenType.TABLE:  # an argument of a table function: `f(TABLE x)`
@@ -323,7 +358,7 @@ class _Scan:
             return end  # a function
         whole = self._tokens[place].token_type is TokenType.IDENTIFIER and end == place + 1
         array = self._correlated and not whole and self._is_alias(name[0])
-        if not (array or self._is_ignored(place) or _SYSTEM in map(str.upper, name)):
+        if not (array or self._is_expression(name) or self._is_ignored(place) or _SYSTEM in map(str.upper, name)):
             self.found.add(table)
         if following is not TokenType.ALIAS and following not in _NAMES:  # else it has another name
             level.aliases.add(name[-1].lower())

@@ -214,3 +214,23 @@ def bigger(draw: st.DrawFn, queries: st.SearchStrategy[Query]) -> Query:
 def test_all_tables_of_a_generated_query_are_found_and_no_others(query: Query) -> None:
     text, tables = query
     assert read(text) == sorted(tables)
+
+
+@pytest.mark.parametrize(
+    ("text", "tables"),
+    [
+        ("with a as (select * from one), b (x, y) as (select * from a) select * from b, two", "one two"),
+        ("with one as (select * from one) select * from ONE", "one"),
+        ("with a as (select * from one), one as materialized (select 1) select * from one, a", "one"),
+        ("with recursive a(n) as (select 1 from one union select n from a) select * from a", "one"),
+        ("with a as not materialized (select 1) select * from a, raw.a", "raw.a"),
+        ("select * from (with one as (select 1) select * from one) x, one", "one"),
+        ("with one as (select 1) select * from one; select * from one", "one"),
+        ("insert into x with a as (select 1) select (select 1), b as c from a", ""),
+        ("select * from one join two using (id) join three using (id, day)", "one three two"),
+        ("merge into x using (select * from one) s on true when matched then delete", "one"),
+        ("select * from unnest(x) with ordinality as u, one, read_csv('a.csv'), 'b.csv'", "one"),
+    ],
+)
+def test_common_table_expressions_and_columns_are_no_tables(text: str, tables: str) -> None:
+    assert sorted(".".join(table.parts) for table in tables_read(text, "duckdb")) == tables.split()

@@ -12,6 +12,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+import msgspec
+
 from agent.jobspec.errors import Position, Problem, Severity
 from agent.jobspec.files.node_reader import Reader, Reading
 from agent.jobspec.template_lookups import MASK
@@ -42,7 +44,9 @@ _OPTIMUS: Final = {
 _LEFT_OUT: Final = "no upstreams are inferred by this parser"
 _STILL: Final = "no upstreams are inferred from it, and the job's `dependencies` still count"
 _PARTS: Final = ("CATALOG", "SCHEMA", "TABLE")
+_WHOLE: Final = "NAME"
 _PART: Final = re.compile(r"<([A-Z]+)>")
+_PLACEHOLDER: Final = re.compile(r"<([A-Z]+)>|<env\.(\w+)>")
 _PATH: Final = re.compile(r"(\.{0,2}/|[a-zA-Z]:\\).+")
 _SELECTOR: Final = re.compile(r"\$?((\.\.?([\w-]+|\*))|(\[(\d+|\*|'[^']*'|\"[^\"]*\")\]))+")
 _STEP: Final = re.compile(r"(\.\.?)([\w-]+|\*)|\[(\d+|\*|'[^']*'|\"[^\"]*\")\]")
@@ -55,10 +59,12 @@ class AssetParser:
     Attributes:
         dialect: one of `sqlglot`.
         resource: the template of a resource name. `<CATALOG>`, `<SCHEMA>` and `<TABLE>` stand for the parts of a
-            table's name. A name with more or fewer parts is no resource.
+            table's name. A name with more or fewer parts is no resource. `<NAME>` stands for a whole name with any
+            number of parts, and `<env.KEY>` for the task's config value KEY.
         filepath: the asset with the query.
         selector: the path of the query in `filepath`, which is a YAML file; "" = the whole file.
         env: the config value that is the query, or the path of an asset or of a folder of assets.
+        dialect_env: the config value that replaces `dialect`, if it is set.
     """
 
     dialect: str
@@ -66,6 +72,7 @@ class AssetParser:
     filepath: str = ""
     selector: str = ""
     env: str = ""
+    dialect_env: str | msgspec.UnsetType = msgspec.UNSET  # left out of bundles, whose hashes then stay the same
 
 
 def read_asset_parsers(node: Node | None) -> tuple[tuple[AssetParser, ...], tuple[Problem, ...]]:
@@ -99,6 +106,7 @@ def _parser(reader: Reader, key: str) -> AssetParser:
         filepath=reader.string("filepath", ""),
         selector=reader.string("selector", "", pattern=_SELECTOR, expected="a path such as $.query or $.steps[*].sql"),
         env=reader.string("env", ""),
+        dialect_env=reader.string("dialect_env", "") or msgspec.UNSET,
     )
     if key not in _OPTIMUS:
         from agent.jobspec.sql_tables import unknown_dialect  # imported late: it takes a while, and few plugins need it
@@ -107,9 +115,11 @@ def _parser(reader: Reader, key: str) -> AssetParser:
             reader.problem("", f"{message}; Optimus' parsers are bq and maxcompute")
     if not (parser.filepath or parser.env):
         reader.missing("filepath", "the asset with the query, or `env` with the config value that has it")
-    for part in _PART.findall(parser.resource):
-        if part not in _PARTS:
-            reader.problem("resource_urn_template", f"<{part}> is not possible here; use <{'>, <'.join(_PARTS)}>")
+    parts = _PART.findall(parser.resource)
+    for part in parts:
+        if part not in ((_WHOLE,) if _WHOLE in parts else _PARTS):
+            possible = f"<{'>, <'.join(_PARTS)}>, or <{_WHOLE}> alone"
+            reader.problem("resource_urn_template", f"<{part}> is not possible here; use {possible}")
     reader.close()
     return parser
 
@@ -155,6 +165,7 @@ def sources_of(parsers: Sequence[AssetParser], files: Mapping[str, bytes], confi
     problems = Problems()
     left = QUERIES_CHARACTERS_MAX
     for parser in parsers:
+        parser = _with_dialect(parser, config, problems)
         for file, text in _queries(parser, files, config, problems):
             if len(text) > min(left, QUERY_CHARACTERS_MAX):
                 problems.add(Position(file, 1, 1), "", _too_long(text))
@@ -162,7 +173,9 @@ def sources_of(parsers: Sequence[AssetParser], files: Mapping[str, bytes], confi
             left -= len(text)
             tables, error = _known_tables(text, parser.dialect)
             found |= {
-                (name, _read(parser, table)) for table in tables if (name := _resource(parser.resource, table.parts))
+                (name, _read(parser, table, config))
+                for table in tables
+                if (name := _resource(parser.resource, table.parts, config))
             }
             queries.append((file, text))
             if _has_unknown_table(text, parser.dialect):
@@ -188,7 +201,20 @@ def sources_of(parsers: Sequence[AssetParser], files: Mapping[str, bytes], confi
     )
 
 
-def _read(parser: AssetParser, table: Table) -> Read:
+def _with_dialect(parser: AssetParser, config: Mapping[str, str], problems: Problems) -> AssetParser:
+    """Return a parser with the dialect that the task's config names, if it names a known one."""
+    dialect = config.get(parser.dialect_env, "").strip().lower() if parser.dialect_env else ""
+    if not dialect:
+        return parser
+    from agent.jobspec.sql_tables import unknown_dialect  # imported late: it takes a while, and few jobs need it
+
+    if (message := unknown_dialect(dialect)) is None:
+        return replace(parser, dialect=dialect)
+    problems.add(Position("", 1, 1), "", f"config {parser.dialect_env}: {message}")
+    return replace(parser, filepath="", env="")
+
+
+def _read(parser: AssetParser, table: Table, config: Mapping[str, str]) -> Read:
     from agent.jobspec.sql_tables import name_rules  # imported late: it takes a while, and few jobs need it
 
     rules = name_rules(parser.dialect)
@@ -196,7 +222,7 @@ def _read(parser: AssetParser, table: Table) -> Read:
     if rules.wildcards and last.endswith("*"):
         last = last.removesuffix("*") + WILDCARD
     words = tuple(word for part in table.spelled for word in _WORDS.findall(part))  # without numbers: they can be dates
-    return Read(_resource(parser.resource, (*before, last)), rules.any_case, rules.partitions, words)
+    return Read(_resource(parser.resource, (*before, last), config), rules.any_case, rules.partitions, words)
 
 
 def _has_unknown_table(text: str, dialect: str) -> bool:
@@ -213,14 +239,15 @@ def _too_long(text: str) -> str:
     return f"tables are searched in at most {QUERIES_CHARACTERS_MAX} characters of a task's queries; this one is beyond"
 
 
-def _resource(template: str, table: tuple[str, ...]) -> str:
+def _resource(template: str, table: tuple[str, ...], config: Mapping[str, str]) -> str:
     """Return the name of a table's resource, or "" if it has other parts, contains a secret or is too long."""
-    wanted = [part for part in _PARTS if f"<{part}>" in template]
-    if len(table) != len(wanted) or any(MASK in part for part in table):
+    wanted = [part for part in (*_PARTS, _WHOLE) if f"<{part}>" in template]
+    table = (".".join(table),) if wanted == [_WHOLE] else table
+    if len(table) != len(wanted):
         return ""
     named = dict(zip(wanted, table, strict=True))
-    name = _PART.sub(lambda found: named[found[1]], template)
-    return name if len(name) <= NAME_CHARACTERS_MAX else ""
+    name = _PLACEHOLDER.sub(lambda found: named[found[1]] if found[1] else config.get(found[2], ""), template)
+    return name if len(name) <= NAME_CHARACTERS_MAX and MASK not in name else ""
 
 
 # -- queries -----------------------------------------------------------------------------------------------------------
@@ -232,7 +259,7 @@ def _queries(
     """Yield the queries that a parser points to, each with the asset that it is in, "" for a config value."""
     if parser.env:
         value = config.get(parser.env, "")
-        paths = _assets(value, files) if _PATH.fullmatch(value) else []
+        paths = _assets(value, files) if _PATH.fullmatch(value) or value in files else []
         yield from ((path, _text(path, files, problems)) for path in paths)
         if not paths:
             yield "", value

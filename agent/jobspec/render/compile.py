@@ -39,6 +39,7 @@ QUERY_ASSET: Final = "query.sql"
 STEPS_MAX: Final = 2_000_000  # of all templates of an instance, or of all instances of a dry run (P12)
 DAY: Final = timedelta(days=1)
 DAYS_MAX: Final = 10_000  # a query is rendered once for each day
+PROJECT_NAME: Final = "PROJECT_NAME"  # a value that only the default config of a plugin can read
 _PLACEHOLDER: Final = re.compile(r"<(\w+)>")  # in a plugin's destination_urn_template
 _START: Final = (1, 1)  # line and column in a file if no better place is known
 _NUMBERS_MAX: Final = 10  # warnings about the actions of one text that are only a number
@@ -344,8 +345,11 @@ class _Compiler:
         """
         values = {}
         for key, text in raw.items():
-            before = len(self.problems)
+            before, whole = len(self.problems), self.context
+            if key not in spec.config and PROJECT_NAME in text:
+                self.context = {**whole, PROJECT_NAME: self.bundle.project}
             values[key] = self._text(text, _config_path(path, key))
+            self.context = whole
             if key in spec.config or len(self.problems) == before:
                 continue
             del values[key]

@@ -143,3 +143,25 @@ def test_files_of_windows_are_read_or_reported() -> None:
 def test_aliases_in_yaml_are_looked_at_once() -> None:
     bomb = "a0: &a0 {x: 1}\n" + "".join(f"a{n}: &a{n} [*a{n - 1}, *a{n - 1}]\n" for n in range(1, 12))
     assert names('{bq: [{filepath: c.yaml, selector: "$..sql"}]}', {"c.yaml": bomb.encode()}) == ()
+
+
+WHOLE_NAMES = "{duckdb: [{env: FILE, dialect_env: DIALECT, resource_urn_template: 'sql://<env.DB>/<NAME>'}]}"
+
+
+def test_a_resource_can_have_a_whole_name_and_a_config_value() -> None:
+    files = {"load.sql": b"select * from one, b.two, a.b.three"}
+    found = names(WHOLE_NAMES, files, FILE="load.sql", DB="shop")
+    assert found == ("sql://shop/a.b.three", "sql://shop/b.two", "sql://shop/one")
+    assert names(WHOLE_NAMES, files, FILE="load.sql", DB="***") == ()
+
+
+def test_a_whole_name_excludes_its_parts() -> None:
+    made, wrong = parsers("{duckdb: [{env: FILE, resource_urn_template: '<SCHEMA>/<NAME>'}]}")
+    assert (made, len(wrong)) == ((), 1)
+
+
+def test_the_config_can_name_the_dialect() -> None:
+    files = {"load.sql": b"select * from `one` # , two"}
+    assert names(WHOLE_NAMES, files, FILE="load.sql", DB="shop", DIALECT="MySQL") == ("sql://shop/one",)
+    unknown = sources_of(parsers(WHOLE_NAMES)[0], files, {"FILE": "load.sql", "DIALECT": "mysequel"})
+    assert (unknown.names, [problem.severity for problem in unknown.problems]) == ((), [Severity.WARNING])

@@ -224,3 +224,15 @@ def test_a_run_reads_the_tables_of_all_its_values() -> None:
         bundle = bundled(values=values)
         task = compile_instance(bundle, "bq2bq", scheduled_at=AT, started_at=AT, secrets=Masked(), assets=assets)
         assert tables(run_resources(bundle, task, AT, Masked(), assets).sources) == expected
+
+
+def test_a_default_of_the_plugin_can_put_the_project_into_a_resource() -> None:
+    bundle = bundled()
+    plugin = replace(
+        bundle.plugins["bq2bq"],
+        default_config={"DB": "{{ .PROJECT_NAME }}"},
+        destination_urn_template="sql://<DB>/<TABLE>",
+    )
+    tried = tried_resources(replace(bundle, plugins={**bundle.plugins, "bq2bq": plugin}), AT, Masked(), {})
+    assert tried is not None
+    assert tried.destination == "sql://p/orders"
