@@ -1,0 +1,121 @@
+"""What an attempt of the task `dbt` has achieved: its outputs, its failure, and the nodes that a retry must run.
+
+The retry's nodes travel in the output `again`, as short digests of their ids. A pod returns only 4 KB, and the id of a
+test often has 100 characters. A retry intersects them with dbt's own selection, so equal digests do no harm.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from .reporting import BAD_DATA, FAILED, Failure, encode_outputs
+
+FAILED_NAMED_MAX: Final = 50
+MESSAGE_CHARACTERS_MAX: Final = 300
+_PASSED: Final = frozenset({"success", "pass", "no-op", "reused"})
+_WARNED: Final = "warn"
+_SKIPPED: Final = "skipped"
+_TEST_FAILED: Final = "fail"
+
+
+class Result(NamedTuple):
+    """How a node has ended. node: its unique id, such as `model.shop.orders`."""
+
+    node: str
+    status: str
+    message: str = ""
+
+    @property
+    def done(self) -> bool:
+        """Whether no retry needs to run it."""
+        return self.status in _PASSED or self.status == _WARNED
+
+    @property
+    def failed(self) -> bool:
+        """Whether it ran without success. An unknown status counts as a failure."""
+        return not self.done and self.status != _SKIPPED
+
+    @property
+    def is_hook(self) -> bool:
+        """Whether it is a statement of `on-run-start` or `on-run-end`. These run in each attempt."""
+        return self.node.startswith("operation.")
+
+
+class Progress(NamedTuple):
+    """What earlier attempts have left.
+
+    Attributes:
+        again: the digests of the nodes that are still to run; empty = all.
+        passed, warned: how many nodes are done.
+    """
+
+    again: frozenset[str] = frozenset()
+    passed: int = 0
+    warned: int = 0
+
+
+def digest(text: str) -> str:
+    """Return the short form of a node's id or a host's name."""
+    return hashlib.blake2b(text.encode(), digest_size=4).hexdigest()
+
+
+def progress_of(left: Mapping[str, Any], host: str) -> Progress:
+    """Return the progress in the outputs of the attempt before. There is none if its database is on another host."""
+    if not left.get("again") or left.get("host", digest(host)) != digest(host):
+        return Progress()
+    return Progress(frozenset(left["again"].split()), left.get("passed", 0), left.get("warned", 0))
+
+
+def with_unreached(results: Sequence[Result], selected: Collection[str]) -> list[Result]:
+    """Add the selected nodes without a result as skipped. After a stop, dbt reports only those that have ended."""
+    reached = {result.node for result in results}
+    return [*results, *(Result(node, _SKIPPED) for node in sorted(selected) if node not in reached)]
+
+
+def outputs_of(
+    results: Sequence[Result], before: Progress, *, resumable: bool, host: str, bytes_max: int
+) -> dict[str, object]:
+    """Return the outputs of an attempt.
+
+    Args:
+        before: what earlier attempts have done, if this one has continued their work.
+        resumable: whether a retry can rely on the nodes that are done.
+        host: the only host that has the database, "" if all have it.
+        bytes_max: the limit for outputs. First `failed` is shortened, then `again` is left out.
+    """
+    nodes = [result for result in results if not result.is_hook]
+    counts = {
+        "passed": before.passed + sum(result.status in _PASSED for result in nodes),
+        "warned": before.warned + sum(result.status == _WARNED for result in nodes),
+        "errors": sum(result.failed for result in nodes),
+        "skipped": sum(result.status == _SKIPPED for result in nodes),
+    }
+    failed = [result.node for result in results if result.failed][:FAILED_NAMED_MAX]
+    outputs: dict[str, object] = {"nodes": sum(counts.values()), **counts, "ran": len(nodes) - counts["skipped"]}
+    again = sorted({digest(result.node) for result in nodes if not result.done})
+    if resumable and again and not any(result.is_hook and result.failed for result in results):
+        retry = {"again": " ".join(again), **({"host": digest(host)} if host else {})}
+        if len(encode_outputs({**outputs, **retry, "failed": failed[:1]})) <= bytes_max:
+            outputs |= retry
+    while failed and len(encode_outputs({**outputs, "failed": failed})) > bytes_max:
+        failed.pop()
+    return {**outputs, "failed": failed}
+
+
+def failure_of(results: Sequence[Result]) -> Failure | None:
+    """Return the failure that names the first failed node. Errors come before failed tests."""
+    failed = sorted((one for one in results if one.failed), key=lambda one: (one.status == _TEST_FAILED, one.node))
+    if not failed:
+        return None
+    first = failed[0]
+    kind, _, name = first.node.partition(".")
+    if kind == "test" and name.count(".") > 1:
+        name = name.rpartition(".")[0]  # without dbt's checksum
+    lines = [line.strip() for line in first.message.splitlines() if line.strip()]
+    if len(lines) > 1 and " Error in " in lines[0]:  # it only repeats the node
+        del lines[0]
+    message = " ".join(lines)[:MESSAGE_CHARACTERS_MAX] or first.status
+    others = f" (and {len(failed) - 1} more)" if len(failed) > 1 else ""
+    return Failure(f"dbt {kind} {name} failed{others}: {message}", BAD_DATA if first.status == _TEST_FAILED else FAILED)

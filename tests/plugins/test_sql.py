@@ -1,0 +1,208 @@
+"""The task `sql` on real databases, with the drivers that it installs."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+import uuid
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from agent.plugins.programs.reporting import BAD_DATA, FAILED, STOPPED, WRONG_CONFIG
+from tests.plugins.attempts import Files, Host, finish
+from tests.plugins.real_packages import online, online_host, outputs_of
+from tests.waiting import until
+
+pytestmark = [pytest.mark.slow, pytest.mark.no_cover]
+
+THROUGH_SQLALCHEMY = "postgresql+psycopg2"
+EMBEDDED = ["duckdb", "sqlite"]
+OWN = ["postgresql", *EMBEDDED]
+ENDLESS = "with recursive n(i) as (select 1 union all select i + 1 from n) select count(*) from n"
+
+
+@dataclass
+class Warehouse:
+    host: Host
+    kind: str
+    url: str
+
+    def start(self, query: str | bytes, files: Files | None = None, **config: str) -> subprocess.Popen[str]:
+        driver = {"PACKAGES": "psycopg2-binary"} if self.kind == THROUGH_SQLALCHEMY else {}
+        config = {**online(), **driver, "URL": self.url, **config}
+        return self.host.start("sql", {"query.sql": query, **(files or {})}, **config)
+
+    def run(self, query: str | bytes, files: Files | None = None, **config: str) -> tuple[int, list[str]]:
+        code, output = finish(self.start(query, files, **config))
+        return code, output.splitlines()
+
+    def rows(self, query: str | bytes, files: Files | None = None, **config: str) -> int:
+        code, lines = self.run(query, files, **config)
+        assert code == 0, lines
+        return outputs_of(self.host)["rows"]
+
+
+@pytest.fixture
+def warehouse(request: pytest.FixtureRequest, tmp_path: Path) -> Warehouse:
+    kind = getattr(request, "param", "sqlite")
+    url = f"{kind}:///{tmp_path}/the%20data.db"
+    if kind not in EMBEDDED:
+        server, schema = request.getfixturevalue("server"), f"s{uuid.uuid4().hex}"
+        server.execute(f"create schema {schema}")
+        url = request.getfixturevalue("postgresql_url").replace("postgresql", kind, 1)
+        url += f"{'&' if '?' in url else '?'}options=-csearch_path%3D{schema}"
+    return Warehouse(online_host(tmp_path), kind, url)
+
+
+@pytest.fixture
+def server(postgresql_url: str) -> Iterator[psycopg.Connection]:
+    with psycopg.connect(postgresql_url, autocommit=True) as connection:
+        yield connection
+
+
+def on(*kinds: str) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize("warehouse", kinds, indirect=True)
+
+
+def await_line(attempt: subprocess.Popen[str], start: str) -> None:
+    assert attempt.stdout is not None
+    assert any(line.startswith(start) for line in attempt.stdout)
+
+
+@on(*OWN, THROUGH_SQLALCHEMY)
+def test_a_failed_check_shows_five_rows_and_undoes_the_whole_script(warehouse: Warehouse) -> None:
+    load = "begin; create table t (id int, note text); insert into t (id) values {}; create table u (a int); commit;"
+    checks = {"checks/a.sql": "select 1 where 1 = 0;", "checks/b.sql": "select * from t where id < 0 order by 1 desc"}
+    code, lines = warehouse.run(load.format(", ".join(f"({-number})" for number in range(9))), checks)
+    assert code == BAD_DATA
+    assert [line.split() for line in lines[-7:-1]] == [["id", "note"], *([f"-{n}", "NULL"] for n in range(1, 6))]
+    assert "checks/b.sql:1" in lines[-1]
+    assert outputs_of(warehouse.host) == {}
+    assert warehouse.rows(load.format("(1), (2)"), checks) == 2  # neither table exists
+    assert warehouse.rows("create table copy as select * from t; select 1") == 2
+
+
+@on(*OWN, THROUGH_SQLALCHEMY)
+def test_a_text_arrives_as_it_is_written(warehouse: Warehouse) -> None:
+    text = "100% %s %(a)s :1 ? $1 $$ ; -- \\ \r\né'"
+    quoted = text.replace("'", "''")
+    query = f"\ufeffcreate table t (a text); -- it's;\r\ninsert /* ; */ into t values ('{quoted}');\r\n-- end"
+    code, lines = warehouse.run(query.encode(), {"checks/show.sql": "select a from t"})
+    assert (code, lines[-2]) == (BAD_DATA, repr(text))
+
+
+@on(*OWN)
+def test_an_error_names_file_line_and_cause_and_undoes_earlier_statements(warehouse: Warehouse) -> None:
+    code, lines = warehouse.run("", {"a/b.sql": "create table t (a int);\n\nselect\nmisspelt from t"}, FILE="a/b.sql")
+    assert code == FAILED
+    assert lines[-1].startswith("a/b.sql:3: " if warehouse.kind == "sqlite" else "a/b.sql:4: ")
+    assert "misspelt" in lines[-1]
+    code, lines = warehouse.run("create table t (a int)", {"checks/a.sql": "delete from t"})
+    assert (code, lines[-1].partition(" ")[0]) == (WRONG_CONFIG, "checks/a.sql:1:")
+
+
+@on(*OWN, THROUGH_SQLALCHEMY)
+def test_without_a_transaction_each_statement_is_committed(warehouse: Warehouse) -> None:
+    query = "create table t (a int); insert into t values (1); vacuum; select misspelt"
+    assert warehouse.run(query, TRANSACTION="false")[0] == FAILED
+    assert warehouse.rows("select * from t") == 1
+
+
+def test_a_commit_in_the_middle_is_refused_before_anything_runs(warehouse: Warehouse) -> None:
+    code, lines = warehouse.run("create table t (a int);\ncommit;\nselect 1")
+    assert (code, lines[-1].partition(" ")[0]) == (WRONG_CONFIG, "query.sql:2:")
+    assert warehouse.rows("select * from sqlite_master") == 0
+
+
+def test_a_hook_runs_only_the_checks_that_it_names(warehouse: Warehouse) -> None:
+    checks, hook = {"checks/a.sql": "select 1"}, {"INSTANCE_TYPE": "hook", "QUERY": "values (1), (2)"}
+    assert warehouse.rows("of the task", checks, **hook) == 2
+    assert warehouse.run("of the task", checks, **hook, CHECKS="checks")[0] == BAD_DATA
+    assert warehouse.run("of the task", checks, **hook, CHECKS="misspelt")[0] == WRONG_CONFIG
+
+
+@pytest.mark.parametrize("query", [b"", b"-- nothing", "select 1".encode("utf-16"), b"select '\xe9'"])
+def test_a_query_that_is_empty_or_not_in_utf_8_is_refused(warehouse: Warehouse, query: bytes) -> None:
+    assert warehouse.run(query)[0] == WRONG_CONFIG
+
+
+def test_sqlite_can_enforce_foreign_keys(warehouse: Warehouse) -> None:
+    tables = "create table a (id int primary key); create table b (id int references a);"
+    code, lines = warehouse.run(f"pragma foreign_keys = on; {tables}\ninsert into b values (1)")
+    assert (code, lines[-1].partition(" ")[0]) == (FAILED, "query.sql:2:")
+
+
+@on(*EMBEDDED)
+def test_a_locked_file_is_waited_for_and_a_stop_frees_it(warehouse: Warehouse) -> None:
+    with warehouse.start(f"create table t (a int);\n{ENDLESS}") as holder:
+        try:
+            await_line(holder, "query.sql:1")
+            waiting = [warehouse.start("create table t as select 1 as a") for _ in range(2)]
+            for attempt in waiting:
+                await_line(attempt, "waiting for")
+            waiting[0].terminate()
+            assert finish(waiting[0])[0] == STOPPED
+        finally:
+            holder.terminate()
+        assert finish(holder)[0] == STOPPED
+    assert finish(waiting[1])[0] == 0
+    assert outputs_of(warehouse.host) == {"rows": 1}
+
+
+@pytest.mark.parametrize(
+    ("warehouse", "number", "transaction"),
+    [
+        ("postgresql", signal.SIGTERM, "true"),
+        ("postgresql", signal.SIGTERM, "false"),
+        ("postgresql", signal.SIGKILL, "true"),
+        ("postgresql", signal.SIGKILL, "false"),
+        (THROUGH_SQLALCHEMY, signal.SIGTERM, "true"),
+    ],
+    indirect=["warehouse"],
+)
+def test_a_stop_ends_the_statement_on_the_server_and_the_retry_writes_once(
+    warehouse: Warehouse, server: psycopg.Connection, number: int, transaction: str
+) -> None:  # P3
+    def active() -> list[object]:
+        waiting = "select from pg_stat_activity where state = 'active' and wait_event = 'advisory' and query like %s"
+        return server.execute(waiting, [f"%({key})%"]).fetchall()
+
+    key = uuid.uuid4().int % 2**31
+    query = f"create table if not exists t (a int); insert into t select 1 from pg_advisory_xact_lock({key})"
+    if number == signal.SIGTERM:  # only the cancel can end it
+        query = f"set client_connection_check_interval = 0; {query}"
+    server.execute(f"select pg_advisory_lock({key})")
+    attempt = warehouse.start(query, TRANSACTION=transaction)
+    try:
+        until(active, "the statement runs")
+    finally:
+        attempt.send_signal(number)
+    assert finish(attempt)[0] == (STOPPED if number == signal.SIGTERM else -number)
+    if number == signal.SIGKILL:
+        until(lambda: not active(), "the server notices that its client is gone")
+    assert not active()
+    server.execute(f"select pg_advisory_unlock({key})")
+    assert warehouse.rows(f"{query}; update t set a = 2", TRANSACTION=transaction) == 1
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "postgresql://me:left%40right@/sales?host={folder}",
+        "postgresql://me:left%zzright@/sales?host={folder}",
+        "postgresql:///sales?host={folder}&password=left&right",
+        "postgresql:///sales?host={folder}/left%40right&password=left%40right",
+        "postgresql+psycopg2://me:left%40right@/sales?host={folder}/left%40right",
+        "unknown://me:left%40right@/sales",
+    ],
+)
+def test_no_error_shows_the_password(warehouse: Warehouse, url: str) -> None:
+    packages = "" if url.startswith("postgresql:") else "psycopg2-binary"
+    code, lines = warehouse.run("select 1", URL=url.format(folder=warehouse.host.root), PACKAGES=packages)
+    output = "\n".join(lines).replace(str(warehouse.host.root), "")
+    assert code in (FAILED, WRONG_CONFIG)
+    assert not [word for word in ("left", "right", "Traceback") if word in output]
