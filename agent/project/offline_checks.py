@@ -16,7 +16,7 @@ from agent.jobspec.errors import PluginError, Position, Problem, Severity, SpecE
 from agent.jobspec.files import params
 from agent.jobspec.files.job import JobSpec, ParsedJob, parse_job
 from agent.jobspec.files.params import Value
-from agent.jobspec.files.plugin import BUILTIN, script_asset
+from agent.jobspec.files.plugin import BUILTIN, Plugin, script_asset
 from agent.jobspec.files.pools import pools_of
 from agent.jobspec.files.project import project_positions
 from agent.jobspec.job_checks import (
@@ -296,6 +296,12 @@ def _unread_plugins(folder: Folder) -> set[str]:
     return {_name_of(text) for file, text in folder.plugin_files if file in broken} - {"", *folder.plugins}
 
 
+def _usable_plugins(folder: Folder) -> dict[str, Plugin]:
+    """Return the project's plugins and the shipped ones. A shipped one never replaces a file that has errors."""
+    unread = _unread_plugins(folder)
+    return {name: plugin for name, plugin in with_shipped(folder.plugins).items() if name not in unread}
+
+
 def _presets_are_read(folder: Folder) -> bool:
     """Return whether all presets are known: their file exists without errors, or none is named."""
     assert folder.project is not None
@@ -421,7 +427,7 @@ def bundle_of(folder: Folder, job: FolderJob, spec: JobSpec, values: Mapping[str
         job=bundles.with_window_rules(spec),
         project=project.name,
         namespace=job.namespace,
-        plugins=bundles.used_plugins(spec, with_shipped(folder.plugins)),
+        plugins=bundles.used_plugins(spec, _usable_plugins(folder)),
         variables=bundles.variables_of(
             project.config,
             scope.config if scope is not None else {},
