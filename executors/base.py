@@ -82,6 +82,8 @@ class AttemptSpec:
         files_url: where `in/` can be fetched as a tar archive while the attempt lasts, for engines that cannot read
             `directory`.
         time_limit_s: the agent stops the attempt after this time, so the engine may end it then by itself.
+        workspace: the folder on this host that it shares with other attempts. A container has it at
+            `/prime/workspace`. An executor that cannot provide it must refuse the start.
     """
 
     name: str
@@ -101,6 +103,7 @@ class AttemptSpec:
     pod: PodOptions = PodOptions()
     files_url: str = ""
     time_limit_s: float | None = None
+    workspace: Path | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,6 +213,14 @@ class Queueing(Protocol):
 
     def waits_for(self, name: str) -> str:
         """Return why a started attempt has not begun, as far as known without a request; "" = it is not waiting."""
+
+
+@runtime_checkable
+class Privileged(Protocol):
+    """Extension for executors whose work can write files on this host that the agent's user may not delete."""
+
+    async def drop_folder(self, folder: Path) -> None:
+        """Replace a folder and all that it holds by an empty file, which the agent can delete. Raises ExecutorError."""
 
 
 @runtime_checkable

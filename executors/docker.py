@@ -115,7 +115,7 @@ def create(config: Mapping[str, str]) -> DockerExecutor:
 
 
 class DockerExecutor:
-    """See `executors.base.Executor` and `Queueing`. For use in one event loop, after `open`."""
+    """See `executors.base.Executor`, `Queueing` and `Privileged`. For use in one event loop, after `open`."""
 
     kind = "docker"
     fenceable = True
@@ -358,6 +358,10 @@ class DockerExecutor:
                     raise Unsettled(f"container {name}: its removal does not end; see the engine's log")
                 wake_up.clear()
                 await pause(wake_up, LOOK_S)
+
+    async def drop_folder(self, folder: Path) -> None:
+        """See `Privileged.drop_folder`."""
+        await self._call(self._client.drop_folder, folder)
 
     async def list_names(self, labels: Mapping[str, str]) -> frozenset[str]:
         """Return the names of all attempts with these labels: created, running and ended ones."""

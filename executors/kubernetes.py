@@ -172,6 +172,8 @@ class KubernetesExecutor:
         Returns once the container is running, or is known to wait for a node with room or for its image. `waits_for`
         then returns the reason, and `wait` the result.
         """
+        if spec.workspace is not None:
+            raise ExecutorError("a pod cannot mount a workspace; remove behavior.workspace, and use a pod template")
         namespace = spec.pod.namespace or self._namespaces[0]
         if namespace not in self._namespaces:
             names = ", ".join(self._namespaces)

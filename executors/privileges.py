@@ -103,6 +103,13 @@ def hand_over(root: Path, directory: Path, user: User) -> None:
             os.chown(path, user.uid, user.gid, follow_symlinks=False)
 
 
+def share(workspace: Path, user: User) -> None:
+    """Give a workspace to the user. The two folders above it stay the agent's, so the user cannot replace it."""
+    for above in workspace.parents[:2]:
+        let_through(above, user)
+    os.chown(workspace, user.uid, user.gid, follow_symlinks=False)
+
+
 def let_through(folder: Path, user: User) -> None:
     """Let only the user's group pass through a folder, without listing it."""
     os.chown(folder, -1, user.gid)

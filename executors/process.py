@@ -36,7 +36,7 @@ from executors.local.python_tools import PythonCache
 from executors.local.supervisor_order import Order
 from executors.log_segments import Cursor
 from executors.pidfd import open_pidfd, send_signal
-from executors.privileges import User, let_through, look_up
+from executors.privileges import User, let_through, look_up, share
 from executors.process_state import EXIT, RECORD, STOP, write_json
 from executors.supervisor import DECIDED, DISK_FULL
 from executors.supervisor_client import SupervisorClient, readable
@@ -179,6 +179,8 @@ class ProcessExecutor:
             order = self._order(spec).encode()
         except ValueError as error:
             raise ExecutorError(f"{spec.name}: {error}") from error
+        if self._user is not None and spec.workspace is not None and not spec.workspace.is_relative_to(spec.directory):
+            share(spec.workspace, self._user)
         async with self._starts:
             response = await self._request_start(spec.name, order)
             found = self._find(spec.name)

@@ -43,16 +43,17 @@ def warn_of_votes(client: Client, agent: str) -> None:
 
 
 def wait_until_idle(client: Client, agent: str) -> None:
-    """Wait until an agent has no open attempts, or is lost."""
+    """Wait until an agent has no open attempts and no workspaces of unfinished runs, or is lost."""
     notes = formatting.WaitNotes(QUIET_S)
     while True:
         row = next((row for row in client.get(["cluster"])["agents"] if row["id"] == agent), None)
-        if row is None or not row["running"]:
+        if row is None or not (row["running"] or row.get("workspaces")):  # older agents report no workspaces
             return
         if row["state"] == "lost":
             formatting.note(f"warning: {agent} is lost, and {count(row['running'], 'attempt')} may still run there")
             return
-        notes.show(f"waits for {count(row['running'], 'attempt')} on {agent}")
+        runs = f" and {count(row['workspaces'], 'run')} with a workspace" if row.get("workspaces") else ""
+        notes.show(f"waits for {count(row['running'], 'attempt')}{runs} on {agent}")
         time.sleep(AGAIN_S)
 
 

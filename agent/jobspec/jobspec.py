@@ -7,7 +7,7 @@ are the names of the fields without the unit.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields, replace
 from enum import StrEnum
 from typing import Final
 
@@ -55,6 +55,14 @@ class NeedsTicks(StrEnum):
 
     ALL = "all"  # each run loads its own part of the data
     LATEST = "latest"  # each run replaces everything
+
+
+class Pull(StrEnum):
+    """When the image of an instance is pulled."""
+
+    MISSING = "missing"
+    ALWAYS = "always"
+    NEVER = "never"
 
 
 class DependencyType(StrEnum):
@@ -117,6 +125,22 @@ class RetrySpec:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class HookRetrySpec:
+    """The keys of `RetrySpec` that one hook has written; None = as for its job."""
+
+    count: int | None = None
+    delay_s: float | None = None
+    exponential_backoff: bool | None = None
+    max_delay_s: float | None = None
+    rules: tuple[RetryRule, ...] | None = None
+
+    def over(self, job: RetrySpec) -> RetrySpec:
+        """Return the retries of the hook. If its job has none, the count is that of a block without one."""
+        written = {key.name: value for key in fields(self) if (value := getattr(self, key.name)) is not None}
+        return replace(replace(job, count=job.count or RETRY_COUNT), **written)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class NotifySpec:
     """The channels that are notified of an event; a channel is `scheme://name`."""
 
@@ -152,6 +176,7 @@ class BehaviorSpec:
         start_within_s: how long after its time a scheduled run may start; None = no limit.
         needs_ticks: as written (`needed_ticks.py` has the default). UNSET is not encoded, so a job without the key
             keeps its hash.
+        workspace: True if the instances of a run share a folder, else UNSET.
     """
 
     depends_on_past: bool = False
@@ -168,6 +193,7 @@ class BehaviorSpec:
     start_within_s: float | None = None
     disable_after: int | None = None
     needs_ticks: NeedsTicks | UnsetType = UNSET
+    workspace: bool | UnsetType = UNSET
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -254,6 +280,7 @@ class HookSpec:
     skip_exit_code: tuple[int, ...] = ()
     latest_only: bool = False
     alert: AlertSpec = field(default_factory=AlertSpec)
+    retry: HookRetrySpec | UnsetType = UNSET
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -345,11 +372,15 @@ class KubernetesSpec:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MetadataSpec:
-    """How and where instances run. `metadata.airflow` is read into `scheduler`."""
+    """How and where instances run. `metadata.airflow` is read into `scheduler`.
+
+    pull: UNSET = as the agent's setting says.
+    """
 
     resource: ResourceSpec = field(default_factory=ResourceSpec)
     scheduler: SchedulerSpec = field(default_factory=SchedulerSpec)
     kubernetes: KubernetesSpec = field(default_factory=KubernetesSpec)
+    pull: Pull | UnsetType = UNSET
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,7 +14,7 @@ from typing import Any, Final, get_args
 
 from agent.runtable import codec, levels
 from agent.runtable import commands as c
-from agent.runtable.assignment.placement import fits, takes
+from agent.runtable.assignment.placement import may_run
 from agent.runtable.assignment.pools import PoolCapacity
 from agent.runtable.handlers import (
     agents,
@@ -35,7 +35,7 @@ from agent.runtable.indexes.deadlines import EVENT, FINISHED, GATE, INSTANCE, PR
 from agent.runtable.indexes.ready_queue import need_of
 from agent.runtable.notify import notification_delivery, notifications, tick_notifications
 from agent.runtable.rows.model import Attempt, AttemptState, Instance, InstanceState, Reason, Run, RunState
-from agent.runtable.runs import concurrency, gates, items, lifecycle, past, replays, requests
+from agent.runtable.runs import concurrency, gates, items, lifecycle, past, replays, requests, workspaces
 from agent.runtable.runs.lifecycle import FinishedRun
 from agent.runtable.table import Table
 from agent.runtable.ticks import awaited_ticks, stale_ticks
@@ -209,7 +209,7 @@ def _assign(table: Table, cmd: c.Assign) -> str:
         return "unknown_agent"
     held = len(table.assigned.get(cmd.agent, ()))
     need = need_of(run, instance)
-    if not takes(agent) or agent.epoch != cmd.epoch or held >= agent.slots or not fits(agent, need):
+    if agent.epoch != cmd.epoch or held >= agent.slots or not may_run(agent, need):
         return "stale"
     if PoolCapacity(table).full(need) is not None:
         return "stale"
@@ -224,6 +224,7 @@ def _assign(table: Table, cmd: c.Assign) -> str:
     repairs.wake_older(table, run)
     table.rows.hold_ms = 0  # the leader has waited long enough
     table.index_instance(run, instance)
+    workspaces.assigned(table, run, instance, agent.id)
     return "ok"
 
 
@@ -266,6 +267,8 @@ def _ended(table: Table, cmd: c.InstanceEnded) -> str:
     attempt.message = cmd.message
     attempt.outputs = cmd.outputs
     reason = cmd.reason
+    if reason is Reason.WORKSPACE_LOST:
+        workspaces.give_up(table, run)
     if cmd.items is not None and reason is None and not items.put(run, instance, cmd.items, table.rows.time_ms):
         reason, attempt.message = Reason.EXECUTOR_ERROR, items.TOO_MANY
     lifecycle.close_attempt(table, run, instance, attempt, reason, by_itself=cmd.by_itself)
@@ -282,6 +285,7 @@ def _record_report(table: Table, run: Run, instance: Instance, attempt: Attempt,
         run.started_at_ms = started_at_ms
     if started_at_ms is not None and table.rows.level >= levels.ITEMS:
         items.started(run, instance, started_at_ms)
+        workspaces.started(run, instance)
 
 
 # -- time --------------------------------------------------------------------------------------------------------------
@@ -346,7 +350,7 @@ def _instance_due(table: Table, run_id: str, name: str) -> tuple[FinishedRun, ..
         lifecycle.stop(table, run, (instance,), Reason.QUEUE_TIMEOUT)
     else:
         assert instance.state is InstanceState.SCHEDULED
-        lifecycle.set_state(table, run, instance, InstanceState.FAILED, Reason.QUEUE_TIMEOUT)
+        lifecycle.fail_unassigned(table, run, instance)
     return _touch(table, run_id)
 
 

@@ -30,6 +30,7 @@ from agent.runtable.rows.notification_rows import NotificationRule
 from agent.runtable.rows.replay_rows import ReplayPlan
 from agent.runtable.rows.schedule_rows import Missed, ScheduleTerms
 from agent.runtable.rows.tick_rows import Period, Span, StaleEdit, TickState
+from agent.runtable.rows.workspace_rows import Workspace
 
 
 class Command(msgspec.Struct, array_like=True, frozen=True, tag=True, gc=False):
@@ -324,6 +325,7 @@ class SubmitRun(Command, frozen=True):
         depends_on_past: it waits for the run of the tick before. Only runs of schedules and replays do.
         why: the words of its requester. Only for clusters of feature level 3, as in all other commands of level 1.
         previous_ms: the job's tick before that of the run. None = the run's time is no tick, or the job has none.
+        workspace: its instances share a folder.
     """
 
     run_id: str
@@ -349,6 +351,7 @@ class SubmitRun(Command, frozen=True):
     depends_on_past: bool = False
     why: str = ""
     previous_ms: Count | None = None
+    workspace: bool = False
 
 
 class RepeatRun(Command, frozen=True):
@@ -389,6 +392,7 @@ class PipelineRun(FrozenRow, frozen=True):
     max_active: Count = 0
     overlap: Overlap = Overlap.ALLOW
     wants: tuple[NotificationRule, ...] = ()
+    workspace: bool = False
 
 
 class SubmitPipeline(Command, frozen=True):
@@ -789,6 +793,7 @@ class Inheritance(FrozenRow, frozen=True):
         run_id, index: that run, and the log index of its record (0 while it waits); otherwise the command is stale.
         task_again: its task, or an item of it, has succeeded and is not kept.
         alarms: as in `RepeatRun`.
+        workspace: that of the earlier run, which has the files of the kept instances.
     """
 
     run_id: str = ""
@@ -796,6 +801,7 @@ class Inheritance(FrozenRow, frozen=True):
     kept: tuple[KeptInstance, ...] = ()
     task_again: bool = False
     alarms: tuple[str, ...] = ()
+    workspace: Workspace | None = None
 
 
 class RepairTick(Command, frozen=True):

@@ -42,6 +42,7 @@ from agent.runtable.rows.notification_rows import Endpoint, Event
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.schedule_rows import Schedule, shared
 from agent.runtable.rows.tick_rows import TickRecord
+from agent.runtable.rows.workspace_rows import Workspace
 from agent.runtable.snapshot import Image, ImageReader
 
 _encoder: Final = msgspec.msgpack.Encoder()
@@ -173,6 +174,15 @@ class Table:
                 orphans[key] = None
             else:
                 orphans.pop(key, None)
+
+    def put_workspace(self, run: Run, workspace: Workspace) -> None:
+        """Change the workspace of a run, and with it what its waiting instances need."""
+        ready = [instance for instance in run.instances if (run.id, instance.plan.name) in self.ready]
+        for instance in ready:
+            self.waiting.remove(run, instance, served=False)
+        run.workspace = workspace
+        for instance in ready:
+            self.waiting.add(run, instance)
 
     def index_gate(self, run: Run, number: int) -> None:
         """Update the indexes for one gate of a run."""

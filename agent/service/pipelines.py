@@ -282,7 +282,8 @@ class Pipelines:
     async def _retry(
         self, pipeline: str, runs: Sequence[Run], caller: Caller, *, only_failed: bool
     ) -> AcceptedPipeline:
-        chosen = [each for run in runs if run.final and (each := for_retry(run, only_failed=only_failed)).names]
+        found = (for_retry(self._context, run, only_failed=only_failed) for run in runs if run.final)
+        chosen = [each for each in found if each.names]
         if not chosen:
             raise nothing_to_retry(f"pipeline {pipeline} that has ended")
         index = await run_again(self._context, self._queries, chosen, caller)

@@ -15,7 +15,7 @@ from agent.testing.expected_values import OF_RUN
 
 OUTPUT_BYTES_MAX: Final = 10 * 1024 * 1024  # of one stream that is compared
 ONE_STREAM: Final = "kubernetes"  # the executor that merges stdout and stderr
-_NOT_OF_JOB: Final = frozenset({"image", "agent_lost", "queue_timeout"})
+_NOT_OF_JOB: Final = frozenset({"image", "agent_lost", "queue_timeout", "workspace_lost"})
 LINES_MAX: Final = 5  # of errors shown for a failed instance
 
 

@@ -6,6 +6,7 @@ import asyncio
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -120,6 +121,7 @@ class LocalAttempt:
         internal_error: the type of an internal error. From then on the attempt is only ended.
         scrubbed: its files that may hold secrets are removed, or will be before its end is journaled.
         unused_image: the image that it should run in. It is a local process, because its executor is not available.
+        workspace: the folder that it shares with the other instances of its run, once that is opened.
     """
 
     name: str
@@ -144,6 +146,7 @@ class LocalAttempt:
     internal_error: str = ""
     scrubbed: bool = False
     unused_image: str = ""
+    workspace: Path | None = None
     rendered_blobs: tuple[str, ...] = ()
     replicated: bool = False
     sealed: SealedSecrets = field(default_factory=dict)

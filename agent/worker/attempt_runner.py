@@ -34,6 +34,7 @@ from agent.worker.engine_retry import DISK_FULL, FULL_WAIT_S, retry_until_answer
 from agent.worker.log_copier import copy_logs_to_end
 from agent.worker.preparation import STOP_GRACE_S, Blocked, Preparer, Settings
 from agent.worker.reporter import Reporter
+from agent.worker.workspaces import WorkspaceLost, Workspaces
 from executors.base import AttemptSpec, Executor, Outcome
 from executors.errors import DiskFull, EngineUnreachable, ExecutorError, StartRefused, Unsettled
 
@@ -58,8 +59,9 @@ class AttemptRunner:
         logs: LogStore,
         settings: Settings,
         lease: LeaseGuard,
+        workspaces: Workspaces,
     ) -> None:
-        self.replica, self._records = replica, records
+        self.replica, self._records, self._workspaces = replica, records, workspaces
         self._executors, self._preparer, self._reporter = executors, preparer, reporter
         self._logs, self._settings, self._lease = logs, settings, lease
         self.finder = AttemptFinder(replica, records, executors, preparer, settings, lease)
@@ -89,7 +91,8 @@ class AttemptRunner:
             note = failed or await self._follow(attempt)
             if entry is not None and failed is None:
                 note = self.finder.after_restart(entry, self._executors[attempt.executor], note)
-        return await self._with_outputs(attempt, await self._with_fencing(attempt, note))
+        note = await self._with_workspace(attempt, await self._with_fencing(attempt, note))
+        return await self._with_outputs(attempt, note)
 
     def _finds_items(self, attempt: LocalAttempt) -> bool:
         """Return whether the attempt only finds the values of a `for_each`. The task's items then do the work."""
@@ -138,8 +141,9 @@ class AttemptRunner:
             return refused
         try:
             prepared = await self._prepare(attempt, self._prepare_from_disk)
-        except Blocked as error:
-            return await self._records.refuse(attempt, Reason.BLOCKED, str(error))
+        except (Blocked, WorkspaceLost) as error:
+            reason = Reason.BLOCKED if isinstance(error, Blocked) else Reason.WORKSPACE_LOST
+            return await self._records.refuse(attempt, reason, str(error))
         except UNPREPARED as error:
             return await self._records.refuse(attempt, Reason.EXECUTOR_ERROR, str(error))
         if prepared is None:
@@ -184,6 +188,10 @@ class AttemptRunner:
 
         This may take longer than a lease. Return why it can never start.
         """
+        if spec.image and attempt.executor != "process" and (spec.pull, self._settings.pull) == ("always", "never"):
+            message = f"the job has metadata.pull: always, and the agent {self._settings.agent_id} has --pull never"
+            remedy = "remove the key, or choose other agents with metadata.scheduler.constraints"
+            return await self._records.refuse(attempt, Reason.IMAGE, f"{message}; {remedy}")
         try:
             await fetch(executor, spec, attempt.stop)
         except Unsettled as error:  # the start asks the engine again and reports the result
@@ -275,11 +283,13 @@ class AttemptRunner:
     async def _prepare_from_disk(self, attempt: LocalAttempt) -> tuple[AttemptSpec, str]:
         """Prepare an attempt from blobs on this disk, with the current secrets.
 
-        Returns its start request and the hash of its rendered files. Raises what `Preparer.prepare_attempt` raises.
+        Returns its start request and the hash of its rendered files. Raises WorkspaceLost, and what
+        `Preparer.prepare_attempt` raises.
         """
         table = self.replica.table
         run = table.rows.runs[attempt.run_id]
         attempt.sealed = self._preparer.secrets(table, run)
+        await self._workspaces.open(attempt, run)
         return await self._preparer.prepare_attempt(attempt, run, attempt.sealed, outputs_of_run(run))
 
     # -- end ---------------------------------------------------------------------------------------------------------
@@ -356,6 +366,16 @@ class AttemptRunner:
             return note
         message = "the watchdog stopped it, because the agent's lease had ended while the agent was dead or cut off"
         return msgspec.structs.replace(note, reason=Reason.FENCED, message=message)
+
+    async def _with_workspace(self, attempt: LocalAttempt, note: EndNote) -> EndNote:
+        """Return the end of an attempt once its files are durable. It has failed if they are lost."""
+        run = self.replica.table.rows.runs.get(attempt.run_id)
+        try:
+            if run is not None and note.started_at_ms is not None:
+                await self._workspaces.close(attempt, run)
+        except WorkspaceLost as error:
+            return msgspec.structs.replace(note, reason=Reason.WORKSPACE_LOST, message=str(error))
+        return note
 
     async def _with_outputs(self, attempt: LocalAttempt, note: EndNote) -> EndNote:
         """Return the end with the attempt's outputs. The next attempt gets those of one that has not succeeded."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
+import os
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
@@ -17,7 +18,7 @@ from typing import Any, Final
 from agent.store.journal import Journal
 from agent.worker.attempt_folder import AttemptFolder
 from agent.worker.engine_retry import ENGINE_WAIT_S
-from executors.base import Executor
+from executors.base import Executor, Privileged
 from executors.errors import EngineUnreachable, ExecutorError
 
 log = logging.getLogger(__name__)
@@ -82,7 +83,10 @@ class AttemptCleaner:
         removed = [
             (name, directory) for _, name, kind, directory in due if await self._is_removed(kind, name, directory)
         ]
-        await asyncio.to_thread(self._remove_directories, [directory for _, directory in removed])
+        left = await asyncio.to_thread(self._remove_directories, [directory for _, directory in removed])
+        for _, name, kind, directory in due:
+            if directory in left:
+                await self._remove_by_engine(kind, name, directory)
         await self._journaled(partial(self._journal.forget, [name for name, _ in removed]))
         del self._waiting[: len(due)]
 
@@ -100,9 +104,21 @@ class AttemptCleaner:
             return False
         return True
 
-    def _remove_directories(self, directories: list[Path]) -> None:
+    def _remove_directories(self, directories: list[Path]) -> list[Path]:
+        """Remove directories, and return those of which something is left."""
         for directory in directories:
             AttemptFolder(directory).remove(self._attempts)
+        return [directory for directory in directories if os.path.lexists(directory)]
+
+    async def _remove_by_engine(self, kind: str, name: str, directory: Path) -> None:
+        """Remove the files that a container has written as another user."""
+        executor: object = self._executors.get(kind)
+        try:
+            if isinstance(executor, Privileged):
+                await executor.drop_folder(directory)
+                await asyncio.to_thread(self._remove_directories, [directory])
+        except ExecutorError as error:
+            log.warning("files of an ended attempt cannot be removed", extra={"attempt": name, "error": str(error)})
 
     async def _remove_from(self, executor: Executor, name: str, directory: Path) -> None:
         """Stop an attempt, then remove it: an attempt that the table has closed must not run (P3).

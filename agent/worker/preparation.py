@@ -18,7 +18,7 @@ import msgspec
 from agent.jobspec.bundle import Bundle, executor_of, spec_of
 from agent.jobspec.errors import PluginError, Problem, SecretsNeeded, SpecError
 from agent.jobspec.given import result_of, results_of
-from agent.jobspec.jobspec import KubernetesSpec
+from agent.jobspec.jobspec import KubernetesSpec, Pull
 from agent.jobspec.quantity import cores, size_bytes
 from agent.jobspec.render.compile import Compiled, spec_file
 from agent.jobspec.render.launch import Launch, instance_environment, launch
@@ -36,6 +36,7 @@ from agent.worker.attempt import LocalAttempt
 from agent.worker.attempt_folder import AttemptFolder
 from agent.worker.output_collector import CollectedOutputs, collect
 from executors.base import AttemptSpec, PodOptions, Resources
+from executors.container_common import WORKSPACE_DIRECTORY
 from executors.given import NAME as GIVEN
 from executors.given import RESULT
 
@@ -199,6 +200,9 @@ class Preparer:
             raise compiled
         spec = self._spec(attempt, run, self._renderer.bundle(run.bundle), compiled)
         AttemptFolder(spec.directory).fill(compiled)
+        if spec.workspace is not None and attempt.workspace is None:
+            spec.workspace.mkdir(exist_ok=True)
+            spec.workspace.chmod(0o777)
         return spec, attempt.compiled
 
     async def find_items(self, run: Run, outputs: Mapping[str, InstanceOutputs]) -> tuple[str, ...]:
@@ -257,6 +261,10 @@ class Preparer:
         attempt.unused_image = _unused_image(bundle, name, compiled.environment, attempt.executor)
         limit, request = bundle.job.metadata.resource.limit, bundle.job.metadata.resource.request
         environment = self.environment(attempt, run, bundle, config)
+        workspace = self._workspace(attempt, run)
+        if workspace is not None:
+            environment["WORKSPACE"] = str(workspace) if attempt.executor == "process" else WORKSPACE_DIRECTORY
+            environment["WORKSPACE_LOST"] = "false" if attempt.workspace else "true"
         if results is not None:
             environment[RESULT] = msgspec.json.encode(result_of(results, attempt.number)).decode()
         return AttemptSpec(
@@ -266,7 +274,7 @@ class Preparer:
             command=start.argv,
             entrypoint=start.entrypoint,
             image=start.image or None,
-            pull=self._settings.pull,
+            pull=_pull(bundle.job.metadata.pull, self._settings.pull),
             environment=environment,
             labels={
                 **self._settings.labels,
@@ -283,7 +291,15 @@ class Preparer:
             files_url=f"{environment['OPTIMUS_HOST']}/files" if environment["OPTIMUS_HOST"] else "",
             # longer than all that the run's end allows
             time_limit_s=bundle.job.behavior.timeout_s + 2 * TEARDOWN_MS / 1000,
+            workspace=workspace,
         )
+
+    def _workspace(self, attempt: LocalAttempt, run: Run) -> Path | None:
+        """Return the attempt's $WORKSPACE. A hook that runs without the run's gets an empty folder of its own."""
+        instance = run.instance(attempt.instance)
+        if run.workspace is None or instance is None or instance.plan.sensor is not None:
+            return None
+        return attempt.workspace or self._directory_of(attempt) / "workspace"
 
     def environment(self, attempt: LocalAttempt, run: Run, bundle: Bundle, config: Mapping[str, str]) -> dict[str, str]:
         """Return the environment of an attempt.
@@ -322,6 +338,13 @@ def _unused_image(bundle: Bundle, name: str, config: Mapping[str, str], executor
         return "" if executor_of(bundle, spec) == executor else bundle.plugins[spec.name].image(spec.version, config)
     except PluginError:  # it names none
         return ""
+
+
+def _pull(of_job: Pull | msgspec.UnsetType, of_agent: str) -> str:
+    """Return the pull policy of an attempt. An agent with `never` pulls nothing, and refuses a job with `always`."""
+    if not isinstance(of_job, Pull) or (of_job is Pull.MISSING and of_agent == Pull.NEVER):
+        return of_agent
+    return of_job.value
 
 
 def _pod_options(spec: KubernetesSpec) -> PodOptions:

@@ -42,6 +42,8 @@ from agent.worker.orphans import OrphanCleaner
 from agent.worker.preparation import CallbackPayload, Preparer
 from agent.worker.preparation import Settings as Settings
 from agent.worker.reporter import Network, Report, Reporter
+from agent.worker.workspace_disk import WorkspaceDisk
+from agent.worker.workspaces import Workspaces
 from executors.base import Adoptable, Executor, Queueing
 
 log = logging.getLogger(__name__)
@@ -99,6 +101,8 @@ class Worker:
             local_names=self.attempts.keys,
             changed=self._notify_ended,
         )
+        disk = WorkspaceDisk(settings.attempts.parent / "workspaces")
+        self.workspaces = Workspaces(replica, disk, executors, settings.agent_id, self._has_work)
         self.runner = AttemptRunner(
             replica,
             AttemptRecords(journal, self._journaled, replica.clock_ms, settings.boot_id),
@@ -108,6 +112,7 @@ class Worker:
             logs,
             settings,
             self._lease,
+            self.workspaces,
         )
         self.ended_counts: Counter[tuple[str, str]] = Counter()  # (executor, reason) since this agent started
 
@@ -124,6 +129,7 @@ class Worker:
             self._notify_ended()
             group.create_task(self.cleanup.run_forever(), name="clean-up")
             group.create_task(self.orphans.check_forever(), name="strays")
+            group.create_task(self.workspaces.run_forever(), name="workspaces")
             while True:
                 changes = (self.replica.changed(), self._lease.changed())
                 self._reconcile(group)
@@ -139,6 +145,9 @@ class Worker:
     def knows_all_attempts(self) -> bool:
         """Whether `attempts` has all work on this agent. Earlier processes' attempts were taken over or have ended."""
         return self._first_pass_done and not self.orphans.closing
+
+    def _has_work(self, run_id: str) -> bool:
+        return not self.knows_all_attempts or any(attempt.run_id == run_id for attempt in self.attempts.values())
 
     def settled(self, epoch: int) -> bool:
         """Whether all work of this epoch and earlier ones has ended, except what outlives the loss of its agent."""

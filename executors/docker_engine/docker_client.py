@@ -6,9 +6,11 @@ Only this module and `docker_socket` use the `docker` SDK. Importing it is slow,
 
 from __future__ import annotations
 
+import hashlib
 import json
 import re
 import socket
+import tarfile
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -26,7 +28,15 @@ import requests
 import urllib3.exceptions
 
 from executors.base import AttemptSpec
-from executors.container_common import DATA_DIRECTORY, NAME_LABEL, NO_SUCH_IMAGE, XCOM_DIRECTORY, in_time, parse_time_ns
+from executors.container_common import (
+    DATA_DIRECTORY,
+    NAME_LABEL,
+    NO_SUCH_IMAGE,
+    WORKSPACE_DIRECTORY,
+    XCOM_DIRECTORY,
+    in_time,
+    parse_time_ns,
+)
 from executors.docker_engine import docker_socket
 from executors.docker_engine.docker_parse import (
     DIGEST_LABEL,
@@ -238,12 +248,14 @@ class DockerClient:
             limits["nano_cpus"] = int(cores * 1e9)
         if network:
             limits["network_mode"] = network
+        folders = {
+            DATA_DIRECTORY: spec.directory,
+            XCOM_DIRECTORY: spec.directory / "out",
+            WORKSPACE_DIRECTORY: spec.workspace,
+        }
         return dict(
             self._api.create_host_config(
-                mounts=[
-                    docker.types.Mount(DATA_DIRECTORY, str(spec.directory.absolute()), type="bind"),
-                    docker.types.Mount(XCOM_DIRECTORY, str(spec.directory.absolute() / "out"), type="bind"),
-                ],
+                mounts=[_mount(target, folder) for target, folder in folders.items() if folder is not None],
                 log_config=self._log_config(spec.log_limit_bytes),
                 pids_limit=pids_limit,
                 **limits,
@@ -357,6 +369,26 @@ class DockerClient:
                 raise
         return True
 
+    def drop_folder(self, folder: Path) -> None:
+        """Replace a folder of this host by an empty file, with the privileges of the engine.
+
+        The engine copies the file into a container that has the folder above mounted. That container never starts, so
+        any image will do.
+        """
+        name = f"prime-drop-{hashlib.sha256(bytes(folder.absolute())).hexdigest()[:32]}"
+        archive = tarfile.TarInfo(folder.name).tobuf() + bytes(2 * tarfile.BLOCKSIZE)
+        self.remove(name)  # of an agent that was killed here
+        with self._engine_errors(f"deleting {folder}"):
+            images = self._api.images(quiet=True)
+            if not images:
+                raise ExecutorError(f"deleting {folder}: the engine needs an image for that, and has none")
+            config = self._api.create_host_config(mounts=[_mount(WORKSPACE_DIRECTORY, folder.parent)])
+            self._api.create_container(images[0], ["none"], name=name, host_config=config, network_disabled=True)
+            try:
+                self._api.put_archive(name, WORKSPACE_DIRECTORY, archive)
+            finally:
+                self.remove(name)
+
     def names(self, labels: Mapping[str, str], *, running: bool = False) -> frozenset[str]:
         """Return the names of the attempts' containers with `labels`. running: only running ones."""
         wanted = [NAME_LABEL, *(f"{key}={value}" for key, value in labels.items())]
@@ -442,6 +474,10 @@ def _pull_failure(name: str, message: str, status: int = HTTPStatus.INTERNAL_SER
     """Return the error of a failed pull. status: 4xx = a retry is useless; for 5xx the message decides."""
     final = status < HTTPStatus.INTERNAL_SERVER_ERROR or re.search(NO_SUCH_IMAGE, message, re.IGNORECASE)
     return (ImageError if final else RegistryAway)(f"image {name} cannot be pulled: {message}")
+
+
+def _mount(target: str, folder: Path) -> docker.types.Mount:
+    return docker.types.Mount(target, str(folder.absolute()), type="bind")
 
 
 def _status(error: ExecutorError) -> int | None:

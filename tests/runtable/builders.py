@@ -243,6 +243,7 @@ class Driver:
         checked: bool = True,
         wants: tuple[NotificationRule, ...] = (),
         past: bool = False,
+        workspace: bool = False,
     ) -> Applied:
         """Ask for a run of these instances."""
         return self.say(
@@ -269,6 +270,7 @@ class Driver:
                 "",
                 wants,
                 past,
+                workspace=workspace,
             ),
             checked=checked,
         )

@@ -89,7 +89,26 @@ def check_run(table: Table, run: Run) -> None:
     check_gates(table, run)
     for instance in run.instances:
         _check_owner(table.rows, run, instance)
+    _check_workspace(table.rows, run)
     assert run.id not in table.rows.finished, f"{run.id}: in the table and finished"
+
+
+def _check_workspace(rows: TableImage, run: Run) -> None:
+    """Check that all work since the last clear was on the agent of the workspace, which no other run shares (P3)."""
+    workspace = run.workspace
+    if workspace is None:
+        return
+    assert rows.level >= levels.WORKSPACES, f"{run.id}: a workspace that older agents do not know"
+    agent = rows.agents.get(workspace.agent)
+    assert workspace.away == bool(workspace.agent and (agent is None or agent.lost)), f"{run.id}: away, or not"
+    for instance in (instance for instance in run.instances if instance.plan.needs_files and not instance.dropped):
+        where = f"{run.id}/{instance.plan.name}"
+        for attempt in instance.current:
+            counts = attempt.open or attempt.state is AttemptState.SUCCESS
+            assert not counts or attempt.agent == workspace.agent, f"{where}: has worked without the workspace"
+        assert not (instance.state is InstanceState.SCHEDULED and not instance.open_attempt and workspace.gone), where
+    others = (other.workspace for other in rows.runs.values() if other is not run and other.workspace is not None)
+    assert not workspace.name or all(other.name != workspace.name for other in others), f"{run.id}: a shared folder"
 
 
 def _check_run(run: Run) -> None:

@@ -19,7 +19,7 @@ from agent.leader.repair_scheduler import RepairPlanner
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS, apply
-from agent.runtable.assignment.placement import fits, takes
+from agent.runtable.assignment.placement import may_run
 from agent.runtable.assignment.planner import plan
 from agent.runtable.assignment.pools import PoolCapacity
 from agent.runtable.levels import ALERT_DETAILS, NEWEST, SENSORS_YIELD, TICK_REPAIRS
@@ -168,6 +168,7 @@ class RunTableMachine(RuleBasedStateMachine):
         limits=st.tuples(st.sampled_from([0, 1, 1, 2]), st.sampled_from(Overlap)),
         told=st.booleans(),
         past=st.booleans(),
+        workspace=st.booleans(),
     )
     def submit(
         self,
@@ -179,6 +180,7 @@ class RunTableMachine(RuleBasedStateMachine):
         limits: tuple[int, Overlap],
         told: bool,
         past: bool,
+        workspace: bool,
     ) -> str:
         self.count += 1
         return self.driver.submit(
@@ -193,6 +195,7 @@ class RunTableMachine(RuleBasedStateMachine):
             max_active=limits[0],
             overlap=limits[1],
             wants=WANTS if told else (),
+            workspace=workspace,
             past=past,
         ).run_id
 
@@ -310,7 +313,11 @@ class RunTableMachine(RuleBasedStateMachine):
         for run_id, after in zip(ids, shape, strict=True):
             edges = [GatePlan(GateKind.RUN, "p", "j", ids[int(one)], timeout_ms=None) for one in after]
             some = [msgspec.structs.replace(one, rule=gates[0].rule if gates else one.rule) for one in edges]
-            made.append(c.PipelineRun(run_id, "p", "n", "j", "b", HOUR_MS, HOUR_MS, plans, (*gates, *some)))
+            made.append(
+                c.PipelineRun(
+                    run_id, "p", "n", "j", "b", HOUR_MS, HOUR_MS, plans, (*gates, *some), workspace=bool(after)
+                )
+            )
         now_ms, pipeline = self.driver.now_ms, f"p-{self.count}"
         applied = self.driver.say(
             c.SubmitPipeline(now_ms, pipeline, START_MS, "me", "a1", request, "x", HOUR_MS, tuple(made))
@@ -354,7 +361,10 @@ class RunTableMachine(RuleBasedStateMachine):
         made = []
         for name in names:
             run = msgspec.structs.replace(
-                template(*plans, job=name, timeout_ms=4 * HOUR_MS), wants=WANTS, depends_on_past=past
+                template(*plans, job=name, timeout_ms=4 * HOUR_MS),
+                wants=WANTS,
+                depends_on_past=past,
+                workspace=not reverse,
             )
             made.append(job_of(count, first=first, run=run, job=name))
         self.count += 1
@@ -621,9 +631,9 @@ class RunTableMachine(RuleBasedStateMachine):
         table = self.driver.table
         if any(table.assigned.values()):
             return
-        agents = [agent for agent in table.rows.agents.values() if takes(agent) and agent.slots]
+        agents = [agent for agent in table.rows.agents.values() if agent.slots]
         needs = [need for need in table.waiting.needs if PoolCapacity(table).full(need) is None]
-        can_start = any(fits(agent, need) for need in needs for agent in agents)
+        can_start = any(may_run(agent, need) for need in needs for agent in agents)
         assert any(isinstance(command, c.Assign) for command in plan(table, self.driver.now_ms)) is can_start
 
     @invariant()

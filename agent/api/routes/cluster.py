@@ -23,6 +23,7 @@ from agent.replication.replica import Replica
 from agent.runtable.handlers.catalog import LIMITS
 from agent.runtable.rows.agent_rows import Agent, LeaseTerms
 from agent.runtable.rows.catalog_rows import Role
+from agent.runtable.runs.workspaces import count_by_agent
 from agent.runtable.views import statistics
 
 SILENT_MS: Final = 2_000
@@ -38,7 +39,7 @@ async def _cluster(request: web.Request, _parameters: s.ReadQuery) -> c.ClusterA
     contacts = {contact.node: contact for contact in leader_view.contacts} if leader_view is not None else {}
     last_index = leader_view.last if leader_view is not None else rows.index
     has_leader = views.leader(context) is not None
-    agents = []
+    agents, pinned = [], count_by_agent(replica.table)
     for agent in rows.agents.values():
         contact = contacts.get(agent.node)
         match = contact.match if contact is not None else rows.index if agent.id == context.agent_id else 0
@@ -59,6 +60,7 @@ async def _cluster(request: web.Request, _parameters: s.ReadQuery) -> c.ClusterA
                 running=len(replica.table.assigned.get(agent.id, ())),
                 executors=list(agent.executors),
                 labels=agent.labels,
+                workspaces=pinned[agent.id],
             )
         )
     return c.ClusterAnswer(

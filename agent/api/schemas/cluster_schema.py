@@ -21,6 +21,7 @@ class AgentView(View, frozen=True):
     - `lag`: how many entries it is behind the leader.
     - `level`: the highest feature level that it supports.
     - `clock_ahead`: how many seconds its clock is ahead of the voters' median, null if unknown.
+    - `workspaces`: the number of unfinished runs whose workspace it has. It runs their instances also while it drains.
     """
 
     id: str
@@ -38,6 +39,7 @@ class AgentView(View, frozen=True):
     running: int
     executors: list[str]
     labels: dict[str, str]
+    workspaces: int
 
 
 class ArchivedView(View, frozen=True):

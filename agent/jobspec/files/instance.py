@@ -8,6 +8,7 @@ from typing import Final
 
 from agent.jobspec.files.item_lists import listed
 from agent.jobspec.files.node_reader import CHARACTERS, Reader
+from agent.jobspec.files.retry import read_hook_retry
 from agent.jobspec.jobspec import (
     ITEMS_MAX,
     AlertSpec,
@@ -66,6 +67,7 @@ def read_hook(reader: Reader) -> HookSpec:
         skip_exit_code=_exit_codes(reader, "skip_exit_code"),
         latest_only=reader.boolean("latest_only", False),
         alert=_alert(reader),
+        retry=read_hook_retry(reader),
     )
     reader.find("type")
     reader.close()

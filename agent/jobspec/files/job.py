@@ -21,13 +21,12 @@ from agent.jobspec.files import params
 from agent.jobspec.files.inherit import inherit
 from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, read_location, read_task
 from agent.jobspec.files.job_dump import dump_job
-from agent.jobspec.files.node_reader import CHARACTERS, RETRIES_MAX, Reader, Reading
+from agent.jobspec.files.node_reader import CHARACTERS, Reader, Reading
+from agent.jobspec.files.retry import read_job_retry
 from agent.jobspec.jobspec import (
     COMMAND_EVERY_S,
     DEPENDENCY_TIMEOUT_S,
     QUEUE_TIMEOUT_S,
-    RETRY_COUNT,
-    RETRY_DELAY_S,
     RUN_TIMEOUT_S,
     START_WITHIN_S_MIN,
     WAIT_S_MIN,
@@ -48,11 +47,9 @@ from agent.jobspec.jobspec import (
     Overlap,
     ParamSpec,
     ParamType,
+    Pull,
     QuantitySpec,
     ResourceSpec,
-    RetryAction,
-    RetryRule,
-    RetrySpec,
     SchedulerSpec,
     ScheduleSpec,
     TolerationSpec,
@@ -97,11 +94,13 @@ _MOVED = {
     "executor": "task.executor",
     "interval": "schedule.interval",
     "needs_ticks": "behavior.needs_ticks",
+    "pull": "metadata.pull",
     "resource": "metadata.resource",
     "retry": "behavior.retry",
     "start_date": "schedule.start_date",
     "timeout": "behavior.timeout",
     "webhook": "behavior.webhook",
+    "workspace": "behavior.workspace",
 }
 
 JOB_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_\-.]{2,219}")
@@ -281,7 +280,7 @@ def _behavior(reader: Reader) -> BehaviorSpec:
     behavior = BehaviorSpec(
         depends_on_past=reader.boolean("depends_on_past", False),
         catch_up=catch_up,
-        retry=_retry(reader),
+        retry=read_job_retry(reader),
         timeout_s=reader.duration("timeout", RUN_TIMEOUT_S),
         queue_timeout_s=reader.duration("queue_timeout", QUEUE_TIMEOUT_S),
         on_agent_lost=reader.choice("on_agent_lost", OnAgentLost, OnAgentLost.RERUN),
@@ -293,6 +292,7 @@ def _behavior(reader: Reader) -> BehaviorSpec:
         start_within_s=_start_within(reader, catch_up=catch_up),
         disable_after=reader.integer("disable_after", None, minimum=1),
         needs_ticks=reader.choice("needs_ticks", NeedsTicks, None) or UNSET,
+        workspace=reader.boolean("workspace", False) or UNSET,
     )
     if behavior.needs_ticks is NeedsTicks.LATEST and behavior.depends_on_past:
         message = "latest contradicts depends_on_past: true, under which each run needs the one before; use one of them"
@@ -313,40 +313,6 @@ def _start_within(behavior: Reader, *, catch_up: bool) -> float | None:
     else:
         return seconds
     return None
-
-
-def _retry(behavior: Reader) -> RetrySpec:
-    reader = behavior.child("retry")
-    if not behavior.has("retry"):
-        return RetrySpec()
-    retry = RetrySpec(
-        count=reader.integer("count", RETRY_COUNT, maximum=RETRIES_MAX),
-        delay_s=reader.duration("delay", RETRY_DELAY_S, allow_zero=True),
-        exponential_backoff=reader.boolean("exponential_backoff", False),
-        max_delay_s=reader.duration("max_delay", None),
-        rules=_retry_rules(reader),
-    )
-    reader.close()
-    return retry
-
-
-def _retry_rules(retry: Reader) -> tuple[RetryRule, ...]:
-    rules: dict[int, RetryRule] = {}
-    for reader in retry.children("rules"):
-        exit_code = reader.integer("exit_code", None, minimum=1, maximum=255)
-        action = reader.choice("action", RetryAction, None)
-        delay_s = reader.duration("delay", None, allow_zero=True)
-        for key in ("exit_code", "action"):
-            if not reader.has(key):
-                reader.missing(key, "a rule is an exit_code and an action")
-        if action is RetryAction.WAIT and delay_s is not None and delay_s < WAIT_S_MIN:
-            reader.problem("delay", f"expected at least {WAIT_S_MIN:g}s with action wait")
-        if exit_code in rules:
-            reader.problem("exit_code", f"there is a rule for exit code {exit_code} already")
-        if exit_code is not None and action is not None:
-            rules.setdefault(exit_code, RetryRule(exit_code=exit_code, action=action, delay_s=delay_s))
-        reader.close()
-    return tuple(rules.values())
 
 
 def _notify(reader: Reader) -> NotifySpec:
@@ -452,6 +418,7 @@ def _metadata(reader: Reader) -> MetadataSpec:
         resource=ResourceSpec(request=_quantities(resource, "request"), limit=_quantities(resource, "limit")),
         scheduler=_scheduler(reader),
         kubernetes=_kubernetes(reader.child("kubernetes")),
+        pull=reader.choice("pull", Pull, None) or UNSET,
     )
     resource.close()
     reader.close()

@@ -67,7 +67,7 @@ def try_bundle(
         planned = bundles.plan(bundle)
     except PluginError as error:
         return Trial((Problem(spec_file(bundle.job), 1, 1, "hooks", str(error)),), (), ())
-    problems: list[Problem] = []
+    problems = _workspace_problems(bundle, planned)
     missing: list[Problem] = []
     warnings: list[Problem] = []
     left_out: list[dict[str, Problem]] = []
@@ -116,6 +116,18 @@ def try_bundle(
     return Trial(
         tuple(dict.fromkeys(problems)), tuple(dict.fromkeys(missing)), planned, task, tuple(dict.fromkeys(warnings))
     )
+
+
+def _workspace_problems(bundle: Bundle, planned: Iterable[Planned]) -> list[Problem]:
+    """Return a problem if a job with a workspace has instances in pods, which cannot mount a folder of an agent."""
+    pods = [instance.name for instance in planned if instance.executor == "kubernetes"]
+    if not pods or bundle.job.behavior.workspace is not True:
+        return []
+    message = (
+        f"the executor kubernetes of {', '.join(pods)} cannot mount a folder of an agent; remove the key, and share "
+        "files through a volume in the agent's pod template (--kubernetes-pod-template)"
+    )
+    return [Problem(spec_file(bundle.job), 1, 1, "behavior.workspace", message)]
 
 
 def _unreadable_assets(left_out: list[dict[str, Problem]]) -> list[Problem]:

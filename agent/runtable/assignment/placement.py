@@ -5,12 +5,14 @@ The planner uses them, `apply` checks them again, and `explain` shows them.
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
+
 from agent.runtable.indexes.ready_queue import SchedulingKey
 from agent.runtable.rows.agent_rows import Agent
 
 
 def takes(agent: Agent) -> bool:
-    """Return whether the agent gets any work at all."""
+    """Return whether the agent gets new work."""
     return not (agent.lost or agent.draining)
 
 
@@ -20,6 +22,19 @@ def adopts(agent: Agent, executor: str, engine: str) -> bool:
 
 
 def fits(agent: Agent, need: SchedulingKey) -> bool:
-    """Return whether the agent has the executor and every label."""
+    """Return whether the agent has the executors, every label, and the workspace if there is one."""
+    if need.agent not in {"", agent.id} or any(executor not in agent.executors for executor in need.others):
+        return False
     has_labels = all(agent.labels.get(label) == value for label, value in need.constraints)
     return has_labels and need.executor in agent.executors
+
+
+def may_run(agent: Agent, need: SchedulingKey) -> bool:
+    """Return whether the agent may get an instance. A draining one finishes the runs whose workspace it has."""
+    return (not agent.lost if need.agent else takes(agent)) and fits(agent, need)
+
+
+def able(agents: Mapping[str, Agent], need: SchedulingKey) -> Iterator[Agent]:
+    """Yield those of the agents that may get an instance. With a workspace only one of them is looked at."""
+    found = agents.values() if not need.agent else [agents[need.agent]] if need.agent in agents else []
+    return (agent for agent in found if may_run(agent, need))

@@ -16,7 +16,7 @@ from collections.abc import Container, Iterator
 from itertools import chain, islice
 from typing import Final
 
-from agent.runtable.assignment.placement import adopts, fits, takes
+from agent.runtable.assignment.placement import able, adopts
 from agent.runtable.assignment.reservations import Reservations
 from agent.runtable.codec import AnyCommand
 from agent.runtable.commands import Adopt, AdvanceTime, Assign
@@ -80,21 +80,34 @@ def _assignments(table: Table, now_ms: int, silent: Container[int]) -> Iterator[
     free = _free_slots(table, silent)
     if not free or not table.waiting.needs:
         return
-    agents, reservations = table.rows.agents, Reservations(table, silent)
+    agents, reservations = {name: table.rows.agents[name] for name in free}, Reservations(table, silent)
     queue = reservations.queue
-    candidates = {need: [agents[name] for name in free if fits(agents[name], need)] for need in table.waiting.needs}
-    for need, able in candidates.items():
-        if not able or not _has_room(reservations, need):
+    candidates = {need: list(able(agents, need)) for need in table.waiting.needs}
+    for need, found in candidates.items():
+        if not found or not _has_room(reservations, need):
             queue.drop(need)
+    placed: dict[str, Agent] = {}  # by run, where this step has put its workspace
     while (entry := queue.next()) is not None:
         need, key = entry
         agent = _choose(table, candidates[need], free, key) if _has_room(reservations, need) else None
         if agent is None:  # the instances behind it need the same
             queue.drop(need)
             continue
+        if _places_workspace(table, key):
+            agent = placed.setdefault(key[0], agent)
+        if not free[agent.id]:
+            reservations.skip(need)
+            continue
         free[agent.id] -= 1
         reservations.take(need)
         yield _assign(table, now_ms, key, agent)
+
+
+def _places_workspace(table: Table, key: InstanceKey) -> bool:
+    """Return whether the assignment of an instance decides which agent gets the workspace of its run."""
+    run = table.rows.runs[key[0]]
+    instance = run.instance(key[1]) if run.workspace is not None and not run.workspace.agent else None
+    return instance is not None and instance.plan.needs_files
 
 
 def _has_room(reservations: Reservations, need: SchedulingKey) -> bool:
@@ -109,11 +122,11 @@ def _assign(table: Table, now_ms: int, key: InstanceKey, agent: Agent) -> Assign
 
 
 def _free_slots(table: Table, silent: Container[int]) -> dict[str, int]:
-    """Return the free slots by agent, for agents that have some and may get work."""
+    """Return the free slots by agent, for agents that have some and can be reached."""
     free = {}
     for agent in table.rows.agents.values():
         count = agent.slots - len(table.assigned.get(agent.id, ()))
-        if count > 0 and takes(agent) and agent.node not in silent:
+        if count > 0 and not agent.lost and agent.node not in silent:
             free[agent.id] = count
     return free
 

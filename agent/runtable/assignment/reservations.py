@@ -5,7 +5,8 @@ Without this, small instances take each slot as it becomes free, and one that ne
 Each pool has its own turn, in the order of `fair_queue.py` among the instances that need the pool. Work outside the
 pool therefore cannot change it, and it stays with one instance while the pool drains. Others may take only the slots
 that this instance does not need. An instance has no turn while more free slots of the pool would not let it start: the
-pool is too small, no available agent fits, or another limit is reached.
+pool is too small, no available agent fits, or another limit is reached. Nor has it a turn while the agent with
+its workspace is full.
 
 A replay or a test needs a slot of its share at the same time. It keeps that too, if it also has the turn in the share.
 No reservation holds that instance back, so two instances never wait for each other.
@@ -19,7 +20,7 @@ from collections.abc import Container
 from typing import NamedTuple
 
 from agent.runtable.assignment.fair_queue import FairQueue
-from agent.runtable.assignment.placement import fits, takes
+from agent.runtable.assignment.placement import able
 from agent.runtable.assignment.pools import PoolCapacity, limits_of, share_of, slots_of
 from agent.runtable.indexes.ready_queue import InstanceKey, PoolKey, SchedulingKey
 from agent.runtable.table import Table
@@ -72,6 +73,10 @@ class Reservations:
     def take(self, need: SchedulingKey) -> None:
         """Record that the next instance of a need was assigned."""
         self.capacity.take(need)
+        self.skip(need)
+
+    def skip(self, need: SchedulingKey) -> None:
+        """Go on to the instance behind the next one of a need."""
         self.queue.served(need)
         for key in limits_of(need):
             self._turns.pop(key, None)
@@ -88,8 +93,8 @@ class Reservations:
     def _turn_in_share(self, key: PoolKey) -> SchedulingKey | None:
         """Return the need that keeps a slot of a share because it keeps slots of its pool, or None."""
         if key not in self._turns:
-            able = (need for need in self._needs[key] if self.has_turn(need) or self._lacks_only(need, key))
-            first = self.queue.first_of(able)
+            near = (need for need in self._needs[key] if self.has_turn(need) or self._lacks_only(need, key))
+            first = self.queue.first_of(near)
             self._turns[key] = first if first is not None and self.has_turn(first) else None
         return self._turns[key]
 
@@ -99,10 +104,11 @@ class Reservations:
         return all(others) and self._is_possible(need)
 
     def _is_possible(self, need: SchedulingKey) -> bool:
-        """Return whether a need could start if nothing else ran."""
+        """Return whether a need could start if nothing else ran, or with a workspace if its pools were free."""
         if need not in self._possible:
-            agents = (agent for agent in self._table.rows.agents.values() if agent.node not in self._silent)
-            placed = any(takes(agent) and agent.slots and fits(agent, need) for agent in agents)
+            agents = (agent for agent in able(self._table.rows.agents, need) if agent.node not in self._silent)
+            busy = len(self._table.assigned.get(need.agent, ()))
+            placed = any(agent.slots > busy for agent in agents)
             self._possible[need] = placed and all(
                 slots <= (slots_of(self._table, key) or 0) for key, slots in need.pools
             )

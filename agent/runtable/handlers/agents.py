@@ -17,7 +17,7 @@ from agent.runtable.handlers.operator_commands import find
 from agent.runtable.rows.agent_rows import Agent, Leases, Removed
 from agent.runtable.rows.audit import differences
 from agent.runtable.rows.model import Attempt, Instance, InstanceState, Limits, Run, TableImage
-from agent.runtable.runs import lifecycle
+from agent.runtable.runs import lifecycle, workspaces
 from agent.runtable.table import Table
 from agent.runtable.ticks import schedules, tick_record
 
@@ -65,7 +65,7 @@ def agent_up(table: Table, cmd: c.AgentUp) -> Effect:
     regained = _open_attempts(table, new.id)  # the attempts that were left open when it was lost
     for run, instance, attempt in regained:
         lifecycle.regain(table, run, instance, attempt)
-    return Effect("ok", _ids(regained))
+    return Effect("ok", (*_ids(regained), *workspaces.runs_on(table, new.id)))
 
 
 def _refuse_up(rows: TableImage, cmd: c.AgentUp) -> str | None:
@@ -106,7 +106,7 @@ def agent_lost(table: Table, cmd: c.AgentLost) -> Effect:
     attempts = _open_attempts(table, agent.id)
     for run, instance, attempt in attempts:
         lifecycle.lose(table, run, instance, attempt)
-    return Effect("ok", _ids(attempts))
+    return Effect("ok", (*_ids(attempts), *workspaces.runs_on(table, agent.id)))
 
 
 def adopt(table: Table, cmd: c.Adopt) -> str:
@@ -138,7 +138,7 @@ def agent_draining(table: Table, cmd: c.AgentDraining) -> str:
     return "ok"
 
 
-def agent_removed(table: Table, cmd: c.AgentRemoved) -> str:
+def agent_removed(table: Table, cmd: c.AgentRemoved) -> Effect | str:
     """Remove an agent. Its unknown instances wait for an operator or the run's time-out."""
     rows = table.rows
     agent = rows.agents.get(cmd.agent)
@@ -154,7 +154,7 @@ def agent_removed(table: Table, cmd: c.AgentRemoved) -> str:
     record_change(table, cmd.by, f"remove agent/{agent.id}")
     while len(rows.removed) > rows.limits.removed_max:
         del rows.removed[next(iter(rows.removed))]
-    return "ok"
+    return Effect("ok", workspaces.runs_on(table, agent.id))
 
 
 OpenAttempt = tuple[Run, Instance, Attempt]

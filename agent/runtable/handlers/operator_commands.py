@@ -32,7 +32,7 @@ from agent.runtable.rows.model import (
     tick_key,
 )
 from agent.runtable.rows.tick_rows import TickState
-from agent.runtable.runs import concurrency, gates, items, lifecycle, past, replays
+from agent.runtable.runs import concurrency, gates, items, lifecycle, past, replays, workspaces
 from agent.runtable.table import Table, unpack_run
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import newer_run
@@ -353,6 +353,7 @@ def _clear_instances(table: Table, run: Run, names: Collection[str], cmd: c.Clea
         instance.until_ms = 0
         instance.items_began_ms = None
         lifecycle.set_state(table, run, instance, InstanceState.PENDING)
+    workspaces.cleared(table, run)
 
 
 def find(table: Table, run_id: str, name: str) -> tuple[Run, Instance] | str:

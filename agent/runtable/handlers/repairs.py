@@ -156,6 +156,10 @@ def _make_run(table: Table, replay: Replay, cmd: c.RepairTick, earlier: c.Inheri
         return Effect(run)
     if not _inherit(run, earlier.kept):
         return Effect("invalid")
+    if run.workspace is not None and earlier.workspace is not None:
+        run.workspace = replace(
+            earlier.workspace, executors=run.workspace.executors, constraints=run.workspace.constraints
+        )
     run.repeats, run.alarms = earlier.run_id, earlier.alarms[-submission.ALARMS_MAX :]
     waiting, ended = table.rows.runs.get(earlier.run_id), table.rows.finished.get(earlier.run_id)
     run.changed_index = ended.changed_index if ended is not None else 0

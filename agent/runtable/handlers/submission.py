@@ -15,7 +15,7 @@ from agent.runtable.notify import notifications, tick_notifications
 from agent.runtable.rows.audit import because
 from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Audit, Instance, Origin, Run, tick_key
 from agent.runtable.rows.schedule_rows import Missed, MissedReason
-from agent.runtable.runs import concurrency, gates, past, replays, requests
+from agent.runtable.runs import concurrency, gates, past, replays, requests, workspaces
 from agent.runtable.runs.plan_validation import well_formed
 from agent.runtable.table import DERIVED_TICK_ORIGINS, Table
 from agent.runtable.ticks import claims, schedule_ticks, schedules
@@ -266,5 +266,7 @@ def _new_run(
     )
     if isinstance(cmd, c.SubmitRun) and table.rows.level >= levels.TICK_RECORDS:
         run.previous_ms = cmd.previous_ms
+    if planned.workspace and table.rows.level >= levels.WORKSPACES:
+        run.workspace = workspaces.planned(planned.instances)
     gates.put(run, past.gates_of(table, cmd) if isinstance(cmd, c.SubmitRun) else planned.gates, now_ms)
     return run

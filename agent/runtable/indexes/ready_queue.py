@@ -32,6 +32,8 @@ class SchedulingKey(NamedTuple):
         weight: the `priority_weight` of its plan, so instances with the same need have the same weight.
         replay: the project if the run belongs to a replay or catches up; "" = neither.
         test: whether the run is a test. Tests come after everything else.
+        agent: the agent that has the run's workspace; "" = any agent.
+        others: the executors of the instances that will follow it to the agent of the workspace.
     """
 
     executor: str
@@ -40,6 +42,8 @@ class SchedulingKey(NamedTuple):
     weight: int = 1
     replay: str = ""
     test: bool = False
+    agent: str = ""
+    others: tuple[str, ...] = ()
 
 
 def need_of(run: Run, instance: Instance) -> SchedulingKey:
@@ -48,9 +52,18 @@ def need_of(run: Run, instance: Instance) -> SchedulingKey:
     pools = (((run.project, plan.pool), plan.pool_slots),) if plan.pool else ()
     replay = run.project if run.origin is Origin.REPLAY or run.catching_up else ""
     test = run.origin is Origin.TEST
-    return SchedulingKey(
+    need = SchedulingKey(
         plan.executor, plan.constraints, pools, TEST_WEIGHT if test else plan.priority_weight, replay, test
     )
+    workspace = run.workspace
+    if workspace is None or plan.sensor is not None:
+        return need
+    if not plan.needs_files:
+        return need if workspace.lost else need._replace(agent=workspace.agent)
+    if workspace.agent:
+        return need._replace(agent=workspace.agent)
+    others = tuple(executor for executor in workspace.executors if executor != plan.executor)
+    return need._replace(constraints=workspace.constraints, others=others)
 
 
 @dataclass(slots=True)

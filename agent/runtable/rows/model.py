@@ -29,6 +29,7 @@ from agent.runtable.rows.notification_rows import Endpoint, Event, NotificationR
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.schedule_rows import MissedReason, Schedule
 from agent.runtable.rows.tick_rows import TickRecord, TickResult
+from agent.runtable.rows.workspace_rows import Workspace
 
 
 class RunState(StrEnum):
@@ -84,6 +85,7 @@ class Reason(StrEnum):
     MARKED = "marked"  # an operator set the result
     BLOCKED = "blocked"  # it could not start: a secret is missing, or something else that only a person can fix
     LATE = "late"  # the run could not start as soon after its tick as its job demands
+    WORKSPACE_LOST = "workspace_lost"  # the folder that the instances of the run share is gone, or its agent is
 
 
 class Origin(StrEnum):
@@ -231,6 +233,11 @@ class InstancePlan(FrozenRow, frozen=True):
     def in_job(self) -> str:
         """The name under which the job describes it."""
         return self.item_of or self.name
+
+    @property
+    def needs_files(self) -> bool:
+        """Whether it cannot run without the workspace, if its run has one."""
+        return self.sensor is None and self.kind not in SIDE_KINDS
 
     @property
     def rerun(self) -> bool:
@@ -442,6 +449,7 @@ class Run(Row):
         rejected: it had succeeded, an operator has marked it as failed, and its task has not run since.
         claimed: the replay of a repair that will replace it. Until then it does not begin; "" = none.
         last_end_index: of a run of a tick: the log index of its last end; 0 = none.
+        workspace: the folder that its instances share; None = its job wants none.
     """
 
     id: str
@@ -489,6 +497,7 @@ class Run(Row):
     rejected: bool = False
     claimed: str = ""
     last_end_index: Count = 0
+    workspace: Workspace | None = None
 
     def instance(self, name: str) -> Instance | None:
         """Return the instance with this name."""

@@ -36,7 +36,7 @@ from agent.runtable.rows.model import (
     Run,
     RunState,
 )
-from agent.runtable.runs import items, replays, sensors
+from agent.runtable.runs import items, replays, sensors, workspaces
 from agent.runtable.runs.backoff import retry_delay_ms
 from agent.runtable.runs.transitions import allowed
 from agent.runtable.runs.trigger_rules import Decision, decide
@@ -143,16 +143,32 @@ def tries(instance: Instance) -> int:
 
 
 def settle(table: Table, run: Run) -> None:
-    """Decide every pending instance that can be decided.
-
-    One pass is enough, because `after` only names earlier instances.
+    """Decide every pending instance that can be decided, and fail those that lack their workspace.
 
     Nothing is decided before the run has begun: it may be held (`concurrency.py`) or wait at its gates (`gates.py`).
     """
+    workspaces.follow_agent(table, run)
     if not run.begun:
         return
     _end_needless_sensors(table, run)
     sensors.start_time(table, run)
+    _settle_pending(table, run)
+    while stranded := workspaces.stranded(table, run):
+        for instance in stranded:
+            fail_unassigned(table, run, instance)
+        _settle_pending(table, run)
+
+
+def fail_unassigned(table: Table, run: Run, instance: Instance) -> None:
+    """Fail an instance that gets no agent: its workspace is lost, or its queue time-out has passed."""
+    if run.workspace is not None and run.workspace.lost and instance.plan.needs_files:
+        set_state(table, run, instance, InstanceState.FAILED, Reason.WORKSPACE_LOST, workspaces.why_lost(run.workspace))
+    else:
+        set_state(table, run, instance, InstanceState.FAILED, Reason.QUEUE_TIMEOUT)
+
+
+def _settle_pending(table: Table, run: Run) -> None:
+    """Decide the pending instances. One pass is enough, because `after` only names earlier instances."""
     for instance in run.instances:
         if instance.state is InstanceState.PENDING and instance.dropped:
             set_state(table, run, instance, InstanceState.SKIPPED, None, items.DROPPED)
@@ -237,11 +253,14 @@ def _seen(run: Run, name: str) -> InstanceState:
 
 
 def as_seen(instance: Instance) -> InstanceState:
-    """Return the state that later instances and the run see: an allowed failure is a success."""
+    """Return the state that later instances and the run see: an allowed failure is a success.
+
+    The loss of the workspace is never allowed.
+    """
     if instance.dropped:
         return InstanceState.SKIPPED
     allowed_to = instance.plan.allow_failure and instance.state is InstanceState.FAILED
-    return InstanceState.SUCCESS if allowed_to else instance.state
+    return InstanceState.SUCCESS if allowed_to and instance.reason is not Reason.WORKSPACE_LOST else instance.state
 
 
 def _of_kind(run: Run, kind: InstanceKind) -> list[Instance]:
@@ -335,8 +354,15 @@ def _close_without_report(table: Table, run: Run, instance: Instance, attempt: A
     """Close an attempt without a report from its agent."""
     attempt.finished_at_ms = table.rows.time_ms
     attempt.unproven = unproven
+    if instance.state is InstanceState.UNKNOWN or unproven:  # its work may still write to the folder (P3)
+        _spoil_workspace(table, run, instance, attempt)
     attempt.message = f"the agent {attempt.agent} was lost" + (", and the work may go on there" if unproven else "")
     close_attempt(table, run, instance, attempt, Reason.AGENT_LOST, reported=False)
+
+
+def _spoil_workspace(table: Table, run: Run, instance: Instance, attempt: Attempt) -> None:
+    if run.workspace is not None and run.workspace.agent == attempt.agent and instance.plan.sensor is None:
+        workspaces.give_up(table, run)
 
 
 def close_attempt(
@@ -410,7 +436,7 @@ def _after_failure(
             return InstanceState.CANCELLED, Reason.CANCELLED
         if run.reason is Reason.TIMEOUT:
             return InstanceState.FAILED, Reason.TIMEOUT
-    if reason is Reason.QUEUE_TIMEOUT or len(instance.current) >= MAX_ATTEMPTS:
+    if reason in {Reason.QUEUE_TIMEOUT, Reason.WORKSPACE_LOST} or len(instance.current) >= MAX_ATTEMPTS:
         return InstanceState.FAILED, reason
     if _must_not_repeat(table, instance, reason, reported=reported):
         return InstanceState.FAILED, reason
@@ -496,6 +522,8 @@ def small_row(table: Table, run: Run) -> FinishedRow:
 def record(table: Table, run: Run) -> FinishedRun:
     """Add the small row of a run that has just ended or was marked, and return its record for the history."""
     stale_ticks.ended(table, run)
+    if run.state in RUN_SUCCESSFUL:
+        workspaces.give_up(table, run)
     rows, row = table.rows, small_row(table, run)
     if run.project in rows.projects or run.origin is not Origin.TEST:  # else its test has ended
         table.add_finished(run.id, row)

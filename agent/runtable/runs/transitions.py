@@ -16,14 +16,14 @@ ALLOWED: dict[S, frozenset[S]] = {
             S.UPSTREAM_FAILED,  # its trigger rule says so: something before it failed
             S.CANCELLED,  # the run was cancelled or timed out
             S.SUCCESS,  # an operator marked it
-            S.FAILED,  # as above, or it may have run before a restore (`new_generation.py`)
+            S.FAILED,  # as above, or it may have run before a restore (`new_generation.py`), or its workspace is lost
         }
     ),
     S.SCHEDULED: frozenset(
         {
             S.RUNNING,  # its agent reports the start
             S.SUCCESS,  # its agent reports a success (its start may come late or never), or an operator marked it
-            S.FAILED,  # as above, or the queue time-out
+            S.FAILED,  # as above, or the queue time-out, or its workspace is lost
             S.SKIPPED,  # its agent reports an exit code that means skipped
             S.UP_FOR_RETRY,  # its agent reports a failure, and a retry is left
             S.SCHEDULED,  # the attempt was lost before it started

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Final
 
-from agent.runtable.assignment.placement import adopts, fits, takes
+from agent.runtable.assignment.placement import adopts, fits, may_run, takes
 from agent.runtable.indexes.ready_queue import InstanceKey, SchedulingKey, need_of
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.rows.audit import MARK_ENDED, MARK_FAILED
@@ -158,7 +158,21 @@ def _why_open(table: Table, run: Run, instance: Instance) -> str:
     if attempt is not None:
         how = f"adopted from {attempt.earlier[-1]} by" if attempt.earlier else "assigned to"
         return f"attempt {attempt.number} was {how} {attempt.agent}, which has not reported its start yet"
-    return _why_not_assigned(table, need_of(run, instance), (run.id, instance.plan.name))
+    need, key = need_of(run, instance), (run.id, instance.plan.name)
+    return _why_pinned(table, need, key) if need.agent else _why_not_assigned(table, need, key)
+
+
+def _why_pinned(table: Table, need: SchedulingKey, key: InstanceKey) -> str:
+    """Explain an instance that only the agent with the run's workspace can run."""
+    agent = table.rows.agents[need.agent]
+    there = f"the run's workspace is on {agent.id}"
+    if agent.lost:
+        return f"{there}, which is lost; waits for its return (on_agent_lost: wait)"
+    if not fits(agent, need):
+        return f"{there}, which is no longer an agent {_with(need)}; waits until it is"
+    if not agent.slots:
+        return f"{there}, which is out of disk space; waits until it has some"
+    return f"{_why_not_assigned(table, need, key)}; {there}"
 
 
 def _why_unknown(table: Table, instance: Instance, attempt: Attempt) -> str:
@@ -281,14 +295,18 @@ def _why_not_assigned(table: Table, need: SchedulingKey, key: InstanceKey) -> st
     with_engine = [agent for agent in agents if executor in agent.executors]
     if not with_engine:
         return f"{no_agent_has(table, executor)}; waits until one has"
+    with_engine = [agent for agent in with_engine if set(need.others) <= set(agent.executors)]
+    if not with_engine:
+        names = ", ".join(map(repr, sorted((executor, *need.others))))
+        return f"the instances of the run share a workspace, and no agent has all of {names}; waits until one has"
     suited = [agent for agent in with_engine if fits(agent, need)]
     if not suited:
         missing = [f"{label}={value}" for label, value in constraints if not _any_has(with_engine, label, value)]
         labels = missing or [f"{label}={value}" for label, value in constraints]
         which = f"has {_labels(labels)}" if missing else f"has all of {_labels(labels)}"
         return f"no agent with executor {executor!r} {which}; waits until one has"
-    able = [agent for agent in suited if takes(agent) and agent.slots]
-    out = "; ".join(_unavailable(suited))
+    able = [agent for agent in suited if may_run(agent, need) and agent.slots]
+    out = "" if need.agent else "; ".join(_unavailable(suited))
     if not able:
         return f"waits for an agent {_with(need)}: {out}"
     if table.rows.hold_ms:

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from agent.runtable.assignment.placement import fits, takes
+from agent.runtable.assignment.placement import able
 from agent.runtable.assignment.pools import ALL_REPLAYS, slots_of
 from agent.runtable.assignment.reservations import Reservations
 from agent.runtable.indexes.pool_index import required_slots
@@ -89,7 +89,7 @@ def instances_ready(table: Table) -> Mapping[str, int]:
 
 
 def _waits_for(table: Table, reservations: Reservations, need: SchedulingKey) -> str:
-    if not any(takes(agent) and fits(agent, need) for agent in table.rows.agents.values()):
+    if next(able(table.rows.agents, need), None) is None:
         return "agent"
     kept = reservations.against(need)
     pool = reservations.capacity.full(need) or (kept.pool if kept is not None else None)

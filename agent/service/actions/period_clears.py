@@ -10,7 +10,7 @@ from agent.errors import Refusal
 from agent.jobspec.jobspec import ScheduleSpec
 from agent.runtable.rows.model import InstanceKind, Origin, Run, RunState
 from agent.runtable.ticks.tick_runs import runs_of_ticks
-from agent.service.actions.retry_selection import Chosen, choose, to_clear
+from agent.service.actions.retry_selection import Chosen, for_clear
 from agent.service.actions.run_again import run_again
 from agent.service.context import Caller, Context
 from agent.service.jobs.catalog import Catalog
@@ -116,5 +116,12 @@ class PeriodClears:
             return replace(found, left="another scheduler ran it")
         task = [instance.plan.name for instance in run.instances if instance.plan.kind is InstanceKind.TASK]
         names = [*request.instances, *(task if request.task else ())]
-        chosen = choose(run, to_clear(run, names, downstream=request.downstream, only_failed=request.only_failed))
+        try:
+            chosen = for_clear(
+                self._context, run, names, downstream=request.downstream, only_failed=request.only_failed
+            )
+        except Refusal as refusal:
+            if refusal.code != "workspace_lost":
+                raise
+            return replace(found, left="its workspace is gone, so its task would have to run again too")
         return replace(found, names=chosen.names, left="" if chosen.names else "nothing failed")

@@ -17,9 +17,10 @@ from agent.runtable.rows.model import (
     Past,
     Run,
 )
-from agent.runtable.runs import sensors
+from agent.runtable.runs import sensors, workspaces
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_runs import counting_run
+from agent.service.context import Context
 from agent.util.text import listed
 
 LATER_MAX: Final = 200  # runs that one retry brings back besides its own (P12)
@@ -38,9 +39,37 @@ def choose(run: Run, selected: Collection[str]) -> Chosen:
     return Chosen(run, with_companions(run, selected) if selected else ())
 
 
-def for_retry(run: Run, *, only_failed: bool = True) -> Chosen:
+def for_retry(context: Context, run: Run, *, only_failed: bool = True) -> Chosen:
     """Return what a retry of a run repeats."""
-    return choose(run, to_retry(run, only_failed=only_failed))
+    selected = to_retry(run, only_failed=only_failed)
+    return _without_workspace(run, selected) if lacks_workspace(context, run) else choose(run, selected)
+
+
+def for_clear(context: Context, run: Run, names: Collection[str], *, downstream: bool, only_failed: bool) -> Chosen:
+    """Return what a clear of a run repeats, see `to_clear`. Raises Refusal("unknown_instance", "workspace_lost")."""
+    selected = to_clear(run, names, downstream=downstream, only_failed=only_failed)
+    if not lacks_workspace(context, run):
+        return choose(run, selected)
+    chosen = _without_workspace(run, selected)
+    added = set(chosen.names) - set(choose(run, selected).names)
+    done = (i.plan.name for i in run.instances if i.plan.kind is InstanceKind.TASK and i.state is InstanceState.SUCCESS)
+    if repeated := [name for name in done if name in added]:
+        text = f"the workspace of run {run.id} is gone, so {listed(repeated, NAMES_SHOWN)} would have to run again too"
+        raise Refusal("workspace_lost", f"{text}; clear the whole run to start over", 409)
+    return chosen
+
+
+def lacks_workspace(context: Context, run: Run) -> bool:
+    """Return whether the files that the instances of a run have shared are gone."""
+    return workspaces.is_missing(context.replica.table, run, context.now_ms())
+
+
+def _without_workspace(run: Run, selected: Collection[str]) -> Chosen:
+    """Return what runs again if the workspace is gone: every instance, unless the selected ones do not need it."""
+    if any(i.plan.needs_files for i in run.instances if i.plan.name in selected):
+        return choose(run, [i.plan.name for i in _current(run) if i.final])
+    setups = {i.plan.name for i in run.instances if i.plan.needs_files}
+    return Chosen(run, tuple(name for name in choose(run, selected).names if name not in setups))
 
 
 def to_retry(run: Run, *, only_failed: bool = True) -> list[str]:

@@ -10,7 +10,7 @@ from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import InstanceState, Run, RunState
-from agent.service.actions.retry_selection import Chosen, choose, for_retry, held_up_by, to_clear
+from agent.service.actions.retry_selection import Chosen, for_clear, for_retry, held_up_by, lacks_workspace
 from agent.service.actions.run_again import as_named_now, refuse_unchangeable, refuse_unproven, run_again
 from agent.service.context import Accepted, Caller, Context, one_line
 from agent.service.queries import Queries
@@ -64,10 +64,10 @@ class RunActions:
         Later runs of the job that depend on their past, and ended only because of this one, run again too.
         """
         run = await self._queries.run(run_id)
-        chosen = await self._with_later([for_retry(run, only_failed=only_failed)])
+        chosen = await self._with_later([for_retry(self._context, run, only_failed=only_failed)])
         later = [each.run.id for each in chosen[1:]]
+        notes = (*self._workspace_notes(chosen[0]), *([later_note(later)] if later else ()))
         index = await run_again(self._context, self._queries, chosen, caller, alone=not later)
-        notes = (later_note(later),) if later else ()
         return Accepted(index, await self._queries.accepted(run.id), names=chosen[0].names, notes=notes)
 
     async def retry_several(self, project: str, job: str, run_ids: Sequence[str], caller: Caller) -> Accepted:
@@ -76,7 +76,7 @@ class RunActions:
         for run in runs:
             if (run.project, run.job) != (project, job):
                 raise Refusal("unknown_run", f"run {run.id} is of the job {run.project}/{run.job}", 404)
-        chosen = await self._with_later([for_retry(run) for run in runs])
+        chosen = await self._with_later([for_retry(self._context, run) for run in runs])
         index = await run_again(self._context, self._queries, chosen, caller)
         return Accepted(index, names=tuple(each.run.id for each in chosen))
 
@@ -85,7 +85,7 @@ class RunActions:
         found = {each.run.id: each for each in chosen}
         for each in chosen:
             for run_id in held_up_by(self._context.replica.table, as_named_now(self._context, each.run)):
-                found.setdefault(run_id, for_retry(await self._queries.run(run_id)))
+                found.setdefault(run_id, for_retry(self._context, await self._queries.run(run_id)))
         return list(found.values())
 
     async def clear(
@@ -99,11 +99,17 @@ class RunActions:
     ) -> Accepted:
         """Run instances again, also of an unfinished run. instances, downstream, only_failed: see `to_clear`."""
         run = await self._queries.run(run_id)
-        chosen = choose(run, to_clear(run, instances, downstream=downstream, only_failed=only_failed))
+        chosen = for_clear(self._context, run, instances, downstream=downstream, only_failed=only_failed)
         if only_failed and not chosen.names:
             raise Refusal("nothing_to_clear", f"none of these instances of run {run_id} has failed", 409)
+        notes = self._workspace_notes(chosen)
         index = await run_again(self._context, self._queries, [chosen], caller, "clear", alone=True)
-        return Accepted(index, await self._queries.accepted(run.id), names=chosen.names)
+        return Accepted(index, await self._queries.accepted(run.id), names=chosen.names, notes=notes)
+
+    def _workspace_notes(self, chosen: Chosen) -> tuple[str, ...]:
+        again = any(i.plan.needs_files for i in chosen.run.instances if i.plan.name in chosen.names)
+        lost = again and lacks_workspace(self._context, chosen.run)
+        return ("its workspace is gone, so the run starts over with an empty one",) if lost else ()
 
     async def mark(self, run_id: str, instance: str | None, state: str, caller: Caller) -> Accepted:
         """Set the result of an unfinished instance or run, or change that of an ended run. Raises Refusal.

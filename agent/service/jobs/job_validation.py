@@ -147,9 +147,15 @@ def refuse_newer_features(context: Context, job: JobSpec) -> None:
     if context.replica.table.rows.level < levels.OPEN_TICKS and isinstance(job.behavior.needs_ticks, NeedsTicks):
         text = f"{job.name}: behavior.needs_ticks needs feature level {levels.OPEN_TICKS}"
         raise Refusal("feature_level", f"{text}; upgrade all agents of the cluster first", 409)
-    if context.replica.table.rows.level < levels.FILES and job.files:
-        text = f"{job.name}: files needs feature level {levels.FILES}"
-        raise Refusal("feature_level", f"{text}; upgrade all agents of the cluster first", 409)
+    for key, level, used in (
+        ("files", levels.FILES, bool(job.files)),
+        ("behavior.workspace", levels.WORKSPACES, job.behavior.workspace is True),
+        ("hooks[].retry", levels.HOOK_RETRIES, any(hook.retry is not msgspec.UNSET for hook in job.hooks)),
+        ("metadata.pull", levels.PULL_POLICY, job.metadata.pull is not msgspec.UNSET),
+    ):
+        if used and context.replica.table.rows.level < level:
+            text = f"{job.name}: {key} needs feature level {level}; upgrade all agents of the cluster first"
+            raise Refusal("feature_level", text, 409)
 
 
 def refuse_newer_plugins(context: Context, plugins: Iterable[Plugin]) -> None:
@@ -206,5 +212,5 @@ def kept_positions(positions: Mapping[str, Position]) -> dict[str, Position]:
     return {
         key: position
         for key, position in positions.items()
-        if key.startswith(("task", "hooks", "labels", "dependencies", "schedule.after"))
+        if key.startswith(("task", "hooks", "labels", "dependencies", "schedule.after", "behavior.workspace"))
     }

@@ -25,13 +25,13 @@ from agent.runtable.rows.model import (
 )
 from agent.runtable.rows.replay_rows import ReplayJob
 from agent.runtable.rows.tick_rows import TickState
-from agent.runtable.runs import past
+from agent.runtable.runs import past, workspaces
 from agent.runtable.runs.repair_ticks import WROTE, awaited, ended_at, last_run
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.stale_ticks import read_index
 from agent.runtable.ticks.tick_record import state_of
-from agent.service.actions.retry_selection import for_retry
+from agent.service.actions.retry_selection import choose, lacks_workspace, to_retry
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.stale.changes import changed_at, is_undated, may_have_forgotten
@@ -67,7 +67,8 @@ class EarlierRuns:
         kept = await self.kept(run, bundle, plans) if run is not None and fresh and state not in WHOLE else ()
         alarms = () if run is None else (*run.alarms, run.id) if run.alarmed else run.alarms
         index = row.index if isinstance(row, FinishedRow) else 0
-        return c.Inheritance(run_id, index, kept, repeats_task(run, state, kept), alarms)
+        workspace = run.workspace if run is not None and kept else None
+        return c.Inheritance(run_id, index, kept, repeats_task(run, state, kept), alarms, workspace)
 
     async def read(self, run_ids: Collection[str]) -> dict[str, Run]:
         """Return runs by their ids, without those whose records are deleted."""
@@ -84,10 +85,20 @@ class EarlierRuns:
         """Return the instances that a run with this bundle and these plans keeps of an earlier one."""
         if not any(instance.state is InstanceState.SUCCESS for instance in run.instances):
             return ()
+        if not self._has_files(run, bundle, plans):
+            return ()
         try:
             return kept_instances(run, await self._bundle(run.bundle), bundle, plans)
         except BlobError:  # nothing shows that its work is still valid
             return ()
+
+    def _has_files(self, run: Run, bundle: Bundle, plans: Sequence[InstancePlan]) -> bool:
+        """Return whether a new run would find the files that the instances of an earlier one have shared."""
+        wanted = bundle.job.behavior.workspace is True
+        if run.workspace is None or not wanted:
+            return run.workspace is None and not wanted
+        agent = self._context.replica.table.rows.agents.get(run.workspace.agent)
+        return not lacks_workspace(self._context, run) and agent is not None and workspaces.suits(agent, plans)
 
     async def _bundle(self, digest: str) -> Bundle:
         return bundles.decode(await self._context.load(digest))
@@ -130,7 +141,7 @@ def kept_instances(run: Run, old: Bundle, new: Bundle, plans: Sequence[InstanceP
         same = before == {each for each in kinds.items() if each[1] in _BEFORE_TASK} and _task_of(old) == _task_of(new)
         if not (same and _has_loaded(run)):
             return ()
-    again = set(for_retry(run).names)
+    again = set(choose(run, to_retry(run)).names)
     found = [*_instances(run, [one for one in run.instances if kinds.get(one.plan.in_job) is one.plan.kind], again)]
     return tuple(found) if any(each.state is InstanceState.SUCCESS for each in found) else ()
 

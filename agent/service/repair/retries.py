@@ -115,7 +115,7 @@ class Repairs:
         """
         context, run = self._context, as_named_now(self._context, await self._queries.run(run_id))
         self._refuse_downstream(run)
-        chosen = for_retry(run, only_failed=only_failed)
+        chosen = for_retry(context, run, only_failed=only_failed)
         if run.state is RunState.SUCCESS and only_failed:
             text = f"run {run.id} has succeeded; `prime repair` runs the open ticks below it, and --all runs it again"
             raise Refusal("nothing_to_retry", text, 409)
@@ -143,7 +143,7 @@ class Repairs:
                 f"a new pipeline with `prime job run {run.job} --pipeline`"
             )
             raise Refusal("in_pipeline", text, 409)
-        check(self._context, for_retry(run, only_failed=only_failed))
+        check(self._context, for_retry(self._context, run, only_failed=only_failed))
         refuse_unproven(run, caller)
 
     async def _with_earlier_values(
@@ -177,7 +177,7 @@ class Repairs:
         From `levels.TICK_REPAIRS` on a repair runs them, unless their replay has values of its own or the applied job.
         """
         try:
-            chosen = [for_retry(await self._queries.run(run_id)) for run_id in later]
+            chosen = [for_retry(self._context, await self._queries.run(run_id)) for run_id in later]
             await run_again(self._context, self._queries, chosen, caller.stating(caller.why, assume_stopped=False))
         except Refusal as refusal:
             return (

@@ -6,7 +6,16 @@ from collections.abc import Sequence
 
 from agent.jobspec.bundle import Bundle, Planned, SensorSpec, spec_of
 from agent.jobspec.files.pools import labels_of, pool_of
-from agent.jobspec.jobspec import WAIT_S_MIN, HookSpec, JobSpec, OnFailure, RetryAction, RetrySpec, TaskSpec
+from agent.jobspec.jobspec import (
+    WAIT_S_MIN,
+    HookRetrySpec,
+    HookSpec,
+    JobSpec,
+    OnFailure,
+    RetryAction,
+    RetrySpec,
+    TaskSpec,
+)
 from agent.jobspec.jobspec import RetryRule as RetryRuleSpec
 from agent.runtable.rows.model import InstanceKind, InstancePlan, RetryPolicy, RetryRule, SensorPlan
 from agent.service.jobs.job_validation import Scope
@@ -37,7 +46,7 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned) -> InstancePla
         planned.plugin,
         planned.after,
         scope.executor_of(planned),
-        _retry(bundle.job.behavior.retry),
+        _retry(_retry_of(bundle.job, spec)),
         None if planned.timeout_s is None else whole_ms(planned.timeout_s),
         bundle.job.behavior.on_agent_lost,
         labels_of(scheduler),
@@ -64,6 +73,11 @@ def _sensor(job: JobSpec, position: int) -> SensorPlan:
     assert dependency.command is not None
     skips = dependency.on_failure is OnFailure.SKIP
     return SensorPlan(whole_ms(dependency.command.every_s), whole_ms(dependency.timeout_s), skips)
+
+
+def _retry_of(job: JobSpec, spec: TaskSpec | HookSpec) -> RetrySpec:
+    own = spec.retry if isinstance(spec, HookSpec) else None
+    return own.over(job.behavior.retry) if isinstance(own, HookRetrySpec) else job.behavior.retry
 
 
 def _retry(spec: RetrySpec) -> RetryPolicy:

@@ -100,8 +100,14 @@ class Prepared:
             overlap=self.overlap,
             wants=self.notifications,
             depends_on_past=self.bundle.job.behavior.depends_on_past,
+            workspace=self.workspace,
         )
         return msgspec.structs.replace(template, **fields)
+
+    @property
+    def workspace(self) -> bool:
+        """Whether the instances of the run share a folder."""
+        return self.bundle.job.behavior.workspace is True
 
     @property
     def overlap_of_operator(self) -> Overlap:

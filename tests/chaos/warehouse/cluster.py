@@ -46,6 +46,7 @@ from tests.chaos.engine import SimulatedExecutor, World
 from tests.chaos.journal import MemoryJournal
 from tests.chaos.loop import SimulatedLoop
 from tests.chaos.stores import MemoryBlobs
+from tests.chaos.warehouse.shared_files import MemoryDisk
 from tests.chaos.warehouse.tasks import Tasks
 from tests.chaos.warehouse.work import Rendering, TaskEngine
 from tests.leases.fakes import NoLease
@@ -121,7 +122,7 @@ class Host:
         self.cluster, self.node, self.name, self.boot = cluster, node, f"a{node}", 1
         self._slots = slots
         self.journal = MemoryJournal()
-        self.engine = TaskEngine(self, cluster.world, cluster.tasks)
+        self.engine = TaskEngine(self, cluster.world, cluster.tasks, MemoryDisk(cluster.history))
         self.wall_ms = cluster.now
         self.alive = False
 
@@ -192,7 +193,8 @@ class Host:
         journal, thread = cast("Any", self.journal), cast("Any", None)
         worker = Worker(self.replica, journal, thread, executors, renderer, logs, settings, Lease(self))
         preparer = Rendering(renderer, logs, settings)
-        preparer.engine = self.engine
+        preparer.engine, preparer.broke = self.engine, self.cluster.broke
+        worker.workspaces.disk = self.engine.disk
         for part in (worker, worker.runner, worker.runner.finder, worker.orphans):
             part._preparer = preparer
         presence = AgentRegistration(self.replica, lambda: row, worker.settled, cast("Any", None))
@@ -265,6 +267,8 @@ class Cluster:
         if power:
             host.engine.reboot()
             host.boot += 1
+            for name in [*host.engine.disk.found()] if host.boot % 3 == 0 else ():  # it has a new disk
+                host.engine.disk.discard(name)
             self.agenda.after(LOSS_MS, self._declare_lost, host, host.boot)
         if self.leader is host:
             self.leader = None

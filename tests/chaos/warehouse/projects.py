@@ -25,6 +25,10 @@ _RULES: Final = [
     {"exit_code": FATAL, "action": "fail"},
     {"exit_code": NOT_YET, "action": "wait", "delay": "20m"},
 ]
+_HOOK_RETRIES: Final = (
+    {"count": 0},
+    {"count": 2, "delay": "5m", "exponential_backoff": True, "max_delay": "1h", "rules": _RULES},
+)
 _ALERT: Final = {"team": "data", "sla_miss": [{"duration_threshold": "2h", "severity": "warning", "team": "data"}]}
 _AUTOMATIC: Final = {"sla_miss": [{"auto_threshold": True}]}
 _TOLD: Final = {"channels": ["slack://#data"], "severity": "warning", "team": "data"}
@@ -71,10 +75,12 @@ HOOKS: Final[Sequence[tuple[dict[str, Any], ...]]] = (
 class Author:
     """The author of a project's jobs. A job names only jobs before it, so there is no circle."""
 
-    def __init__(self, rng: random.Random, today: date) -> None:
+    def __init__(self, rng: random.Random, today: date, *, workspaces: bool) -> None:
         self._rng, self._today = rng, today
         self._tables: list[str] = []
         self._starts: dict[str, date] = {}
+        self._later = random.Random(repr(rng.getstate()))  # for later keys, so that the seeds keep their stories
+        self._sharing = 0.7 if workspaces else 0
         self._shares = {feature: rng.choice(shares) for feature, shares in SHARES.items()}
         # The ticks of a job reach back to the earliest start_date of all the jobs that it has followed. The model
         # lacks that rule, so a job changes what it follows only if all have one date.
@@ -86,13 +92,14 @@ class Author:
         spec = Spec(self._tables[-1], format=self._rng.choice([1, 2, 3, 3, 3, 3]))
         for part in (self._schedule, self._window, self._needs, self._order, self._task, self._extras):
             spec = part(spec)
-        return _valid(spec)
+        return _valid(self._workspace(spec))
 
     def changed(self, spec: Spec) -> Spec:
         """Return the next version of a job."""
         parts: list[Callable[[Spec], Spec]] = [self._schedule] * 4 + [self._zone, self._window, self._needs]
         parts += [self._order, self._task, self._extras, lambda same: same]
-        return _valid(replace(self._rng.choice(parts)(spec), version=spec.version + 1))
+        spec = replace(self._rng.choice(parts)(spec), version=spec.version + 1)
+        return _valid(self._workspace(spec) if self._later.random() < 0.1 else spec)
 
     def _chance(self, share: float) -> bool:
         return self._rng.random() < share
@@ -159,6 +166,13 @@ class Author:
         for_each = self._rng.choice(["fixed", "listed", "listed"]) if self._has("for_each") else ""
         hooks = self._rng.choice(HOOKS) if self._chance(0.25) else ()
         return replace(spec, for_each=for_each, skips=not for_each and self._chance(0.25), hooks=hooks)
+
+    def _workspace(self, spec: Spec) -> Spec:
+        if self._later.random() >= self._sharing:
+            return replace(spec, workspace=False)
+        hooks = [hook for hook in spec.hooks if hook["instance"] not in {"fetch", "send"}]
+        fetch = {"instance": "fetch", "hooktype": "pre", "retry": self._later.choice(_HOOK_RETRIES)}
+        return replace(spec, workspace=True, hooks=(*hooks, fetch, {"instance": "send", "hooktype": "post"}))
 
     def _extras(self, spec: Spec) -> Spec:
         extras = {key: self._rng.choice(values) for key, values in EXTRAS.items() if self._chance(0.13)}

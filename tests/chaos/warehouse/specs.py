@@ -79,6 +79,7 @@ class Spec:
     overlap: str = ""
     for_each: str = ""
     skips: bool = False
+    workspace: bool = False
     hooks: tuple[Mapping[str, Any], ...] = ()
     extras: Mapping[str, Any] = field(default_factory=dict)
 
@@ -121,6 +122,7 @@ def document(spec: Spec, names: Mapping[str, str]) -> dict[str, Any]:
         "behavior.needs_ticks": spec.needs_ticks,
         "behavior.max_active_runs": spec.limit,
         "behavior.overlap": spec.overlap,
+        "behavior.workspace": spec.workspace,
         **spec.extras,
     }
     for path, value in optional.items():

@@ -29,7 +29,7 @@ from tests.reference.keys import JOB
 pytestmark = pytest.mark.no_cover
 
 SEEDS = range(4)
-HARNESS = {"__main__", "api", "cluster", "mutants", "run", "test_warehouse", "work"}
+HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 
 
 def warehouse(*arguments: object) -> str:
@@ -82,7 +82,7 @@ def keys_of(value: object, path: str = "") -> Iterator[str]:
 
 
 def test_each_job_key_is_generated_or_left_out_with_a_reason() -> None:
-    author = Author(random.Random(0), date(2026, 3, 2))
+    author = Author(random.Random(0), date(2026, 3, 2), workspaces=True)
     specs = [author.new() for _ in range(500)]
     names = {spec.table: spec.table for spec in specs}
     generated = {key for spec in specs for key in keys_of(document(spec, names))}

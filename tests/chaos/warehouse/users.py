@@ -26,7 +26,7 @@ class Users:
 
     def __init__(self, model: Model, api: Api, seed: int) -> None:
         self._model, self._api, self._rng = model, api, random.Random(f"{seed} users")
-        self._author = Author(random.Random(f"{seed} jobs"), moment(model.now()).date())
+        self._author = Author(random.Random(f"{seed} jobs"), moment(model.now()).date(), workspaces=seed % 6 == 5)
         self._pipelines: list[str] = []
         self.repeated: list[Any] = []
         self._weights = [

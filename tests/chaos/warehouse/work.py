@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
+from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -16,6 +17,8 @@ from agent.worker.preparation import Preparer
 from executors.base import AttemptSpec, Outcome
 from tests.chaos.endpoints import Response
 from tests.chaos.engine import Engine, Site, Work, World
+from tests.chaos.warehouse.model import Wrong
+from tests.chaos.warehouse.shared_files import MemoryDisk
 from tests.chaos.warehouse.specs import COMMAND
 from tests.chaos.warehouse.tasks import Attempt, Tasks
 
@@ -23,15 +26,17 @@ from tests.chaos.warehouse.tasks import Attempt, Tasks
 class TaskEngine(Engine):
     """The engine of a host, whose work is that of the model's tasks."""
 
-    def __init__(self, site: Site, world: World, tasks: Tasks) -> None:
+    def __init__(self, site: Site, world: World, tasks: Tasks, disk: MemoryDisk) -> None:
         super().__init__(site, world)
-        self._tasks = tasks
+        self._tasks, self.disk = tasks, disk
+        self._folders: dict[str, tuple[Path | None, str]] = {}
         self.attempts: dict[str, Attempt] = {}
 
     def _begin(self, spec: AttemptSpec) -> Work:
         intent = msgspec.json.decode(spec.environment["INTENT"], type=Intent)
         attempt = self.attempts[spec.name] = self._tasks.begin(spec.environment)
         work = self.works[spec.name] = Work(spec.name, intent, False, self.site.wall_ms(), False, attempt.exit_code)
+        self._folders[spec.name] = spec.workspace, intent.instance
         self._begins(work)
         self.site.later(attempt.takes_ms / 1000, self._ends_by_itself, work)
         return work
@@ -39,6 +44,8 @@ class TaskEngine(Engine):
     def _ended(self, work: Work, outcome: Outcome) -> None:
         if work.outcome is None:
             self.attempts[work.name].ended(outcome.exit_code)
+            if outcome.exit_code == 0:
+                self.disk.write(*self._folders[work.name])
         super()._ended(work, outcome)
 
 
@@ -46,6 +53,7 @@ class Rendering(Preparer):
     """The product's preparer without its directories."""
 
     engine: TaskEngine
+    broke: Callable[[BaseException], None]
 
     async def prepare_attempt(
         self, attempt: LocalAttempt, run: Run, sealed: Any, outputs: Mapping[str, Any]
@@ -60,6 +68,10 @@ class Rendering(Preparer):
         environment["INTENT"] = msgspec.json.encode(intent).decode()
         if attempt.instance == COMMAND:  # which has a script, and no config
             environment["WORK"] = environment["SCRIPT"]
+        try:
+            self.engine.disk.check(run, attempt.instance, spec.workspace, environment["WORK"].split()[0])
+        except Wrong as wrong:  # the worker would take it for an error of its own
+            self.broke(wrong)
         return spec, ""
 
     async def collect_outputs(self, attempt: LocalAttempt, run: Run, current: Any, outputs: Any) -> CollectedOutputs:

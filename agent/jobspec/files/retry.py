@@ -1,0 +1,67 @@
+"""The readers of `behavior.retry` and `hooks[].retry`."""
+
+from __future__ import annotations
+
+from msgspec import UNSET, UnsetType
+
+from agent.jobspec.files.node_reader import RETRIES_MAX, Reader
+from agent.jobspec.jobspec import (
+    RETRY_COUNT,
+    RETRY_DELAY_S,
+    WAIT_S_MIN,
+    HookRetrySpec,
+    RetryAction,
+    RetryRule,
+    RetrySpec,
+)
+
+
+def read_job_retry(behavior: Reader) -> RetrySpec:
+    """Read the `retry` of a job's `behavior`. Without the block there are no retries."""
+    reader = behavior.child("retry")
+    if not behavior.has("retry"):
+        return RetrySpec()
+    retry = RetrySpec(
+        count=reader.integer("count", RETRY_COUNT, maximum=RETRIES_MAX),
+        delay_s=reader.duration("delay", RETRY_DELAY_S, allow_zero=True),
+        exponential_backoff=reader.boolean("exponential_backoff", False),
+        max_delay_s=reader.duration("max_delay", None),
+        rules=_retry_rules(reader),
+    )
+    reader.close()
+    return retry
+
+
+def read_hook_retry(hook: Reader) -> HookRetrySpec | UnsetType:
+    """Read the `retry` of a hook. It has no defaults: those of the job may come from its project, for each run."""
+    reader = hook.child("retry")
+    if not hook.has("retry"):
+        return UNSET
+    retry = HookRetrySpec(
+        count=reader.integer("count", None, maximum=RETRIES_MAX),
+        delay_s=reader.duration("delay", None, allow_zero=True),
+        exponential_backoff=reader.boolean("exponential_backoff", False) if reader.has("exponential_backoff") else None,
+        max_delay_s=reader.duration("max_delay", None),
+        rules=_retry_rules(reader) if reader.has("rules") else None,
+    )
+    reader.close()
+    return retry
+
+
+def _retry_rules(retry: Reader) -> tuple[RetryRule, ...]:
+    rules: dict[int, RetryRule] = {}
+    for reader in retry.children("rules"):
+        exit_code = reader.integer("exit_code", None, minimum=1, maximum=255)
+        action = reader.choice("action", RetryAction, None)
+        delay_s = reader.duration("delay", None, allow_zero=True)
+        for key in ("exit_code", "action"):
+            if not reader.has(key):
+                reader.missing(key, "a rule is an exit_code and an action")
+        if action is RetryAction.WAIT and delay_s is not None and delay_s < WAIT_S_MIN:
+            reader.problem("delay", f"expected at least {WAIT_S_MIN:g}s with action wait")
+        if exit_code in rules:
+            reader.problem("exit_code", f"there is a rule for exit code {exit_code} already")
+        if exit_code is not None and action is not None:
+            rules.setdefault(exit_code, RetryRule(exit_code=exit_code, action=action, delay_s=delay_s))
+        reader.close()
+    return tuple(rules.values())

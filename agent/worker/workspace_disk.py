@@ -1,0 +1,96 @@
+"""The folders of workspaces on this agent's disk. All functions block.
+
+    workspaces/NAME/run     the id of the last run that has used it
+    workspaces/NAME/files   what the instances find at $WORKSPACE
+    workspaces/NAME.old     a workspace that is being deleted
+
+Only the agent's user can enter `NAME`, and the executor `process` lets the user of its tasks pass.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import shutil
+import struct
+from pathlib import Path
+from typing import Final
+
+OLD: Final = ".old"
+# A default ACL in the kernel's format, with rwx for owner, group and others. It takes the place of each writer's umask.
+_ACL_FOR_ALL: Final = struct.pack("<I" + "HHi" * 3, 2, 0x01, 7, -1, 0x04, 7, -1, 0x20, 7, -1)
+
+
+class WorkspaceDisk:
+    """The directory with all workspaces of an agent."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+
+    def files(self, name: str) -> Path:
+        """Return the folder that the instances share. Touches no disk."""
+        return self._root / name / "files"
+
+    def found(self) -> dict[str, str]:
+        """Return all workspaces, each with the id of its run; "" = none. Raises OSError."""
+        folders = self._root.iterdir() if self._root.is_dir() else ()
+        return {folder.name: "" if folder.suffix == OLD else self._run_of(folder.name) for folder in folders}
+
+    def _run_of(self, name: str) -> str:
+        try:
+            return (self._root / name / "run").read_text(errors="replace")
+        except (FileNotFoundError, NotADirectoryError):
+            return ""
+
+    def exists(self, name: str) -> bool:
+        """Return whether the folder is the one that `open` has made. A task's `mkdir -p` can make another."""
+        return self.files(name).is_dir() and not self.files(name).is_symlink() and bool(self._run_of(name))
+
+    def open(self, name: str, run_id: str, *, any_user: bool) -> None:
+        """Make a workspace unless it exists, and note its run. Raises OSError.
+
+        any_user: containers use it, whose users are not known.
+        """
+        files = self.files(name)
+        for folder in (self._root, files.parent, files):
+            folder.mkdir(mode=0o700, exist_ok=True)
+        if any_user:
+            with contextlib.suppress(OSError):  # a container has taken the folder, or the file system has no ACLs
+                files.chmod(0o777)
+                os.setxattr(files, "system.posix_acl_default", _ACL_FOR_ALL)
+        if self._run_of(name) != run_id:
+            new = files.with_name("run.new")
+            new.write_text(run_id)
+            new.replace(files.with_name("run"))
+
+    def sync(self, name: str) -> None:
+        """Write the files to disk, so that a power cut cannot undo a successful instance. Raises OSError."""
+        fd = os.open(self._root / name / "run", os.O_RDONLY)
+        try:
+            if ctypes.CDLL(None, use_errno=True).syncfs(fd) != 0:  # the agent may be unable to open single files
+                raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        finally:
+            os.close(fd)
+
+    def discard(self, name: str) -> str:
+        """Rename a workspace, so that no attempt finds a part of it. Return the name to `remove`. Raises OSError."""
+        if name.endswith(OLD):
+            return name
+        with contextlib.suppress(FileNotFoundError):
+            (self._root / name).rename(self._root / f"{name}{OLD}")
+        return f"{name}{OLD}"
+
+    def remove(self, name: str) -> bool:
+        """Delete a discarded workspace as far as the agent's user may. Return whether it is gone."""
+        top = self._root / name
+        with contextlib.suppress(OSError, RecursionError):
+            if top.is_symlink() or top.is_file():
+                top.unlink()
+            for above, folders, _files in os.walk(top):
+                for folder in (Path(above, each) for each in folders):
+                    if not folder.is_symlink() and not os.access(folder, os.R_OK | os.W_OK | os.X_OK):
+                        with contextlib.suppress(PermissionError):
+                            folder.chmod(0o700)
+            shutil.rmtree(top, ignore_errors=True)
+        return not os.path.lexists(top)

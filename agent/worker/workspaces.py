@@ -1,0 +1,164 @@
+"""The workspaces on this agent: opened for attempts, and deleted when no run needs them (docs/design/workspaces.md)."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from agent.replication.replica import Replica
+from agent.runtable.rows.model import RUN_SUCCESSFUL, FinishedRow, Run
+from agent.runtable.rows.workspace_rows import KEEP_MS
+from agent.store.errors import StoreError
+from agent.store.history import HistoryRow
+from agent.worker.attempt import LocalAttempt
+from agent.worker.workspace_disk import WorkspaceDisk
+from executors.base import Executor, Privileged
+from executors.errors import ExecutorError
+from executors.given import NAME as GIVEN
+
+log = logging.getLogger(__name__)
+
+PAUSE_S: Final = 1.0  # between two checks of all workspaces, at least
+AGAIN_MS: Final = 600_000  # after a removal that has failed
+
+
+class WorkspaceLost(Exception):
+    """The folder of a run is not on this agent's disk any more."""
+
+
+class Workspaces:
+    """The keeper of one agent's workspaces."""
+
+    def __init__(
+        self,
+        replica: Replica,
+        disk: WorkspaceDisk,
+        executors: Mapping[str, Executor],
+        agent_id: str,
+        has_work: Callable[[str], bool],
+    ) -> None:
+        """Create a keeper. has_work: returns whether an attempt of a run may be running on this agent."""
+        self._replica, self.disk, self._executors = replica, disk, executors
+        self._agent_id, self._has_work = agent_id, has_work
+        self._runs: dict[str, str] = {}  # by workspace, the last run that has used it
+        self._discarded: dict[str, float] = {}  # by workspace, when to try its removal
+        self._opening = asyncio.Lock()
+        self._opened = asyncio.Event()
+
+    async def open(self, attempt: LocalAttempt, run: Run) -> None:
+        """Give an attempt the workspace of its run. Fail hooks and teardowns go without one that is lost.
+
+        Raises WorkspaceLost, OSError.
+        """
+        workspace, instance = run.workspace, run.instance(attempt.instance)
+        if workspace is None or instance is None or instance.plan.sensor is not None:
+            return
+        name, attempt.workspace = workspace.name, None
+        async with self._opening:
+            is_here = workspace.agent == self._agent_id and not workspace.gone
+            if is_here and (not workspace.used or await asyncio.to_thread(self.disk.exists, name)):
+                self._runs[name] = run.id
+                self._opened.set()
+                any_user = not set(workspace.executors) <= {"process", GIVEN}
+                await asyncio.to_thread(self.disk.open, name, run.id, any_user=any_user)
+                attempt.workspace = self.disk.files(name)
+            elif instance.plan.needs_files:
+                raise WorkspaceLost(self._gone(name))
+
+    async def close(self, attempt: LocalAttempt, run: Run) -> None:
+        """Make durable what an attempt has written, if later instances may need it. Raises WorkspaceLost."""
+        workspace, instance = run.workspace, run.instance(attempt.instance)
+        if workspace is None or workspace.agent != self._agent_id or instance is None or not instance.plan.needs_files:
+            return
+        try:
+            await asyncio.to_thread(self.disk.sync, workspace.name)
+        except FileNotFoundError:
+            raise WorkspaceLost(self._gone(workspace.name)) from None
+        except OSError as error:
+            raise WorkspaceLost(f"the workspace on {self._agent_id} cannot be written to disk: {error}") from error
+
+    def _gone(self, name: str) -> str:
+        return f"the workspace {self.disk.files(name)} on {self._agent_id} is gone; `prime run retry` starts over"
+
+    async def run_forever(self) -> None:
+        """Delete each workspace when it is due. The table must be fresh. Ends when cancelled."""
+        try:
+            self._runs = await asyncio.to_thread(self.disk.found) | self._runs
+        except OSError as error:
+            log.warning("old workspaces cannot be listed, and are not deleted", extra={"error": str(error)})
+        while True:
+            if not (self._runs or self._discarded):
+                self._opened.clear()
+                await self._opened.wait()
+            changed = self._replica.changed()
+            next_ms = await self.sweep()
+            await asyncio.sleep(PAUSE_S)
+            await asyncio.wait({changed}, timeout=max(0, min(next_ms - self._replica.clock_ms(), AGAIN_MS)) / 1000)
+
+    async def sweep(self) -> float:
+        """Delete the workspaces that are due. Return when the next one is."""
+        now_ms = self._replica.clock_ms()
+        due_ms = {name: await self._due_ms(name) for name in tuple(self._runs)}
+        self._discard([name for name, at_ms in due_ms.items() if at_ms <= now_ms])
+        for name in [name for name, at_ms in self._discarded.items() if at_ms <= now_ms]:
+            if await self._remove(name):
+                del self._discarded[name]
+            else:
+                self._discarded[name] = now_ms + AGAIN_MS
+        return min((*(due_ms.get(name, 0) for name in self._runs), *self._discarded.values()), default=math.inf)
+
+    async def _due_ms(self, name: str) -> float:
+        """Return when a workspace can be deleted, as far as its last run is concerned."""
+        replica, run_id = self._replica, self._runs[name]
+        run = replica.table.rows.runs.get(run_id)
+        if run is not None:
+            return math.inf if _name_of(run) == name else 0
+        ended: FinishedRow | Run | HistoryRow | None = replica.table.rows.finished.get(run_id) or replica.run(run_id)
+        try:
+            if ended is None:
+                ended = await asyncio.to_thread(replica.history.get, run_id)
+        except StoreError as error:
+            log.warning("the run of a workspace cannot be read", extra={"run": run_id, "error": str(error)})
+            return replica.clock_ms() + AGAIN_MS
+        return 0 if ended is None or ended.state in RUN_SUCCESSFUL else (ended.finished_at_ms or 0) + KEEP_MS
+
+    def _discard(self, names: list[str]) -> None:
+        """Discard workspaces, unless a repair has taken them over. No command is applied between check and rename."""
+        users = {_name_of(run): run.id for run in self._replica.table.rows.runs.values()} if names else {}
+        for name in names:
+            if name and name in users:
+                self._runs[name] = users[name]
+            elif not self._has_work(self._runs[name]):
+                try:
+                    self._discarded[self.disk.discard(name)] = 0
+                except OSError as error:
+                    _warn_of_leftover(name, f"{error}; the next start tries it again")
+                del self._runs[name]
+
+    async def _remove(self, name: str) -> bool:
+        """Delete a discarded workspace. An engine deletes what its containers have written as other users."""
+        if await asyncio.to_thread(self.disk.remove, name):
+            return True
+        why = "it has files of another user"
+        for executor in self._executors.values():
+            if isinstance(executor, Privileged):
+                try:
+                    await executor.drop_folder(self.disk.files(name))
+                except ExecutorError as error:
+                    why += f"; {error}"
+        if await asyncio.to_thread(self.disk.remove, name):
+            return True
+        _warn_of_leftover(name, why)
+        return False
+
+
+def _name_of(run: Run) -> str:
+    """Return the name of the folder that a run can still use; "" = none."""
+    return "" if run.workspace is None or run.workspace.gone else run.workspace.name
+
+
+def _warn_of_leftover(name: str, why: str) -> None:
+    log.warning("a workspace cannot be deleted", extra={"workspace": name, "error": why})
