@@ -40,5 +40,9 @@ def test_a_plugin_is_written_and_used(empty: Shell) -> None:
     follow(document("docs/plugins.md"), empty)
 
 
+def test_a_python_script_runs_with_shared_code(empty: Shell) -> None:
+    follow(document("docs/python.md"), empty)
+
+
 def test_a_project_is_taken_over_from_airflow(empty: Shell) -> None:
     follow(document("docs/from-airflow.md"), empty)
