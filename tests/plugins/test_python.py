@@ -95,6 +95,20 @@ def test_requirements_from_powershell_are_read(host: Host) -> None:
     assert last_line(host, files, REQUIREMENTS="r.txt") == "1.0"
 
 
+def test_the_index_of_pip_counts_for_scripts_but_does_not_outdate_a_lock_file(host: Host) -> None:
+    indexes = {name: (host.root / name).as_uri() for name in ("pip", "uv")}
+    for name, version in (("pip", "1.0"), ("uv", "2.0")):
+        (file,) = package = wheel(version, folder=".")
+        write(host.root / name / "tiny", {**package, "index.html": f'<a href="{file}">{file}</a>'})
+    files = {"main.py": block('dependencies = ["tiny"]') + SHOW}
+    assert last_line(host, files, PIP_INDEX_URL=indexes["pip"]) == "1.0"
+    write(host.root, {**files, ".config/uv/uv.toml": f'[[index]]\nurl = "{indexes["uv"]}"\ndefault = true\n'})
+    lock = [host.cache.variables(None)["PRIME_UV"], "lock", "--script", "main.py", "--offline", "-p", sys.executable]
+    subprocess.run(lock, cwd=host.root, env={"HOME": str(host.root)}, check=True)
+    files["main.py.lock"] = (host.root / "main.py.lock").read_text()
+    assert last_line(host, files, PIP_INDEX_URL=indexes["pip"]) == "2.0"
+
+
 PROJECT = '[project]\nname = "p"\nversion = "0"\nrequires-python = ">=3.10"\ndependencies = ["tiny"]\n'
 
 
@@ -125,6 +139,7 @@ def test_the_version_of_python_comes_from_the_config_else_from_the_script(host: 
     assert last_line(host, {"main.py": show}, PYTHON=RUNNING) == RUNNING
     future = {"main.py": block('requires-python = ">=3.99"') + show, "r.txt": ""}
     assert host.run("python", future)[0] == NOT_INSTALLED
+    assert last_line(host, future, PYTHON=RUNNING) == RUNNING
     assert host.run("python", future, REQUIREMENTS="r.txt")[0] == NOT_INSTALLED
     assert host.run("python", {"main.py": show}, PYTHON="3.99")[0] == NOT_INSTALLED
 

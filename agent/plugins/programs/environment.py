@@ -22,7 +22,7 @@ import os
 import shlex
 import signal
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -223,17 +223,24 @@ def _build(request: Request, settings: dict[str, str], cache: Path, folder: Path
     }
     for name in ("PYTHONPATH", "UV_PYTHON", "UV_SYSTEM_PYTHON"):  # they would lead uv out of the environment
         variables.pop(name, None)
+    if "--locked" in request.install:  # pip's indexes did not count when uv wrote the lock file, and would outdate it
+        for name in {"UV_DEFAULT_INDEX", "UV_INDEX"} - os.environ.keys():
+            variables.pop(name, None)
+
+    def run_uv(*arguments: str, failure: str) -> None:
+        if subprocess.run((uv, *arguments), env=variables, check=False).returncode:
+            _remove(folder)
+            fail(f"{failure}; uv gives the reason above", NOT_INSTALLED)
+
     _remove(folder)
     with _locked(cache / "downloads.use", fcntl.LOCK_SH):
-        create = ("venv", "--quiet", "--no-project", "--python", request.python or sys.executable, str(folder))
-        install = (*request.install, "--python", str(folder / "bin" / "python")) if request.install else ()
-        for arguments, failure in (
-            (create, f"no environment with Python {request.python or sys.executable} can be made"),
-            (install, f"the packages of {request.source} cannot be installed"),
-        ):
-            if arguments and subprocess.run((uv, *arguments), env=variables, check=False).returncode:
-                _remove(folder)
-                fail(f"{failure}; uv gives the reason above", NOT_INSTALLED)
+        python = request.python or sys.executable
+        create = ("venv", "--quiet", "--no-project", "--python", python, str(folder))
+        run_uv(*create, failure=f"no environment with Python {python} can be made")
+        if request.install:
+            # `uv sync` may make the environment again, so it needs the interpreter outside of it.
+            outside = ("--python", str((folder / "bin" / "python").resolve())) if request.install[0] == "sync" else ()
+            run_uv(*request.install, *outside, failure=f"the packages of {request.source} cannot be installed")
     if "PRIME_CACHE" in settings:
         _sync(folder)
     (folder / READY).touch()
@@ -268,8 +275,8 @@ def _prune(cache: Path, limit_bytes: int) -> None:
     environments = [lock.with_suffix("") for lock in cache.glob("environments/*.use")]
     parts = [cache / "downloads", *sorted(environments, key=_last_use)]
     files = {part: _files(part) for part in (*parts, cache / "pythons")}
+    used_bytes = _total(files.values())
     for part in parts:
-        used_bytes = sum({inode: size for sizes in files.values() for inode, size in sizes.items()}.values())
         if used_bytes <= limit_bytes and files[part]:  # an empty part is the lock that a failed build has left
             continue
         try:
@@ -281,10 +288,15 @@ def _prune(cache: Path, limit_bytes: int) -> None:
             part.with_suffix(".build").unlink(missing_ok=True)
             part.with_suffix(".use").unlink()
             del files[part]
+            used_bytes = _total(files.values())
         except OSError as error:
             _note(f"warning: {part} cannot be removed from the cache: {error}")
         finally:
             os.close(descriptor)
+
+
+def _total(parts: Iterable[dict[int, int]]) -> int:
+    return sum({inode: size for sizes in parts for inode, size in sizes.items()}.values())
 
 
 def _last_use(folder: Path) -> int:
