@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
@@ -44,14 +45,23 @@ def _timeline(table: Table, key: str, after_ms: int, through_ms: int, followers:
 def previous_ms(table: Table, project: str, job: str, tick_ms: int) -> int | None:
     """Return `SubmitRun.previous_ms` for a run of a job at a time.
 
-    It is not before a time without a timetable. A job that was followed then can still get ticks for that time (P13).
+    It is not before a time without a timetable, or before the start_date of one. A job that was followed then can still
+    get ticks for that time (P13).
     """
     try:
         timeline = timeline_of(table, project, job) if table.rows.records else Timeline()
         found = timeline.previous_ms(tick_ms)
+        return None if found is None else max((found, *_idle_until(timeline, found, tick_ms)))
     except ValueError:  # such as a former time zone that this host does not know; the run is recorded by its own time
         return None
-    resumed = (
-        part.after_ms for before, part in pairwise(timeline.parts) if before.through_ms < part.after_ms < tick_ms
-    )
-    return None if found is None else max((found, *resumed))
+
+
+def _idle_until(timeline: Timeline, after_ms: int, tick_ms: int) -> Iterator[int]:
+    """Yield the ends of the times between two successive ticks in which no timetable had begun."""
+    for before, part in pairwise(timeline.parts):
+        if not after_ms <= part.after_ms < tick_ms:
+            continue
+        if before.through_ms < part.after_ms:
+            yield part.after_ms
+        if Part(part.spec).last_ms(min(part.through_ms, tick_ms - 1)) is None:
+            yield part.through_ms if part.through_ms < tick_ms else max(part.after_ms, part.before_ms(tick_ms))

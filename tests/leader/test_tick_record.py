@@ -321,6 +321,22 @@ def test_the_first_tick_gives_its_result_to_none_that_an_earlier_start_date_adds
     assert shown(line) == [("03-01 05", 1, "earlier"), ("03-02 02", 1, "success")]
 
 
+@pytest.mark.parametrize("returns", [False, True])
+def test_a_follower_gives_no_result_to_ticks_that_an_earlier_start_date_above_it_adds_p13(*, returns: bool) -> None:
+    line = daily()
+    days(line, SUCCESS)
+    line.apply("a", "0 5 * * *", start_date="2026-03-09" if returns else "2026-03-05")
+    line.apply("j", "", after="p/a")
+    days(line, SUCCESS, SUCCESS, SUCCESS)
+    if returns:
+        line.apply("j", "0 2 * * *", start_date="2026-03-01")
+    days(line, SUCCESS)
+    successes = [each for each in shown(line) if each[2] == "success"]
+    assert sum(count for _first, count, _state in successes) == 2
+    line.apply("a", "0 5 * * *", start_date="2026-03-01")
+    assert [(count, state == "success") for _first, count, state in shown(line)] == [(1, True), (3, False), (1, True)]
+
+
 def test_a_schedule_that_begins_after_runs_of_its_job_is_filled_with_them() -> None:
     line = daily()
     report(line, day(1), FAILED, "k")
