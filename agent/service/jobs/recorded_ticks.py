@@ -58,6 +58,7 @@ class TickRange:
     Attributes:
         state: a key of `MEANING`.
         run_id: of a single tick whose run the table still knows; else "".
+        apart: it is the time of a run, and no tick.
     """
 
     first_ms: int
@@ -67,6 +68,7 @@ class TickRange:
     stale: bool = False
     dismissed: bool = False
     run_id: str = ""
+    apart: bool = False
 
 
 def require_records(table: Table) -> None:
@@ -101,7 +103,8 @@ def ranges_within(table: Table, key: str, timeline: Timeline, after_ms: int, thr
             ticks = _ticks(timeline, first_ms, last_ms, own=span.state is not TickState.NONE)
             if ticks is not None:
                 run = tick_run(table, project, job, ticks[0]) if ticks[2] == 1 else None
-                yield TickRange(*ticks, state, stale, dismissed, run[0] if run is not None else "")
+                apart = last_ms - first_ms == 1 and timeline.next_ms(first_ms) != last_ms
+                yield TickRange(*ticks, state, stale, dismissed, run[0] if run is not None else "", apart)
 
 
 def _with_followed(table: Table, key: str) -> list[Schedule]:
@@ -143,8 +146,8 @@ def _ticks(timeline: Timeline, after_ms: int, through_ms: int, *, own: bool) -> 
 
 
 def _joined(ranges: Iterator[TickRange]) -> Iterator[TickRange]:
-    """Join neighbours that only a range without ticks had separated."""
-    for _alike, group in groupby(ranges, lambda ticks: (ticks.state, ticks.stale, ticks.dismissed)):
+    """Join neighbours that only a range without ticks had separated. A time that is no tick stays alone."""
+    for _alike, group in groupby(ranges, lambda one: (one.state, one.stale, one.dismissed, one.apart and one.first_ms)):
         newest, *older = group
         count = newest.count + sum(ticks.count for ticks in older)
         yield replace(newest, first_ms=older[-1].first_ms, count=count, run_id="") if older else newest

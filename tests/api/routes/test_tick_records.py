@@ -52,6 +52,17 @@ async def test_the_record_of_a_job_has_its_ticks_as_ranges_with_its_timetables_a
 
 
 @in_loop
+async def test_a_run_whose_time_is_no_tick_is_in_no_range_of_ticks(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, "daily")
+        times = ["2024-01-02T02:00:00Z", "2024-01-01T01:00:00Z"]
+        for time in times:
+            await agent.ok("POST", f"{P}/jobs/daily/imported", {"scheduled_at": time, "state": "success"})
+        record = await agent.ok("GET", f"{P}/jobs/daily/record?until={times[0]}")
+        assert [(each["first"], each["count"]) for each in record["ranges"]] == [(time, 1) for time in times]
+
+
+@in_loop
 async def test_the_grid_shows_on_which_days_the_data_of_jobs_is_complete_or_missing(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await apply(agent, "twice", TWICE)
