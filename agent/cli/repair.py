@@ -147,8 +147,12 @@ def _show_plan(plan: dict[str, Any]) -> None:
     if plan["total"]:
         formatting.note(f"{count(plan['total'], 'tick')} of {count(plan['jobs'], 'job')} to run{left}")
     else:
-        formatting.note(f"nothing to run{left}" if left else "nothing to repair: no selected tick is open")
+        formatting.note(f"nothing to run: {_left_out(plan)}" if left else "nothing to repair: no selected tick is open")
     show_applied(plan)
+
+
+def _left_out(plan: dict[str, Any]) -> str:
+    return f"this command does not repair the {count(plan['left_out_total'], 'tick')} that the plan leaves out"
 
 
 def _what(tick: dict[str, Any]) -> str:
@@ -186,6 +190,8 @@ def _show(response: dict[str, Any]) -> None:
     else:
         state = formatting.coloured(started["state"], formatting.COLOURS.get(started["state"]))
         click.echo(f"repair {started['id']}  {state}  {_progress(started)}")
+        if response["plan"]["left_out_total"] and not response["duplicate"]:
+            formatting.note(f"{_left_out(response['plan'])}; see `prime problems`")
 
 
 def _progress(started: dict[str, Any]) -> str:

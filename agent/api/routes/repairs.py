@@ -68,6 +68,7 @@ def _plan_view(plan: RepairPlan) -> r.RepairPlanView:
                 keeps=list(tick.keeps),
                 changed=tick.changed,
                 why=tick.why,
+                ends_stale=tick.ends_stale,
             )
             for tick in ticks[: r.LISTED_MAX]
         ],

@@ -74,6 +74,7 @@ class RepairedTickView(View, frozen=True):
     - `action`: `run` all instances, `take_over` a waiting run, or `continue` after the instances in `keeps`.
     - `run`: its present run, null if none is known.
     - `changed`: whether the applied job differs from that of this run, null if unknown.
+    - `ends_stale`: it gets its missing data, and will be stale because the repair leaves an input stale.
     """
 
     project: str
@@ -85,6 +86,7 @@ class RepairedTickView(View, frozen=True):
     keeps: list[str]
     changed: bool | None
     why: str
+    ends_stale: bool
 
 
 class LeftOutTickView(View, frozen=True):

@@ -26,7 +26,7 @@ from agent.runtable.rows.replay_rows import TICKS_MAX, Replay
 from agent.runtable.runs import concurrency, gates, items, lifecycle, past, repair_ticks, replays, requests
 from agent.runtable.runs.repair_ticks import RepairedTick, Step
 from agent.runtable.table import Table
-from agent.runtable.ticks import claims
+from agent.runtable.ticks import claims, followers
 from agent.runtable.ticks.replay_ticks import TickDecision, key_of, run_id_of
 from agent.runtable.ticks.tick_runs import run_state
 
@@ -132,6 +132,9 @@ def _decide(table: Table, replay: Replay, cmd: c.RepairTick, tick_ms: int) -> Ef
             _give_way(table, run, replay, f"cancel, as run {run_id_of(replay, cmd.job, tick_ms)} takes its place")
         elif cmd.job in terms.ordered and repair_ticks.has_newer_data(table, job.project, job.job, tick_ms):
             _give_way(table, run, replay, _OVERTAKEN)
+    if effect is None:
+        after_ms = tick_ms - 1 if cmd.previous_ms is None else cmd.previous_ms
+        followers.repair_passed(table, f"{job.project}/{job.job}", after_ms, tick_ms)
     decision = TickDecision(
         effect is not None, new=own is None, before=before, blocked=effect is None and step is not Step.PASS
     )

@@ -94,7 +94,8 @@ class RepairTerms(msgspec.Struct, array_like=True, gc=False, frozen=True):
         ordered: the positions of the jobs of which no tick may run after a later one.
         latest: those of them that need no earlier tick then.
         dismissed: (position, tick) of the ticks that run although they are dismissed.
-        withheld: the same of ticks that it only has so that `schedule.after` gives them no run.
+        withheld: the same of ticks that get no run. It has them so that `schedule.after` gives them none either, or so
+            that the ticks below them wait for the work above them.
     """
 
     parts: tuple[str, ...]

@@ -9,7 +9,7 @@ A run starts at once if it has no limit, or if there is room and no earlier run 
     queue            it is *held* behind the runs that were accepted before it
     skip             it ends at once
     cancel_previous  of the older runs that are not being ended, the newest `max_active - 1` stay and the others are
-                     cancelled; it is held until enough of them have ended (P3)
+                     cancelled; it is held until enough of them have ended (P3). It never cancels the run of a repair
 
 If there is no room for a run that an operator brings back, it is held, whatever its `overlap` says: the operator wants
 exactly that run.
@@ -211,6 +211,7 @@ def _cancel_older(table: Table, run: Run) -> list[str]:
     unfinished = _runs(table, [*table.concurrency.active(job), *table.concurrency.held(job)])
     others = [other for other in unfinished if other is not run and not other.ending]
     surplus = others[: max(0, len(others) - (run.max_active - 1))]
+    surplus = [older for older in surplus if not _is_spared(table, older)]
     what = f"cancel, as run {run.id} of the job was accepted (overlap: cancel_previous)"
     for older in surplus:
         older.cancelled_by = f"run {run.id}"
@@ -218,6 +219,12 @@ def _cancel_older(table: Table, run: Run) -> list[str]:
         older.audit.append(Audit(table.rows.time_ms, run.requested_by, run.via, what))
         lifecycle.end_early(table, older, Reason.CANCELLED, teardown=False, close_lost=False)
     return [older.id for older in sorted(surplus, key=lambda older: not older.held)]
+
+
+def _is_spared(table: Table, run: Run) -> bool:
+    """Return whether a run belongs to a repair. Its tick would be open again, and only run if an operator names it."""
+    replay = table.rows.replays.get(run.replay)
+    return replay is not None and replay.plan.repair is not None and table.rows.level >= levels.WHOLE_REPAIRS
 
 
 def _runs(table: Table, run_ids: Iterable[str]) -> Sequence[Run]:

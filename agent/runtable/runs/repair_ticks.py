@@ -10,11 +10,11 @@ from collections.abc import Iterator, Sequence
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from agent.runtable import codec
+from agent.runtable import codec, levels
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import RUN_UNSUCCESSFUL, FinishedRow, Run, RunState
 from agent.runtable.rows.replay_rows import RepairTerms, Replay
-from agent.runtable.rows.tick_rows import TickRecord, TickState
+from agent.runtable.rows.tick_rows import WITHOUT_RUN, TickRecord, TickState
 from agent.runtable.runs import past
 from agent.runtable.runs.gates import await_repair
 from agent.runtable.runs.trigger_rules import Decision, decide
@@ -92,9 +92,14 @@ def has_newer_data(table: Table, project: str, job: str, tick_ms: int) -> bool:
 
 def holding_catch_up(table: Table, project: str, job: str, tick_ms: int) -> list[int]:
     """Return the earlier ticks whose waiting runs keep a schedule that catches up from coming to this one."""
-    if state_of(table, project, job, tick_ms) is not TickState.NONE:
-        return []
-    runs = (table.rows.runs[run_id] for run_id in table.schedule_changes.catching_up.get(f"{project}/{job}", ()))
+    state = state_of(table, project, job, tick_ms)
+    undecided = state is TickState.NONE or (state is TickState.DUE and table.rows.level >= levels.WHOLE_REPAIRS)
+    return stopped_at(table, f"{project}/{job}", tick_ms) if undecided else []
+
+
+def stopped_at(table: Table, key: str, tick_ms: int) -> list[int]:
+    """Return the ticks before a time whose waiting runs keep a schedule (`project/job`) from catching up."""
+    runs = (table.rows.runs[run_id] for run_id in table.schedule_changes.catching_up.get(key, ()))
     holding = (run for run in runs if not run.begun and (run.behind or not await_repair(table, run)))
     return sorted(run.scheduled_at_ms for run in holding if run.scheduled_at_ms < tick_ms)
 
@@ -108,10 +113,8 @@ def decide_tick(table: Table, replay: Replay, tick: RepairedTick) -> Step:
     """Return what a repair does with the next tick of one of its jobs."""
     job, terms = replay.plan.jobs[tick.position], replay.plan.repair
     assert terms is not None
-    if (tick.position, tick.tick_ms) in terms.withheld:  # until the tick that it follows has ended
-        followed = _followed(table, job.project, job.job)
-        tick = tick._replace(gates=[gate for gate in tick.gates if (gate.project, gate.job) == followed])
-        return Step.WAIT if _Outlook(table, replay, tick).step() is Step.WAIT else Step.PASS
+    if (tick.position, tick.tick_ms) in terms.withheld:
+        return Step.WAIT if _is_still_withheld(table, replay, tick) else Step.PASS
     if not _is_wanted(table, replay, terms, tick):
         return Step.PASS
     if tick.position in terms.ordered and has_newer_data(table, job.project, job.job, tick.tick_ms):
@@ -132,6 +135,17 @@ def decide_tick(table: Table, replay: Replay, tick: RepairedTick) -> Step:
     index = ended_at(last_run(table, job.project, job.job, tick.tick_ms)[1])
     flagged = index <= terms.seen_index and is_stale(table, job.project, job.job, tick.tick_ms)
     return step if flagged or has_changed(table, inputs, index) else Step.PASS
+
+
+def _is_still_withheld(table: Table, replay: Replay, tick: RepairedTick) -> bool:
+    """Return whether the tick that it follows has yet to end or, if it has had a run, the work above it."""
+    job = replay.plan.jobs[tick.position]
+    has_run = state_of(table, job.project, job.job, tick.tick_ms) not in WITHOUT_RUN
+    if has_run and table.rows.level >= levels.WHOLE_REPAIRS:
+        return _Outlook(table, replay, tick).is_early()
+    followed = _followed(table, job.project, job.job)
+    tick = tick._replace(gates=[gate for gate in tick.gates if (gate.project, gate.job) == followed])
+    return _Outlook(table, replay, tick).step() is Step.WAIT
 
 
 def _is_wanted(table: Table, replay: Replay, terms: RepairTerms, tick: RepairedTick) -> bool:
@@ -171,12 +185,23 @@ class _Outlook:
         if any(self._is_at_work(*above) for above in awaited(tick.gates)):  # even if a trigger rule can do without it
             self._found.add(Step.WAIT)
         if codec.run_of(job).depends_on_past:
+            previous_ms = tick.previous_ms if self._table.rows.level >= levels.WHOLE_REPAIRS else None
+            if previous_ms is not None and self._comes_first(job.project, job.job, previous_ms):
+                return Step.WAIT
             self._at_past(past.tick_before(self._table, job.project, job.job, tick.tick_ms, tick.previous_ms))
         for gate in tick.gates:
             self._at_gate(gate)
         while self._todo:
             self._at_tick(*self._todo.pop())
         return next((step for step in (Step.BLOCKED, Step.WAIT, Step.RUN_TO_WAIT) if step in self._found), Step.RUN)
+
+    def is_early(self) -> bool:
+        """Return whether a repair or a replay has yet to end its work on an awaited tick."""
+        return any(self._comes_first(*above) or self._is_replayed(*above) for above in awaited(self._tick.gates))
+
+    def _is_replayed(self, project: str, job: str, tick_ms: int) -> bool:
+        _run_id, run = last_run(self._table, project, job, tick_ms)
+        return isinstance(run, Run) and (run.replay in self._replay.parts or self._is_at_work(project, job, tick_ms))
 
     def _comes_first(self, project: str, job: str, tick_ms: int) -> bool:
         """Return whether an earlier replay, or an earlier job of this repair, has yet to consider a tick."""

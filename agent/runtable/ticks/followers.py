@@ -6,6 +6,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from agent.runtable import levels
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import NEVER, Origin, Run, RunState, tick_key
 from agent.runtable.rows.replay_rows import Replay
@@ -125,3 +126,15 @@ def replay_ended(table: Table, replay: Replay) -> None:
         for after_ms, through_ms, state in spans:
             if state is TickState.SUCCESS and through_ms >= job.first_ms:
                 tick_record.put(table, key, Span(after_ms, through_ms, TickState.OUTAGE), {TickState.FOLLOWING})
+
+
+def repair_passed(table: Table, key: str, after_ms: int, tick_ms: int) -> None:
+    """Record as missed a tick that a repair has given no run, although the tick that it follows has succeeded.
+
+    Otherwise a later tick of the repair that depends on its past would wait for it until the repair has ended.
+    """
+    row = table.rows.schedules.get(key)
+    followed = table.rows.records.get(job_names.meant(table, row.terms.after)) if row is not None else None
+    is_left = followed is not None and followed.states.at(tick_ms) is TickState.SUCCESS
+    if is_left and table.rows.level >= levels.WHOLE_REPAIRS:
+        tick_record.put(table, key, Span(after_ms, tick_ms, TickState.OUTAGE), {TickState.FOLLOWING})

@@ -25,6 +25,7 @@ from agent.runtable.rows.model import (
 )
 from agent.runtable.rows.schedule_rows import SETTLED_ELSEWHERE, MissedReason, OffReason, Schedule
 from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, Span, TickRecord, TickState
+from agent.runtable.runs.repair_ticks import stopped_at
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, replay_ticks, schedule_ticks
 from agent.runtable.ticks.awaited_ticks import missed_range
@@ -96,7 +97,8 @@ class Unfinished(msgspec.Struct, gc=False):
         holders: the ticks that it waits for.
         due_ms: its earliest deadline.
         kind: None = it is not open.
-        decided: whether `kind` includes what it waits for.
+        decided: whether `kind` and `held` include what it waits for.
+        held: it is blocked, or would be if it were not closed.
     """
 
     ticks: Ticks
@@ -105,6 +107,7 @@ class Unfinished(msgspec.Struct, gc=False):
     due_ms: int | None
     kind: OpenKind | None
     decided: bool = False
+    held: bool = False
 
 
 _Own = tuple[tuple[OpenTicks, ...], tuple[Ticks, ...]]
@@ -135,7 +138,7 @@ class OpenTickFinder:
         """Return the open ticks of a job, oldest first. A job that is not applied has none."""
         key = f"{project}/{job}"
         ended, going = self._look(key)
-        if not going:
+        if not going and key not in self.table.schedule_changes.catching_up:
             return list(ended)
         found = [*ended, *self._backlog(key)]
         for tick in map(self.unfinished, going):
@@ -168,6 +171,17 @@ class OpenTickFinder:
         """Return the unfinished ticks of a job that can be open, one by one."""
         return self._look(key)[1]
 
+    def to_come(self, key: str) -> Iterator[int]:
+        """Yield the past ticks of a job that run, wait, or have yet to get a run from its schedule, open or not."""
+        row, timeline = self.table.rows.schedules[key], self.timelines.of(key)
+        behind = row.runs and row.terms.timetable.catch_up and not row.terms.after
+        after_ms = self._decided_ms(key, row) if behind else FOR_EVER
+        for span in self.table.rows.records[key].states.within(NEVER, self.now_ms):
+            if span.state in UNFINISHED:
+                yield from timeline.within(span.after_ms, span.through_ms)
+            elif span.state is _NONE and span.through_ms > after_ms:
+                yield from timeline.within(max(span.after_ms, after_ms), span.through_ms)
+
     def succeeded_ms(self, key: str) -> int:
         """Return the latest successful tick of a job, or NEVER."""
         if key not in self._succeeded:
@@ -176,6 +190,16 @@ class OpenTickFinder:
             found = (self.timelines.within(key, *span) for span in spans if span.state is TickState.SUCCESS)
             self._succeeded[key] = next((ticks.last_ms for ticks in found if ticks is not None), NEVER)
         return self._succeeded[key]
+
+    def closed_by_latest(self, key: str) -> Iterator[tuple[int, TickState]]:
+        """Yield the ended ticks that would be open without the latest success of their job, the newest first."""
+        record, timeline = self.table.rows.records[key], self.timelines.of(key)
+        for after_ms, through_ms, state in record.states.back_from(self.succeeded_ms(key) - 1):
+            if state is TickState.SUCCESS and timeline.bounds(after_ms, through_ms) is not None:
+                return
+            needed = state in KINDS and (state not in ON_PURPOSE or self._needs.get(key, _ALL).incremental)
+            for times in reversed(_undismissed(record, after_ms, through_ms)) if needed else ():
+                yield from ((tick_ms, state) for tick_ms in timeline.within(*times, reverse=True))
 
     def is_dismissed(self, key: str, tick_ms: int) -> bool:
         """Return whether an operator has dismissed a tick."""
@@ -255,14 +279,17 @@ class OpenTickFinder:
 
     def catches_up_with(self, key: str) -> Ticks | None:
         """Return the unfinished tick before which a schedule that catches up has stopped, or None."""
-        going = self.going(key) if key in self.table.schedule_changes.catching_up else ()
-        row = self.table.rows.schedules.get(key)
-        return going[-1] if going and row is not None and row.runs and row.terms.timetable.catch_up else None
+        rows, run_ids = self.table.rows, self.table.schedule_changes.catching_up.get(key)
+        row = rows.schedules.get(key) if run_ids and self._record(key) is not None else None
+        if not run_ids or row is None or not (row.runs and row.terms.timetable.catch_up):
+            return None
+        last = one_tick(key, max(rows.runs[run_id].scheduled_at_ms for run_id in run_ids), TickState.RUNNING)
+        return max((*self.going(key)[-1:], last), key=lambda ticks: ticks.last_ms)  # `going` has no dismissed ones
 
     def _backlog(self, key: str) -> list[OpenTicks]:
         """Return the due ticks that get no run while the schedule catches up with a blocked one."""
         last = self.catches_up_with(key)
-        if last is None or self.unfinished(last).kind is not OpenKind.BLOCKED:
+        if last is None or not self.unfinished(last).held:
             return []
         row = self.table.rows.schedules[key]
         after_ms = max([self._decided_ms(key, row), *(one.last_ms for one in self.ended(key) if one.state is _NONE)])
@@ -304,16 +331,15 @@ class OpenTickFinder:
                 seen.add(id(tick))
             else:
                 path.pop()
-                if not tick.decided and self._is_blocked(tick, above):
-                    tick.kind = OpenKind.BLOCKED
+                if not tick.decided and self._is_held(tick, above):
+                    tick.held, tick.kind = True, None if self._is_closed(tick.ticks) else OpenKind.BLOCKED
                 tick.decided = True
             yield
 
-    def _is_blocked(self, tick: Unfinished, above: list[Unfinished]) -> bool:
-        held = any(other.kind is not None for other in above) or any(
+    def _is_held(self, tick: Unfinished, above: list[Unfinished]) -> bool:
+        return any(other.kind is not None or other.held for other in above) or any(
             self.holds(tick.run, ticks) for ticks in tick.holders if ticks.state not in UNFINISHED
         )
-        return held and not self._is_closed(tick.ticks)
 
     def holds(self, run: Run | None, ticks: Ticks) -> bool:
         """Return whether awaited ticks without an unfinished run are open, or will never let a run start."""
@@ -340,7 +366,7 @@ class OpenTickFinder:
         if found is None:
             runs = self.table.rows.runs
             run = next((runs[one] for one in self.table.awaiting.runs_of(*job_of(key), tick_ms) if one in runs), None)
-            holders = holders_of(self.table, run) if run is not None else self.followed(ticks)
+            holders = holders_of(self.table, run) if run is not None else self._before_its_run(ticks)
             due_ms = self._due_ms(key, tick_ms, run)
             kind = OpenKind.OVERDUE if due_ms is not None and due_ms <= self.now_ms else None
             if run is not None and _had_no_success(self.table, run):
@@ -348,6 +374,11 @@ class OpenTickFinder:
             kind = None if kind is None or self._is_closed(ticks) else kind
             found = self._unfinished[key, tick_ms] = Unfinished(ticks, run, tuple(holders), due_ms, kind)
         return found
+
+    def _before_its_run(self, ticks: Ticks) -> list[Ticks]:
+        """Return what keeps a tick of a job with `after` from getting its run."""
+        earlier = stopped_at(self.table, ticks.key, ticks.last_ms) if ticks.state is TickState.DUE else ()
+        return [*self.followed(ticks), *(one_tick(ticks.key, at, TickState.RUNNING) for at in earlier)]
 
     def followed(self, ticks: Ticks) -> list[Ticks]:
         """Return the same ticks of the job that a job runs after, as far as they have no success."""

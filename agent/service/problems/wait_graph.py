@@ -108,7 +108,8 @@ class WaitGraph:
         awaited: dict[int, None] = {}
         faulty: dict[int, None] = {}
         for ticks in holders:
-            stuck = ticks.state not in UNFINISHED and is_stuck(ticks) and self.finder.holds(run, ticks)
+            going = ticks.state in UNFINISHED
+            stuck = self.finder.unfinished(ticks).held if going else is_stuck(ticks) and self.finder.holds(run, ticks)
             for number in self.of_ticks(ticks):
                 awaited[number] = None
                 if stuck or self.nodes[number].kind is not None:

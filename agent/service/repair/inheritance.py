@@ -111,16 +111,17 @@ def repeats_task(run: Run | None, state: TickState, kept: Sequence[c.KeptInstanc
     return not kept and _has_loaded(run)
 
 
-def has_new_input(table: Table, run: Run, gates: Sequence[GatePlan]) -> bool:
+def has_new_input(table: Table, run: Run, gates: Sequence[GatePlan], *, renewed: bool = False) -> bool:
     """Return whether the data of an awaited tick has changed after the successful work of a run began, or may have.
 
     If the table has forgotten when it changed, no items are kept. A whole task is, unless its tick is stale.
+    renewed: an awaited tick is about to run again.
     """
     if not any(map(_has_worked, run.instances)):
         return False
     read, above = read_index(run), [((project, job), tick_ms) for project, job, tick_ms in awaited(gates)]
     index = read or ended_at(table.rows.finished.get(run.id))
-    if any(changed_at(table, job, (tick_ms,)) > index for job, tick_ms in above):
+    if renewed or any(changed_at(table, job, (tick_ms,)) > index for job, tick_ms in above):
         return True
     record = table.rows.records.get(job_names.known_as(table, f"{run.project}/{run.job}", run.created_at_ms))
     at_ms = run.scheduled_at_ms

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
+from agent.jobspec.timeline import Timeline
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import TickState
 from agent.service.submit.runs import Prepared
@@ -35,6 +36,7 @@ class LeftOut(StrEnum):
 
 
 INCLUDED_BY: Final = {LeftOut.STALE: "stale", LeftOut.OLDER: "older", LeftOut.NAMED: "name"}
+COMING: Final = frozenset({None, LeftOut.RUNNING, LeftOut.IN_REPAIR})  # the tick gets a new result
 
 
 @dataclass(slots=True)
@@ -49,9 +51,12 @@ class PlannedTick:
         changed: whether the applied job differs from that of its run; None = unknown.
         blocked: what it waits for will not succeed.
         ends_run: its waiting run is ended, because the repair would let it begin.
-        withheld: the repair has it only so that `schedule.after` gives it no run.
+        withheld: the repair has it without a run, as in `RepairTerms`.
         follows: it gets its run without the repair, because of a tick above it that runs again.
         needs: the awaited ticks that must run for it, although their jobs need only their latest tick.
+        outdates: it is left out, and changes or becomes stale all the same. So do the ticks below it.
+        ends_stale: it will be stale after the repair.
+        replaced: a later success has closed it. It only passes staleness on, and the plan does not list it.
     """
 
     key: JobKey
@@ -68,6 +73,9 @@ class PlannedTick:
     withheld: bool = False
     follows: bool = False
     needs: list[PlannedTick] = field(default_factory=list)
+    outdates: bool = False
+    ends_stale: bool = False
+    replaced: bool = False
 
     @property
     def runs(self) -> bool:
@@ -120,7 +128,7 @@ class RepairPlan:
     @property
     def left_out(self) -> list[PlannedTick]:
         """The ticks that it leaves out."""
-        return [tick for tick in self._all() if tick.left is not None]
+        return [tick for tick in self._all() if tick.left is not None and not tick.replaced]
 
     def _all(self) -> Iterator[PlannedTick]:
         return (tick for job in self.jobs.values() for tick in job.ticks.values())
@@ -129,3 +137,12 @@ class RepairPlan:
         """Return a tick, or None if the plan does not have it."""
         planned = self.jobs.get((project, job))
         return planned.ticks.get(tick_ms) if planned is not None else None
+
+
+def stretches(timeline: Timeline, ticks: Iterable[PlannedTick]) -> list[tuple[int, int]]:
+    """Return the first and the last time of each row of successive ticks. ticks: of one job, oldest first."""
+    found: list[tuple[int, int]] = []
+    for tick in ticks:
+        follows = bool(found) and timeline.next_ms(found[-1][1]) == tick.tick_ms
+        found.append((found.pop()[0] if follows else tick.tick_ms, tick.tick_ms))
+    return found

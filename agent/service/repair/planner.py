@@ -13,11 +13,12 @@ from agent.runtable.indexes.dependencies import JobKey, in_order
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.replay_rows import TICKS_MAX
-from agent.runtable.rows.tick_rows import TickRecord, TickState
+from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs import past
 from agent.runtable.runs.repair_ticks import last_run
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.tick_record import state_of
+from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.context import Context
 from agent.service.jobs import job_links
 from agent.service.jobs.catalog import Catalog
@@ -33,6 +34,7 @@ from agent.util.timestamps import moment
 
 AT_ONCE: Final = 100  # ticks or jobs that are processed before other tasks get their turn
 LATER_MAX: Final = 1000  # ticks of one job that a plan lists as left out, because an earlier one will outdate them
+FORESEEN_MAX: Final = 10_000  # ticks of a plan that cannot run, and are neither open nor stale yet (P12)
 
 
 class Planner:
@@ -45,7 +47,8 @@ class Planner:
         self._table, self._earlier, self._scope = finder.table, EarlierRuns(context, catalog), cache(runs.scope)
         self._plan = RepairPlan(self._table.rows.index)
         self._judge = TickJudge(finder, self._earlier, self._plan, selection, rules)
-        self._count = 0
+        self._outdating = self._judge.outdating
+        self._count = self._foreseen = 0
 
     async def plan(self) -> RepairPlan:
         """Return the plan. Raises Refusal("too_many_ticks")."""
@@ -54,7 +57,7 @@ class Planner:
             key = retried.project, retried.job
             tick = PlannedTick(key, retried.tick_ms, TickState.RUNNING, follows=True)
             self._plan.jobs[key] = PlannedJob(key, ticks={retried.tick_ms: tick})
-            self._judge.will_write(tick)
+            self._outdating.will_write(tick)
         keys = dict.fromkeys(sorted({*self._selection.times, *self._selection.named, *self._plan.jobs}))
         for key in (line := list(keys)):  # grows in the loop
             new = [below for below in job_links.downstreams(table, key) if below not in keys]
@@ -65,6 +68,8 @@ class Planner:
             if number % AT_ONCE == 0:
                 await asyncio.sleep(0)
         _spare_older_ticks(self._plan)
+        for job in (job for job in self._plan.jobs.values() if job.latest):
+            self._add_reopened(job)
         return self._plan
 
     async def _add_job(self, key: JobKey) -> None:
@@ -76,8 +81,8 @@ class Planner:
         chained = chained and past.is_needed(self._table, "/".join(key))  # its later ticks are below the selected ones
         candidates = self._candidates(key, everything=bool(above) or key in plan.jobs or chained)
         candidates |= {at: state_of(self._table, *key, at) for at in self._following(key, above)}
-        renewed = key in self._judge.writing or any(tick.left is None for job in above for tick in job.ticks.values())
-        if not candidates and not renewed:
+        reached = any(tick.left is None or tick.outdates for job in above for tick in job.ticks.values())
+        if not (candidates or reached or key in self._outdating.first):
             return
         job, needs = plan.jobs.pop(key, None) or PlannedJob(key), self._finder.needs(*key)
         job.latest, job.ordered = not needs.all, not needs.all or (needs.by_window and not self._rules.older)
@@ -86,8 +91,7 @@ class Planner:
             blob = await self._catalog.job_blob(row)
             job.prepared = await self._runs.prepare_scheduled(self._scope(key[0], row.namespace), blob)
             upstreams = await upstreams_of(self._catalog, job.prepared.bundle)
-            outdated = self._limited(self._outdated(key, upstreams, above))
-            await self._add_ticks(job, upstreams, dict.fromkeys(outdated, TickState.STALE) | candidates)
+            await self._add_ticks(job, upstreams, self._outdated(key, upstreams, above) | candidates)
         except (Refusal, BlobError, ValueError) as error:
             if isinstance(error, Refusal) and error.code == "too_many_ticks":
                 raise
@@ -98,8 +102,24 @@ class Planner:
         if not job.ticks:
             del plan.jobs[key]
 
+    def _add_reopened(self, job: PlannedJob) -> None:
+        """List the ticks that only the latest success of a job closes, if the plan runs that one again."""
+        text = "/".join(job.key)
+        latest = job.ticks.get(self._finder.succeeded_ms(text))
+        if latest is None or not latest.runs:
+            return
+        why = "the job needs only its latest tick, which runs again; this one is open unless that succeeds"
+        for tick_ms, state in self._finder.closed_by_latest(text):
+            if not self._has_room():
+                break
+            if tick_ms not in job.ticks or job.ticks[tick_ms].replaced:
+                tick = job.ticks.setdefault(tick_ms, PlannedTick(job.key, tick_ms, state))
+                tick.replaced = False
+                tick.leave(LeftOut.SUPERSEDED, why)
+        job.ticks = dict(sorted(job.ticks.items()))
+
     def _candidates(self, key: JobKey, *, everything: bool) -> dict[int, TickState]:
-        """Return the open, stale, waiting and named ticks of a job. everything: also those that are not selected."""
+        """Return the open, stale, unfinished and named ticks of a job. everything: also those that are not selected."""
         finder, table, selection = self._finder, self._table, self._selection
         found = {at: state_of(table, *key, at) for at in selection.named.get(key, ())}
         timeline = finder.timelines.of("/".join(key))
@@ -116,6 +136,8 @@ class Planner:
             run = table.rows.runs[run_id]
             if run.origin in TICK_ORIGINS and run.only_waits and timeline.previous_ms(run.scheduled_at_ms) is not None:
                 found[run.scheduled_at_ms] = TickState.RUNNING
+        coming = (at for at in finder.to_come("/".join(key)) if at not in found) if everything else ()
+        found |= {at: state_of(table, *key, at) for at in list(self._limited(coming))}
         return found
 
     def _following(self, key: JobKey, above: Iterable[PlannedJob]) -> Iterator[int]:
@@ -127,25 +149,35 @@ class Planner:
             ticks = (at for at, tick in job.ticks.items() if tick.left is None and self._judge.follows(key, at))
             yield from (at for at in ticks if timeline.next_ms(at - 1) == at)
 
-    def _outdated(self, key: JobKey, upstreams: Upstreams, above: Iterable[PlannedJob]) -> Iterator[int]:
-        """Yield successful ticks of a job that may wait for ticks which run again."""
-        text = "/".join(key)
-        states, timeline = self._table.rows.records.get(text, TickRecord()).states, self._finder.timelines.of(text)
+    def _outdated(self, key: JobKey, upstreams: Upstreams, above: Iterable[PlannedJob]) -> dict[int, TickState]:
+        """Return the ticks of a job that have data, and may wait for ticks which change or become stale."""
+        text, found = "/".join(key), dict[int, TickState]()
+        passes_on = bool(job_links.downstreams(self._table, key))
         for job in above if self._rules.retried is None or self._rules.stale else ():
-            done_ms = -1
-            for tick in (tick for tick in job.ticks.values() if tick.left is None):
-                hull = upstreams.awaiting(job.key, tick.tick_ms - 1, tick.tick_ms, self._finder.now_ms)
-                for after_ms, through_ms, state in states.within(max(hull[0] - 1, done_ms), hull[1]) if hull else ():
-                    done_ms = through_ms
-                    within = timeline.within(after_ms, through_ms) if state is TickState.SUCCESS else ()
-                    yield from (at for at in within if not self._finder.is_superseded(text, at))
+            for runs in (True, False):
+                ticks = [tick for tick in job.ticks.values() if (tick.left is None if runs else tick.outdates)]
+                for tick_ms, state in self._outdating.below(key, upstreams, ticks):
+                    replaced = self._finder.is_superseded(text, tick_ms)
+                    if tick_ms in found or (replaced and not passes_on):
+                        continue
+                    if runs and not replaced:
+                        found |= dict.fromkeys(self._limited([tick_ms]), state)
+                    elif self._has_room():
+                        found[tick_ms] = state
+        return found
 
-    def _later(self, key: JobKey, after_ms: int) -> Iterator[int]:
-        """Yield the successful ticks of a job that build on one which runs again (`depends_on_past`)."""
-        text, rules = "/".join(key), self._rules
-        spans = self._table.rows.records[text].states.within(after_ms)
-        timeline = self._finder.timelines.of(text)
-        ticks = (at for span in spans if span.state is TickState.SUCCESS for at in timeline.within(*span[:2]))
+    def _has_room(self) -> bool:
+        """Count a tick that cannot run, and may be stale or open afterwards. Return whether the plan may have it."""
+        self._foreseen += 1
+        if self._foreseen == FORESEEN_MAX + 1:
+            self._plan.notes.append(
+                "the repair concerns more ticks than its plan lists; see `prime problems` afterwards"
+            )
+        return self._foreseen <= FORESEEN_MAX
+
+    def _later(self, key: JobKey, after_ms: int) -> Iterator[tuple[int, TickState]]:
+        """Yield the ticks of a job that build on one which changes or becomes stale (`depends_on_past`)."""
+        rules, ticks = self._rules, self._outdating.with_data(key, after_ms)
         return islice(ticks, None if rules.stale else LATER_MAX if rules.retried is None else 0)
 
     def _limited(self, ticks: Iterable[int]) -> Iterator[int]:
@@ -157,14 +189,14 @@ class Planner:
             yield tick_ms
 
     async def _add_ticks(self, job: PlannedJob, upstreams: Upstreams, states: dict[int, TickState]) -> None:
-        """Judge ticks in their order. With `depends_on_past`, the first one that runs brings in the later successes."""
-        ticks, writing = sorted(states.keys() - job.ticks.keys()), self._judge.writing
-        if job.key not in writing:
-            ticks = await self._judge_ticks(job, upstreams, ticks, states, until_written=True)
-        if job.key in writing:
-            later = list(self._limited(at for at in self._later(job.key, writing[job.key]) if at not in states))
-            states = dict.fromkeys(later, TickState.STALE) | states
-            await self._judge_ticks(job, upstreams, sorted(ticks + later), states, until_written=False)
+        """Judge ticks in their order. With `depends_on_past`, the first one that changes brings in the later ones."""
+        ticks, first = sorted(states.keys() - job.ticks.keys()), self._outdating.first
+        if job.key not in first:
+            ticks = await self._judge_ticks(job, upstreams, ticks, states, until_changed=True)
+        if job.key in first:
+            later = {at: state for at, state in self._later(job.key, first[job.key].tick_ms) if at not in states}
+            ticks = sorted([*ticks, *self._limited(later)])
+            await self._judge_ticks(job, upstreams, ticks, later | states, until_changed=False)
         job.ticks = dict(sorted(job.ticks.items()))
 
     async def _judge_ticks(
@@ -174,9 +206,9 @@ class Planner:
         ticks: list[int],
         states: dict[int, TickState],
         *,
-        until_written: bool,
+        until_changed: bool,
     ) -> list[int]:
-        """Judge ticks, and return those that are left. until_written: stop once the job is in `TickJudge.writing`."""
+        """Judge ticks, and return those that are left. until_changed: stop once the job is in `Outdating.first`."""
         for first in range(0, len(ticks), AT_ONCE):
             batch = ticks[first : first + AT_ONCE]
             gates = await asyncio.to_thread(_gates, upstreams, batch) if upstreams.bundle.dependencies else {}
@@ -184,11 +216,18 @@ class Planner:
             runs = await self._earlier.read([run_ids[at] for at in batch if states[at] is not TickState.STALE])
             for number, tick_ms in enumerate(batch, first + 1):
                 tick = PlannedTick(job.key, tick_ms, states[tick_ms], run_ids[tick_ms])
+                tick.replaced = self._is_replaced(tick)
                 await self._judge.add(job, tick, runs.get(tick.run_id), gates.get(tick_ms, ()))
-                if until_written and job.key in self._judge.writing:
+                if until_changed and job.key in self._outdating.first:
                     return ticks[number:]
             await asyncio.sleep(0)
         return []
+
+    def _is_replaced(self, tick: PlannedTick) -> bool:
+        """Return whether a tick has ended with a run, and is only a candidate because it passes staleness on."""
+        ended = tick.state is TickState.STALE or tick.state in ENDED_AS
+        wanted = tick.tick_ms in self._judge.open[tick.key]
+        return ended and not wanted and self._finder.is_superseded("/".join(tick.key), tick.tick_ms)
 
 
 def _gates(upstreams: Upstreams, ticks: Iterable[int]) -> dict[int, tuple[GatePlan, ...]]:
@@ -196,11 +235,16 @@ def _gates(upstreams: Upstreams, ticks: Iterable[int]) -> dict[int, tuple[GatePl
 
 
 def _spare_older_ticks(plan: RepairPlan) -> None:
-    """Of a job that needs only its latest tick, run that one, those with a waiting run, and those that are awaited."""
+    """Of a job that needs only its latest tick, run that one, those with a waiting run, and those that are awaited.
+
+    An awaited tick that is replaced gets no run. The repair withholds it, so those below wait for the work above it.
+    """
     needed: set[tuple[JobKey, int]] = set()
     for job in reversed(plan.jobs.values()):
         ticks = [tick for tick in job.ticks.values() if tick.runs]
         for tick in ticks[:-1] if job.latest else ():
             if (job.key, tick.tick_ms) not in needed and tick.state is not TickState.RUNNING:
                 tick.leave(LeftOut.SUPERSEDED, "the job needs only its latest tick, whose success closes this one")
-        needed.update((above.key, above.tick_ms) for tick in ticks if tick.runs for above in tick.needs)
+        for tick in job.ticks.values():
+            tick.withheld |= tick.replaced and (job.key, tick.tick_ms) in needed
+            needed.update((above.key, above.tick_ms) for above in tick.needs if tick.runs or tick.withheld)

@@ -31,7 +31,7 @@ from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problems import Problems
 from agent.service.queries import Queries
 from agent.service.repair.inheritance import EarlierRuns
-from agent.service.repair.plan import LeftOut, PlannedJob, RepairPlan
+from agent.service.repair.plan import LeftOut, PlannedJob, RepairPlan, stretches
 from agent.service.repair.planner import Planner
 from agent.service.repair.request import PARALLEL, RepairRequest, Selection, select
 from agent.service.repair.tick_judge import Rules
@@ -194,27 +194,23 @@ Batch = list[tuple[PlannedJob, ReplayJob]]
 
 def _replay_job(context: Context, caller: Caller, job: PlannedJob) -> ReplayJob:
     """Return a job of a repair's replay. Successive ticks share a stretch."""
-    prepared, ticks = job.prepared, [tick.tick_ms for tick in job.ticks.values() if tick.runs or tick.withheld]
+    prepared, ticks = job.prepared, [tick for tick in job.ticks.values() if tick.runs or tick.withheld]
     assert prepared is not None
-    stretches: list[tuple[int, int]] = []
-    for tick_ms in ticks:
-        follows = bool(stretches) and prepared.bundle.timeline.next_ms(stretches[-1][1]) == tick_ms
-        stretches.append((stretches.pop()[0] if follows else tick_ms, tick_ms))
     run = prepared.command(context, caller, Origin.REPLAY, overlap=prepared.overlap_of_operator)
     at_once = 1 if job.ordered or run.depends_on_past else prepared.max_active
-    found = replay_job(prepared.bundle, tuple(stretches))
+    found = replay_job(prepared.bundle, tuple(stretches(prepared.bundle.timeline, ticks)))
     return replace(found, run=codec.encode(run), bundle=prepared.digest, total=len(ticks), at_once=at_once)
 
 
 def _batches(jobs: Batch) -> Iterator[Batch]:
     """Split jobs, in their order, into as many replays as their limits need."""
     batch: Batch = []
-    size = stretches = 0
+    size = count = 0
     for planned, job in jobs:
-        size, stretches = size + len(job.run), stretches + len(job.stretches)
-        if batch and (len(batch) == JOBS_MAX or size > JOBS_BYTES_MAX or stretches > REPAIR_STRETCHES_MAX):
+        size, count = size + len(job.run), count + len(job.stretches)
+        if batch and (len(batch) == JOBS_MAX or size > JOBS_BYTES_MAX or count > REPAIR_STRETCHES_MAX):
             yield batch
-            batch, size, stretches = [], len(job.run), len(job.stretches)
+            batch, size, count = [], len(job.run), len(job.stretches)
         batch.append((planned, job))
     if batch:
         yield batch

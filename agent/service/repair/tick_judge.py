@@ -11,9 +11,9 @@ from msgspec.structs import replace
 
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
-from agent.runtable.rows.model import InstanceState, Run, RunState
+from agent.runtable.rows.model import NEVER, InstanceState, Run, RunState
 from agent.runtable.rows.replay_rows import Replay
-from agent.runtable.rows.tick_rows import WITHOUT_RUN, TickRecord, TickState
+from agent.runtable.rows.tick_rows import WITHOUT_RUN, TickState
 from agent.runtable.runs.past import as_input, is_needed, tick_before
 from agent.runtable.runs.repair_ticks import UNDER_WAY, WROTE, awaited, has_newer_data, holding_catch_up
 from agent.runtable.runs.trigger_rules import Decision, decide
@@ -22,10 +22,11 @@ from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states
 from agent.runtable.ticks.replay_ticks import claimants
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.jobs.dependencies import relative_name
-from agent.service.problems.open_ticks import OpenKind, OpenTickFinder
+from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.tick_ranges import one_tick
 from agent.service.repair.inheritance import WHOLE, EarlierRuns, has_new_input, repeats_task
-from agent.service.repair.plan import LeftOut, PlannedJob, PlannedTick, RepairAction, RepairPlan
+from agent.service.repair.outdating import Outdating
+from agent.service.repair.plan import COMING, LeftOut, PlannedJob, PlannedTick, RepairAction, RepairPlan
 from agent.service.repair.request import NamedTick, Selection
 from agent.util.timestamps import timestamp
 
@@ -48,7 +49,6 @@ _WHY: Final = {
     **dict.fromkeys((TickState.SKIPPED, TickState.OVERLAP_SKIPPED), "it was skipped"),
     **dict.fromkeys(_ONLY_NAMED, "it is named"),
 }
-_COMING: Final = frozenset({None, LeftOut.RUNNING, LeftOut.IN_REPAIR})
 
 Reason = tuple[LeftOut, str]
 
@@ -86,7 +86,7 @@ class TickJudge:
     Attributes:
         open: by job, the ticks that the selection can mean.
         withheld: gives the ticks of a job that unfinished repairs keep from getting a run.
-        writing: for jobs with `depends_on_past`, the last tick so far whose task the plan runs.
+        outdating: what the ticks so far make stale.
     """
 
     def __init__(
@@ -96,48 +96,52 @@ class TickJudge:
         self._table = finder.table
         self.open: dict[JobKey, set[int]] = {}
         self.withheld = cache(partial(_withheld, finder.table))
-        self.writing: dict[JobKey, int] = {}
-        self._stale_anew: set[tuple[JobKey, int]] = set()  # ticks that run, and read a stale one
+        self.outdating = Outdating(finder, plan)
 
     async def add(self, job: PlannedJob, tick: PlannedTick, run: Run | None, gates: Sequence[GatePlan]) -> None:
         """Add a tick if it is selected, or below a tick of the plan. run: its present one."""
         assert job.prepared is not None
         above = [found for each in awaited(gates) if (found := self._plan.find(*each)) is not None]
         before, own = self._before(job, tick.tick_ms), self._own_input(tick)
-        rewritten = any(self.writing.get(job.key) in gate.ticks_ms for gate in own)
+        rewritten = any(self.outdating.writing.get(job.key) in gate.ticks_ms for gate in own)
         renewed, inputs = rewritten or any(each.left is None for each in above), (*gates, *own)
         waited = job.ticks.get(before[0]) if before is not None else None
         earlier = waited or next((job.ticks.get(gate.ticks_ms[0]) for gate in own), None)
         freed = renewed or (waited is not None and waited.left is None and tick.state is not TickState.STALE)
-        selected = tick.tick_ms in self.open[job.key] and self._selection.has(job.key, tick.tick_ms)
-        outdated = tick.state is TickState.STALE and self.writing.get(job.key, tick.tick_ms) < tick.tick_ms
-        if not (selected or above or earlier or outdated):
+        is_open, cause = tick.tick_ms in self.open[job.key], self.outdating.cause(tick, above)
+        selected = is_open and self._selection.has(job.key, tick.tick_ms)
+        if not (selected or above or earlier or cause) or (tick.replaced and not (renewed or cause)):
+            return
+        if tick.replaced:
+            self._pass_on(job, tick, above)
             return
         obstacle = self._obstacle(tick, gates, before) or self._stale_again(tick, inputs)
-        listed = (
-            tick.tick_ms in self.open[job.key] or outdated or (earlier is not None and tick.state is TickState.STALE)
-        )
+        if cause is not None and not (obstacle or selected or freed):
+            obstacle = f"it will be stale: {self._missing(tick, *cause.key, cause.tick_ms)}"
+        listed = is_open or cause is not None or (earlier is not None and tick.state is TickState.STALE)
         if not (selected or freed or (obstacle and listed)):
             return
         if tick.state is TickState.SUCCESS:
             self._plan.notes.append(f"{self._name(tick)} has succeeded; `prime replay create` runs it again")
             return
-        tick.blocked = bool(obstacle)
+        tick.blocked = bool(obstacle) and (run is None or run.final or run.only_waits)
         tick.changed = None if run is None or not run.bundle else run.bundle != job.prepared.digest
         if self._rules.retried is not None and not self._follows_retry(job, tick, run):
             return
         job.ticks[tick.tick_ms] = tick
         if tick.follows:
-            self.will_write(tick)
+            self.outdating.will_write(tick)
             return
-        fresh = run is not None and tick.state not in WHOLE and not (renewed or has_new_input(self._table, run, inputs))
+        fresh = run and tick.state not in WHOLE and not has_new_input(self._table, run, inputs, renewed=renewed)
         kept = await self._earlier.kept(run, job.prepared.bundle, job.prepared.plans) if run and fresh else ()
         again = tick.state is TickState.STALE or repeats_task(run, tick.state, kept)
-        reason = self._is_taken(tick, run, freed=freed or bool(obstacle)) or self._danger(job, tick, run, again=again)
+        reason = self._is_taken(tick, run, freed=(freed and not self._is_in_line(job, tick)) or bool(obstacle))
+        reason = reason or self._danger(job, tick, run, again=again)
         if reason or obstacle:
             tick.leave(*(reason or (LeftOut.BELOW, obstacle)))
             if freed and tick.left is not LeftOut.IN_REPAIR:
                 self._about_own_start(job, tick, run)
+            self.outdating.leaves(tick, run, inputs, reached=renewed or cause is not None)
             return
         tick.keeps = tuple(each.name for each in kept if each.state is InstanceState.SUCCESS)
         waits = tick.state is TickState.RUNNING
@@ -145,15 +149,26 @@ class TickJudge:
         tick.why = _WHY.get(tick.state, "it got no run")
         tick.needs = [each for each in above if self._plan.jobs[each.key].latest]
         if not (tick.state in WROTE and tick.keeps):  # else only hooks run
-            self.will_write(tick)
-        if any(self._stays_stale(*each) for each in awaited(inputs)):
+            self.outdating.will_write(tick)
+        if self.outdating.stale_input(inputs) is not None:
             tick.why += "; it will be stale, as its input is"
-            self._stale_anew.add((tick.key, tick.tick_ms))
+            tick.ends_stale = True
 
-    def will_write(self, tick: PlannedTick) -> None:
-        """Note that the task of a tick runs, which outdates the later ticks of a job with `depends_on_past`."""
-        if is_needed(self._table, "/".join(tick.key)):
-            self.writing[tick.key] = tick.tick_ms
+    def _pass_on(self, job: PlannedJob, tick: PlannedTick, above: Sequence[PlannedTick]) -> None:
+        """Add a tick that a later success has closed, because it makes the ticks below it stale."""
+        job.ticks[tick.tick_ms], tick.needs = tick, [each for each in above if each.replaced]
+        tick.leave(LeftOut.SUPERSEDED, "a later tick has succeeded")
+        self.outdating.leaves(tick, None, (), reached=True)
+
+    def _is_in_line(self, job: PlannedJob, tick: PlannedTick) -> bool:
+        """Return whether a tick builds on one that is left to a schedule which catches up. Its run would not wait."""
+        key = "/".join(job.key)
+        if tick.state is not TickState.NONE or not is_needed(self._table, key) or self.follows(job.key, tick.tick_ms):
+            return False
+        previous = job.ticks.get(self._finder.timelines.of(key).previous_ms(tick.tick_ms) or NEVER)
+        if previous is None or previous.left is LeftOut.IN_REPAIR:
+            return False
+        return previous.state is TickState.NONE and previous.outdates
 
     def _follows_retry(self, job: PlannedJob, tick: PlannedTick, run: Run | None) -> bool:
         """Return whether a tick below a retried one belongs to the plan. Note if it goes on without the repair."""
@@ -239,7 +254,7 @@ class TickJudge:
         if not job.prepared.bundle.job.behavior.depends_on_past:
             return None
         previous_ms = self._finder.timelines.of("/".join(job.key)).previous_ms(tick_ms)
-        if previous_ms in job.ticks and job.ticks[previous_ms].left is None:
+        if previous_ms in job.ticks and job.ticks[previous_ms].left in {None, LeftOut.IN_REPAIR}:
             return previous_ms, False
         before = tick_before(self._table, *job.key, tick_ms, previous_ms)
         return None if before is None else (before.tick_ms, before.done)
@@ -250,7 +265,7 @@ class TickJudge:
         if not is_needed(self._table, key):
             return ()
         found = as_input(self._table, *tick.key, self._finder.timelines.of(key).previous_ms(tick.tick_ms))
-        planned_ms = self.writing.get(tick.key, tick.tick_ms)
+        planned_ms = self.outdating.writing.get(tick.key, tick.tick_ms)
         if planned_ms < tick.tick_ms and all(gate.ticks_ms[0] < planned_ms for gate in found):
             return (GatePlan(GateKind.TICKS, *tick.key, ticks_ms=(planned_ms,)),)
         return found
@@ -274,16 +289,16 @@ class TickJudge:
 
     def _stale_again(self, tick: PlannedTick, inputs: Sequence[GatePlan]) -> str:
         """Return why a stale tick would stay so after a run; "" = there is no reason."""
-        stale = (each for each in awaited(inputs) if self._stays_stale(*each)) if tick.state is TickState.STALE else ()
-        return next((f"it would be stale again: {self._missing(tick, *each)}" for each in stale), "")
+        stale = self.outdating.stale_input(inputs) if tick.state is TickState.STALE else None
+        return "" if stale is None else f"it would be stale again: {self._missing(tick, *stale)}"
 
     def _outcome(self, project: str, job: str, tick_ms: int) -> RunState | None:
         """Return how an awaited tick will end, if that differs from its state: it runs again, or waits in vain."""
         if tick_ms in self.withheld((project, job)):
             return RunState.FAILED
         planned = self._plan.find(project, job, tick_ms)
-        if planned is not None and planned.left in _COMING:
-            return RunState.SUCCESS
+        if planned is not None and planned.left in COMING:
+            return RunState.FAILED if planned.blocked and planned.state is not TickState.STALE else RunState.SUCCESS
         if planned is None and next(claimants(self._table, project, job, tick_ms), None) is not None:
             return RunState.SUCCESS
         state = state_of(self._table, project, job, tick_ms)
@@ -296,7 +311,7 @@ class TickJudge:
             return None
         if planned is not None:
             return RunState.FAILED if planned.ends_run or planned.blocked or planned.left is LeftOut.INVALID else None
-        stuck = self._finder.unfinished(one_tick(f"{project}/{job}", tick_ms, state)).kind is OpenKind.BLOCKED
+        stuck = self._finder.unfinished(one_tick(f"{project}/{job}", tick_ms, state)).held
         return RunState.FAILED if stuck else None
 
     def _fails(self, gate: GatePlan, tick_ms: int, outcome: RunState | None) -> bool:
@@ -305,14 +320,6 @@ class TickJudge:
         )
         return NoRun.DISABLED in states or decide(GatePlan(GateKind.TICKS).rule, states) is Decision.UPSTREAM_FAILED
 
-    def _stays_stale(self, project: str, job: str, tick_ms: int) -> bool:
-        planned = self._plan.find(project, job, tick_ms)
-        if planned is not None and planned.left in _COMING:
-            return (planned.key, tick_ms) in self._stale_anew
-        record = self._table.rows.records.get(f"{project}/{job}", TickRecord())
-        flagged = record.stale.at(tick_ms) is not TickState.NONE and record.states.at(tick_ms) in WROTE
-        return flagged or (planned is not None and planned.state is TickState.STALE)
-
     def _waits_for(self, tick: PlannedTick, project: str, job: str, tick_ms: int) -> str:
         return f"it would wait in vain: {self._missing(tick, project, job, tick_ms)}"
 
@@ -320,10 +327,13 @@ class TickJudge:
         """Return why an awaited tick does not run, and what to do."""
         name, key = relative_name(tick.key[0], (project, job)), f"{project}/{job}"
         what = f"{name} {timestamp(tick_ms)}"
-        if ((project, job), tick_ms) in self._stale_anew:
-            return f"{what} will be stale"
-        if self._plan.find(project, job, tick_ms) is not None:
+        planned = self._plan.find(project, job, tick_ms)
+        if planned is not None and planned.left is None:
+            return f"{what} {'will be stale' if planned.ends_stale else 'runs again'}"
+        if planned is not None and not planned.replaced:
             return f"{what} is left out"
+        if planned is not None and planned.state is TickState.STALE:
+            return f"{what} becomes outdated, and its job needs only its latest tick; repair again afterwards"
         if self._finder.is_superseded(key, tick_ms):
             return f"{what} is older than a success of its job; mark its run as success, or replay it"
         return f"{what} is not selected; add --tick {key}@{timestamp(tick_ms)}"

@@ -112,7 +112,8 @@ async def test_a_repair_plans_the_later_ticks_that_are_not_stale_yet(tmp_path: P
         await house.apply(job("cum", days=3, behavior=PAST))
         house.down.clear()
         ticks, left = await house.plan()
-        assert (ticks, left) == (["cum 1", "report 1"], {"cum 2": "stale", "cum 3": "stale"})
+        assert ticks == ["cum 1", "report 1"]
+        assert left == dict.fromkeys(["cum 2", "cum 3", "report 2", "report 3"], "stale")
         house.written.clear()
         await house.repair(stale=True)
         assert (days(house, "cum"), sorted(days(house, "report"))) == ([1, 2, 3], [1, 2, 3])

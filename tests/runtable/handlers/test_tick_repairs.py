@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.runtable import commands as c
+from agent.runtable import levels
 from agent.runtable.rows.audit import By
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import (
@@ -228,6 +229,59 @@ def test_a_withheld_tick_gets_no_run_from_the_success_of_the_tick_that_it_follow
     driver.repair(repaired("a", 11), repaired("f", 11), withheld=((1, at(11)),))
     assert (driver.work(), driver.replay().state) == (["a11"], ReplayState.SUCCESS)
     assert (driver.state("f", 11), driver.table.rows.schedules["p/f"].pending) == (TickState.OUTAGE, ())
+
+
+@pytest.mark.parametrize(("level", "ran"), [(levels.WHOLE_REPAIRS, ["f12"]), (levels.WHOLE_REPAIRS - 1, [])])
+def test_a_tick_that_depends_on_its_past_passes_over_a_withheld_one(level: int, ran: list[str]) -> None:
+    driver = Repairing(level=level, awaits={"f": ["a"]})
+    driver.begin("a")
+    driver.put("f", timetable=Timetable(""), after="p/a")
+    driver.now_ms = at(13)
+    driver.failed("a", 11)
+    driver.failed("a", 12)
+    follower = repaired("f", 11, 12, run=replace(template(job="f"), depends_on_past=True))
+    driver.repair(repaired("a", 11, 12), follower, withheld=((1, at(11)),))
+    assert driver.work() == ["a11", "a12", *ran]
+
+
+@pytest.mark.parametrize(("level", "waits"), [(levels.WHOLE_REPAIRS, True), (levels.WHOLE_REPAIRS - 1, False)])
+def test_a_tick_below_a_withheld_success_waits_for_the_work_above_that_one(level: int, *, waits: bool) -> None:
+    driver = Repairing(level=level, awaits={"b": ["a"], "c": ["b"]})
+    driver.begin("a", "b", "c")
+    driver.failed("a", 0)
+    driver.ran("b", 0)
+    driver.failed("c", 0)
+    driver.repair(*ALL, withheld=((1, at(0)),))
+    assert driver.lead() == (["a0"] if waits else ["a0", "c0"])
+    assert (driver.work(), driver.replay().state) == (["a0", "c0"], ReplayState.SUCCESS)
+
+
+@pytest.mark.parametrize(("level", "waits"), [(levels.WHOLE_REPAIRS, True), (levels.WHOLE_REPAIRS - 1, False)])
+def test_a_tick_that_depends_on_its_past_waits_for_a_missed_one_of_an_earlier_repair(
+    level: int, *, waits: bool
+) -> None:
+    driver, run = Repairing(level=level), replace(template(job="b"), depends_on_past=True)
+    driver.begin("a", "b")
+    driver.repair(repaired("a", 0), repaired("b", 0, run=run), parallel=1)
+    assert driver.lead() == ["a0"]
+    assert driver.say(driver.command([repaired("b", 1, run=run)], name="r-x")).ok
+    assert driver.lead() == (["a0"] if waits else ["a0", "b1"])
+    assert driver.work() == ["a0", "b0", "b1"]
+
+
+@pytest.mark.parametrize(("level", "spared"), [(levels.WHOLE_REPAIRS, True), (levels.WHOLE_REPAIRS - 1, False)])
+def test_a_run_that_cancels_previous_ones_waits_for_that_of_a_repair(level: int, *, spared: bool) -> None:
+    driver = Repairing(level=level)
+    driver.begin("a")
+    driver.failed("a", 0)
+    driver.repair(repaired("a", 0))
+    assert driver.lead() == ["a0"]
+    cancels = {"origin": Origin.SCHEDULE, "max_active": 1, "overlap": Overlap.CANCEL_PREVIOUS}
+    driver.accept("a", 9, **cancels)  # type: ignore[arg-type]
+    newest = driver.accept("a", 10, **cancels)  # type: ignore[arg-type]
+    assert (driver.state("a", 9), driver.table.rows.runs[newest].held) == (TickState.OVERLAP_CANCELLED, spared)
+    assert driver.work() == (["a0"] if spared else [])
+    assert (driver.state("a", 0) is TickState.SUCCESS, driver.table.rows.runs[newest].held) == (spared, False)
 
 
 # -- no tick runs twice ------------------------------------------------------------------------------------------------

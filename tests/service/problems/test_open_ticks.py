@@ -181,3 +181,13 @@ def test_a_chain_of_waits_may_be_longer_than_the_stack() -> None:
     d.put("report")
     d.accept("report", 999, on("load", 999))
     assert opened(d, "report") == [(999, 1, "blocked")]
+
+
+def test_a_tick_is_blocked_by_a_dismissed_one_that_waits_in_vain() -> None:
+    d = Hourly().begin("load", "core", "report")
+    d.failed("load", 1)
+    d.accept("core", 1, on("load", 1))
+    for job in ("load", "core"):
+        dismiss(d, job, 1)
+    d.accept("report", 1, on("core", 1))
+    assert [opened(d, job) for job in ("load", "core", "report")] == [[], [], [(1, 1, "blocked")]]

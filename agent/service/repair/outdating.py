@@ -1,0 +1,104 @@
+"""The ticks that a plan outdates, by the rules with which `service/stale/examination.py` will find them.
+
+A tick with data becomes stale if the data of an awaited tick changes, or if that tick becomes stale. So staleness also
+spreads from the ticks that a plan leaves out. The planner judges every tick that it reaches.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.gate_rows import GatePlan
+from agent.runtable.rows.model import NEVER, FinishedRow, Run
+from agent.runtable.rows.tick_rows import FOR_EVER, TickRecord, TickState
+from agent.runtable.runs.past import is_needed
+from agent.runtable.runs.repair_ticks import UNDER_WAY, WROTE, awaited, last_run
+from agent.runtable.ticks.tick_runs import ENDED_AS
+from agent.service.problems.open_ticks import OpenTickFinder
+from agent.service.repair.plan import COMING, LeftOut, PlannedTick, RepairPlan, stretches
+from agent.service.submit.gates import Upstreams
+
+
+class Outdating:
+    """The forecast for one plan. It grows with the plan.
+
+    Attributes:
+        writing: for jobs with `depends_on_past`, the last tick so far whose task the plan runs.
+        first: for the same jobs, the first tick that outdates the later ones.
+    """
+
+    def __init__(self, finder: OpenTickFinder, plan: RepairPlan) -> None:
+        self._finder, self._table, self._plan = finder, finder.table, plan
+        self.writing: dict[JobKey, int] = {}
+        self.first: dict[JobKey, PlannedTick] = {}
+
+    # -- the ticks that it reaches -------------------------------------------------------------------------------------
+
+    def below(self, key: JobKey, upstreams: Upstreams, above: Sequence[PlannedTick]) -> Iterator[tuple[int, TickState]]:
+        """Yield the ticks of a job that have data and may await these. above: of one job, oldest first."""
+        done_ms = NEVER
+        for first_ms, last_ms in stretches(self._finder.timelines.of("/".join(above[0].key)), above) if above else ():
+            hull = upstreams.awaiting(above[0].key, first_ms - 1, last_ms, self._finder.now_ms)
+            if hull is not None:
+                yield from self.with_data(key, max(hull[0] - 1, done_ms), hull[1])
+                done_ms = max(done_ms, hull[1])
+
+    def with_data(self, key: JobKey, after_ms: int, through_ms: int = FOR_EVER) -> Iterator[tuple[int, TickState]]:
+        """Yield the ticks of a span that can become stale, with their states in a plan."""
+        text = "/".join(key)
+        for span in self._table.rows.records[text].states.within(after_ms, through_ms):
+            state = TickState.STALE if span.state is TickState.SUCCESS else span.state
+            ticks = self._finder.timelines.of(text).within(*span[:2]) if span.state in ENDED_AS else ()
+            yield from ((at, state) for at in ticks if self._has_data(key, at, state))
+
+    def _has_data(self, key: JobKey, tick_ms: int, state: TickState) -> bool:
+        if state is TickState.STALE or state in WROTE:
+            return True
+        row = last_run(self._table, *key, tick_ms)[1] if state in ENDED_AS and state is not TickState.SKIPPED else None
+        return isinstance(row, FinishedRow) and row.has_read
+
+    def cause(self, tick: PlannedTick, above: Iterable[PlannedTick]) -> PlannedTick | None:
+        """Return a tick that outdates this one without a run of the plan, or an earlier one of its job; else None."""
+        if not self._has_data(tick.key, tick.tick_ms, tick.state):
+            return None
+        first = self.first.get(tick.key)
+        earlier = first if first is not None and first.tick_ms < tick.tick_ms else None
+        return next((each for each in above if each.outdates), earlier)
+
+    # -- the ticks of the plan -----------------------------------------------------------------------------------------
+
+    def will_write(self, tick: PlannedTick) -> None:
+        """Note that the task of a tick runs, which outdates the later ticks of a job with `depends_on_past`."""
+        if is_needed(self._table, "/".join(tick.key)):
+            self.writing[tick.key] = tick.tick_ms
+            self.first.setdefault(tick.key, tick)
+
+    def leaves(self, tick: PlannedTick, run: Run | None, inputs: Sequence[GatePlan], *, reached: bool) -> None:
+        """Note what becomes of a tick that is left out. reached: one of its inputs changes, or becomes stale."""
+        stopped = tick.blocked or tick.ends_run or tick.withheld
+        if tick.left is LeftOut.IN_REPAIR:
+            tick.outdates = not stopped or tick.state is TickState.STALE
+        elif tick.state in UNDER_WAY or tick.state is TickState.NONE:
+            successes = (self._plan.find(*each) for each in awaited(inputs))
+            waits = all(each is None or each.state is not TickState.STALE for each in successes)
+            too_early = reached and not (waits and (run is None or run.only_waits))
+            tick.outdates = not stopped
+            tick.ends_stale = not stopped and (too_early or self.stale_input(inputs) is not None)
+        else:
+            tick.outdates = reached and self._has_data(tick.key, tick.tick_ms, tick.state)
+            stored = not self._finder.is_superseded("/".join(tick.key), tick.tick_ms)
+            tick.ends_stale = stored and (tick.outdates or tick.state is TickState.STALE)
+        if tick.outdates and is_needed(self._table, "/".join(tick.key)):
+            self.first.setdefault(tick.key, tick)
+
+    def stale_input(self, inputs: Sequence[GatePlan]) -> tuple[str, str, int] | None:
+        """Return an awaited tick that will be stale after the repair, or None."""
+        return next((each for each in awaited(inputs) if self._ends_stale(*each)), None)
+
+    def _ends_stale(self, project: str, job: str, tick_ms: int) -> bool:
+        planned = self._plan.find(project, job, tick_ms)
+        if planned is not None and (planned.ends_stale or planned.left in COMING):
+            return planned.ends_stale
+        record = self._table.rows.records.get(f"{project}/{job}", TickRecord())
+        return record.stale.at(tick_ms) is not TickState.NONE and record.states.at(tick_ms) not in UNDER_WAY

@@ -1,0 +1,118 @@
+"""A plan names every tick that is open or stale after its repair."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.api.harness import in_loop
+from tests.api.repairing import PLANS, Warehouse, day, job, short, warehouse
+
+BAD = {"state": "failed", "reason": "the source was wrong"}
+PAST = {"catch_up": True, "depends_on_past": True, "retry": {"count": 0}}
+LATEST = {"needs_ticks": "latest", "retry": {"count": 0}}
+
+
+async def dismiss(house: Warehouse, *jobs: str, **period: str) -> None:
+    sent = {"project": "p", "jobs": jobs, "reason": "not needed", **period}
+    await house.agent.ok("POST", "/api/v1/problems/dismiss", sent)
+
+
+async def settle(house: Warehouse, *jobs: dict[str, object], ticks: int) -> None:
+    """Apply jobs, and wait until so many ticks have ended and their results are examined."""
+    await house.begin(*jobs, ticks=ticks)
+    await house.agent.until(lambda: not house.agent.replica.table.rows.runs)
+    await house.wrong()
+    house.written.clear()
+
+
+async def fail_unseen(house: Warehouse, *jobs: dict[str, object]) -> None:
+    """Let the first tick of `load` fail. The jobs below it succeed all the same, and then begin to depend on it."""
+    house.down = {"load 1"}
+    await settle(house, job("load", days=2), *(job(str(each["name"]), days=2) for each in jobs), ticks=6)
+    await house.apply(*jobs)
+    house.down.clear()
+
+
+@in_loop
+async def test_the_ticks_below_one_that_is_left_out_and_becomes_stale_are_listed(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await fail_unseen(house, job("core", "load", days=2), job("cum", "core", days=2, behavior=PAST))
+        sent = {"stale": True, "older": True, "except": ["core"]}
+        assert await house.plan(**sent) == (["load 1"], {"core 1": "excepted", "cum 1": "below", "cum 2": "below"})
+        await house.repair(**sent)
+        assert (house.written, await house.wrong()) == (["load 1 v1"], (0, 3))
+
+
+@in_loop
+async def test_a_tick_that_becomes_stale_through_a_replaced_one_is_listed(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await fail_unseen(house, job("dim", "load", days=2, behavior=LATEST), job("report", "dim", days=2))
+        assert await house.plan(stale=True, older=True) == (["load 1"], {"report 1": "below"})
+        await house.repair(stale=True, older=True)
+        assert await house.wrong() == (0, 1)
+        await house.repair(stale=True, older=True)
+        assert (house.written, await house.wrong()) == (["load 1 v1", "report 1 v1"], (0, 0))
+
+
+@in_loop
+async def test_one_repair_mends_bad_data_above_a_job_that_needs_only_its_latest_tick(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await settle(house, job("load", days=2), job("dim", "load", days=2), job("report", "dim", days=2), ticks=6)
+        await house.apply(job("dim", "load", days=2, behavior=LATEST))
+        await house.act("load", "mark", 1, **BAD)
+        assert await house.plan(stale=True, older=True) == (["load 1", "report 1"], {})
+        ended = await house.repair(stale=True, older=True)
+        assert (ended["state"], ended["passed"], house.written) == ("success", 1, ["load 1 v1", "report 1 v1"])
+        assert await house.wrong() == (0, 0)
+
+
+@in_loop
+async def test_a_tick_that_gets_its_missing_data_from_a_stale_input_is_announced(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"report"}
+        await settle(house, job("load"), job("core", "load"), job("report", "core"), ticks=3)
+        await house.act("load", "mark", **BAD)
+        for stale in (False, True):
+            ticks = (await house.agent.ok("POST", PLANS, {"stale": stale}))["plan"]["ticks"]
+            assert (short(ticks[-1]), ticks[-1]["ends_stale"]) == ("report 1", not stale)
+
+
+@in_loop
+async def test_no_tick_is_planned_that_would_wait_for_a_dismissed_run_which_waits_in_vain(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load"}
+        await house.begin(job("load"), job("core", "load"), ticks=2)
+        await dismiss(house, "load", "core")
+        await house.begin(job("report", {"job": "core", "trigger_rule": "all_done"}), ticks=3)
+        assert (await house.plan(), await house.wrong()) == (([], {"report 1": "below"}), (1, 0))
+
+
+@in_loop
+async def test_the_ticks_that_a_schedule_has_yet_to_catch_up_are_open_behind_a_dismissed_one(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"cum 1"}
+        await house.begin(job("cum", days=4, behavior=PAST), ticks=2)
+        await dismiss(house, "cum", until=day(2))
+        assert await house.plan() == ([], {"cum 3": "below", "cum 4": "below"})
+
+
+@in_loop
+async def test_the_ticks_that_only_the_latest_success_closes_are_listed_if_that_runs_again(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"dim 1", "dim 3"}
+        await settle(house, job("load", days=4), job("dim", "load", days=4), ticks=8)
+        await house.apply(job("dim", "load", days=4, behavior=LATEST))
+        await house.act("load", "mark", 4, **BAD)
+        assert await house.plan(stale=True) == (["load 4", "dim 4"], {"dim 3": "superseded"})
+
+
+@in_loop
+async def test_no_tick_is_planned_below_the_run_of_a_replay_which_waits_in_vain(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load"}
+        await house.begin(job("load"), job("core", "load"), job("report", "core"), ticks=3)
+        await dismiss(house, "load")
+        await house.act("core", "cancel")
+        await house.agent.ok("POST", "/api/v1/replays", {"project": "p", "job": "core", "start": day(1), "end": day(1)})
+        await house.agent.until(lambda: any(run.replay for run in house.agent.replica.table.rows.runs.values()))
+        assert await house.plan() == ([], {"core 1": "in_repair", "report 1": "below"})
