@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Container, Iterable
+from collections.abc import Iterable
 from typing import Any, Final
 
 from tests.chaos.warehouse.api import Api
 from tests.chaos.warehouse.check_results import Shown, outdated_input, ticks_of
+from tests.chaos.warehouse.check_starts import runs_of
 from tests.chaos.warehouse.model import NEVER, Model, Wrong
 from tests.chaos.warehouse.timetables import HOUR, ms_of, short
 
@@ -15,6 +16,8 @@ RULE: Final = "a repair leaves only what its plan leaves out"
 HOURS_MAX: Final = 200  # for the work that runs, and then for the repair
 EVERYTHING: Final = {"stale": True, "older": True, "parallel": 20}
 FAILED: Final = ("failed", "upstream_failed", "marked_failed", "outage", "failures")
+TIMED_OUT: Final = ("failed", "failed_after_task")
+TIME_LIMITS: Final = ("timeout", "queue_timeout")
 
 
 async def until_idle(model: Model) -> None:
@@ -26,58 +29,66 @@ async def until_idle(model: Model) -> None:
 
 
 async def check(model: Model, api: Api, response: Any) -> None:
-    """Wait for the end of a repair of everything, and raise Wrong if it has not done its work."""
+    """Wait for the end of a repair of everything, and raise Wrong if it has not done its work.
+
+    A tick that was due at the time of the plan may then be open or stale only if the plan has said so.
+    """
     began, plan = model.now(), response["plan"]
-    planned = _by_tick(model, plan["ticks"])
+    planned, left_out = _by_tick(model, plan["ticks"]), _by_tick(model, plan["left_out"])
     await _until_ended(model, api, response["repair"])
+    await until_idle(model)
     shown = await ticks_of(model, api)
     for key in planned.keys() - shown.keys():
         raise _wrong(model, *key, "is planned, and is no tick of that job")
     again = (await api("planRepair", EVERYTHING))["plan"]
-    still_open = _by_tick(model, again["ticks"] + again["left_out"])
-    ended = [key for key in planned if _is_ended_by_its_job(model, key[0], shown[key]["state"])]
-    filled = {key for key in planned if planned[key]["state"] != "stale"}  # stale inputs hold up no missing data
-    left_out = _with_those_below(model, shown, _by_tick(model, plan["left_out"]), may_be_stale=filled)
-    left_out |= _with_those_below(model, shown, ended, may_be_stale=shown)
+    known = _by_tick(model, again["ticks"] + again["left_out"])
+    failed = [key for key in planned if shown[key]["state"] in TIMED_OUT and await _has_timed_out(model, api, *key)]
+    excused = left_out.keys() | _with_those_below(model, shown, failed)
     for key, now in sorted(shown.items()):
         (table, tick), state = key, now["state"]
-        if state in FAILED and model.jobs[table].spec.needs_all and not now["dismissed"] and key not in still_open:
+        if state in FAILED and model.jobs[table].spec.needs_all and not now["dismissed"] and key not in known:
             raise _wrong(model, *key, f"is {state}, and no repair knows of it")
-        if tick <= began and key in still_open and key not in left_out:
-            run = still_open[key]["run"]
+        is_announced = state == "success" and key in planned and planned[key]["ends_stale"]
+        is_wrong = key in known and (now["stale"] if state == "success" else not now["dismissed"])
+        if tick <= began and is_wrong and not (key in excused or is_announced):
+            run = known[key]["run"]
             gates = (await api("explainRun", run=run))["gates"] if run else []
-            why = "; ".join([still_open[key]["why"], *(gate["why"] for gate in gates if gate["state"] != "open")])
+            why = "; ".join([known[key]["why"], *(gate["why"] for gate in gates if gate["state"] != "open")])
             raise _wrong(model, *key, f"is {'stale' if now['stale'] else state}: {why}")
-        is_repaired = key in planned and state == "success" and not (now["stale"] and key in left_out)
-        if is_repaired and (newer := outdated_input(model, table, tick, shown)):
+        is_repaired = key in planned and state == "success" and not (now["stale"] and key in excused)
+        if (
+            is_repaired
+            and not _is_overtaken(model, key, began)
+            and (newer := outdated_input(model, table, tick, shown))
+        ):
             raise _wrong(model, *key, f"was repaired without the newest {newer}")
     model.counts["repaired ticks"] += len(planned)
+    model.counts["repaired ticks that time out"] += len(failed)
 
 
-def _is_ended_by_its_job(model: Model, table: str, state: str) -> bool:
-    """Return whether a job's own keys explain the end of a repair's run: its time limits, or its next tick."""
-    spec = model.jobs[table].spec
-    if state in ("cancelled", "cancelled_after_task", "overlap_cancelled"):
-        return spec.overlap == "cancel_previous"
-    return state == "failed" and not spec.extras.keys().isdisjoint(("behavior.timeout", "behavior.queue_timeout"))
+def _is_overtaken(model: Model, key: tuple[str, int], began: int) -> bool:
+    """Return whether a planned tick got no run, because its job needs only its latest tick and a later one has run."""
+    (table, tick), last = key, model.partition(*key).last
+    later = (model.partition(table, at) for at in model.between(table, tick, model.now()))
+    is_unrun = last is None or last.began < began
+    return is_unrun and not model.jobs[table].spec.needs_all and any(one.tried < NEVER for one in later)
 
 
-def _with_those_below(
-    model: Model, shown: Shown, left_out: Iterable[tuple[str, int]], *, may_be_stale: Container[tuple[str, int]]
-) -> set[tuple[str, int]]:
-    """Return the ticks that are left out, and those without a success that wait for them.
+async def _has_timed_out(model: Model, api: Api, table: str, tick: int) -> bool:
+    """Return whether a time limit of its job has ended the run of a tick. Tasks have not stopped failing then."""
+    run = max(await runs_of(model, api, table, tick), key=lambda one: ms_of(one["created_at"]))
+    return run["origin"] == "replay" and any(instance["reason"] in TIME_LIMITS for instance in run["instances"])
 
-    may_be_stale: successful ticks that count too, if they have read one of these and it is stale.
-    """
-    found = set(left_out)
-    for (table, tick), now in shown.items():  # jobs come after those that they name, and ticks in their order
+
+def _with_those_below(model: Model, shown: Shown, ticks: Iterable[tuple[str, int]]) -> set[tuple[str, int]]:
+    """Return some ticks, and those that wait for them or have read them."""
+    found = set(ticks)
+    for table, tick in shown if found else ():  # jobs come after those that they name, and ticks in their order
         job = model.jobs[table]
         above = [(need.table, at) for need in job.spec.needs for at in model.inputs(job.spec, tick, need.table)]
         above += [(one.table, tick) for one in model.followed(table, tick)[1:]]
         if job.spec.past or job.spec.catch_up:
             above += [(table, at) for at in model.between(table, -NEVER, tick - 1)]
-        if now["state"] == "success":
-            above = [key for key in above if (table, tick) in may_be_stale and key in shown and shown[key]["stale"]]
         if not found.isdisjoint(above):
             found.add((table, tick))
     return found

@@ -315,7 +315,7 @@ class Users:
             replay = self._rng.choice(open_ones)
             operation, body = ("resumeReplay", {"failed": True}) if replay["finished_at"] else ("cancelReplay", {})
             runs = await self._api.runs(replay=replay["id"]) if replay["repair"] and replay["finished_at"] else []
-            for run in (run for run in runs if run["state"] in UNSUCCESSFUL):
+            for run in (run for run in reversed(runs) if run["state"] in UNSUCCESSFUL):  # the newest of a tick counts
                 await self._keep(run["id"], [one["name"] for one in run["instances"] if one["state"] == "success"])
             await self._ask(self._model.named(replay["job"]), operation, body, replay=replay["id"])
 
