@@ -136,6 +136,8 @@ class ProcessExecutor:
             raise EngineUnreachable(f"the state of attempts cannot be stored in {self._states}: {error}") from error
         if self._python is not None:
             self._python.create(self._user)
+        if procfs.limit_mark(0) == procfs.NO_LIMIT_MARK:
+            _log.info("RLIMIT_RTTIME is too small to mark local tasks; their session and JOB_DIR identify them")
         try:
             self._cgroups = await asyncio.to_thread(find_parent)
         except NoCgroups as error:
@@ -256,11 +258,7 @@ class ProcessExecutor:
             task = record.task(self.state(name))
             return procfs.Marks(record.directory, record.limit_us, task, record.pid if record.shared else None)
         digest = hashlib.sha256(os.fsencode(self.state(name))).digest()
-        try:
-            limit_us = procfs.limit_mark(int.from_bytes(digest[:8]))
-        except ValueError as error:
-            raise ExecutorError(f"{name}: {error}") from error
-        return procfs.Marks(str(directory.absolute()), limit_us)
+        return procfs.Marks(str(directory.absolute()), procfs.limit_mark(int.from_bytes(digest[:8])))
 
     async def attach(self, name: str, directory: Path) -> Started | None:
         """See `Executor.attach`. Also None if the start was refused. `wait` reports a command that could not be run."""

@@ -9,7 +9,7 @@ While its supervisor lives, an attempt's processes are all descendants of the su
 - The session that the task leads.
 - JOB_DIR in the environment, whose value is the attempt's directory.
 
-A process escapes all three only if it changes its limits on purpose.
+A process escapes all three only if it changes its limits on purpose, or if the agent's own limit leaves no room for it.
 
 The supervisor imports this file, so it uses the standard library only.
 """
@@ -36,6 +36,7 @@ _LIMIT: Final = resource.RLIMIT_RTTIME
 _LIMIT_LINE: Final = b"Max realtime timeout"
 _LIMIT_US_MIN: Final = 2**40  # twelve days: a smaller limit could have an effect
 _LIMIT_US_MAX: Final = 2**62
+NO_LIMIT_MARK: Final = _LIMIT_US_MAX  # above all marks, and never set: no process has it
 _KILL_ROUNDS_MAX: Final = 100
 _KILL_WAIT_MS: Final = 100
 _READ_BYTES: Final = 64 * 1024
@@ -63,29 +64,24 @@ def limit_mark(digest: int) -> int:
     """Return the limit that marks the processes of an attempt, in microseconds. digest: a number unique to the attempt.
 
     The limit is below this process's own, so that setting it needs no privileges. This also holds if the agent itself
-    is a task with such a mark. Raises ValueError if the agent's own limit is too small for that.
+    is a task with such a mark. If the own limit is too small for that, as on some desktops, it is NO_LIMIT_MARK.
     """
     hard = resource.getrlimit(_LIMIT)[1]
     top = _LIMIT_US_MAX if hard == resource.RLIM_INFINITY else hard
-    mark = top // 2 + digest % (top // 4)
-    if mark < _LIMIT_US_MIN:
-        raise ValueError(
-            f"this agent's own limit of real-time scheduling (RLIMIT_RTTIME) is {hard} us: with so little, work cannot "
-            "be marked as its own; start it without (systemd: LimitRTTIME=infinity)"
-        )
-    return mark
+    return top // 2 + digest % (top // 4) if top // 2 >= _LIMIT_US_MIN else NO_LIMIT_MARK
 
 
 def set_limit_mark(limit_us: int) -> None:
     """Mark this process and all its future children. Raises OSError, ValueError."""
-    resource.setrlimit(_LIMIT, (limit_us, resource.getrlimit(_LIMIT)[1]))
+    if limit_us != NO_LIMIT_MARK:
+        resource.setrlimit(_LIMIT, (limit_us, resource.getrlimit(_LIMIT)[1]))
 
 
 @contextlib.contextmanager
 def limit_marked(limit_us: int) -> Iterator[None]:
     """Mark processes that this one creates meanwhile, in any thread, by having the mark itself for that time."""
     own = resource.getrlimit(_LIMIT)
-    resource.setrlimit(_LIMIT, (limit_us, own[1]))
+    set_limit_mark(limit_us)
     try:
         yield
     finally:

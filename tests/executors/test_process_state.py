@@ -149,11 +149,10 @@ class TestALostSupervisor:
             "outer = proc.limit_mark(7); within(outer)\n"
             "marks = {proc.limit_mark(n) for n in range(1000)}\n"
             "print(len(marks), max(marks) < outer, min(marks) > 2**40)\nwithin(2**40)\n"
-            "try: proc.limit_mark(7)\nexcept ValueError as error: print(error)\n"
+            "print(proc.limit_mark(7) == proc.NO_LIMIT_MARK)\n"
         )
         said = await asyncio.to_thread(subprocess.check_output, [sys.executable, "-c", script], cwd=ROOT, text=True)
-        assert said.startswith("1000 True True\n")
-        assert "LimitRTTIME=infinity" in said
+        assert said == "1000 True True\nTrue\n"
 
 
 class TestLostState:
