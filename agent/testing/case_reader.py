@@ -68,9 +68,7 @@ def parse_cases(
     reading = Reading(problems)
     root = compose(text, file, problems)
     reader = Reader.of_document(root, file, reading)
-    if not reader.has("version"):
-        reader.missing("version", f"the version of this format is {VERSION}")
-    reader.integer("version", VERSION, minimum=VERSION, maximum=VERSION)
+    read_version(reader)
     entries = root.entries if isinstance(root, MappingNode) else {}
     defaults = {key: entry for key, entry in entries.items() if key in _KEYS}
     for key in _KEYS:
@@ -84,7 +82,7 @@ def parse_cases(
             problems.add(node.position, key, f"expected a mapping of keys, got {kind_of(node)}")
             continue
         whole = MappingNode(_with_defaults(defaults, node.entries), node.position)
-        case = _CaseReader(Reader(whole, node.position, reading, key, "tests[]"), file, jobs, own_job, reading).case(
+        case = CaseReader(Reader(whole, node.position, reading, key, "tests[]"), file, jobs, own_job, reading).case(
             no_job
         )
         case = _with_own(case, node.entries)
@@ -94,6 +92,13 @@ def parse_cases(
         cases.setdefault(case.name, case)
     reader.close()
     return list(cases.values()), _each_once(problems.listed())
+
+
+def read_version(reader: Reader) -> None:
+    """Check the version of a file of tests."""
+    if not reader.has("version"):
+        reader.missing("version", f"the version of this format is {VERSION}")
+    reader.integer("version", 0, minimum=VERSION, maximum=VERSION)
 
 
 def _with_own(case: Case, own: Mapping[str, Entry]) -> Case:
@@ -178,7 +183,7 @@ def read_secrets(reader: Reader) -> dict[str, Secret]:
     return secrets
 
 
-class _CaseReader:
+class CaseReader:
     """Reads one test."""
 
     def __init__(self, reader: Reader, file: str, jobs: Collection[str], own_job: str, reading: Reading) -> None:
@@ -286,13 +291,14 @@ class _CaseReader:
         if node is None:
             return (Result(),)
         if isinstance(node, MappingNode):
-            return (self._result(reader.child(name)),)
-        results = tuple(self._result(item) for item in reader.children(name))
+            return (self.result(reader.child(name)),)
+        results = tuple(self.result(item) for item in reader.children(name))
         if not results:
             reader.problem(name, "expected at least one result")
         return results
 
-    def _result(self, reader: Reader) -> Result:
+    def result(self, reader: Reader) -> Result:
+        """Read the result of one attempt."""
         outputs = reader.find("outputs")
         if outputs is not None and not isinstance(outputs, MappingNode):
             reader.problem("outputs", f"expected a mapping of values, got {kind_of(outputs)}")

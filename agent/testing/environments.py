@@ -57,12 +57,13 @@ def read_environments(folder: Folder) -> tuple[dict[str, Environment], tuple[Pro
     problems = Problems()
     root = compose(folder.read(file), ENVIRONMENTS_FILE, problems)
     reader = Reader.of_document(root, ENVIRONMENTS_FILE, Reading(problems))
-    found = {name: _environment(name, reader.child(name)) for name in reader.names() if not name.startswith("x-")}
+    found = {name: read_environment(name, reader.child(name)) for name in reader.names() if not name.startswith("x-")}
     reader.close()
     return found, problems.listed()
 
 
-def _environment(name: str, reader: Reader) -> Environment:
+def read_environment(name: str, reader: Reader) -> Environment:
+    """Read the keys of one environment."""
     environment = Environment(
         name=name,
         host=reader.string("host", ""),

@@ -15,7 +15,6 @@ from agent.jobspec.template import render
 from agent.jobspec.template.functions import FUNCTIONS
 from tests import reference
 from tests.reference import messages, monitoring
-from tests.reference.keys import JOB, PROJECT, Key
 
 ROOT = Path(__file__).parents[2]
 SPEC = (ROOT / "docs" / "spec.md").read_text()
@@ -81,14 +80,6 @@ def test_every_alert_has_its_runbook() -> None:
     runbooks = re.findall(r"runbook: docs/monitoring.md#(\w+)", monitoring.ALERTS.read_text())
     text = (ROOT / "docs" / "monitoring.md").read_text().lower()
     assert [f"### {one}" for one in runbooks] == re.findall(r"### prime\w+", text)
-
-
-@pytest.mark.parametrize(("document", "keys"), [("job", JOB), ("project", PROJECT)])
-def test_every_key_is_told_of(document: str, keys: dict[str, Key]) -> None:
-    text = (ROOT / "docs" / "reference" / f"{document}.md").read_text()
-    rows = re.findall(r"^\| `(.+?)` \|.*\| (\w*) \| (.*) \|$", text, re.MULTILINE)
-    assert {key for key, _whose, _told in rows} == keys.keys()
-    assert [key for key, whose, told in rows if whose not in {"Optimus", "prime"} or not told] == []
 
 
 def test_every_code_of_a_refusal_is_told_of() -> None:

@@ -22,8 +22,10 @@ DOCUMENTS: Final[Mapping[str, Mapping[str, Part]]] = {
     "docs/monitoring.md": {"alerts": monitoring.alerts, "metrics": monitoring.metrics},
     "docs/reference/api.md": {"routes": api.routes, "codes": api.codes, "types": api.types},
     "docs/reference/cli.md": {"commands": cli.commands},
-    "docs/reference/job.md": {"keys": keys.of_job},
-    "docs/reference/project.md": {"keys": keys.of_project},
+    "docs/reference/job.md": {"keys": keys.tables("job")},
+    "docs/reference/project.md": {"keys": keys.tables("project"), "presets": keys.table("presets")},
+    "docs/reference/plugin.md": {"keys": keys.table("plugin")},
+    "docs/reference/test.md": {"keys": keys.table("test"), "environments": keys.table("environments")},
 }
 
 

@@ -90,7 +90,7 @@ def read_asset_parsers(node: Node | None) -> tuple[tuple[AssetParser, ...], tupl
     for name in node.entries:
         own = Problems()
         items = Reader(node, node.position, Reading(own), KEY, KEY).children(name)
-        parsers = [_parser(item, name) for item in items]
+        parsers = [read_parser(item, name) for item in items]
         if not own.refused:
             found += parsers
         warnings = (replace(problem, message=f"{problem.message}; {_LEFT_OUT}") for problem in own.listed())
@@ -98,7 +98,8 @@ def read_asset_parsers(node: Node | None) -> tuple[tuple[AssetParser, ...], tupl
     return tuple(found), tuple(problems)
 
 
-def _parser(reader: Reader, key: str) -> AssetParser:
+def read_parser(reader: Reader, key: str) -> AssetParser:
+    """Read one parser. key: the name under which it is listed."""
     dialect, resource = _OPTIMUS.get(key, (key, f"{key}://<CATALOG>.<SCHEMA>.<TABLE>"))
     parser = AssetParser(
         dialect=dialect,

@@ -146,7 +146,7 @@ def parse_job(text: str, file: str, parents: Sequence[tuple[str, str]] = ()) -> 
     reading = Reading(problems, _NOTES)
     node = inherit(compose(text, file, problems), parents, problems)
     reader = Reader.of_document(node, file, reading)
-    job = _job(reader)
+    job = read_job(reader)
     if not problems.refused:
         return ParsedJob(job, problems.listed(), reading.positions, job)
     draft = _without_wrong_window(job, problems.listed()) if isinstance(node, MappingNode) else None
@@ -161,7 +161,8 @@ def _without_wrong_window(job: JobSpec, problems: Sequence[Problem]) -> JobSpec:
     return replace(job, task=replace(job.task, window=None))
 
 
-def _job(reader: Reader) -> JobSpec:
+def read_job(reader: Reader) -> JobSpec:
+    """Read the keys of a job."""
     version = _version(reader)
     schedule = _schedule(reader.child("schedule"))
     dependencies = [_dependency(dependency) for dependency in reader.children("dependencies")]

@@ -199,14 +199,15 @@ def parse_plugin(text: str, file: str) -> tuple[Plugin | None, tuple[Problem, ..
     problems = Problems()
     text, _, appended = text.partition(SEPARATOR)
     reader = Reader.of_document(compose(text, file, problems), file, Reading(problems, _NOTES))
-    plugin = _plugin(reader, appended)
+    plugin = read_plugin(reader, appended)
     parsers, ignored = read_asset_parsers(reader.find(asset_parsers.KEY))
     reader.close()
     problems.extend(ignored)
     return None if problems.refused else replace(plugin, asset_parsers=parsers), problems.listed()
 
 
-def _plugin(reader: Reader, appended: str) -> Plugin:
+def read_plugin(reader: Reader, appended: str = "") -> Plugin:
+    """Read the keys of a plugin, except `asset_parsers`. appended: the text with its programs."""
     name = reader.required("name", INSTANCE_EXPECTED, pattern=INSTANCE_NAME)
     if name in BUILTIN:
         reader.problem("name", f"the plugin {name} is built in; choose another name")

@@ -75,7 +75,7 @@ def parse_project(text: str, file: str) -> tuple[ProjectConfig | None, tuple[Pro
     """
     problems = Problems()
     reader = Reader.of_document(compose(text, file, problems), file, Reading(problems, _NOTES))
-    project = _project(reader)
+    project = read_project(reader)
     return None if problems.refused else project, problems.listed()
 
 
@@ -83,11 +83,12 @@ def project_positions(text: str, file: str) -> dict[str, Position]:
     """Return the place of every value of an `optimus.yaml`, by the path of its key. Raises nothing."""
     problems = Problems()
     reading = Reading(problems)
-    _project(Reader.of_document(compose(text, file, problems), file, reading))
+    read_project(Reader.of_document(compose(text, file, problems), file, reading))
     return reading.positions
 
 
-def _project(reader: Reader) -> ProjectConfig:
+def read_project(reader: Reader) -> ProjectConfig:
+    """Read the keys of an `optimus.yaml`."""
     project, log = reader.child("project"), reader.child("log")
     config = ProjectConfig(
         version=reader.integer("version", 1, minimum=1),
@@ -211,23 +212,27 @@ def parse_presets(text: str, file: str) -> tuple[dict[str, WindowPreset] | None,
         text: the content of the file.
         file: the file name in problems.
     """
+    problems = Problems()
+    presets = read_presets(Reader.of_document(compose(text, file, problems), file, Reading(problems)))
+    return None if problems.refused else presets, problems.listed()
+
+
+def read_presets(root: Reader) -> dict[str, WindowPreset]:
+    """Read the keys of a file of presets."""
     from agent.jobspec.files.instance import VERSIONS, read_window
 
-    problems = Problems()
-    root = Reader.of_document(compose(text, file, problems), file, Reading(problems))
     presets = {}
     for name, reader in root.named("presets"):
         if not _NAME.fullmatch(name):
             reader.problem("", f"expected {_NAME_EXPECTED}, got {shorten(name)}")
         window = read_window(reader, VERSIONS[-1])
+        description = reader.string("description", "")
         if window is None:
             reader.missing("window", "a preset is a window, such as {size: 1d}")
         elif window.preset:
             reader.problem("window", "a preset has a window of its own, not another preset")
         else:
-            description = reader.string("description", "")
             presets[name] = WindowPreset(name=name, description=description, window=window)
-        reader.find("description")
         reader.close()
     root.close()
-    return None if problems.refused else presets, problems.listed()
+    return presets
