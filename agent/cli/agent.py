@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import os
 import time
 from typing import TYPE_CHECKING, Any, Final
 
@@ -14,6 +15,7 @@ from agent.cli import formatting
 from agent.cli.common import REFUSED, RUN_FAILED, UNREACHABLE, USAGE, fail
 from agent.cli.config import data_dir_here, read_settings, settings_options
 from agent.cli.lazy import LazyGroup
+from agent.cli.systems import is_linux, refuse_agent
 from agent.client_errors import Refused, Unreachable
 from agent.util import logging as log_lines
 from agent.util.collector import uncollected
@@ -27,6 +29,7 @@ log = logging.getLogger(__name__)
 
 READY_S: Final = 10.0
 AGAIN_S: Final = 0.5
+AGENT_IN_CONTAINER: Final = "In a container, `docker exec` reaches it; to develop jobs, use `prime dev` instead"
 DISK_FULL_BYTES: Final = 1024 * 1024  # a disk with less free space counts as full
 
 
@@ -42,6 +45,8 @@ def start(file: str | None, **flags: object) -> None:
 
     Each option can also be set as a variable PRIME_<OPTION> or as a key of the settings file; see `prime config`.
     """
+    if not is_linux():
+        refuse_agent("an agent", ["agent", "start"], then=AGENT_IN_CONTAINER)
     with uncollected():  # it loads half of the agent's modules
         settings = read_settings(file, flags)
     if settings.errors:
@@ -101,8 +106,10 @@ def run_agent(config: AgentConfig, started: Any = None) -> None:
     from agent.errors import AgentRemoved, PrimeError
     from agent.store.errors import StoreError
     from consensus.errors import LogError
+    from executors.docker_engine.docker_context import adopt_context
     from executors.privileges import keep_no_copy
 
+    adopt_context(os.environ, only_without_default=True)
     keep_no_copy()
     try:
         asyncio.run(serve(config, started=started))

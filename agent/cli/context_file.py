@@ -27,7 +27,7 @@ class Context:
         hosts: URLs of its agents.
         token: "" = that of the environment, if there is one.
         ca: CA certificate file, "" = the system's CAs.
-        pid: the `prime dev` that runs the cluster. It needs no token, and its context ends with it. 0 = none.
+        pid: the `prime dev` that runs the cluster. It gets no other token, and its context ends with it. 0 = none.
     """
 
     hosts: tuple[str, ...]

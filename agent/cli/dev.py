@@ -9,7 +9,9 @@ import socket
 import subprocess
 import threading
 import time
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -18,12 +20,14 @@ import click
 
 from agent.cli import formatting
 from agent.cli.agent import run_agent
-from agent.cli.common import RUN_FAILED, USAGE, fail
+from agent.cli.common import RUN_FAILED, USAGE, fail, user_name
+from agent.cli.systems import DATA, PUBLISHED, is_linux, refuse_agent
 from agent.client_errors import ClientError, Refused
 from agent.util import logging
 from agent.util.python import python_command
 
 if TYPE_CHECKING:
+    from agent.cli.dev_apply import Applier
     from agent.config.settings import AgentConfig
     from agent.daemon.components import Components
 
@@ -33,6 +37,11 @@ PORT_DISTANCE: Final = (
 NOTE_S: Final = 30.0  # between messages about an agent that is not ready
 ANSWER_S: Final = 5.0
 LOOK_S: Final = 0.2
+LOOPBACK: Final = "127.0.0.1"
+USUAL_PORT: Final = 9100
+
+Ready = Callable[[list[str]], None]
+"""Is called with the URLs of the agents, once they are ready."""
 
 
 @click.command()
@@ -46,21 +55,28 @@ LOOK_S: Final = 0.2
 @click.option(
     "--log-level", default="warning", show_default=True, type=click.Choice(logging.LEVELS), help="Events to log."
 )
-def dev(data_dir: Path | None, http: str, agents: int, log_level: str) -> None:
-    """Run a development cluster on this machine, with SQLite and with the current project applied.
+@click.option("--no-watch", is_flag=True, help="Apply the project only at the start, not each saved file.")
+def dev(data_dir: Path | None, http: str, agents: int, log_level: str, *, no_watch: bool) -> None:
+    """Run a development cluster on this machine, with SQLite. It applies the current project, and each saved file.
+
+    On any address but loopback, as in a container, it creates a token and prints it.
 
     If Docker is not available, jobs with the executor docker run as local processes, without their images.
     """
-    from agent.config.settings import AgentConfig, host_port
+    from agent.config.settings import AgentConfig, host_port, is_loopback
     from agent.config.task_environment import for_development, shared_python_cache
     from agent.errors import ConfigError
     from agent.project.folder import find_folder
+    from executors.docker_engine.docker_context import adopt_context
 
     logging.set_up(log_level)
-    root = find_folder(Path.cwd())
-    data_dir = data_dir or (root or Path()) / ".prime"
+    root = find_folder(Path.cwd()) or Path.cwd()
+    data_dir = data_dir or root / ".prime"
     try:
         host, port = host_port(http, "--http")
+        if not is_linux():
+            words = ["dev", "--http", PUBLISHED, "--data-dir", f"{DATA}/dev", "--agents", str(agents)]
+            refuse_agent("`prime dev`", [*words, *["--no-watch"] * no_watch], root=root, port=port or USUAL_PORT)
         config = AgentConfig(
             data_dir=data_dir,
             http=http,
@@ -68,6 +84,7 @@ def dev(data_dir: Path | None, http: str, agents: int, log_level: str) -> None:
             database=f"sqlite:///{(data_dir / 'runs.db').resolve()}",
             fallback=(("docker", "process"),),
             tests=True,
+            bootstrap_token="" if is_loopback(host) else str(data_dir / "bootstrap.token"),
             task_environment=for_development(os.environ),
             python_cache=shared_python_cache(os.environ),
         )
@@ -77,24 +94,29 @@ def dev(data_dir: Path | None, http: str, agents: int, log_level: str) -> None:
         fail(f"--http {http}: the agents also need higher ports; choose a lower one", USAGE)
     _refuse_other_count(data_dir, agents)
     _keep_out_of_git(data_dir)
+    adopt_context(os.environ)
+    if config.bootstrap_token:
+        _create_token(Path(config.bootstrap_token))
+    ready = partial(_greet, config=config, root=root, watch=not no_watch)
     try:
         if agents == 1:
-            _run_one(config, root)
+            _run_one(config, ready)
         else:
-            _run_many(config, agents, host, port, root, log_level)
+            _run_many(config, agents, host, port, ready, log_level)
     finally:
         _forget_context()
 
 
-def _run_one(config: AgentConfig, root: Path | None) -> None:
+def _run_one(config: AgentConfig, ready: Ready) -> None:
     def started(daemon: Components) -> None:
-        threading.Thread(target=_greet, args=([daemon.http], root), daemon=True).start()
+        threading.Thread(target=ready, args=([daemon.http],), daemon=True).start()
 
     run_agent(config, started=started)
 
 
-def _run_many(config: AgentConfig, count: int, host: str, port: int, root: Path | None, log_level: str) -> None:
+def _run_many(config: AgentConfig, count: int, host: str, port: int, ready: Ready, log_level: str) -> None:
     """Run each agent in its own process, so that you can kill one and see the others continue."""
+    from agent.config.settings import WILDCARDS, is_loopback
     from agent.security.cluster_keys import Keys, create, new_key
 
     key = config.data_dir / "cluster.key"
@@ -105,7 +127,8 @@ def _run_many(config: AgentConfig, count: int, host: str, port: int, root: Path 
         if port
         else _free_ports(host, count)
     )
-    join = ",".join(f"{host}:{peer}" for _http, peer in ports)
+    inner = host if is_loopback(host) else LOOPBACK  # only users come from other hosts
+    join = ",".join(f"{inner}:{peer}" for _http, peer in ports)
     for stop in (signal.SIGTERM, signal.SIGINT):
         if signal.getsignal(stop) != signal.SIG_IGN:  # as a shell has it for what it starts in the background
             signal.signal(stop, _interrupt_once)
@@ -114,16 +137,17 @@ def _run_many(config: AgentConfig, count: int, host: str, port: int, root: Path 
     for number, (http_port, peer_port) in enumerate(ports, 1):
         command = [
             *python_command("agent.cli.main", "agent", "start", "--data-dir", str(config.data_dir / str(number))),
-            *("--http", f"{host}:{http_port}", "--bind", f"{host}:{peer_port}", "--join", join),
+            *("--http", f"{host}:{http_port}", "--bind", f"{inner}:{peer_port}", "--join", join),
             *("--bootstrap-expect", str(count), "--cluster-key", str(key), "--database", config.database),
             *("--config", "", "--fallback", "docker=process", "--tests", "--log-level", log_level),
+            *(("--bootstrap-token", config.bootstrap_token) if config.bootstrap_token else ()),
             *("--task-environment", ",".join(config.task_environment), "--python-cache", config.python_cache),
         ]
         agents.append(subprocess.Popen(command))
     try:
-        urls = [f"http://{host}:{http_port}" for http_port, _peer in ports]
+        urls = [f"http://{LOOPBACK if host in WILDCARDS else host}:{http_port}" for http_port, _peer in ports]
         _wait_until_ready(agents, urls)
-        _greet(urls, root)
+        ready(urls)
         _watch(agents, urls)
     except KeyboardInterrupt:
         pass  # the terminal has interrupted the agents as well
@@ -218,12 +242,44 @@ def _keep_out_of_git(data_dir: Path) -> None:
         fail(f"{data_dir} cannot be written: {error.strerror}; choose another with --data-dir", USAGE)
 
 
-def _greet(urls: list[str], root: Path | None) -> None:
-    """Apply the current project, and print what to do next."""
-    from agent.client import Client
+def _create_token(file: Path) -> None:
+    """Create the bootstrap token, unless an earlier start has."""
+    from agent.service.tokens import new_token
+    from agent.util.files import write_whole
 
-    context = _add_context(urls)
-    agents = Client(urls).get(["cluster"])["agents"]
+    write_whole(file, f"{new_token()}\n")
+
+
+def _token(urls: list[str], config: AgentConfig) -> str:
+    """Return the token of this cluster, "" if it needs none. The bootstrap token would end with any admin token."""
+    from agent.client import Client
+    from agent.util.files import write_whole
+
+    if not config.bootstrap_token:
+        return ""
+    file = config.data_dir / "dev.token"
+    if not file.exists():
+        client = Client(urls, token=Path(config.bootstrap_token).read_text().strip())
+        write_whole(file, client.post(["tokens"], {"name": "dev", "role": "admin"})["token"] + "\n")
+    return file.read_text().strip()
+
+
+def _greet(urls: list[str], config: AgentConfig, root: Path, *, watch: bool) -> None:
+    """Apply the current project, print what to do next, and begin to apply saved files."""
+    from agent.cli.dev_apply import Applier
+    from agent.cli.dev_loop import EditLoop
+    from agent.client import Client
+    from agent.project.folder import PROJECT_FILE
+
+    try:
+        client = Client(urls, user_name(), token=_token(urls, config))
+        agents = client.get(["cluster"])["agents"]
+    except ClientError as error:
+        formatting.note(f"nothing is applied: {error}. To start afresh, choose another --data-dir")
+        return
+    applier = Applier(client, root)
+    loop = EditLoop(applier, config.data_dir, listens=watch)
+    context = _add_context(urls, client.token)
     subject = f"agent {agents[0]['id']} is ready at {urls[0]}" if len(urls) == 1 else f"{len(urls)} agents are ready"
     click.echo(f"{subject}; Ctrl-C stops {'it; its' if len(urls) == 1 else 'them; their'} runs continue")
     if len(urls) > 1:
@@ -236,21 +292,21 @@ def _greet(urls: list[str], root: Path | None) -> None:
             "Docker is not available: jobs for docker run as local processes. Their images are not used, so the "
             "programs of their plugins must be installed on this machine"
         )
-    if root is None:
-        click.echo("this is not a project folder: change to one, and run `prime plugin apply` and `prime job apply`")
-        return
-    try:
-        name = _apply(urls, root)
-    except ClientError as error:
-        formatting.note(f"the project was not applied: {error}")
-    except SystemExit:  # the errors were printed
-        formatting.note("the project was not applied; correct it, then run `prime plugin apply` and `prime job apply`")
-    else:
-        if name:
-            click.echo(f"try: prime{_option(urls, context, root)} job run {name} --follow")
+    if client.token:
+        click.echo(f"the console, and commands from other hosts, need a token: export PRIME_TOKEN={client.token}")
+    if not (root / PROJECT_FILE).exists():
+        then = "and it is applied" if watch else "then run `prime job apply`"
+        click.echo(f"this is not a project folder: create one here with `prime init`, {then}")
+    loop.apply()
+    if watch:
+        click.echo("saved files are applied, and their errors appear here")
+    if name := _job_to_try(applier):
+        click.echo(f"try: prime{_option(urls, context, root)} job run {name} --follow")
+    if watch:
+        threading.Thread(target=loop.run, daemon=True).start()
 
 
-def _add_context(urls: list[str]) -> str:
+def _add_context(urls: list[str], token: str) -> str:
     """Add a context for this cluster, so that its agents get no token of another one.
 
     It is called `dev`, or `dev-PORT` if there is another one of that name. Returns its name, "" if that failed.
@@ -261,7 +317,7 @@ def _add_context(urls: list[str]) -> str:
     try:
         with changing() as contexts:
             name = "dev" if "dev" not in contexts.by_name else f"dev-{urls[0].rpartition(':')[2]}"
-            contexts.by_name[name] = Context(tuple(urls), pid=os.getpid())
+            contexts.by_name[name] = Context(tuple(urls), token, pid=os.getpid())
     except ConfigError as error:
         formatting.note(f"there is no context for these agents, so commands may send them a token: {error}")
         return ""
@@ -293,34 +349,11 @@ def _option(urls: list[str], context: str, root: Path) -> str:
     return f" --context {context}" if context else f" --host {urls[0]}"
 
 
-def _apply(urls: list[str], root: Path) -> str:
-    """Apply plugins and jobs, each job on its own, so that one with errors does not block the others.
-
-    Returns the name of a job to try, "" if there is none. It prefers jobs without warnings, then jobs with a schedule.
-    """
-    from agent.cli.apply import apply_jobs, apply_project, drop_settled_warnings
-    from agent.cli.common import listed, open_folder, show_applied, show_problems, user_name
-    from agent.client import Client
-
-    client, folder = Client(urls, user_name()), open_folder(root)
-    assert folder.project is not None
-    apply_project(client, folder)
-    name = folder.project.name
-    if folder.plugin_files:
-        plugins = [{"path": file, "yaml": text} for file, text in folder.plugin_files]
-        client.post(["projects", name, "plugins"], {"plugins": plugins})
-    jobs, responses = list(folder.jobs()), []
-    for job in jobs:
-        try:
-            responses += apply_jobs(client, folder, [job])
-        except Refused as error:
-            show_problems(error.problems, folder)
-            formatting.note(f"{folder.shown(job.file.path)} was not applied" + ("" if error.problems else f": {error}"))
-    drop_settled_warnings(responses, folder, jobs)
-    applied: dict[str, bool] = {}  # job -> whether it has warnings
-    for response in responses:
-        show_applied(response, folder)
-        applied |= dict.fromkeys(response["jobs"], bool(response["warnings"]))
-    click.echo(f"project {name} is applied: {listed(list(applied)) or 'no jobs'}")
-    scheduled = {job["name"] for job in client.get(["projects", name, "jobs"])["jobs"] if job["interval"]}
-    return min(applied, key=lambda job: (applied[job], job not in scheduled), default="")
+def _job_to_try(applier: Applier) -> str:
+    """Return the name of an applied job, "" if there is none. It prefers one without warnings, then with a schedule."""
+    warned, scheduled = applier.warned, set()
+    if warned:
+        with suppress(ClientError):
+            jobs = applier.client.get(["projects", applier.project, "jobs"])["jobs"]
+            scheduled = {job["name"] for job in jobs if job["interval"]}
+    return min(warned, key=lambda job: (warned[job], job not in scheduled), default="")

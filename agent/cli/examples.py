@@ -12,7 +12,8 @@ EXAMPLES: Final = {
         "prime run logs hello     # see the output of its latest run",
         "prime run explain hello  # see why it failed, or what it waits for",
     ),
-    "init": ("prime init shop", "prime init --ci gitlab"),
+    "init": ("prime init shop", "prime init shop --with python,sql,dbt", "prime init --ci gitlab"),
+    "schema": ("prime schema", "prime schema test", "prime schema --save"),
     "job run": (
         "prime job run load --follow",
         "prime job run load --at 2026-01-05T02:00:00Z --wait",

@@ -57,6 +57,7 @@ from agent.cli.submission import (
     params_of,
     submit_once,
 )
+from agent.cli.unapplied import note_difference, wait_for_dev
 from agent.project.requests import job_body
 
 if TYPE_CHECKING:
@@ -149,6 +150,7 @@ def run(
         fail("--from, --to and --asset are for a run of a single job, not for a pipeline", USAGE)
     if check_dependencies and "window" in body:
         fail("--check-dependencies waits for ticks, and a run with --from and --to stands for none", USAGE)
+    wait_for_dev(client)
     if file is not None:
         if scope is not None or check_dependencies:
             fail("--file runs a single spec at once: apply it to run it with its dependencies or dependents", USAGE)
@@ -159,6 +161,7 @@ def run(
     else:
         assert name is not None
         job_url = ["projects", project_name(project), "jobs", name]
+        note_difference(client, project_name(project), name)
         body["config"] = config_of(config, "--config", applied_names(client, job_url)) if config else {}
         url = [*job_url, "runs" if scope is None else "pipelines"]
         body |= {"check_dependencies": True} if check_dependencies else {}

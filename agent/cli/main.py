@@ -14,6 +14,7 @@ import click
 from agent import __version__
 from agent.cli.lazy import SHARED, LazyGroup
 from agent.cli.streams import ending, guarded
+from agent.cli.systems import WORDS, explained
 
 USAGE: Final = 2
 PASSED: Final = "PRIME_OPTIMUS_PASSED"  # paths of the `optimus` programs that did not know this command
@@ -24,6 +25,7 @@ COMMANDS: Final = {
     "problems": ("agent.cli.problems:problems", "Show what is wrong, and what repairs it"),
     "schedule": ("agent.cli.schedule:schedule", "When jobs run: states and ticks"),
     "test": ("agent.cli.test:test", "Test the jobs of a project folder"),
+    "schema": ("agent.cli.schema:schema", "Print the JSON Schema of job files, for editors"),
     "open": ("agent.cli.open:open_console", "Open the web console in the browser"),
     "repair": ("agent.cli.repair:repair", "Run the open ticks again, in order"),
     "replay": ("agent.cli.replay:replay", "Run a job again for past ticks"),
@@ -88,13 +90,18 @@ class Program(LazyGroup):
             from agent.cli.completion import join_words
 
             join_words(os.environ)
-        with guarded(), ending():
+        with guarded(), ending(), explained():
             return super().main(*args, **extra)
 
     def make_context(self, *args: Any, **extra: Any) -> click.Context:
         """Create the context as click does, but without click's exit code 1 for a closed pipe."""
         with ending():
             return super().make_context(*args, **extra)
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parse the arguments as click does, and keep them."""
+        ctx.meta[WORDS] = list(args)
+        return super().parse_args(ctx, args)
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command as click does. See `make_context`."""

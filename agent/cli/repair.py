@@ -28,6 +28,7 @@ from agent.cli.completion import applied_jobs
 from agent.cli.lazy import Command
 from agent.cli.streams import INTERRUPTED
 from agent.cli.submission import submit_once
+from agent.cli.unapplied import wait_for_dev
 
 if TYPE_CHECKING:
     from agent.client import Client
@@ -78,6 +79,7 @@ def repair(
     ticks that it leaves out because their runs could damage data, each with the option that includes it.
     """
     body, shown = _body(**options), None
+    wait_for_dev(client)
     if dry_run or not yes:
         planned = client.post(["repair-plans"], body)
         if dry_run or not planned["plan"]["total"]:

@@ -24,6 +24,7 @@ from agent.cli.completion import applied_jobs, replay_ids
 from agent.cli.lazy import LazyGroup
 from agent.cli.streams import INTERRUPTED
 from agent.cli.submission import applied_names, config_of, param_option, params_of, submit_once
+from agent.cli.unapplied import note_difference, wait_for_dev
 
 if TYPE_CHECKING:
     from agent.client import Client
@@ -96,6 +97,8 @@ def create(
     _check_times(request)
     project = project_name(project)
     job_url = ["projects", project, "jobs", name]
+    wait_for_dev(client)
+    note_difference(client, project, name)
     config = config_of(job_config, "--config", applied_names(client, job_url)) if job_config else {}
     body = {
         **request,

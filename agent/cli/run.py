@@ -316,7 +316,9 @@ def retry(
 
 def _repeat(client: Client, run_id: str, body: dict[str, Any], config: tuple[str, ...], param: tuple[str, ...]) -> None:
     from agent.cli.submission import applied_names, config_of, params_of
+    from agent.cli.unapplied import wait_for_dev
 
+    wait_for_dev(client)
     body |= {"latest": True, "params": params_of(param)}
     if config:
         run = client.get(["runs", run_id])["run"]

@@ -80,7 +80,7 @@ def _context(contexts: Contexts, name: str) -> Context | None:
 def _target(options: Mapping[str, str], hosts: list[str], context: Context | None, *, trusted: bool) -> Target:
     ca = options.get(CA) or os.environ.get("PRIME_CA") or (context.ca if context is not None else "")
     if context is not None and context.pid:
-        return Target(hosts, "", ca)
+        return Target(hosts, context.token, ca)
     if context is None and not trusted and not all(map(_on_this_machine, hosts)):
         return Target(hosts, "", ca, withheld=True)
     return Target(hosts, _token(context), ca)

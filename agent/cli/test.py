@@ -28,6 +28,7 @@ from agent.cli.common import (
 )
 from agent.cli.completion import folder_jobs
 from agent.cli.lazy import Command
+from agent.cli.systems import is_linux, refuse_agent, typed_words
 from agent.client_errors import Refused, Unreachable
 
 if TYPE_CHECKING:
@@ -86,7 +87,7 @@ def test(
     """
     from agent.testing.coverage import coverage_of
     from agent.testing.reports import as_json, as_junit
-    from agent.testing.runner import Runner
+    from agent.testing.runner import Runner, running
     from agent.testing.selection import Selection
 
     folder = _folder_of(what)
@@ -95,6 +96,8 @@ def test(
     if listing:
         _list(folder, chosen.cases)
         return
+    if not place.host and not is_linux() and running(place, chosen.cases):
+        refuse_agent("a test that runs its job (`--level render` selects the others)", typed_words(), root=folder.root)
     if junit is not None:
         _make_room(junit)
     begin_s = time.monotonic()

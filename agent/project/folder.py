@@ -15,7 +15,7 @@ from __future__ import annotations
 import os
 import re
 import stat
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -98,10 +98,14 @@ class Folder:
     def __post_init__(self) -> None:
         self.packer = Packer(self.root)
 
-    def jobs(self, below: Path | None = None) -> Iterator[FolderJob]:
+    def jobs(
+        self, below: Path | None = None, *, chosen: Callable[[bytes], object] | None = None
+    ) -> Iterator[FolderJob]:
         """Yield the jobs of all namespaces, ordered by path. below: only those in this folder, or this one file.
 
         A file that is given as `below` may have any name. Unreadable files are added to `problems`.
+
+        chosen: in a project, only the jobs for whose file's content it is true. The assets of others are not read.
         """
         if below is not None and below.is_file():
             yield self.job(below)
@@ -114,7 +118,8 @@ class Folder:
         for name, base in bases.items():
             others = frozenset(other for other in bases.values() if other != base)
             for path in self._job_files(base, others):
-                if below is None or path.is_relative_to(below.resolve()):
+                is_below = below is None or path.is_relative_to(below.resolve())
+                if is_below and (chosen is None or chosen(self._bytes(path))):
                     yield self._job(name, path)
 
     def _job_files(self, base: Path, others: frozenset[Path] = frozenset()) -> Iterator[Path]:

@@ -20,7 +20,6 @@ from types import FrameType
 from typing import Final
 
 from agent.client import Client, ClientError
-from executors.privileges import PR_SET_CHILD_SUBREAPER, prctl
 
 AGENT_FILE: Final = "agent/agent.json"  # below the folder: where the agent responds
 LOG_FILE: Final = "agent.log"
@@ -36,6 +35,8 @@ def main(folder: Path, command: list[str]) -> int:
 
     folder: everything in it is deleted at the end.
     """
+    from executors.privileges import PR_SET_CHILD_SUBREAPER, prctl  # tests that only compile run on any system
+
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _ignore)  # the end of the command is the only signal
     prctl(PR_SET_CHILD_SUBREAPER, 1)  # processes of tests outlive their agent, and then belong to this one

@@ -6,7 +6,6 @@ import os
 from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextlib import contextmanager, nullcontext
-from pathlib import Path
 from typing import Final
 
 from agent.client import Client
@@ -20,10 +19,15 @@ from agent.testing.outcome import Outcome
 from agent.testing.private_agent import PrivateAgent
 from agent.testing.run_tests import Engine, run_case
 from agent.testing.sandbox import given_for, jobs_of
+from executors.docker_engine.docker_context import DEFAULT_SOCKET, adopt_context
 
 PROCESS: Final = "process"
 KUBERNETES: Final = "kubernetes"
-_DOCKER_SOCKET: Final = Path("/var/run/docker.sock")
+
+
+def running(environment: Environment, cases: Sequence[Case]) -> list[Case]:
+    """Return the tests that need an agent, with the values of the environment."""
+    return [case for case in map(environment.applied_to, cases) if case.scope is not Scope.NONE and not case.skip]
 
 
 class Runner:
@@ -58,12 +62,12 @@ class Runner:
 
         Raises ClientError if there is no agent, or if it runs no tests.
         """
+        with_runs = running(self._environment, cases)
         cases = [self._environment.applied_to(case) for case in cases]
-        running = [case for case in cases if case.scope is not Scope.NONE and not case.skip]
-        with self._engine(running) if running else nullcontext() as engine:  # a private agent starts meanwhile
+        with self._engine(with_runs) if with_runs else nullcontext() as engine:  # a private agent starts meanwhile
             yield from (run_compiled(self._index, case) for case in cases if case.scope is Scope.NONE or case.skip)
             if engine is not None:
-                yield from self._run(engine(), running)
+                yield from self._run(engine(), with_runs)
 
     def _run(self, engine: Engine, cases: Sequence[Case]) -> Iterator[Outcome]:
         with ThreadPoolExecutor(self._at_a_time) as pool:
@@ -80,6 +84,7 @@ class Runner:
         if self._environment.host:
             yield lambda: Engine(self._clients(self._environment.host), keep=self._keep)
             return
+        adopt_context(os.environ)
         with PrivateAgent(*self._executors(cases)) as agent:
             engine: Engine | None = None
 
@@ -103,7 +108,7 @@ class Runner:
         if not wanted & {DEFAULT_EXECUTOR, KUBERNETES}:
             return [PROCESS, *others], f"{DEFAULT_EXECUTOR}={PROCESS},{KUBERNETES}={PROCESS}"
         # Never the user's Kubernetes: it may be production.
-        has_docker = bool(os.environ.get("DOCKER_HOST")) or _DOCKER_SOCKET.exists()
+        has_docker = bool(os.environ.get("DOCKER_HOST")) or DEFAULT_SOCKET.exists()
         instead = DEFAULT_EXECUTOR if has_docker else PROCESS
         return [PROCESS, DEFAULT_EXECUTOR, *others], f"{DEFAULT_EXECUTOR}={PROCESS},{KUBERNETES}={instead}"
 

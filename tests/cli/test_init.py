@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -9,17 +10,23 @@ from typing import Any
 import pytest
 import yaml
 
+from agent.cli.init_jobs import DBT_PACKAGES
+from agent.cli.schema import kind_of
+from tests.cli.project import PLUGIN
 from tests.cli.terminal import prime
+from tests.plugins.real_packages import CACHE, DBT_DUCKDB
 
 
 @pytest.mark.e2e
+@pytest.mark.timeout(600)  # the first run installs dbt
 def test_a_new_project_is_valid_and_its_tests_pass(tmp_path: Path) -> None:
-    assert prime("init", "my shop", folder=tmp_path).code == 0
+    assert DBT_PACKAGES == DBT_DUCKDB, "all tests share one installation"
+    assert prime("init", "my shop", "--with", "python,sql", "--with", "dbt", folder=tmp_path).code == 0
     folder = tmp_path / "my shop"
     validated = prime("job", "validate", "-o", "json", folder=folder)
-    assert (validated.code, validated.json()) == (0, {"jobs": 1, "tests": 2, "errors": [], "warnings": []})
-    tested = prime("test", "-o", "json", folder=folder)
-    assert (tested.code, tested.json()["passed"]) == (0, 2), tested.json()
+    assert (validated.code, validated.json()) == (0, {"jobs": 4, "tests": 5, "errors": [], "warnings": []})
+    tested = prime("test", "-o", "json", folder=folder, env={"PRIME_PYTHON_CACHE": str(CACHE)})
+    assert (tested.code, tested.json()["passed"]) == (0, 5), tested.json()
 
 
 @pytest.mark.e2e
@@ -66,3 +73,31 @@ def test_existing_files_stay(tmp_path: Path) -> None:
     (tmp_path / "optimus.yaml").write_text("mine")
     assert prime("init", folder=tmp_path).code == 2
     assert [path.name for path in tmp_path.iterdir()] == ["optimus.yaml"]
+
+
+def test_editors_find_the_schema_of_each_file(tmp_path: Path) -> None:
+    assert prime("init", "--with", "python,sql,dbt", folder=tmp_path).code == 0
+    files = [path for path in tmp_path.rglob("*.yaml") if ".github" not in path.parts]
+    assert len(files) == 9
+    for path in files:
+        schema = path.parent / path.read_text().partition("\n")[0].partition("$schema=")[2]
+        assert schema.read_text() == prime("schema", kind_of(path)).out
+    settings = tmp_path / ".vscode/settings.json"
+    assert all((tmp_path / name).is_file() for name in json.loads(settings.read_text())["yaml.schemas"])
+    settings.write_text("// mine")
+    (tmp_path / ".schemas/job.json").write_text("old")
+    assert "yaml.schemas" in prime("schema", "--save", folder=tmp_path / "jobs").err
+    assert (settings.read_text(), (tmp_path / ".schemas/job.json").read_text()) == ("// mine", prime("schema").out)
+
+
+def test_jobs_are_added_to_an_existing_project_and_replace_nothing(folder: Path) -> None:
+    (folder / "jobs").rename(folder / "sales")
+    (folder / "optimus.yaml").write_text((folder / "optimus.yaml").read_text().replace("path: jobs", "path: sales"))
+    (folder / "sales/hello-python").mkdir()
+    (folder / "sales/hello-python/main.py").write_text("mine")
+    (folder / "plugins/dbt.yaml").write_text(PLUGIN.replace("say", "dbt"))
+    assert prime("init", "--with", "sql", folder=folder / "sales/greet").code == 0
+    assert prime("job", "validate", "-o", "json", folder=folder).json()["jobs"] == 2
+    before = {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+    assert [prime("init", "--with", task, folder=folder).code for task in ("sql", "python", "dbt", "r")] == [2] * 4
+    assert {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()} == before

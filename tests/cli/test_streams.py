@@ -258,6 +258,7 @@ OFFLINE |= {
     "secret import",
     "test",
     "init",
+    "schema",
     "open",
     *(f"context {one}" for one in ("list", "use", "add", "remove")),
 }

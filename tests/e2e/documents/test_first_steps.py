@@ -31,5 +31,9 @@ def test_the_first_job_does_what_it_shows(empty: Shell) -> None:
     follow(document("docs/first-job.md").partition(IN_CLONE)[2], empty)
 
 
+def test_a_project_is_made_for_developing(empty: Shell) -> None:
+    follow(document("docs/developing.md"), empty)
+
+
 def test_questions_are_answered_by_their_commands(shell: Shell) -> None:
     follow(document("docs/faq.md"), shell)

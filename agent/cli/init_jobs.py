@@ -1,0 +1,157 @@
+"""The jobs that `prime init --with` adds. Each has its files by their paths in the job's folder.
+
+`@OWNER@` and `@PROJECT@` stand for the names of the user and the project.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+DBT_PACKAGES: Final = "dbt-core==1.10.23 dbt-duckdb==1.12.0"
+
+_PYTHON: Final = {
+    "job.yaml": """\
+version: 3
+name: hello-python
+owner: @OWNER@
+files: [./main.py]                    # add `lib` for modules in the project's folder lib/
+task:
+  name: python                        # runs main.py, with the packages that it names
+  window: {size: 1d}
+""",
+    "main.py": '''\
+# /// script
+# dependencies = ["tabulate==0.9.0"]
+# ///
+"""Print the orders of a day, and report their number to the job's hooks."""
+
+import json
+import os
+from pathlib import Path
+
+from tabulate import tabulate
+
+day = os.environ["DSTART"][:10]  # the beginning of the run's window
+orders = [(day, "tea", 3), (day, "coffee", 5)]
+print(tabulate(orders, headers=["day", "product", "amount"]))
+Path(os.environ["JOB_DIR"], "out", "outputs.json").write_text(json.dumps({"rows": len(orders)}))
+''',
+    "job.test.yaml": """\
+version: 1
+at: 2026-01-05T02:00:00Z
+
+tests:
+  - name: it prints the orders of the day before
+    given: {/python: real}
+    expect:
+      /python: {output: {has: [2026-01-04, coffee]}, outputs: {rows: 2}}
+""",
+}
+_SQL: Final = {
+    "job.yaml": """\
+version: 3
+name: hello-sql
+owner: @OWNER@
+behavior:
+  retry:
+    rules: [{exit_code: 65, action: fail}]   # a failed check is not tried again
+task:
+  name: sql                           # runs assets/query.sql and assets/checks/*.sql in one transaction
+  window: {size: 1d}
+  config:
+    URL: sqlite:////tmp/@PROJECT@-@OWNER@.sqlite   # or duckdb:////PATH, or a secret with postgresql://...
+    TABLE: orders
+""",
+    "assets/query.sql": """\
+create table if not exists orders (day text, product text, amount integer);
+
+-- Deleting the day first makes retries and replays safe.
+delete from orders where day = '{{ .START_DATE }}';
+
+insert into orders values ('{{ .START_DATE }}', 'tea', 3), ('{{ .START_DATE }}', 'coffee', 5);
+""",
+    "assets/checks/positive_amounts.sql": """\
+-- A check returns the wrong rows. If there are any, the load is rolled back.
+select * from orders where day = '{{ .START_DATE }}' and amount <= 0
+""",
+    "job.test.yaml": """\
+version: 1
+at: 2026-01-05T02:00:00Z
+with:
+  config: {URL: "sqlite:///{{ .test.dir }}/test.sqlite"}   # a database of each test's own
+
+tests:
+  - name: it loads the orders of the day before
+    given: {/sql: real}
+    expect:
+      /sql: {outputs: {rows: 2}, assets: {query.sql: {has: "day = '2026-01-04'"}}}
+""",
+}
+_DBT: Final = {
+    "job.yaml": f"""\
+version: 3
+name: hello-dbt
+owner: @OWNER@
+files: [./warehouse]
+task:
+  name: dbt                           # runs `dbt build`
+  window: {{size: 1d}}
+  config:
+    DIR: warehouse
+    PACKAGES: {DBT_PACKAGES}
+    DUCKDB_FILE: /tmp/@PROJECT@-@OWNER@.duckdb    # profiles.yml reads it
+""",
+    "warehouse/dbt_project.yml": """\
+name: warehouse
+profile: warehouse
+flags:
+  send_anonymous_usage_stats: false
+""",
+    "warehouse/profiles.yml": """\
+warehouse:
+  target: local
+  outputs:
+    local:
+      type: duckdb
+      path: "{{ env_var('DUCKDB_FILE') }}"
+""",
+    "warehouse/models/orders.sql": """\
+{{ config(materialized='incremental', incremental_strategy='delete+insert', unique_key='day') }}
+
+-- DSTART is the beginning of the run's window, also in a replay.
+select date '{{ env_var("DSTART")[:10] }}' as day, product, amount
+from (values ('tea', 3), ('coffee', 5)) as delivered (product, amount)
+""",
+    "warehouse/models/orders.yml": """\
+models:
+  - name: orders
+    columns:
+      - name: amount
+        data_tests: [not_null]
+""",
+    "job.test.yaml": """\
+version: 1
+at: 2026-01-05T02:00:00Z
+timeout: 10m                          # the first run installs dbt
+with:
+  config: {DUCKDB_FILE: "{{ .test.dir }}/test.duckdb"}   # a database of each test's own
+
+tests:
+  - name: it builds the model, and its test passes
+    given: {/dbt: real}
+    expect:
+      /dbt: {outputs: {nodes: 2, passed: 2}}
+""",
+}
+JOBS: Final = {"python": _PYTHON, "sql": _SQL, "dbt": _DBT}
+"""By the name of their task."""
+
+
+def job_name(task: str) -> str:
+    """Return the name of the job with this task, and of its folder."""
+    return f"hello-{task}"
+
+
+def job_files(task: str, project: str, owner: str) -> dict[str, str]:
+    """Return the files of the job with this task."""
+    return {path: text.replace("@OWNER@", owner).replace("@PROJECT@", project) for path, text in JOBS[task].items()}

@@ -1,0 +1,118 @@
+"""Commands on macOS and Windows, which are simulated by removing what Python lacks there, and on Linux desktops."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import resource
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from executors.docker_engine.docker_context import adopt_context
+from tests.cli.terminal import prime
+from tests.e2e.agents import PROGRAM, AgentProcess
+
+pytestmark = [pytest.mark.e2e, pytest.mark.no_cover]
+
+MACOS = """
+import fcntl, os, resource, select, signal, socket, time
+for module, names in {
+    os: "fdatasync posix_fallocate O_PATH O_DIRECT pipe2 eventfd pidfd_open getxattr sched_getaffinity",
+    resource: "RLIMIT_RTTIME prlimit", time: "CLOCK_BOOTTIME", select: "epoll", socket: "SO_PEERCRED",
+    signal: "pidfd_send_signal", fcntl: "F_SETPIPE_SZ",
+}.items():
+    for name in names.split():
+        vars(module).pop(name, None)
+"""
+WINDOWS = """
+import asyncio, getpass, os, pathlib, select, shutil, socket, subprocess, sys, tempfile  # they look at the real system
+sys.modules.update(dict.fromkeys(("fcntl", "resource", "pwd", "grp", "termios")))
+os.environ["USER"] = "me"
+del select.epoll, socket.AF_UNIX
+for name in "fdatasync O_PATH O_CLOEXEC O_NONBLOCK O_DIRECTORY O_NOFOLLOW geteuid getuid fchmod".split():
+    delattr(os, name)
+"""
+COMMANDS = """
+import json, sys
+from click.testing import CliRunner
+from agent.cli.main import cli
+done = {line: CliRunner().invoke(cli, line.split(), catch_exceptions=False) for line in sys.argv[1:]}
+print(json.dumps({line: (one.exit_code, one.output) for line, one in done.items()}))
+"""
+OFFLINE = ["init --with python", "schema", "job validate", "job compile hello --at 2026-01-05", "test --level render"]
+WITH_AGENT = ["dev --http 127.0.0.1:9200", "test", "agent start"]
+
+
+def on(system: str, folder: Path, *lines: str) -> dict[str, tuple[int, str]]:
+    """The exit code and the output of each command. A traceback fails the test."""
+    done = subprocess.run(
+        [sys.executable, "-c", system + COMMANDS, *lines], cwd=folder, capture_output=True, check=False
+    )
+    assert done.returncode == 0, done.stderr.decode()
+    return {line: (code, text) for line, (code, text) in json.loads(done.stdout).items()}
+
+
+def test_on_macos_clients_work_and_agents_name_their_container(tmp_path: Path, agent: AgentProcess) -> None:
+    online = [f"--host {agent.url} {line}" for line in ("job apply", "job run hello --follow", "cluster status")]
+    done = on(MACOS, tmp_path, *OFFLINE, *online, *WITH_AGENT)
+    assert {line: code for line, (code, _text) in done.items() if code} == dict.fromkeys(WITH_AGENT, 2)
+    dev, test, start = (shlex.split(done[line][1].strip().splitlines()[-1]) for line in WITH_AGENT)
+    assert dev[:2] == test[:2] == start[:2] == ["docker", "run"]
+    assert {f"{tmp_path}:{tmp_path}", "127.0.0.1:9200:9100", "0.0.0.0:9100"} <= set(dev)
+    assert test[test.index("-w") :] == ["-w", str(tmp_path), "prime", "test"]
+    assert not (tmp_path / ".prime").exists()
+
+
+def test_on_windows_each_command_works_or_names_wsl(tmp_path: Path) -> None:
+    others = [*WITH_AGENT, "job apply", "context list", "cluster key new --out key"]
+    done = on(WINDOWS, tmp_path, *OFFLINE, *others)
+    assert {line: (code, "WSL 2" in text) for line, (code, text) in done.items() if code} == dict.fromkeys(
+        others, (2, True)
+    )
+
+
+def test_tasks_run_under_the_limit_of_a_desktop_with_the_programs_of_the_user(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert prime("init", "--ci", "none", folder=tmp_path).code == 0
+    job, program = tmp_path / "jobs/hello/job.yaml", tmp_path / "bin/greet"
+    job.write_text(job.read_text().replace('echo "hello,', 'greet "'))
+    program.parent.mkdir()
+    program.write_text('#!/bin/sh\necho "$UV_GREETING,$1"\n')
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", "bin")
+    monkeypatch.setenv("UV_GREETING", "hello")
+    done = subprocess.run(
+        [*PROGRAM, "test"],
+        cwd=tmp_path,
+        capture_output=True,
+        check=False,
+        preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_RTTIME, (200_000, 200_000)),
+    )
+    assert done.returncode == 0, done.stdout
+
+
+@pytest.mark.parametrize(
+    ("given", "host"),
+    [
+        ({}, "unix:///run/user/1000/docker.sock"),
+        ({"DOCKER_HOST": "unix:///mine"}, "unix:///mine"),
+        ({"DOCKER_CONTEXT": "default"}, None),
+        ({"DOCKER_CONTEXT": "remote"}, None),
+    ],
+)
+def test_the_engine_is_that_of_the_current_docker_context(
+    given: dict[str, str], host: str | None, tmp_path: Path
+) -> None:
+    for name, url in (("rootless", "unix:///run/user/1000/docker.sock"), ("remote", "ssh://other")):
+        meta = tmp_path / "contexts/meta" / hashlib.sha256(name.encode()).hexdigest() / "meta.json"
+        meta.parent.mkdir(parents=True)
+        meta.write_text(json.dumps({"Name": name, "Endpoints": {"docker": {"Host": url}}}))
+    (tmp_path / "config.json").write_text('{"currentContext": "rootless"}')
+    environment = {"DOCKER_CONFIG": str(tmp_path), **given}
+    adopt_context(environment)
+    assert environment.get("DOCKER_HOST") == host
