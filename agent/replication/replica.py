@@ -40,6 +40,7 @@ PROPOSE_S: Final = 5.0  # an election takes less
 RETRY_S: Final = 0.1
 LEADER_S: Final = 3.0  # an election, and the first comparison of clocks
 SILENT_S: Final = 2.0  # time without a message; some elections take less
+IDLE_WAKE_S: Final = 0.5  # how often heartbeats wake the loops, which also watch state outside the table
 APPLY_S: Final = 5.0  # until this agent has applied what the leader has, so that a client can read its writes here
 SNAPSHOT_ENTRIES: Final = 10_000  # a start applies those since the last one again, and takes no part in the cluster yet
 NOTHING_HAPPENED: Final = frozenset({"no_leader", "not_committed", "unreachable", "tables_differ"})
@@ -113,6 +114,7 @@ class Replica:
         self._durable = durable
         self._failed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._changed = Notify()
+        self._woken_index, self._woken_s = 0, 0.0  # when `applied` last woke the tasks that wait for a change
         self._leader_changed = Notify()
         self._ends: dict[str, asyncio.Future[None]] = {}  # runs whose end is waited for
         self.forward: Callable[[int, bytes], Awaitable[Applied]] | None = None  # (leader, encoded command)
@@ -359,6 +361,7 @@ class Replica:
             message = "no leader is known" if leader is None else "a leader is known"
             log.info(message, extra={"agent": leader, "term": self.term, "role": role.name.lower()})
         self._leader_changed.notify()
+        self._changed.notify()
 
     async def caught_up(self) -> int:
         """Wait until the table has everything acknowledged before this call. Returns its index."""
@@ -404,9 +407,11 @@ class Replica:
         return not self.history_writer.is_crowded
 
     def applied(self) -> None:
-        """See `state_machine.Machine`."""
+        """See `state_machine.Machine`. Most heartbeats apply nothing, and need not wake every loop of the agent."""
         self.applied_at_s = time.monotonic()
-        self._changed.notify()
+        if self.applied_index != self._woken_index or self.applied_at_s - self._woken_s >= IDLE_WAKE_S:
+            self._woken_index, self._woken_s = self.applied_index, self.applied_at_s
+            self._changed.notify()
 
     def snapshot(self) -> Iterable[bytes]:
         """See `state_machine.Machine`."""

@@ -401,3 +401,23 @@ def test_the_leader_assigns_what_is_ready_and_fires_what_is_due(tmp_path: Path) 
             await replica.changed()
 
     drive(tmp_path, body, leading=True)
+
+
+def test_a_heartbeat_that_applies_nothing_wakes_the_loops_only_at_intervals(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def body(replica: Replica) -> None:
+        monkeypatch.setattr(replica_module, "IDLE_WAKE_S", float("inf"))
+        changed = replica.changed()
+        await found(replica)
+        assert changed.done()
+
+        changed = replica.changed()
+        replica.applied()
+        assert not changed.done()
+
+        monkeypatch.setattr(replica_module, "IDLE_WAKE_S", 0.0)
+        replica.applied()
+        assert changed.done()
+
+    drive(tmp_path, body)
