@@ -1,7 +1,7 @@
 # Each target is one command that can be typed without make.
 MAKEFLAGS += --no-print-directory # else `make pages` finds other output of make than the pages show
 INSTALL = .venv/bin/python scripts/install --editable --no-compile --extras
-.PHONY: lock release check setup quick search future style types imports test cover demo bench bench-runs bench-records bench-problems bench-python bench-consensus kill soak chaos simulate chaos-sim warehouse warehouse-mutants mutants gossip scenarios reference interface binary binary-check audit airflow format docs pages release-data pictures
+.PHONY: lock release check setup quick search long future style types imports test cover demo bench bench-runs bench-records bench-problems bench-python bench-consensus kill soak chaos simulate chaos-sim warehouse warehouse-mutants mutants gossip scenarios reference interface binary binary-check audit airflow format docs pages release-data pictures
 
 check:   ## everything CI runs
 	scripts/check
@@ -10,6 +10,8 @@ quick:   ## the same without containers, real agents and long searches
 search:  ## the quick checks again and again, each time with another order of tests and other examples: ROUNDS=10
 	for round in $$(seq $${ROUNDS:-10}); do seed=$$(od -An -N3 -tu4 /dev/urandom | tr -d ' '); \
 	  echo "SEED=$$seed scripts/check quick"; SEED=$$seed scripts/check quick || exit; done
+long: setup ## the tests of which CI runs a short form, with more seeds, examples and data
+	LONG=1 .venv/bin/pytest -q $$(grep -rl --include='test_*.py' tests.effort tests)
 future:  ## the tests, examples and pages with the clock 2, 40 and 800 days ahead; as root: DAYS="2 40"
 	for days in $${DAYS:-2 40 800}; do scripts/future $$days || exit; done
 setup:

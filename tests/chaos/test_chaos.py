@@ -17,6 +17,7 @@ import pytest
 from tests.chaos.mutants import ALL
 from tests.chaos.plan import Chaos, Strike, Trouble, led_anew, make, tense
 from tests.chaos.run import run
+from tests.effort import effort
 
 pytestmark = pytest.mark.no_cover  # measured, a simulation takes three times as long
 
@@ -50,12 +51,12 @@ SAID = {  # of bugs in what users ask for
 }
 
 
-@pytest.mark.parametrize("seed", [0, 1, 2, 5, 8])
+@pytest.mark.parametrize("seed", effort(short=[0, 1, 5, 8], long=[0, 1, 2, 5, 8]))
 def test_no_seed_breaks_a_promise(seed: int) -> None:
     assert run(make(seed, 60.0)).failure is None, REPLAY
 
 
-@pytest.mark.parametrize("seed", [3, 6])
+@pytest.mark.parametrize("seed", effort(short=[6], long=[3, 6]))
 def test_runs_that_wait_for_others_begin_after_them_and_end_whatever_happens_p1(seed: int) -> None:
     outcome = run(replace(make(seed, 60.0), pipelines=0.5, users=0))
     assert outcome.failure is None
@@ -64,7 +65,7 @@ def test_runs_that_wait_for_others_begin_after_them_and_end_whatever_happens_p1(
     assert outcome.counts["runs that ended upstream_failed"] > 0
 
 
-@pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.slow), pytest.param(3, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("seed", effort(short=[0, 1], long=[0, 1, 3]))
 def test_what_waits_is_replayed_or_told_of_keeps_its_rules_under_changing_leaders(seed: int) -> None:
     outcome = run(led_anew(seed, 60.0))
     assert outcome.failure is None

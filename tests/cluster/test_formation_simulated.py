@@ -11,10 +11,11 @@ from agent.cluster.bootstrap_events import Action, FoundCluster, Membership
 from agent.cluster.bootstrap_messages import BootstrapState
 from agent.cluster.bootstrap_protocol import BootstrapProtocol
 from tests.cluster.formation_world import World, failure
+from tests.effort import effort
 
 pytestmark = pytest.mark.no_cover  # measured, a simulation takes three times as long
 
-SEEDS = 500
+SEEDS = effort(short=100, long=500)
 
 
 @pytest.mark.parametrize("first", [0, *(pytest.param(one, marks=pytest.mark.slow) for one in range(100, SEEDS, 100))])

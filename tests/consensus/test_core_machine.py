@@ -23,6 +23,7 @@ from consensus.configuration import Change, ConfChange, ConfChangeKind, Transiti
 from consensus.messages import EntryKind
 from consensus.node import Node
 from consensus.ready import Role
+from tests.effort import effort
 from tests.simulator import steady_state
 from tests.simulator.machine import Kind
 from tests.simulator.manual_cluster import ManualCluster
@@ -31,7 +32,7 @@ from tests.simulator.plan import Limits
 
 pytestmark = pytest.mark.no_cover  # measured, a simulation takes three times as long
 
-EXAMPLES: Final = int(os.environ.get("EXAMPLES", "120"))
+EXAMPLES: Final = int(os.environ.get("EXAMPLES", effort(short=50, long=120)))
 STEPS: Final = 60
 NODES_MAX: Final = 6
 ELECTION_TICKS: Final = 4

@@ -8,6 +8,7 @@ from __future__ import annotations
 import pytest
 
 from consensus.raft import Raft
+from tests.effort import effort
 from tests.simulator.__main__ import many, outcome_of
 from tests.simulator.plan import Fault, make
 from tests.simulator.run import run
@@ -15,7 +16,7 @@ from tests.simulator.shrink import shrink
 
 pytestmark = pytest.mark.no_cover  # measured, a simulation takes three times as long
 
-SEEDS = 400
+SEEDS = effort(short=100, long=400)
 ONCE_FAILED = {
     # by the checks: a leader whose disk was slow says entries of its term that it never stored
     "a late leader's entries": (6350, 11077),

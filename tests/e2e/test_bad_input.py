@@ -17,6 +17,7 @@ from agent.client import Refused, path
 from consensus.disk import vote_file
 from tests.e2e.agents import JOB, AgentProcess
 from tests.e2e.conftest import Start
+from tests.effort import effort
 from tests.small_disk import fill
 from tests.waiting import until
 
@@ -67,8 +68,9 @@ def test_an_asset_may_not_leave_its_folder(agent: AgentProcess) -> None:
     assert (refused.status, refused.code) == (422, "invalid_path")
 
 
-def test_a_gigabyte_of_output_is_bounded_and_the_gap_is_shown_p12(agent: AgentProcess) -> None:
-    agent.apply("loud", "echo first; yes $(printf %01000d 0) | head -c 1073741824; echo last")
+def test_output_past_the_limit_is_bounded_and_the_gap_is_shown_p12(agent: AgentProcess) -> None:
+    size = effort(short=320, long=1024) * MIB
+    agent.apply("loud", f"echo first; yes $(printf %01000d 0) | head -c {size}; echo last")
     run_id = agent.submit("loud")
     assert agent.wait_final(run_id, 200)["state"] == "success"
     logs = agent.data_dir / "logs" / run_id / "shell" / "1"

@@ -8,6 +8,7 @@ import re
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any
 
 import msgspec
 import pytest
@@ -16,8 +17,10 @@ from agent.api.app import ROUTES
 from agent.api.server import routing
 from agent.api.server.openapi import document
 from tests.api.harness import in_loop, in_loop_for, prime
+from tests.effort import effort
 
 LIMIT_S = 900  # some thousand requests, on one busy core
+ITEMS_MAX = effort(short=200, long=sys.maxsize)
 STREAM_S = "10"  # how long the events of a run that another request has started again are followed
 CONFIG = """
 [parameters]
@@ -53,13 +56,21 @@ async def test_every_route_keeps_to_its_document(tmp_path: Path, monkeypatch: py
         run = await agent.ended((await agent.submit())["id"])
         config = tmp_path / "schemathesis.toml"
         config.write_text(CONFIG.format(run=run["id"]))
-        done = await asyncio.to_thread(_schemathesis, config, str(agent.client.make_url("/openapi.json")), tmp_path)
+        async with agent.client.get("/openapi.json") as response:
+            (tmp_path / "openapi.json").write_text(json.dumps(json.loads(await response.read(), object_hook=_bounded)))
+        done = await asyncio.to_thread(_schemathesis, config, str(agent.client.make_url("")), tmp_path)
         shown = "\n".join(line[:600] for line in done.stdout.splitlines())  # one body can have megabytes
         assert done.returncode == 0, shown[-20_000:] + done.stderr[-2000:]
 
 
+def _bounded(schema: dict[str, Any]) -> dict[str, Any]:
+    """Leave out a limit above ITEMS_MAX: Schemathesis would generate lists that reach it."""
+    return {key: value for key, value in schema.items() if key != "maxItems" or value <= ITEMS_MAX}
+
+
 def _schemathesis(config: Path, url: str, directory: Path) -> subprocess.CompletedProcess[str]:
-    arguments = ["--config-file", str(config), "run", url, "--phases", "coverage,fuzzing", "--max-examples", "5"]
+    arguments = ["--config-file", str(config), "run", "openapi.json", "--url", url]
+    arguments += ["--phases", "coverage,fuzzing", "--max-examples", str(effort(short=2, long=5))]
     arguments += ["--exclude-operation-id", "followChanges"]  # it never ends
     arguments += ["--seed", "1", "--generation-database", "none", "--no-color", "--request-timeout", STREAM_S]
     arguments += ["--warnings", "off"]  # a failure is the last that is printed
