@@ -1,0 +1,4 @@
+name: rentals
+profile: rentals
+models:
+  +materialized: table

@@ -1,0 +1,8 @@
+sources:
+  - name: loaded
+    schema: "{{ target.schema }}"
+    tables:
+      - name: rentals
+        columns:
+          - name: id
+            data_tests: [unique]

@@ -1,0 +1,6 @@
+rentals:
+  target: main
+  outputs:
+    main:
+      type: duckdb
+      path: "{{ env_var('URL') | replace('duckdb:///', '') }}"

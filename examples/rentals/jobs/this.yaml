@@ -1,0 +1,7 @@
+owner: data@example.com
+behavior:
+  retry:
+    count: 0
+metadata:
+  scheduler:
+    pool: warehouse
