@@ -8,9 +8,8 @@ import os
 from datetime import date
 from pathlib import Path
 
-from tabulate import tabulate
-
 from lib.warehouse import connect
+from tabulate import tabulate
 
 week = date.fromisoformat(os.environ["WEEK"])
 with connect() as warehouse:
@@ -18,6 +17,8 @@ with connect() as warehouse:
     rows = warehouse.execute(query, [week]).fetchall()
 
 lines = [(station, rentals, minutes, cents / 100) for station, rentals, minutes, cents in rows]
-table = tabulate(lines, ("station", "rentals", "minutes", "revenue"), tablefmt="github", floatfmt=(None, ".0f", ".0f", ".2f"))
+table = tabulate(
+    lines, ("station", "rentals", "minutes", "revenue"), tablefmt="github", floatfmt=(None, ".0f", ".0f", ".2f")
+)
 Path(os.environ["WORKSPACE"], "report.md").write_text(f"# The week from {week}\n\n{table}\n")
 Path(os.environ["JOB_DIR"], "out/outputs.json").write_text(json.dumps({"cents": int(sum(row[3] for row in rows))}))
