@@ -450,9 +450,11 @@ def test_no_agent_is_exit_code_3_with_the_address_and_how_to_start_one() -> None
     assert done.code == 3
     assert "http://127.0.0.1:1: [Errno 111] Connection refused" in done.err
     assert "prime dev" in done.err
-    asked = prime("job", "run", "sales.daily", folder=SHOP)
+    compared = prime("job", "run", "sales.daily", folder=SHOP)  # with the folder's job, before any run is requested
+    assert (compared.code, "add --request-id" in compared.err) == (3, False)
+    asked = prime("job", "run", "elsewhere", folder=SHOP)
     assert (asked.code, "add --request-id" in asked.err) == (3, True)
-    again = prime("job", "run", "sales.daily", "--request-id", "x", folder=SHOP)
+    again = prime("job", "run", "elsewhere", "--request-id", "x", folder=SHOP)
     assert (again.code, "add --request-id" in again.err) == (3, False)
 
 
