@@ -92,7 +92,7 @@ def test_systemd_takes_the_unit(tmp_path: Path) -> None:
 @pytest.fixture
 def program(tmp_path: Path) -> Path:
     """As dist/prime, but that its interpreter only tells what it is given, and counts how often it was unpacked."""
-    files = {"bin/python3": '#!/bin/sh\necho "$0 $*"\n', "bin/prime": "", "bin/optimus": ""}
+    files = {"bin/prime-python": '#!/bin/sh\necho "$0 $*"\n', "bin/prime": "", "bin/optimus": ""}
     path = tmp_path / "prime"
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w:gz") as archive:
@@ -117,18 +117,24 @@ def test_the_binary_unpacks_itself_once_and_becomes_its_interpreter(program: Pat
     place = home / ".cache" / "prime" / "r1"
     given_texts = start(program, "job", "run", "a b", HOME=str(home))
     assert (given_texts.stdout, given_texts.stderr) == (
-        f"{place}/bin/python3 -I -S {place}/bin/prime job run a b\n",
+        f"{place}/bin/prime-python -I -S {place}/bin/prime job run a b\n",
         "",
     )
-    (place / "bin" / "python3").write_text("#!/bin/sh\necho again\n")
+    (place / "bin" / "prime-python").write_text("#!/bin/sh\necho again\n")
     assert start(program, HOME=str(home)).stdout == "again\n"
+
+
+def test_tasks_of_another_user_can_reach_the_python_of_the_binary(program: Path, tmp_path: Path) -> None:
+    environment = {"PATH": os.environ["PATH"], "PRIME_UNPACK": str(tmp_path)}
+    subprocess.run([program], env=environment, capture_output=True, umask=0o077, check=True)
+    assert {(tmp_path / name).stat().st_mode & 0o777 for name in ("r1", "r1/bin", "r1/bin/prime-python")} == {0o755}
 
 
 def test_the_binary_is_unpacked_by_one_of_those_that_start_at_once(program: Path, tmp_path: Path) -> None:
     environment = {"PATH": os.environ["PATH"], "PRIME_UNPACK": str(tmp_path / "place")}
     started = [subprocess.Popen([program], env=environment, stdout=subprocess.PIPE, text=True) for _ in range(8)]
     told = {one.communicate()[0] for one in started}
-    assert told == {f"{tmp_path}/place/r1/bin/python3 -I -S {tmp_path}/place/r1/bin/prime\n"}
+    assert told == {f"{tmp_path}/place/r1/bin/prime-python -I -S {tmp_path}/place/r1/bin/prime\n"}
     assert sorted(path.name for path in (tmp_path / "place").iterdir()) == [".lock", "r1"]
 
 

@@ -39,16 +39,29 @@ class PythonCache:
             _log.warning("Python tasks have no cache; set python-cache", extra={"path": folder, "error": str(error)})
 
     def variables(self, user: User | None) -> dict[str, str]:
-        """Return the variables by which an attempt finds the cache and the programs."""
+        """Return the variables by which an attempt finds the cache and the programs.
+
+        A program that the user cannot reach is left out, so that the attempt searches its PATH.
+        """
+        programs = {"PRIME_PYTHON": _python(), "PRIME_UV": _uv()}
         return {
-            "PRIME_PYTHON": os.path.realpath(sys.executable),  # outside prime's virtual environment
-            "PRIME_UV": _uv(),
+            **{
+                name: str(path)
+                for name, path in programs.items()
+                if path is not None and (user is None or all(map(user.passes, path.parents)))
+            },
             "PRIME_CACHE": str(self.folder(user)),
             "PRIME_CACHE_BYTES": str(self.limit_bytes),
         }
 
 
-def _uv() -> str:
-    """Return the path of the uv that was installed with prime, else its name."""
+def _python() -> Path:
+    """Return the interpreter without prime's packages. The single file has it under two names (`scripts/binary`)."""
+    own = Path(sys.executable).resolve()
+    return own.with_name("python3") if own.with_name(f"{own.name}._pth").exists() else own
+
+
+def _uv() -> Path | None:
+    """Return the uv that was installed with prime."""
     folders = (Path(sys.executable).parent, sysconfig.get_path("scripts"), sysconfig.get_path("scripts", "posix_user"))
-    return next((str(path) for folder in folders if os.access(path := Path(folder, "uv"), os.X_OK)), "uv")
+    return next((path for folder in folders if os.access(path := Path(folder, "uv"), os.X_OK)), None)

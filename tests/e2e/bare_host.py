@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from tests.e2e import python_jobs
 from tests.e2e.agents import JOB, READY_S
 from tests.waiting import until
 
@@ -92,3 +93,11 @@ def test_a_killed_agent_finds_its_task_again_where_there_is_no_python(host: Bare
     assert attempt["exit_code"] == 0
     logs = subprocess.run(host.command("prime", "run", "logs", run), capture_output=True, text=True, check=True).stdout
     assert [line.split()[-1] for line in logs.splitlines()] == list("12345678")
+
+
+def test_python_runs_with_its_files_and_packages_where_there_is_no_python(host: BareHost) -> None:
+    python_jobs.write_project(host.folder / "project", "process")
+    host.start()
+    command = host.command("prime", "job", "run", "-f", "/project/jobs/load/job.yaml", "--follow")
+    ran = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (ran.returncode, python_jobs.PRINTED - python_jobs.printed(ran.stdout)) == (0, set()), ran

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from tests.e2e import python_jobs
 from tests.e2e.agents import PROGRAM, AgentProcess, submit_file
 from tests.e2e.conftest import Start
 from tests.waiting import until
@@ -146,6 +147,15 @@ def test_cancel_stops_the_container(agent: AgentProcess, docker_host: str) -> No
     assert containers(docker_host, "--filter", "status=running") == []
     explained = agent.client().get(f"/api/v1/runs/{run_id}/explain")["explanations"]
     assert explained[0]["state"] == "cancelled"
+
+
+def test_python_runs_with_its_files_and_packages(agent: AgentProcess, tmp_path: Path, docker_host: str) -> None:
+    docker = ["docker", "--host", docker_host, "image"]
+    subprocess.run([*docker, "load", "--input", python_jobs.save_image(tmp_path / "image.tar")], check=True)
+    try:
+        python_jobs.check_run(agent, tmp_path / "project", "docker")
+    finally:
+        subprocess.run([*docker, "rm", "--force", python_jobs.IMAGE], check=False)
 
 
 def test_an_image_of_the_older_generation_calls_back_for_its_input(agent: AgentProcess) -> None:

@@ -27,6 +27,7 @@ from executors.pods.kubernetes_client import KubernetesClient
 from executors.pods.kubernetes_manifest import object_name
 from executors.pods.kubernetes_parse import ENDED_ANNOTATION
 from tests.docker_engine import IMAGE
+from tests.e2e import python_jobs
 from tests.e2e.agents import AgentProcess
 from tests.e2e.conftest import Start
 from tests.executors.contract import (
@@ -47,7 +48,7 @@ from tests.executors.contract import (
 )
 from tests.executors.kubernetes_api import SETTINGS, Cluster
 from tests.executors.pods.rules import RIGHTS
-from tests.kubernetes_cluster import NoCluster, RunningCluster, real_cluster, without_cluster
+from tests.kubernetes_cluster import NoCluster, RunningCluster, load, real_cluster, without_cluster
 from tests.waiting import async_until
 
 pytestmark = pytest.mark.docker
@@ -385,6 +386,18 @@ def test_a_job_runs_as_a_restricted_pod_with_assets_that_its_agent_hands_over(
     until_explained(agent, huge, "Insufficient cpu")
     agent.client().post(path("runs", huge, "cancel"), {})
     assert agent.wait_final(huge)["state"] == "cancelled"
+
+
+@pytest.mark.skipif("PRIME_TEST_KUBECONFIG" in os.environ, reason="the image can be loaded into an own cluster only")
+def test_python_runs_with_its_files_and_packages_as_a_restricted_pod(
+    start_agent: Start, cluster: RunningCluster, restricted: str, tmp_path: Path
+) -> None:
+    with python_jobs.save_image(tmp_path / "image.tar").open("rb") as image:
+        load(cluster.kubeconfig.parent, image)
+    where = ("--kubernetes-namespace", restricted, "--kubernetes-callback-host", cluster.callback_host)
+    options = ("--executors", "kubernetes", "--pull", "never", "--kubernetes-pod-template", str(TEMPLATE), *where)
+    agent = start_agent("a", *options, KUBECONFIG=str(cluster.kubeconfig))
+    python_jobs.check_run(agent, tmp_path / "project", "kubernetes")
 
 
 def test_a_pod_is_found_again_by_an_agent_that_was_killed_while_it_waited(start_agent: Start, tmp_path: Path) -> None:

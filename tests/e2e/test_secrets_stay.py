@@ -7,7 +7,9 @@ import getpass
 import hashlib
 import json
 import os
+import pwd
 import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -20,7 +22,9 @@ from agent.client import Client, Refused, path
 from agent.security import token_file
 from agent.service.tokens import new_token
 from executors import procfs
+from executors.privileges import look_up
 from tests import certificates
+from tests.e2e import python_jobs
 from tests.e2e.agents import PROGRAM, AgentProcess
 
 CANARY = "canary\"'9f3e'\"7c21"  # quoted in another way by whoever writes it down
@@ -82,6 +86,16 @@ def agent(folder: Path) -> Iterator[AgentProcess]:
         one.start()
         yield one
         one.leave()
+
+
+def test_python_tasks_of_another_user_have_a_cache_of_their_own(agent: AgentProcess, tmp_path: Path) -> None:
+    uid = pwd.getpwnam(WORKER).pw_uid if WORKER else os.geteuid()
+    if WORKER and not all(map(look_up(WORKER).passes, Path(sys.executable).parents)):
+        pytest.skip(f"the user {WORKER} cannot reach the uv of this clone")
+    python_jobs.check_run(agent, tmp_path, "process")
+    (cache,) = (agent.data_dir / "python-cache").iterdir()
+    assert (cache.stat().st_uid, cache.stat().st_mode & 0o777) == (uid, 0o700)
+    assert len(list(cache.glob("environments/*/ready"))) == 2
 
 
 def test_a_secret_is_told_to_its_task_and_to_nobody_else(agent: AgentProcess) -> None:

@@ -1,0 +1,117 @@
+"""A project whose job uses `files` and `python`, and an image to run it in. Neither needs a network."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import json
+import platform
+import re
+import subprocess
+import sys
+import sysconfig
+import tarfile
+from pathlib import Path
+from typing import Final
+
+from tests.cli.terminal import prime
+from tests.e2e.agents import AgentProcess
+from tests.plugins.attempts import wheel, write
+
+IMAGE: Final = "prime-test-python:1"
+JOB: Final = """
+version: 3
+name: load
+owner: tests
+files: [lib, ./main.py]
+metadata: {{kubernetes: {{run_as_user: 1000}}}}
+task:
+  name: python
+  executor: {executor}
+  config: {{IMAGE: "{image}", UV_FIND_LINKS: lib/wheels, UV_OFFLINE: "1"}}
+hooks:
+  - name: python
+    executor: {executor}
+    config: {{IMAGE: "{image}", FILE: lib/report.py, ARGS: "{{{{ .tasks.python.outputs.version }}}}", {hook}}}
+"""
+MAIN: Final = """\
+# /// script
+# requires-python = ">=3.10"
+# dependencies = ["tiny"]
+# ///
+import json, os, sqlite3, ssl
+from importlib.util import find_spec
+
+import tiny
+from lib import shared
+
+print(shared.TEXT, [name for name in ("agent", "msgspec") if find_spec(name)])
+with open(os.environ["JOB_DIR"] + "/out/outputs.json", "w") as file:
+    json.dump({"version": tiny.VERSION}, file)
+"""
+PRINTED: Final = {"{{ unchanged }} []", "reported 1.0"}
+_LEFT_OUT: Final = re.compile(r"test|idlelib|ensurepip|(site|dist)-packages|config-.*|.*\.opt-\d\.pyc|sitecustomize.*")
+
+
+def write_project(root: Path, executor: str) -> None:
+    """Write the project. In a container its hook installs nothing."""
+    local = executor == "process"
+    job = JOB.format(executor=executor, image="" if local else IMAGE, hook="" if local else 'INSTALL: "false"')
+    files = {
+        "optimus.yaml": "project: {name: p}\nnamespaces: [{name: n, job: {path: jobs}}]\n",
+        "jobs/load/job.yaml": job,
+        "jobs/load/main.py": MAIN,
+        "lib/shared.py": "TEXT = '{{ unchanged }}'\n",
+        "lib/report.py": "import sys\nprint('reported', *sys.argv[1:])\n",
+    }
+    write(root, {**files, **wheel(folder="lib/wheels")})
+
+
+def printed(output: str) -> set[str]:
+    """Return the lines that the instances of a followed run have printed."""
+    return {line.partition("| ")[2] for line in output.splitlines()}
+
+
+def check_run(agent: AgentProcess, root: Path, executor: str) -> None:
+    """Run the job, and check what it has printed."""
+    write_project(root, executor)
+    words = ("--host", agent.url, "job", "run", "-f", "jobs/load/job.yaml", "--follow")
+    ran = prime(*words, folder=root, env={"PRIME_TOKEN": agent.token or None})
+    assert (ran.code, PRINTED - printed(ran.out)) == (0, set()), ran
+
+
+def save_image(path: Path) -> Path:
+    """Write IMAGE as `docker save` does. It has this machine's shell, Python and uv, and nothing of prime."""
+    layer = _layer()
+    system = {"os": "linux", "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]}
+    rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]}
+    config = {**system, "config": {"Env": ["PATH=/usr/bin"]}, "rootfs": rootfs}
+    manifest = [{"Config": "config.json", "RepoTags": [IMAGE], "Layers": ["layer.tar"]}]
+    texts = {"config.json": json.dumps(config).encode(), "manifest.json": json.dumps(manifest).encode()}
+    with tarfile.open(path, "w") as archive:
+        for name, data in {**texts, "layer.tar": layer}.items():
+            member = tarfile.TarInfo(name)
+            member.size = len(data)
+            archive.addfile(member, io.BytesIO(data))
+    return path
+
+
+def _layer() -> bytes:
+    library = Path(sysconfig.get_path("stdlib"))
+    programs = {"sh": Path("/bin/sh"), "python3": Path(sys.executable), "uv": Path(sys.executable).with_name("uv")}
+    command = ["ldd", *programs.values(), *library.glob("lib-dynload/*.so")]
+    linked = set(re.findall(r"(/\S+) \(", subprocess.run(command, capture_output=True, text=True, check=True).stdout))
+    files = {
+        **{f"usr/bin/{name}": program for name, program in programs.items()},
+        **{f"usr/lib/{Path(file).name}": Path(file) for file in linked},
+        f"usr/lib/{library.name}": library,
+    }
+    layer = io.BytesIO()
+    with tarfile.open(fileobj=layer, mode="w", dereference=True, format=tarfile.GNU_FORMAT) as archive:
+        for name, target in {"bin": "usr/bin", "lib": "usr/lib", "lib64": "usr/lib", "tmp": ""}.items():
+            member = tarfile.TarInfo(name)
+            member.type, member.linkname, member.mode = tarfile.SYMTYPE if target else tarfile.DIRTYPE, target, 0o1777
+            archive.addfile(member)
+        for name, file in files.items():
+            archive.add(file, name, filter=lambda one: None if _LEFT_OUT.fullmatch(Path(one.name).name) else one)
+    return layer.getvalue()
