@@ -85,3 +85,11 @@ def test_a_copy_replaces_nothing(folder: Path, words: tuple[str, ...], code: int
     before = sorted(folder.parent.rglob("*"))
     assert prime("plugin", "add", *words, folder=folder).code == code
     assert sorted(folder.parent.rglob("*")) == before
+
+
+def test_tests_run_python_with_a_cache_that_outlasts_their_agent(folder: Path, tmp_path: Path) -> None:
+    given = "at: 2026-03-02, given: {/extract: real, /python: real}, expect: {/extract: {outputs: {rows: 3}}}"
+    write(folder, {**FILES, "jobs/load/a.test.yaml": f"version: 1\ntests: [{{name: loads, scope: job, {given}}}]\n"})
+    done = prime("test", folder=folder, env={"XDG_CACHE_HOME": str(tmp_path / "caches")})
+    assert done.code == 0, done
+    assert len(list(tmp_path.glob("caches/prime/python/*/environments/*/ready"))) == 1
