@@ -154,14 +154,14 @@ class Applier:
         read = self._read(folder, jobs.values(), watch)
         before = self._applied.jobs
         changed = {read[path].name for path in jobs if before.get(path) != read[path]}
+        if again:  # they count as changed until they are sent
+            before.update({path: _Job("", job.name, job.namespace) for path, job in before.items()})
         if unreadable:  # a job would lose the asset or the defaults
             places = [
                 problem_view(problem) for problem in folder_problems(folder) if problem.severity is Severity.ERROR
             ]
             self._refuse(folder, WHOLE, None, places)
             return [], []
-        if again:  # they count as changed until they are sent
-            before.update({path: _Job("", job.name, job.namespace) for path, job in before.items()})
         owners: dict[str, str] = {}
         sent = []
         for path in sorted(jobs, key=lambda path: path not in before or before[path].name != read[path].name):

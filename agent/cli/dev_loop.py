@@ -44,7 +44,7 @@ class EditLoop:
         self._watch = Watch(self._data_dir, _outputs())
         try:
             self._applier.apply(self._watch)
-        except ClientError as error:
+        except (ClientError, OSError) as error:
             if str(error) != self._failure:
                 formatting.note(f"the project was not applied, and will be tried again: {error}")
             self._failure = str(error)
@@ -53,6 +53,10 @@ class EditLoop:
 
     def run(self) -> NoReturn:
         """Apply each change. A command that connects gets the files that are not applied, once all others are."""
+        with self._listener:  # after an error, commands must not wait for this loop
+            self._serve()
+
+    def _serve(self) -> NoReturn:
         wait_s = LOOK_S
         while True:
             commands: list[socket.socket] = []
