@@ -64,7 +64,7 @@ def send_jobs(post: Callable[[dict[str, Any]], Any], body: dict[str, Any]) -> An
                 raise Refused(409, "feature_level", text) from error
             missing = {problem["key"].removeprefix("archives.") for problem in error.problems}
             wanted = (missing & archives.keys()) - sent.keys()
-            if error.code != "archives_missing" or not wanted:
+            if error.code != "files_missing" or not wanted:
                 raise
         sent |= {digest: base64.b64encode(archives[digest].data).decode() for digest in wanted}
 

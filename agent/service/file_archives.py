@@ -36,7 +36,7 @@ class FileArchives:
 
         An archive is either in the request, with any of its jobs, or on this agent's disk.
 
-        Raises Refusal: "archives_missing" with a problem for each that the client must send, "invalid_archive",
+        Raises Refusal: "files_missing" with a problem for each that the client must send, "invalid_files",
         "too_large".
         """
         sent = {digest: data for file in files for digest, data in file.archives.items()}
@@ -51,7 +51,7 @@ class FileArchives:
             except ArchiveTooLarge as error:
                 raise Refusal("too_large", f"{where}: {error}", 413) from error
             except ArchiveError as error:
-                raise Refusal("invalid_archive", f"{where}: {error}", 422) from error
+                raise Refusal("invalid_files", f"{where}: its archive is invalid: {error}", 422) from error
             listings[digest] = listing
             count, size = count + len(listing.files) + len(listing.folders), size + listing.size
             if count > REQUEST_FILES_MAX or size > REQUEST_FILES_BYTES_MAX:
@@ -60,7 +60,7 @@ class FileArchives:
         if missing := [digest for digest in named if digest not in listings]:
             problems = [Problem("", 0, 0, f"archives.{digest}", f"is missing: {named[digest]}") for digest in missing]
             text = f"this agent lacks {len(missing)} of the archives; repeat the request with them in `archives`"
-            raise Refusal("archives_missing", text, 409, problems=problems)
+            raise Refusal("files_missing", text, 409, problems=problems)
         return listings
 
     async def _receive(self, project: str, digest: str, sent: bytes | None, *, store: bool) -> Listing:
@@ -70,7 +70,7 @@ class FileArchives:
         data = await asyncio.to_thread(blobs.get, digest) if sent is None else sent
         check_packed_size(len(data))
         if sent is not None and await asyncio.to_thread(name_of, sent) != digest:
-            raise ArchiveError(f"the SHA-256 of its archive is not {digest}")
+            raise ArchiveError(f"its SHA-256 is not {digest}")
         if digest not in self._checked:
             listing = await self._context.renderer.in_thread(project, lambda: Unpacker.of(data).check())
             log.info("checked an archive", extra={"blob": digest, "files": len(listing.files), "bytes": listing.size})

@@ -74,7 +74,7 @@ class JobSpecFile(Request, frozen=True):
     - `executable`: the assets that tasks can execute.
     - `files`: for each entry of the job's key `files`, the SHA-256 of its archive.
     - `archives`: archives in base64, by their SHA-256, for any job of the request. Only those that the agent lacks are
-      needed: the refusal `archives_missing` names them.
+      needed: the refusal `files_missing` names them.
     """
 
     path: str
