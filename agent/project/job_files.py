@@ -27,6 +27,8 @@ NEVER_SENT: Final = frozenset({".git", ".env", ".venv", "__pycache__", ".prime",
 LEFTOVER: Final = re.compile(r"\.DS_Store|Thumbs\.db|desktop\.ini|\.[_#].*|~\$.*|#.*#|.*~|\..*\.sw[a-p]", re.IGNORECASE)
 """The files that editors and desktops leave behind."""
 EXECUTE_BITS: Final = stat.S_IXUSR | stat.S_IXGRP | stat.S_IXOTH
+_FOLDER, _FILE, _EITHER = "/\0d", "/\0f", "/\0?"  # see `_exact`
+_PATTERN: Final = re.compile(r"(!?)((?:\\.|[^\\])*?)(/?) *")
 
 _Rules = tuple[tuple[str, "GitIgnoreSpec"], ...]
 """The `.primeignore` files that apply, nearest first. Each has the path of its folder, with a final slash."""
@@ -187,13 +189,15 @@ class Packer:
         from pathspec import GitIgnoreSpec
 
         try:
-            return GitIgnoreSpec.from_lines(self._read(path).decode("utf-8-sig").splitlines())
+            return GitIgnoreSpec.from_lines(map(_exact, self._read(path).decode("utf-8-sig").splitlines()))
         except UnicodeDecodeError as error:
             raise ArchiveError(f"{self._name(path)} is not UTF-8: {error.reason}; save the file as UTF-8") from error
         except ArchiveError:
             raise
         except (ValueError, re.error) as error:
-            raise ArchiveError(f"{self._name(path)} has an invalid pattern: {error}") from error
+            raise ArchiveError(
+                f"{self._name(path)} has an invalid pattern; check its brackets and backslashes"
+            ) from error
 
     def _read(self, path: str) -> bytes:
         try:
@@ -210,13 +214,27 @@ class Packer:
         return os.fsencode(Path(os.path.relpath(path, self._root)).as_posix()).decode(errors="replace")
 
 
+def _exact(line: str) -> str:
+    """Return a line of `.primeignore` as a pattern that matches a path only if a mark of its kind is appended.
+
+    git matches each pattern against a path alone, and never enters an ignored folder. pathspec also matches everything
+    below a match, so that `!lib` would bring back `lib/target` and `lib/a.log`. With the mark it cannot.
+    """
+    found = _PATTERN.fullmatch(line)
+    if found is None or not found[2] or line.startswith("#"):
+        return ""
+    negation, pattern, slash = found.groups()
+    pattern = f"{pattern}/*" if pattern.endswith("/**") else pattern if "/" in pattern else f"**/{pattern}"
+    return f"{negation}{pattern}{_FOLDER if slash else _EITHER}"
+
+
 def _is_left_out(path: str, rules: _Rules, *, folder: bool) -> bool:
     """Return whether a file or folder is left out. The nearest `.primeignore` with a matching pattern decides."""
     name = os.path.basename(path)  # noqa: PTH119
     if name in NEVER_SENT or LEFTOVER.fullmatch(name):
         return True
     for above, spec in rules:
-        listed = spec.check_file(path.removeprefix(above) + ("/" if folder else "")).include
+        listed = spec.check_file(path.removeprefix(above) + (_FOLDER if folder else _FILE)).include
         if listed is not None:
             return listed
     return False

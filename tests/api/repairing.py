@@ -14,6 +14,7 @@ from agent.leader.scheduler import run_schedules
 from executors.base import AttemptSpec, Started
 from tests.api.asking import JOBS
 from tests.api.harness import Prime, prime
+from tests.project.trees import lib
 
 REPAIRS, PLANS = "/api/v1/repairs", "/api/v1/repair-plans"
 WINDOW = {"size": "24h", "offset": "0", "truncate_to": "d"}
@@ -68,12 +69,14 @@ class Warehouse:
         written: the successful attempts in the order of their starts: `job 1 v1`, for a hook `job.hook 1 v1`.
         down: attempts fail if one of these texts begins their line.
         slow: the same for attempts that last until they are released.
+        files: the content of the entry `lib`, for jobs that are applied with it.
     """
 
     agent: Prime
     written: list[str] = field(default_factory=list)
     down: set[str] = field(default_factory=set)
     slow: set[str] = field(default_factory=set)
+    files: dict[str, str] = field(default_factory=dict)
 
     def noted(self, spec: AttemptSpec) -> AttemptSpec:
         """Note an attempt that starts, and return what the engine makes of it."""
@@ -91,7 +94,11 @@ class Warehouse:
 
     async def apply(self, *jobs: dict[str, Any]) -> Any:
         """Apply jobs."""
-        specs = [{"path": f"{each['name']}/job.yaml", "yaml": json.dumps(each)} for each in jobs]
+        specs = [
+            {"path": f"{each['name']}/job.yaml", "yaml": json.dumps(each)}
+            | (lib(self.files) if "files" in each else {})
+            for each in jobs
+        ]
         return await self.agent.ok("POST", JOBS, {"specs": specs})
 
     async def begin(self, *jobs: dict[str, Any], ticks: int) -> None:

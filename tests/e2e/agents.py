@@ -18,6 +18,7 @@ from executors.local.process_records import Record, load
 from executors.process_state import EXIT, RECORD
 from tests.e2e import preloaded
 from tests.e2e.preloaded import Forked
+from tests.project.trees import lib
 
 READY_S = 90.0  # an agent is there in a second where the machine has nothing else to do
 PROGRAM = [sys.executable, "-m", "agent.cli.main"]
@@ -138,11 +139,13 @@ class AgentProcess:
         extra: str = "",
         assets: Mapping[str, str] | None = None,
         behavior: str = "retry: {count: 0}",
+        files: Mapping[str, str] | None = None,
     ) -> None:
-        """Apply a job that runs a shell script as a local process."""
+        """Apply a job that runs a shell script as a local process. files: the content of its entry `lib`."""
         lines = "".join(f"      {line}\n" for line in script.splitlines())
         text = JOB.format(name=name, script=lines).replace("retry: {count: 0}", behavior) + extra
         spec = {"path": f"{name}/job.yaml", "yaml": text, "assets": dict(assets or {})}
+        spec |= {"yaml": f"{text}files: [lib]\n", **lib(files)} if files else {}
         self.client().post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [spec]})
 
     def submit(self, name: str, key: str = "") -> str:

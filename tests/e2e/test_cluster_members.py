@@ -47,9 +47,13 @@ def test_founders_start_in_any_order_the_fourth_stands_by_and_the_fifth_makes_fi
         five.wait_roles(leader=1, follower=2)
         first, *_others = five.members
         works(five, first, "three")
+        first.apply("with-files", "in/lib/tool", files={"tool": "#!/bin/sh\necho joined\n"})
         fourth = five.newcomer("fourth")
         fourth.start()
         five.wait_roles(leader=1, follower=2, standby=1)
+        archive = fourth.client().get("/api/v1/projects/p/jobs/with-files", consistent=True)["files"]["lib"]
+        until((fourth.data_dir / "blobs" / archive[:2] / archive).exists, "the new agent has the archive")
+        assert fourth.wait_final(fourth.submit("with-files"))["state"] == "success"
         works(five, fourth, "four")
         five.newcomer("fifth").start()
         five.wait_roles(leader=1, follower=4)

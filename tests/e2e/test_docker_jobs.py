@@ -14,6 +14,7 @@ import pytest
 from tests.e2e import python_jobs
 from tests.e2e.agents import PROGRAM, AgentProcess, submit_file
 from tests.e2e.conftest import Start
+from tests.project.trees import write
 from tests.waiting import until
 
 pytestmark = pytest.mark.docker
@@ -33,6 +34,17 @@ task:
       for n in 1 2 3 4 5 6 7 8 9 10; do echo after $n; done
       exit 5
 """
+WITH_FILES = {
+    "files.yaml": """
+version: 3
+name: with-files
+owner: tests
+files: [shared]
+task: {name: container, config: {IMAGE: "busybox:1.36", COMMAND: su nobody -s /bin/sh -c /data/in/shared/tool}}
+""",
+    "shared/tool": "#!/bin/sh\ncat '/data/in/shared/my models/größe.sql'\n",
+    "shared/my models/größe.sql": "{{ ref('größe') }}\n",
+}
 
 
 def prime(agent: AgentProcess, folder: Path, *words: str, given: str = "") -> str:
@@ -70,6 +82,8 @@ def test_the_main_example_runs_in_order_and_leaves_its_record(
 ) -> None:
     folder = tmp_path / "examples"
     shutil.copytree(EXAMPLES, folder)
+    write(folder, WITH_FILES)
+    (folder / "shared/tool").chmod(0o700)
     prime(agent, folder, "plugin", "apply")
     prime(agent, folder, "secret", "set", "WAREHOUSE_PASSWORD", given="open sesame")
     assert "does not run yet" not in prime(agent, folder, "job", "apply")  # said on stderr, not among the results
@@ -90,6 +104,7 @@ def test_the_main_example_runs_in_order_and_leaves_its_record(
     broken = prime(agent, folder, "job", "run", "sales.broken-import", "--wait")
     assert "upstream_failed" in broken
     _wait_for_rows(tmp_path / "runs.db", {("sales.daily-orders", "success"), ("sales.broken-import", "failed")}, agent)
+    assert "container | {{ ref('größe') }}" in prime(agent, folder, "job", "run", "-f", "files.yaml", "--follow")
     agent.stop()
     assert containers(docker_host) == []
 

@@ -49,6 +49,7 @@ from tests.executors.contract import (
 from tests.executors.kubernetes_api import SETTINGS, Cluster
 from tests.executors.pods.rules import RIGHTS
 from tests.kubernetes_cluster import NoCluster, RunningCluster, load, real_cluster, without_cluster
+from tests.project.trees import lib
 from tests.waiting import async_until
 
 pytestmark = pytest.mark.docker
@@ -61,6 +62,7 @@ name: {name}
 owner: tests
 behavior: {{retry: {{count: 0}}}}
 metadata: {{resource: {{request: {{cpu: "{cpu}"}}}}, kubernetes: {{run_as_user: 1000}}}}
+files: [lib]
 task:
   name: container
   executor: kubernetes
@@ -70,9 +72,12 @@ task:
     COMMAND: |
       wc -c < "$JOB_DIR/in/large"
       cat "$JOB_DIR/in/query.sql"
+      "$JOB_DIR/in/lib/tool" || exit
       test "$PASSWORD" = "open sesame" && grep -q sesame "$JOB_DIR/in/.secret"
       echo '{{"rows": 7}}' > "$JOB_DIR/out/outputs.json"
 """
+LONG_NAME = f"größe 日本/{'long' * 30}.sql"
+FILES = {"tool": f'#!/bin/sh\ncat "$JOB_DIR/in/lib/{LONG_NAME}"\n', LONG_NAME: "{{ ref('orders') }}\n"}
 
 
 class RealCluster:
@@ -355,12 +360,12 @@ def until_explained(agent: AgentProcess, run_id: str, words: str) -> None:
 
 
 def apply(agent: AgentProcess, name: str, *, cpu: str = "10m", large: int = 3) -> None:
-    """A job with a secret, a template and an asset of so many bytes."""
+    """A job with a secret, a template, files, and an asset of so many bytes."""
     agent.client().put(path("projects", "p"), {})
     agent.client().put(path("projects", "p", "secrets", "PASSWORD"), {"value": "open sesame"})
     texts = {"large": "x" * large, "query.sql": "select '{{ .DSTART | Date }}'"}
     assets = {name: base64.b64encode(text.encode()).decode() for name, text in texts.items()}
-    spec = {"path": f"{name}/job.yaml", "yaml": JOB.format(name=name, cpu=cpu), "assets": assets}
+    spec = {"path": f"{name}/job.yaml", "yaml": JOB.format(name=name, cpu=cpu), "assets": assets, **lib(FILES)}
     agent.client().post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [spec]})
 
 
@@ -368,6 +373,7 @@ def check(agent: AgentProcess, run_id: str, large: int) -> None:
     ended = agent.wait_final(run_id)
     assert ended["state"] == "success", (ended["instances"], agent.output(run_id, "container"))
     assert agent.output(run_id, "container").startswith(f"{large}\nselect '20".encode())
+    assert agent.output(run_id, "container").endswith(FILES[LONG_NAME].encode())
     (outputs,) = agent.client().get(path("runs", run_id, "outputs"))["outputs"]
     assert outputs["outputs"] == {"rows": 7}
 
@@ -375,13 +381,15 @@ def check(agent: AgentProcess, run_id: str, large: int) -> None:
 def test_a_job_runs_as_a_restricted_pod_with_assets_that_its_agent_hands_over(
     start_agent: Start, cluster: RunningCluster, restricted: str
 ) -> None:
-    """Assets of more than a Secret holds; and a job that there is no room for."""
+    """Assets and files that a Secret holds, and more than that; and a job that there is no room for."""
     where = ("--kubernetes-namespace", restricted, "--kubernetes-callback-host", cluster.callback_host)
     options = ("--executors", "kubernetes", "--pull", "never", "--kubernetes-pod-template", str(TEMPLATE), *where)
     agent = start_agent("a", *options, KUBECONFIG=str(cluster.kubeconfig))
     apply(agent, "huge", cpu="1000")
     apply(agent, "small", large=3_000_000)
-    huge, small = agent.submit("huge"), agent.submit("small")
+    apply(agent, "mounted")
+    huge, small, mounted = agent.submit("huge"), agent.submit("small"), agent.submit("mounted")
+    check(agent, mounted, 3)
     check(agent, small, 3_000_000)
     until_explained(agent, huge, "Insufficient cpu")
     agent.client().post(path("runs", huge, "cancel"), {})

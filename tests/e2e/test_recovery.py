@@ -185,8 +185,9 @@ def test_a_saved_cluster_goes_on_elsewhere(
     old.apply("gated", evidence.script)
     old.apply(
         "secret",
-        'test "$(cat in/query.sql) $(echo {{.secret.WORD}} | tr a-z b-za)" = "select yzaaz"',
+        'in/lib/tool && test "$(cat in/query.sql) $(echo {{.secret.WORD}} | tr a-z b-za)" = "select yzaaz"',
         assets={"query.sql": "c2VsZWN0"},
+        files={"tool": "#!/bin/sh\n"},
     )
     old.client().put(path("projects", "p", "secrets", "WORD"), {"value": "xyzzy"})
     ended = old.submit("secret")

@@ -18,6 +18,7 @@ from agent.store.errors import StoreError
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.log_records import logged
 from tests.maintenance.housekeeping import FOREVER, housekeeper
+from tests.project.trees import lib
 
 
 def blobs(root: Path) -> set[str]:
@@ -37,7 +38,8 @@ async def three_kinds(agent: Prime) -> tuple[str, str]:
     for name, body, gate in (("finished", "b25l", "0"), ("running", "dHdv", "gate")):
         spec = {
             "path": f"{name}/job.yaml",
-            "yaml": job_yaml(name, MOCK_DURATION_MS=gate),
+            "yaml": job_yaml(name, "files: [lib]", MOCK_DURATION_MS=gate),
+            **lib({"a.py": name}),
             "assets": {"a.txt": body, "b.txt": "e3sgLkRTVEFSVCB9fQ=="},
         }
         await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": [spec]})
@@ -67,7 +69,7 @@ async def test_p12_blobs_that_nothing_names_are_removed_and_all_others_stay(tmp_
             run = await agent.service.queries.run(run_id)
             assert await agent.service.queries.assets(run_id)
             bundle = await agent.service.queries.bundle(run)
-            assert all(store.has(digest) for digest in bundle.assets.values())
+            assert all(store.has(digest) for digest in (*bundle.assets.values(), (bundle.files or {})["lib"]))
         await agent.submit("running")  # the applied job is whole
 
 

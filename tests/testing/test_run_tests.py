@@ -21,6 +21,7 @@ from agent.testing.expected_values import OF_INSTANCE, OF_RUN, OF_TEST
 from agent.testing.sandbox import NotPossible, Sandbox
 from tests.cli.terminal import prime
 from tests.e2e.agents import PROGRAM, AgentProcess
+from tests.project.trees import write
 from tests.testing.project import make_project, with_items
 from tests.waiting import until
 
@@ -476,3 +477,12 @@ def test_a_failed_test_can_be_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     finally:
         os.kill(pid, signal.SIGTERM)
     until(lambda: not Path(f"/proc/{pid}").exists())
+
+
+def test_a_real_task_finds_its_files(folder: Path) -> None:
+    write(folder, {"this.yaml": "files: [lib]", "lib/name": "{{ from lib }}"})
+    job = "version: 3\nname: reader\nowner: me\ntask: {name: shell, config: {SCRIPT: grep -q from in/lib/name}}\n"
+    test = "version: 1\ntests: [{name: reads, at: 2026-03-02, given: {all: real}, expect: {state: success}}]\n"
+    write(folder, {"jobs/reader/job.yaml": job, "jobs/reader/job.test.yaml": test})
+    done = prime("test", "reader", folder=folder)
+    assert done.code == 0, done.out + done.err

@@ -10,6 +10,7 @@ from xml.etree import ElementTree
 import pytest
 
 from tests.cli.terminal import Answer, prime
+from tests.project.trees import write
 from tests.testing.project import commit, make_project
 
 TESTS = """
@@ -123,6 +124,22 @@ def test_the_folder_of_a_report_is_created_before_any_test_runs(folder: Path) ->
 
 def affected(folder: Path) -> list[str]:
     return names(prime("test", "--list", "-o", "json", "--changed-since", "main", folder=folder))
+
+
+def test_a_job_changes_with_the_entries_of_its_files(folder: Path) -> None:
+    write(folder, {"lib/a.py": "", "lib/b.py": "", "lib/.primeignore": "", "elsewhere/c.py": "", "other.py": ""})
+    (folder / "lib/linked").symlink_to("../elsewhere")
+    with (folder / "jobs/report/job.yaml").open("a") as file:
+        file.write("files: [lib]\n")
+    commit(folder)
+    for name in ("lib/a.py", "lib/new/d.py", "lib/.primeignore", ".primeignore", "elsewhere/c.py"):
+        write(folder, {name: "# changed"})
+        assert affected(folder) == ["third"], name
+        commit(folder)
+    (folder / "lib/b.py").unlink()
+    assert affected(folder) == ["third"]
+    write(folder, {"other.py": "# changed"})
+    assert affected(folder) == ["first", "second", "later", "third"]
 
 
 def test_without_changes_the_reports_are_empty(folder: Path, tmp_path_factory: pytest.TempPathFactory) -> None:

@@ -212,6 +212,9 @@ function files({ assets }, paged, named) {
         { key: one.instance },
         el("h3", {}, `${named(one.instance)}, attempt ${one.attempt}`),
         texts.map(([path, text]) => file(path, text ?? "This file is not text.", few)),
+        Object.entries(one.files ?? {}).map(([entry, hash]) =>
+          file(`files: ${entry}`, `Not rendered. Archive ${hash}`, false),
+        ),
         file(
           "Environment",
           envs.map(([name, value]) => `${name}=${value}`).join("\n") || "None",

@@ -10,6 +10,7 @@ import pytest
 
 from tests.api.harness import in_loop
 from tests.api.repairing import PLANS, REPAIRS, Warehouse, day, hook, job, named, short, warehouse
+from tests.project.trees import lib
 
 BY_WINDOW = {"behavior": {"retry": {"count": 0}}}
 GIVES_UP = {"job": "load", "on_failure": "fail"}
@@ -232,6 +233,22 @@ async def test_a_successful_task_is_kept_unless_it_has_changed_and_then_needs_co
         await house.repair(stale=True, parallel=1)
         assert house.written == ["ads.check 1 v2", "bids.get 1 v1", "bids 1 v2", "bids.check 1 v2"]
         assert await house.wrong() == (0, 0)
+
+
+@in_loop
+async def test_a_repair_takes_the_applied_files_and_keeps_no_task_that_had_others(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        ads = job("ads", hooks=[hook("check", "post")], files=["lib"])
+        house.files, house.down = {"a.py": "1"}, {"ads.check"}
+        await house.begin(ads, ticks=1)
+        assert await house.plan() == (["ads 1"], {})
+        house.files, house.down = {"a.py": "2"}, set()
+        await house.apply(ads)
+        assert await house.plan() == ([], {"ads 1": "stale"})
+        await house.repair(stale=True)
+        assert house.written == ["ads 1 v1", "ads.check 1 v1"]
+        rendered = await house.agent.ok("GET", f"/api/v1/runs/{(await house.run('ads'))['id']}/assets")
+        assert [one["files"] for one in rendered["assets"]] == [lib(house.files)["files"]] * 2
 
 
 @in_loop
