@@ -149,16 +149,16 @@ def _show_plugins(response: dict[str, Any]) -> None:
     rows = [
         (
             plugin["name"],
-            "built in" if plugin["built_in"] else "shipped" if plugin.get("shipped") else "project",
             plugin["kind"],
             plugin["hook_type"] if plugin["kind"] != "task" else None,
             plugin["executor"] or None,
             plugin["image"] or None,
+            "built in" if plugin["built_in"] else "shipped" if plugin.get("shipped") else "project",
             plugin["description"],
         )
         for plugin in response["plugins"]
     ]
-    formatting.table(["NAME", "SOURCE", "KIND", "HOOK", "EXECUTOR", "IMAGE", "DESCRIPTION"], rows)
+    formatting.table(["NAME", "KIND", "HOOK", "EXECUTOR", "IMAGE", "SOURCE", "DESCRIPTION"], rows)
 
 
 @click.group(cls=LazyGroup)
