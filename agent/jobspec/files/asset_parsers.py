@@ -36,6 +36,7 @@ RUN_VALUE: Final = re.compile(r"\{\{[^{}]*\.(item|tasks)\b[^{}]*\}\}", re.IGNORE
 _ACTION: Final = re.compile(r"\{\{[^{}]*\}\}")
 _UNKNOWN: Final = "prime_unknown_value"  # a word that replaces an action
 _WORDS: Final = re.compile(r"[^\W\d]+")
+_SHIPPED_DIALECT: Final = "duckdb"  # of the plugin `sql`, which every agent and most commands read
 _OPTIMUS: Final = {
     "bq": ("bigquery", "bigquery://<CATALOG>:<SCHEMA>.<TABLE>"),
     "maxcompute": ("hive", "maxcompute://<CATALOG>.<SCHEMA>.<TABLE>"),
@@ -109,7 +110,7 @@ def read_parser(reader: Reader, key: str) -> AssetParser:
         env=reader.string("env", ""),
         dialect_env=reader.string("dialect_env", "") or msgspec.UNSET,
     )
-    if key not in _OPTIMUS:
+    if key not in _OPTIMUS and key != _SHIPPED_DIALECT:
         from agent.jobspec.sql_tables import unknown_dialect  # imported late: it takes a while, and few plugins need it
 
         if (message := unknown_dialect(dialect)) is not None:
