@@ -6,6 +6,8 @@ whatever ARGS select: dbt's command line cannot name a node by its id. `duckdb.c
 
 from __future__ import annotations
 
+import atexit
+import gc
 import importlib.util
 import json
 import os
@@ -231,8 +233,18 @@ def _set_defaults(scratch: Path) -> None:
             os.environ.setdefault(f"DBT_{name}", value)
 
 
+def _end_helper() -> None:
+    """End the process that tracks dbt's semaphores. It would outlive this one, and be reported as left behind."""
+    tracker = getattr(sys.modules.get("multiprocessing.resource_tracker"), "_resource_tracker", None)
+    if stop := getattr(tracker, "_stop", None):
+        stop()
+
+
 def main() -> int:
     """Run the task, and return its exit code."""
+    atexit.register(_end_helper)  # before dbt's import, so that it runs after the semaphores are released
+    atexit.register(gc.freeze)
+    gc.set_threshold(50_000, 20, 100)  # with the defaults, the collector takes a fifth of dbt's start
     arguments = environment.words("ARGS")
     arguments = (arguments[1:] if arguments[:1] == ["dbt"] else arguments) or ["build"]
     left = job_folder("in") / ".outputs.json"
