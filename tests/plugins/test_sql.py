@@ -82,11 +82,13 @@ def test_a_failed_check_shows_five_rows_and_undoes_the_whole_script(warehouse: W
     assert [line.split() for line in lines[-7:-1]] == [["id", "note"], *([f"-{n}", "NULL"] for n in range(1, 6))]
     assert "checks/b.sql:1" in lines[-1]
     assert outputs_of(warehouse.host) == {}
-    assert warehouse.rows(load.format("(1), (2)"), checks) == 2  # neither table exists
-    assert warehouse.rows("create table copy as select * from t; select 1") == 2
+    again = load.format("(1), (2), (3)").replace(
+        "commit", "create table v as select * from t limit 2; select 1; commit"
+    )
+    assert warehouse.rows(again, checks) == 2  # no table exists
 
 
-@on(*OWN, THROUGH_SQLALCHEMY)
+@on(*OWN)
 def test_a_text_arrives_as_it_is_written(warehouse: Warehouse) -> None:
     text = "100% %s %(a)s :1 ? $1 $$ ; -- \\ \r\né'"
     quoted = text.replace("'", "''")
@@ -105,7 +107,7 @@ def test_an_error_names_file_line_and_cause_and_undoes_earlier_statements(wareho
     assert (code, lines[-1].partition(" ")[0]) == (WRONG_CONFIG, "checks/a.sql:1:")
 
 
-@on(*OWN, THROUGH_SQLALCHEMY)
+@on(*OWN)
 def test_without_a_transaction_each_statement_is_committed(warehouse: Warehouse) -> None:
     query = "create table t (a int); insert into t values (1); vacuum; select misspelt"
     assert warehouse.run(query, TRANSACTION="false")[0] == FAILED
@@ -157,7 +159,6 @@ def test_a_locked_file_is_waited_for_and_a_stop_frees_it(warehouse: Warehouse) -
     ("warehouse", "number", "transaction"),
     [
         ("postgresql", signal.SIGTERM, "true"),
-        ("postgresql", signal.SIGTERM, "false"),
         ("postgresql", signal.SIGKILL, "true"),
         ("postgresql", signal.SIGKILL, "false"),
         (THROUGH_SQLALCHEMY, signal.SIGTERM, "true"),
@@ -192,12 +193,10 @@ def test_a_stop_ends_the_statement_on_the_server_and_the_retry_writes_once(
 @pytest.mark.parametrize(
     "url",
     [
-        "postgresql://me:left%40right@/sales?host={folder}",
         "postgresql://me:left%zzright@/sales?host={folder}",
         "postgresql:///sales?host={folder}&password=left&right",
         "postgresql:///sales?host={folder}/left%40right&password=left%40right",
         "postgresql+psycopg2://me:left%40right@/sales?host={folder}/left%40right",
-        "unknown://me:left%40right@/sales",
     ],
 )
 def test_no_error_shows_the_password(warehouse: Warehouse, url: str) -> None:

@@ -8,7 +8,7 @@ A block is typed in the first of the terminals that `follow` is given; one of `c
 `console each` in all of them, one after the other. One of `console beside` has a program that stays in its terminal: it
 is typed in one of its own, and the next command follows once it has printed what is shown; or it runs already.
 
-A block of `yaml`, `toml`, `ini` or `python` whose first line is a comment with a path, `# jobs/load/job.yaml`, is saved
+A block of `yaml`, `toml`, `ini`, `python` or `sql` whose first line is a comment with a path, `# jobs/a.yaml`, is saved
 there; or added to what is there: `# add to /etc/prime/prime.toml`. It is for terminals as a `console` is.
 
 A command ends with exit code 0, or with N where it ends with `# exit N`. Its notes (`note: ...`) are left out: they
@@ -27,8 +27,8 @@ from typing import Final
 
 IN_CLONE: Final = "Then in an empty folder"  # where a page leaves the clone
 _BLOCK: Final = re.compile(
-    r"^```(?:console|(?P<saved>yaml|toml|ini|python))(?: (?P<where>\S+))?\n"
-    r"(?(saved)# (?P<more>add to )?(?P<file>\S+)\n)(?P<text>.*?)^```$",
+    r"^```(?:console|(?P<saved>yaml|toml|ini|python|sql))(?: (?P<where>\S+))?\n"
+    r"(?(saved)(?:#|--) (?P<more>add to )?(?P<file>\S+)\n)(?P<text>.*?)^```$",
     re.MULTILINE | re.DOTALL,
 )
 _EXIT: Final = re.compile(r"\s+# exit (\d+)$")

@@ -44,5 +44,9 @@ def test_a_python_script_runs_with_shared_code(empty: Shell) -> None:
     follow(document("docs/python.md"), empty)
 
 
+def test_a_query_loads_and_a_check_rolls_it_back(empty: Shell) -> None:
+    follow(document("docs/sql.md"), empty)
+
+
 def test_a_project_is_taken_over_from_airflow(empty: Shell) -> None:
     follow(document("docs/from-airflow.md"), empty)

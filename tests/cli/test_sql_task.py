@@ -1,0 +1,72 @@
+"""The shipped task `sql` in jobs: its dependencies, and its timeout on a real agent."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+import psycopg
+
+from tests.cli.project import Prime
+from tests.cli.terminal import prime
+from tests.plugins.attempts import write
+
+AT = "2026-03-02T00:00:00Z"
+SCHEDULED = """
+version: 3
+name: %s
+owner: me
+schedule: {start_date: "2026-01-01", interval: "@daily"}
+task: {name: sql, window: {size: 1d}, config: {URL: "{{ .secret.DB }}", %s}}
+"""
+AWAITS = f"""
+version: 1
+at: {AT}
+tests:
+  - name: waits for the orders alone
+    with: {{secrets: {{DB: x}}}}
+    expect: {{awaits: {{orders: [{AT}]}}}}
+"""
+SLOW = f"""
+version: 3
+name: slow
+owner: me
+behavior: {{retry: {{count: 5, delay: 1s, exponential_backoff: false}}}}
+task:
+  name: sql
+  timeout: 3s
+  config: {{URL: "%s", INSTALL: "false", PYTHON: "{sys.executable}"}}
+"""
+
+
+def test_upstreams_follow_from_table_and_query_although_the_url_is_a_secret(tmp_path: Path) -> None:
+    query = "with other as (select * from RAW.orders) insert into sums select $$ from x $$ from other, people"
+    files = {
+        "optimus.yaml": "project: {name: shop}\nnamespaces: [{name: n, job: {path: jobs}}]\n",
+        "jobs/orders/job.yaml": SCHEDULED % ("orders", "TABLE: raw.orders, QUERY: select 1"),
+        "jobs/other/job.yaml": SCHEDULED % ("other", "TABLE: other, QUERY: select * from sums"),
+        "jobs/people/job.yaml": SCHEDULED % ("people", "TABLE: people, DATABASE: crm, QUERY: select 1"),
+        "jobs/sums/job.yaml": SCHEDULED % ("sums", "TABLE: sums, FILE: load.sql"),
+        "jobs/sums/assets/load.sql": query,
+        "jobs/sums/job.test.yaml": AWAITS,
+    }
+    write(tmp_path, files)
+    assert prime("job", "validate", "-o", "json", folder=tmp_path).json()["warnings"] == []
+    other = prime("job", "compile", "other", "--at", AT, "-o", "json", folder=tmp_path).json()
+    assert (other["destination"], other["sources"]) == ("sql://shop/other", ["sql://shop/sums"])
+    assert [test["state"] for test in prime("test", "-o", "json", folder=tmp_path).json()["tests"]] == ["passed"]
+
+
+def test_a_timeout_and_its_retry_write_one_row_p3(ask: Prime, folder: Path, postgresql_url: str) -> None:
+    # No rollback resets a sequence, so only the first statement that reaches the server is slow.
+    query = "insert into timed_out select 1 from pg_sleep(case nextval('timed_out_tries') when 1 then 600 else 0 end)"
+    write(folder, {"jobs/slow/job.yaml": SLOW % postgresql_url, "jobs/slow/assets/query.sql": query})
+    with psycopg.connect(postgresql_url, autocommit=True) as server:
+        server.execute("create table timed_out (a int); create sequence timed_out_tries")
+        try:
+            ran = ask("job", "run", "-f", "jobs/slow/job.yaml", "--wait")
+            assert ran.code == 0, ran
+            assert not server.execute("select 1 from pg_stat_activity where query = %s", [query]).fetchall()
+            assert server.execute("select count(*) from timed_out").fetchone() == (1,)
+        finally:
+            server.execute("drop table timed_out; drop sequence timed_out_tries")
