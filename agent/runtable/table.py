@@ -181,8 +181,7 @@ class Table:
         for instance in ready:
             self.waiting.remove(run, instance, served=False)
         run.workspace = workspace
-        for instance in ready:
-            self.waiting.add(run, instance)
+        self.waiting.add_again(run, ready)
 
     def index_gate(self, run: Run, number: int) -> None:
         """Update the indexes for one gate of a run."""

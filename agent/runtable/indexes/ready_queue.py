@@ -11,8 +11,9 @@ delays another job by one turn only. Replays have needs of their own, so they do
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from operator import itemgetter
 from typing import NamedTuple
 
 from agent.runtable.indexes.dependencies import JobKey
@@ -68,10 +69,15 @@ def need_of(run: Run, instance: Instance) -> SchedulingKey:
 
 @dataclass(slots=True)
 class JobQueue:
-    """The waiting instances of one job with one need. turn: the job with the lowest is next."""
+    """The waiting instances of one job with one need.
+
+    Attributes:
+        turn: the job with the lowest is next.
+        keys: each with the time since which it waits.
+    """
 
     turn: int
-    keys: dict[InstanceKey, None] = field(default_factory=dict)
+    keys: dict[InstanceKey, int] = field(default_factory=dict)
 
 
 class Waiting:
@@ -88,7 +94,15 @@ class Waiting:
         queue = queues.get((run.project, run.job))
         if queue is None:
             queue = queues[run.project, run.job] = JobQueue(self._next())
-        queue.keys.setdefault((run.id, instance.plan.name))
+        queue.keys.setdefault((run.id, instance.plan.name), instance.since_ms)
+
+    def add_again(self, run: Run, instances: Sequence[Instance]) -> None:
+        """Add instances of a run whose need has changed. They stay before those of their job that came later."""
+        for instance in instances:
+            self.add(run, instance)
+        for need in {need_of(run, instance) for instance in instances}:
+            queue = self.needs[need][run.project, run.job]
+            queue.keys = dict(sorted(queue.keys.items(), key=itemgetter(1)))
 
     def remove(self, run: Run, instance: Instance, *, served: bool) -> None:
         """Remove an instance. served: it was assigned, so its job goes to the end."""

@@ -72,6 +72,17 @@ def test_parallel_instances_of_one_step_go_to_one_agent_and_other_runs_pass_thos
     assert instances_ready(driver.table)["slot"] == 1
 
 
+def test_an_instance_keeps_its_place_when_another_one_places_the_workspace() -> None:
+    driver = cluster()
+    driver.submit(PRE, task("load", ("get",)), workspace=True)
+    driver.submit(PRE, hook("too", InstanceKind.PRE), task("load", ("get", "too")), run_id="r2", workspace=True)
+    driver.say(c.Assign(driver.now_ms, "r1", "get", 1, "a1", 1))
+    driver.now_ms += 1000
+    driver.end("get")
+    driver.say(c.Assign(driver.now_ms, "r2", "get", 1, "a1", 1))
+    assert [one.instance for one in driver.plan() if isinstance(one, c.Assign)] == ["too", "load"]
+
+
 def test_an_assignment_to_another_agent_is_refused() -> None:
     assert fetched().say(c.Assign(0, "r1", "load", 1, "a2", 1)).code == "stale"
 
