@@ -45,7 +45,7 @@ class Workspaces:
         self._agent_id, self._has_work = agent_id, has_work
         self._runs: dict[str, str] = {}  # by workspace, the last run that has used it
         self._discarded: dict[str, float] = {}  # by workspace, when to try its removal
-        self._opening = asyncio.Lock()
+        self._opening, self._sweeping = asyncio.Lock(), asyncio.Lock()
         self._opened = asyncio.Event()
 
     async def open(self, attempt: LocalAttempt, run: Run) -> None:
@@ -100,6 +100,10 @@ class Workspaces:
 
     async def sweep(self) -> float:
         """Delete the workspaces that are due. Return when the next one is."""
+        async with self._sweeping:
+            return await self._sweep()
+
+    async def _sweep(self) -> float:
         now_ms = self._replica.clock_ms()
         due_ms = {name: await self._due_ms(name) for name in tuple(self._runs)}
         self._discard([name for name, at_ms in due_ms.items() if at_ms <= now_ms])

@@ -7,11 +7,13 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
 
+from agent.worker.workspace_disk import WorkspaceDisk
 from executors.errors import EngineUnreachable, ExecutorError
 from executors.privileges import CAPABILITIES, look_up
 from executors.process import ProcessExecutor, create
@@ -79,6 +81,18 @@ async def test_nothing_of_the_agents_or_of_other_work_can_be_reached(root: Path)
         )
     )
     assert await said(root, script) == ""
+
+
+@in_loop
+async def test_a_workspace_is_the_users_alone_and_cannot_be_replaced(root: Path) -> None:
+    disk = WorkspaceDisk(root / "workspaces")
+    disk.open("run-1", "run", any_user=False)
+    files = disk.files("run-1")
+    script = f"touch {files}/rows && ! mv {files} {files}.other && ! ls {root}/workspaces && ! rm -f {files}/../run"
+    async with create({"attempts_root": str(root / "attempts"), "run_as": WHO}) as executor:
+        spec = replace(shell_spec(root, "prime-test-1", Work(script)), workspace=files)
+        assert (await run(executor, spec)).succeeded
+    assert (files.stat().st_uid, files.stat().st_mode & 0o777) == (look_up(WHO).uid, 0o700)
 
 
 def test_who_cannot_be_had_is_said_at_the_start(root: Path) -> None:

@@ -56,6 +56,7 @@ from tests.simulator.agenda import Agenda
 COMMIT_MS: Final = 5
 ELECTION_MS: Final = 2000
 LOSS_MS: Final = 16_000
+WIPES_UNTIL_MS: Final = 9 * 86_400_000  # a repair learns of a deleted workspace only by failing, and the last may not
 CHECKED_EVERY: Final = 250  # entries from one check of the table's invariants to the next
 EXECUTORS: Final = ("process", "sim")
 LABELS: Final = {"queue": "night", "disk": "ssd"}
@@ -267,7 +268,8 @@ class Cluster:
         if power:
             host.engine.reboot()
             host.boot += 1
-            for name in [*host.engine.disk.found()] if host.boot % 3 == 0 else ():  # it has a new disk
+            wiped = host.boot % 3 == 0 and self.agenda.now < WIPES_UNTIL_MS
+            for name in host.engine.disk.found() if wiped else ():
                 host.engine.disk.discard(name)
             self.agenda.after(LOSS_MS, self._declare_lost, host, host.boot)
         if self.leader is host:

@@ -28,7 +28,7 @@ from tests.reference.keys import JOB
 
 pytestmark = pytest.mark.no_cover
 
-SEEDS = range(4)
+SEEDS = (0, 1, 2, 5)  # every sixth seed, from 5 on, has workspaces
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 
 

@@ -20,7 +20,7 @@ import docker.errors as sdk_errors
 import pytest
 
 from executors import docker
-from executors.base import AttemptSpec, LogLine, Queueing, Resources, Stream
+from executors.base import AttemptSpec, LogLine, Privileged, Queueing, Resources, Stream
 from executors.container_common import NAME_LABEL
 from executors.docker import DockerExecutor, Settings, create
 from executors.docker_engine.docker_client import DockerClient
@@ -114,6 +114,21 @@ def under_test(tmp_path: Path, docker_host: str) -> Iterator[DockerUnderTest]:
 
 class TestContract(ExecutorContract, ShellContract):
     """Each inherited test is asked of the engine."""
+
+
+@in_loop
+async def test_the_engine_drops_a_folder_and_follows_no_link(under_test: DockerUnderTest, tmp_path: Path) -> None:
+    folder, other = tmp_path / "above" / "files", tmp_path / "above" / "other"
+    (folder / "closed").mkdir(mode=0o700, parents=True)
+    other.mkdir()
+    (other / "rows").touch()
+    (folder / "link").symlink_to("../other")
+    before = under_test.api.containers(all=True, quiet=True, filters={"name": "prime-drop"})
+    async with opened(under_test) as executor:
+        assert isinstance(executor, Privileged)
+        await executor.drop_folder(folder)
+    assert (folder.is_file(), (other / "rows").exists()) == (True, True)
+    assert under_test.api.containers(all=True, quiet=True, filters={"name": "prime-drop"}) == before
 
 
 # ---- P3: at most one start

@@ -596,6 +596,8 @@ async def test_a_job_chooses_among_the_namespaces_of_its_agent(under_test: Kuber
         assert under_test.cluster.secrets == {}
         with pytest.raises(ExecutorError, match=r"'third'.* default, other"):
             await both.start(replace(spec, pod=PodOptions(namespace="third")))
+        with pytest.raises(ExecutorError, match="workspace"):
+            await both.start(replace(spec, workspace=spec.directory))
     finally:
         await both.close()
 

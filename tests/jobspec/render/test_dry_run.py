@@ -177,3 +177,9 @@ def test_a_job_is_tried_for_its_next_tick_and_without_one_for_now() -> None:
 def test_secrets_are_a_mapping_of_what_is_there_and_remember_what_was_asked_for_in_vain() -> None:
     secrets = Secrets({"PW": "x"})
     assert (list(secrets), len(secrets), "NO" in secrets, secrets.missed()) == (["PW"], 1, False, "NO")
+
+
+@pytest.mark.parametrize(("executor", "keys"), [("kubernetes", ["behavior.workspace"]), ("docker", [])])
+def test_a_workspace_is_refused_for_pods(executor: str, keys: list[str]) -> None:
+    more = f"hooks: [{{name: told, executor: {executor}}}]\nbehavior: {{workspace: true}}\n"
+    assert [problem.key for problem in tried(text(more), f"{PLUGIN}---\n{HOOK}", executor=None).problems] == keys

@@ -27,6 +27,7 @@ from agent.runtable.rows.notification_rows import EventKind, NotificationRule
 from agent.runtable.rows.replay_rows import REPAIR_STRETCHES_MAX, ReplayPlan, ReplayState
 from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.rows.tick_rows import StaleEdit, TickState
+from agent.runtable.rows.workspace_rows import Workspace
 from agent.runtable.runs.replays import ACTIVE_MAX
 from agent.runtable.views.explain_replay import explain_replay
 from tests.runtable.builders import HOUR_MS, hook, mentions, task
@@ -547,3 +548,15 @@ def test_a_proposal_that_does_not_fit_changes_nothing() -> None:
     assert mentions(explain_replay(driver.table, driver.replay()).why, "full")
     assert driver.say(c.SetLimits(driver.now_ms, Limits())).ok
     assert driver.work() == ["a0"]
+
+
+def test_a_run_gets_the_workspace_that_has_the_files_of_the_instances_that_it_keeps() -> None:
+    driver = cluster()
+    driver.level = levels.WORKSPACES
+    driver.up()
+    kept = (c.KeptInstance("get", InstanceState.SUCCESS, Kept("old")),)
+    driver.earlier = c.Inheritance(kept=kept, workspace=Workspace(("docker",), (), "a1", "old-1-7", used=True))
+    run = replace(template(hook("get", InstanceKind.PRE), task(after=("get",)), job="a"), workspace=True)
+    driver.repair(repaired("a", 0, run=run))
+    driver.lead()
+    assert [run.workspace for run in driver.going()] == [Workspace(("mock",), (), "a1", "old-1-7", used=True)]
