@@ -154,6 +154,44 @@ def test_how_a_container_fails_is_said(agent: AgentProcess, config: str, reason:
     assert words in attempt["message"]
 
 
+SHARING = """
+version: 3
+name: sharing
+owner: tests
+behavior: {workspace: true}
+metadata: {pull: never}
+task:
+  name: container
+  config:
+    IMAGE: busybox:1.36
+    COMMAND: |
+      cd $WORKSPACE && mkdir made && su nobody -s /bin/sh -c "
+        set -e; echo 43 >> rows; wc -l < rows > made/count
+        for own in own /data/out/own; do mkdir -m 700 \\$own; touch \\$own/file; done"
+hooks:
+  - {name: shell, instance: get, hooktype: pre, config: {SCRIPT: seq 42 > $WORKSPACE/rows}}
+  - {name: shell, instance: send, config: {SCRIPT: cat $WORKSPACE/made/count}}
+"""
+
+
+def test_processes_and_containers_of_any_user_share_a_workspace_and_leave_no_files(
+    docker_host: str, tmp_path: Path
+) -> None:
+    options = ("--executors", "docker,process", "--keep-ended", "1s")
+    agent = AgentProcess(tmp_path / "a", *options, environment={"DOCKER_HOST": docker_host})
+    if os.geteuid() == 0:  # it must be unable to delete the files of other users
+        agent.prefix = ["setpriv", "--bounding-set=-dac_override,-dac_read_search,-fowner"]
+    agent.start()
+    try:
+        run_id = submit_file(agent, SHARING)
+        assert agent.wait_final(run_id)["state"] == "success"
+        assert agent.output(run_id, "send").split() == [b"43"]
+        left = [agent.data_dir / "workspaces", agent.data_dir / "attempts"]
+        until(lambda: not any(any(folder.iterdir()) for folder in left), "all files are deleted")
+    finally:
+        agent.leave()
+
+
 def test_cancel_stops_the_container(agent: AgentProcess, docker_host: str) -> None:
     run_id = submit_file(agent, LONG)
     agent.wait_state(run_id, "container", ["running"])
