@@ -42,6 +42,8 @@ FILES: Final = 6  # the key `files`, and the plugins that ship with prime
 WORKSPACES: Final = 6  # `behavior.workspace`
 HOOK_RETRIES: Final = 6  # `hooks[].retry`
 PULL_POLICY: Final = 6  # a job's own pull policy
+RENAMED_GATES: Final = 6  # a run that was prepared before a rename waits for the new name
+RERUNS_WAKE: Final = 6  # a gate is judged when an awaited tick runs again
 WHOLE_REPAIRS: Final = 6  # a repair waits for indirect inputs, and neither `overlap` nor `after` stops its runs
 
 NEWEST: Final = 6  # the highest level that this program understands

@@ -337,6 +337,16 @@ def test_a_follower_gives_no_result_to_ticks_that_an_earlier_start_date_above_it
     assert [(count, state == "success") for _first, count, state in shown(line)] == [(1, True), (3, False), (1, True)]
 
 
+def test_a_gate_with_a_skipped_tick_is_decided_as_soon_as_its_failed_one_runs_again() -> None:
+    line = daily()
+    days(line, FAILED)
+    report(line, day(1), RunState.SKIPPED)
+    waits(line, gate(day(1), day(2)))
+    assert "w" in line.driver.table.rows.runs
+    assert line.driver.submit(run_id="again", job="j", origin=Origin.REPLAY, scheduled_at_ms=day(2)).ok
+    assert line.driver.table.rows.finished["w"].state is RunState.SKIPPED
+
+
 def test_a_schedule_that_begins_after_runs_of_its_job_is_filled_with_them() -> None:
     line = daily()
     report(line, day(1), FAILED, "k")
@@ -500,6 +510,15 @@ def test_a_renamed_job_keeps_its_past_its_runs_and_what_waits_for_it() -> None:
     assert line.driver.run("w").begun
     days(line, SUCCESS, SUCCESS)
     assert shown(line, "newer") == [("03-02 02", 6, "success")]
+
+
+def test_a_run_that_was_prepared_before_a_rename_waits_for_the_new_name() -> None:
+    line = daily()
+    days(line, FAILED)
+    assert rename(line, "j", "k") == "ok"
+    waits(line, gate(day(2)))
+    report(line, day(2), SUCCESS, "k")
+    assert line.driver.run("w").begun
 
 
 def test_a_job_without_a_schedule_is_renamed_with_its_runs_but_not_to_a_name_in_use() -> None:

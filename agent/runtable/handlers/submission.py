@@ -13,12 +13,13 @@ from agent.runtable.handlers.effect import Effect
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.notify import notifications, tick_notifications
 from agent.runtable.rows.audit import because
+from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Audit, Instance, Origin, Run, tick_key
 from agent.runtable.rows.schedule_rows import Missed, MissedReason
 from agent.runtable.runs import concurrency, gates, past, replays, requests, workspaces
 from agent.runtable.runs.plan_validation import well_formed
 from agent.runtable.table import DERIVED_TICK_ORIGINS, Table
-from agent.runtable.ticks import claims, schedule_ticks, schedules
+from agent.runtable.ticks import claims, job_names, schedule_ticks, schedules
 from agent.runtable.ticks.tick_runs import tick_run
 
 PIPELINE_RUNS_MAX: Final = 200  # P12
@@ -268,5 +269,13 @@ def _new_run(
         run.previous_ms = cmd.previous_ms
     if planned.workspace and table.rows.level >= levels.WORKSPACES:
         run.workspace = workspaces.planned(planned.instances)
-    gates.put(run, past.gates_of(table, cmd) if isinstance(cmd, c.SubmitRun) else planned.gates, now_ms)
+    plans = past.gates_of(table, cmd) if isinstance(cmd, c.SubmitRun) else planned.gates
+    gates.put(run, [_with_present_name(table, plan) for plan in plans], now_ms)
     return run
+
+
+def _with_present_name(table: Table, plan: GatePlan) -> GatePlan:
+    """Return a gate for the job that it means, which may have been renamed since the run was prepared."""
+    if plan.kind is not GateKind.TICKS or table.rows.level < levels.RENAMED_GATES:
+        return plan
+    return replace(plan, job=job_names.meant(table, f"{plan.project}/{plan.job}").partition("/")[2])

@@ -11,6 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from agent.runtable import levels
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import NEVER, Run
 from agent.runtable.rows.schedule_rows import SETTLED_ELSEWHERE, Missed, Schedule, ScheduleTerms, Timetable
@@ -32,6 +33,7 @@ from agent.runtable.ticks import job_names
 OPENED_BY_UPGRADE_MS: Final = 7 * 86_400_000  # older ticks are dismissed
 _FORGOTTEN: Final = TickState.FORGOTTEN
 _UNDECIDED: Final = FOLLOWED | {TickState.NONE}
+_UNENDED: Final = frozenset({TickState.NONE, TickState.FOLLOWING, TickState.DUE, TickState.RUNNING})
 _FOLLOWS: Final = WITHOUT_RUN - {TickState.DUE}  # a tick that is due gets its run, whatever happens to the other one
 OF_FOLLOWER: Final = {
     **dict.fromkeys(TickState, TickState.FOLLOWED_FAILED),
@@ -88,11 +90,17 @@ def store(table: Table, key: str, span: Span, over: Container[TickState] | None 
         wake(table, key, [old for old in states.within(NEVER, states.ends[-RANGES_MAX]) if old.state is not _FORGOTTEN])
         states = states.put(Span(NEVER, states.ends[-RANGES_MAX], _FORGOTTEN))
     table.put_record(key, replace(record, states=states, dismissed=dismissed))
-    if span.state is not TickState.RUNNING:  # an unfinished run decides nothing
+    if span.state is not TickState.RUNNING or _had_ended(table, record, span):  # a first run decides nothing
         wake(table, key, changed)
     if span.state is TickState.SUCCESS and table.rows.schedules[key].terms.supersedes:
         wake(table, key, [span._replace(after_ms=NEVER)])
     return changed
+
+
+def _had_ended(table: Table, record: TickRecord, span: Span) -> bool:
+    """Return whether some of these ticks had a result. Without a failure among its ticks, a gate can be skipped."""
+    states = (old.state for old in record.states.within(span.after_ms, span.through_ms))
+    return table.rows.level >= levels.RERUNS_WAKE and not _UNENDED.issuperset(states)
 
 
 def wake(table: Table, key: str, spans: Iterable[Span]) -> None:
