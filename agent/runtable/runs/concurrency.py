@@ -222,8 +222,8 @@ def _cancel_older(table: Table, run: Run) -> list[str]:
 
 
 def _is_spared(table: Table, run: Run) -> bool:
-    """Return whether a run belongs to a repair. Its tick would be open again, and only run if an operator names it."""
-    replay = table.rows.replays.get(run.replay)
+    """Return whether a repair has made or claimed a run. A cancelled tick only runs if an operator names it."""
+    replay = table.rows.replays.get(run.claimed or run.replay)
     return replay is not None and replay.plan.repair is not None and table.rows.level >= levels.WHOLE_REPAIRS
 
 

@@ -180,7 +180,7 @@ class _Outlook:
     def step(self) -> Step:
         """Return the step that follows from what is above the tick."""
         tick, job = self._tick, self._replay.plan.jobs[self._tick.position]
-        if any(self._comes_first(*above) for above in awaited(tick.gates)):
+        if any(self._comes_first(*above) for above in awaited(tick.gates)) or self._overtakes():
             return Step.WAIT
         if any(self._is_at_work(*above) for above in awaited(tick.gates)):  # even if a trigger rule can do without it
             self._found.add(Step.WAIT)
@@ -198,6 +198,21 @@ class _Outlook:
     def is_early(self) -> bool:
         """Return whether a repair or a replay has yet to end its work on an awaited tick."""
         return any(self._comes_first(*above) or self._is_replayed(*above) for above in awaited(self._tick.gates))
+
+    def _overtakes(self) -> bool:
+        """Return whether an earlier repair has older ticks of the job left, which it would not run after this one."""
+        table, job = self._table, self._replay.plan.jobs[self._tick.position]
+        others = table.replaying.of_jobs.get((job.project, job.job), {})
+        for replay_id, position in others.items() if table.rows.level >= levels.WHOLE_REPAIRS else ():
+            other = table.rows.replays[replay_id]
+            terms, is_older = other.plan.repair, other.plan.jobs[position].first_ms < self._tick.tick_ms
+            needs_order = terms is not None and position in terms.ordered and position not in terms.latest
+            is_earlier = _rank(other, position) < _rank(self._replay, self._tick.position)
+            progress = other.progress[position]
+            is_behind = not progress.exhausted and (progress.cursor or 0) < self._tick.tick_ms
+            if needs_order and is_older and is_earlier and is_behind and other.goes_on:
+                return True
+        return False
 
     def _is_replayed(self, project: str, job: str, tick_ms: int) -> bool:
         _run_id, run = last_run(self._table, project, job, tick_ms)

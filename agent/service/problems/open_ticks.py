@@ -286,6 +286,21 @@ class OpenTickFinder:
         last = one_tick(key, max(rows.runs[run_id].scheduled_at_ms for run_id in run_ids), TickState.RUNNING)
         return max((*self.going(key)[-1:], last), key=lambda ticks: ticks.last_ms)  # `going` has no dismissed ones
 
+    def stopped_before(self, ticks: Ticks) -> Ticks | None:
+        """Return the tick at which the schedule of undecided ticks has stopped, or that of a job which they follow."""
+        keys = (ticks.key, *self.followed_jobs(ticks.key)) if ticks.state is _NONE else ()
+        found = (self.catches_up_with(key) for key in keys)
+        return next((last for last in found if last is not None and last.last_ms < ticks.last_ms), None)
+
+    def followed_jobs(self, key: str) -> list[str]:
+        """Return the job that a job runs after, the one that this runs after, and so on."""
+        found = [key]
+        while (row := self.table.rows.schedules.get(found[-1])) is not None and row.terms.after:
+            if (followed := job_names.meant(self.table, row.terms.after)) in found:
+                break
+            found.append(followed)
+        return found[1:]
+
     def _backlog(self, key: str) -> list[OpenTicks]:
         """Return the due ticks that get no run while the schedule catches up with a blocked one."""
         last = self.catches_up_with(key)
@@ -344,6 +359,8 @@ class OpenTickFinder:
     def holds(self, run: Run | None, ticks: Ticks) -> bool:
         """Return whether awaited ticks without an unfinished run are open, or will never let a run start."""
         if is_stuck(ticks) and not (run is not None and run.replay and self.replay_of(ticks)):
+            return True
+        if (before := self.stopped_before(ticks)) is not None and self.unfinished(before).held:
             return True
         return any(one.first_ms <= ticks.last_ms and ticks.first_ms <= one.last_ms for one in self.ended(ticks.key))
 

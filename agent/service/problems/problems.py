@@ -159,7 +159,10 @@ class Problems:
         index = await self.newest_index()
         survey = await self.survey(index, 0, 0)
         if survey.unread and not (ids and {*ids} <= {*map(stale_id, survey.census.stale_by)}):
-            survey = await self.survey(index, ACTION_PATIENCE_S, ROUNDS_MAX * survey.unread + READS_MAX)
+            until_s, read = time.monotonic() + ACTION_PATIENCE_S, -1
+            while survey.unread and read < self.endings.count and time.monotonic() < until_s:  # a chain can be long
+                read, reads = self.endings.count, ROUNDS_MAX * survey.unread + READS_MAX
+                survey = await self.survey(index, until_s - time.monotonic(), reads)
             if survey.unread:
                 text = f"the causes of {survey.unread} failed ticks are still being read; try again, or select by job"
                 raise Refusal("causes_unread", text, 503, retry_after_s=5)

@@ -239,7 +239,8 @@ class WaitGraph:
         if state in UNFINISHED:
             tick = self.finder.tick(node.ticks)
             return self.of_waits(tick.holders, tick.run)
-        if state is TickState.NONE and (before := self.finder.catches_up_with(node.ticks.key)) is not None:
+        before = self.finder.catches_up_with(node.ticks.key) if state is TickState.NONE else None
+        if before := before or self.finder.stopped_before(node.ticks):
             return self.of_waits([before], None)
         if state is TickState.FOLLOWED_FAILED:
             return self.of_waits(self.finder.followed(node.ticks), None)

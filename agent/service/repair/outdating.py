@@ -66,6 +66,12 @@ class Outdating:
         earlier = first if first is not None and first.tick_ms < tick.tick_ms else None
         return next((each for each in above if each.outdates), earlier)
 
+    @staticmethod
+    def will_read_stale(tick: PlannedTick, above: Iterable[PlannedTick]) -> bool:
+        """Return whether a tick has a run or is about to get one, and awaits a tick that becomes stale."""
+        going = tick.state in UNDER_WAY or tick.state is TickState.NONE
+        return going and any(each.outdates and each.ends_stale for each in above)
+
     # -- the ticks of the plan -----------------------------------------------------------------------------------------
 
     def will_write(self, tick: PlannedTick) -> None:
@@ -79,6 +85,9 @@ class Outdating:
         stopped = tick.blocked or tick.ends_run or tick.withheld
         if tick.left is LeftOut.IN_REPAIR:
             tick.outdates = not stopped or tick.state is TickState.STALE
+            renewed = (self._plan.find(*each) for each in awaited(inputs))  # no replay waits for a later repair
+            too_early = any(each is not None and each.left is None for each in renewed)
+            tick.ends_stale = tick.outdates and (too_early or self.stale_input(inputs) is not None)
         elif tick.state in UNDER_WAY or tick.state is TickState.NONE:
             successes = (self._plan.find(*each) for each in awaited(inputs))
             waits = all(each is None or each.state is not TickState.STALE for each in successes)

@@ -55,6 +55,7 @@ class PlannedTick:
         follows: it gets its run without the repair, because of a tick above it that runs again.
         needs: the awaited ticks that must run for it, although their jobs need only their latest tick.
         outdates: it is left out, and changes or becomes stale all the same. So do the ticks below it.
+        moves: it is left out, and gets another state all the same. So do the ticks that follow it without a run.
         ends_stale: it will be stale after the repair.
         replaced: a later success has closed it. It only passes staleness on, and the plan does not list it.
     """
@@ -74,6 +75,7 @@ class PlannedTick:
     follows: bool = False
     needs: list[PlannedTick] = field(default_factory=list)
     outdates: bool = False
+    moves: bool = False
     ends_stale: bool = False
     replaced: bool = False
 

@@ -9,6 +9,7 @@ from itertools import chain, islice
 from typing import Final
 
 from agent.errors import Refusal
+from agent.leader.replay_scheduler import ticks_after
 from agent.runtable.indexes.dependencies import JobKey, in_order
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GatePlan
@@ -81,7 +82,7 @@ class Planner:
         chained = chained and past.is_needed(self._table, "/".join(key))  # its later ticks are below the selected ones
         candidates = self._candidates(key, everything=bool(above) or key in plan.jobs or chained)
         candidates |= {at: state_of(self._table, *key, at) for at in self._following(key, above)}
-        reached = any(tick.left is None or tick.outdates for job in above for tick in job.ticks.values())
+        reached = any(one.left is None or one.outdates or one.moves for job in above for one in job.ticks.values())
         if not (candidates or reached or key in self._outdating.first):
             return
         job, needs = plan.jobs.pop(key, None) or PlannedJob(key), self._finder.needs(*key)
@@ -138,16 +139,28 @@ class Planner:
                 found[run.scheduled_at_ms] = TickState.RUNNING
         coming = (at for at in finder.to_come("/".join(key)) if at not in found) if everything else ()
         found |= {at: state_of(table, *key, at) for at in list(self._limited(coming))}
+        for tick_ms in islice(self._replayed(key), LATER_MAX) if everything else ():
+            state = state_of(table, *key, tick_ms)
+            found.setdefault(tick_ms, TickState.STALE if state is TickState.SUCCESS else state)
         return found
 
+    def _replayed(self, key: JobKey) -> Iterator[int]:
+        """Yield the ticks of a job that unfinished replays have yet to run. One that waits in vain will be open."""
+        timeline = self._finder.timelines.of("/".join(key))
+        for replay_id, position in sorted(self._table.replaying.of_jobs.get(key, {}).items()):
+            replay = self._table.rows.replays[replay_id]
+            if replay.goes_on and replay.plan.repair is None and not replay.progress[position].exhausted:
+                ticks = ticks_after(replay.plan, position, replay.progress[position].cursor)
+                yield from (at for at in ticks if timeline.next_ms(at - 1) == at)
+
     def _following(self, key: JobKey, above: Iterable[PlannedJob]) -> Iterator[int]:
-        """Yield the ticks, also closed ones, that `schedule.after` gives a run when those of the plan succeed."""
+        """Yield the ticks, also closed ones, whose state `schedule.after` changes with those of the plan."""
         text = "/".join(key)
         followed = job_names.meant(self._table, self._table.rows.schedules[text].terms.after)
         for job in (job for job in above if "/".join(job.key) == followed):
             timeline = self._finder.timelines.of(text)
-            ticks = (at for at, tick in job.ticks.items() if tick.left is None and self._judge.follows(key, at))
-            yield from (at for at in ticks if timeline.next_ms(at - 1) == at)
+            ticks = (at for at, tick in job.ticks.items() if tick.left is None or tick.moves)
+            yield from (at for at in ticks if self._judge.follows(key, at) and timeline.next_ms(at - 1) == at)
 
     def _outdated(self, key: JobKey, upstreams: Upstreams, above: Iterable[PlannedJob]) -> dict[int, TickState]:
         """Return the ticks of a job that have data, and may wait for ticks which change or become stale."""

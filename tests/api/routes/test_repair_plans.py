@@ -116,3 +116,54 @@ async def test_no_tick_is_planned_below_the_run_of_a_replay_which_waits_in_vain(
         await house.agent.ok("POST", "/api/v1/replays", {"project": "p", "job": "core", "start": day(1), "end": day(1)})
         await house.agent.until(lambda: any(run.replay for run in house.agent.replica.table.rows.runs.values()))
         assert await house.plan() == ([], {"core 1": "in_repair", "report 1": "below"})
+
+
+@in_loop
+async def test_no_tick_is_planned_below_a_replay_that_waits_for_ticks_before_a_schedule(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"core"}
+        below = job("core", "load", days=2), job("report", "core", days=2)
+        await house.begin(job("load", days=2, behavior={}), *below, ticks=4)
+        await house.agent.ok("POST", "/api/v1/replays", {"project": "p", "job": "core", "start": day(1), "end": day(2)})
+        await house.agent.until(lambda: any(run.replay for run in house.agent.replica.table.rows.runs.values()))
+        left = {"core 1": "in_repair", "core 2": "in_repair", "report 1": "below", "report 2": "below"}
+        assert await house.plan() == ([], left)
+
+
+@in_loop
+async def test_closed_ticks_that_follow_a_withheld_one_are_listed(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load"}
+        followed = {"core": "load", "report": "core", "mail": "report"}
+        await house.apply(
+            job("load", schedule={}, behavior={}), *(job(a, schedule={"after": b}) for a, b in followed.items())
+        )
+        await settle(house, job("load"), ticks=1)
+        await dismiss(house, *followed)
+        assert await house.plan() == (["load 1"], dict.fromkeys(["core 1", "report 1", "mail 1"], "named"))
+        house.down.clear()
+        await house.repair()
+        assert (house.written, await house.wrong()) == (["load 1 v1"], (3, 0))
+
+
+@in_loop
+async def test_no_tick_is_planned_below_one_that_a_stopped_schedule_will_not_catch_up(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"cum 1"}
+        await house.begin(job("cum", days=4, behavior=PAST), ticks=2)
+        await dismiss(house, "cum", until=day(2))
+        imported = {"scheduled_at": day(3), "state": "success"}
+        await house.agent.ok("POST", "/api/v1/projects/p/jobs/cum/imported", imported)
+        schedule = {"start_date": day(4)[:10], "interval": "@once"}
+        await house.begin(job("report", "cum", schedule=schedule), ticks=4)
+        assert await house.plan() == ([], {"cum 4": "below", "report 4": "below"})
+
+
+@in_loop
+async def test_the_causes_of_a_long_chain_of_closed_ticks_are_read_in_one_request(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"job0"}
+        below = (job(f"job{n}", {"job": f"job{n - 1}", "on_failure": "fail"}) for n in range(1, 7))
+        await settle(house, job("job0"), *below, ticks=7)
+        await dismiss(house, *(f"job{n}" for n in range(6)))
+        assert await house.plan(match="exit code") == ([], {"job6 1": "below"})

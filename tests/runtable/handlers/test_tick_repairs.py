@@ -285,6 +285,24 @@ def test_a_run_that_cancels_previous_ones_waits_for_that_of_a_repair(level: int,
     assert (driver.state("a", 0) is TickState.SUCCESS, driver.table.rows.runs[newest].held) == (spared, False)
 
 
+def test_a_run_that_cancels_previous_ones_spares_a_claimed_one() -> None:
+    driver = cluster(b=["a"])
+    driver.failed("a", 0)
+    waiting = driver.accept("b", 0, on("a", 0))
+    driver.repair(*ALL[:2])
+    driver.accept("b", 9, origin=Origin.SCHEDULE, max_active=1, overlap=Overlap.CANCEL_PREVIOUS)
+    assert not driver.table.rows.runs[waiting].ending
+    assert driver.work() == ["a0", "b0"]
+
+
+def test_a_repair_overtakes_no_tick_of_an_earlier_one_that_keeps_their_order() -> None:
+    driver = cluster()
+    driver.repair(repaired("a", 0), repaired("b", 0), parallel=1, ordered=(1,))
+    assert driver.lead() == ["a0"]
+    assert driver.say(driver.command([repaired("b", 1)], name="r-x")).ok
+    assert (driver.lead(), driver.work(), driver.replay().blocked) == (["a0"], ["a0", "b0", "b1"], 0)
+
+
 # -- no tick runs twice ------------------------------------------------------------------------------------------------
 
 

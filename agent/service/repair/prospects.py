@@ -1,0 +1,163 @@
+"""Whether the run of a tick could begin, by what becomes of the ticks that it waits for under a plan."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import cache, partial
+
+from msgspec.structs import replace
+
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.gate_rows import GateKind, GatePlan, WhenDisabled
+from agent.runtable.rows.model import Run, RunState
+from agent.runtable.rows.replay_rows import Replay
+from agent.runtable.rows.tick_rows import WITHOUT_RUN, TickState
+from agent.runtable.runs.past import tick_before
+from agent.runtable.runs.repair_ticks import UNDER_WAY, holding_catch_up, last_run
+from agent.runtable.runs.trigger_rules import Decision, decide
+from agent.runtable.table import Table
+from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick, awaited_tick_states, no_run
+from agent.runtable.ticks.replay_ticks import claimants
+from agent.runtable.ticks.tick_record import state_of
+from agent.service.jobs.dependencies import relative_name
+from agent.service.problems.open_ticks import OpenTickFinder
+from agent.service.problems.tick_ranges import job_of, one_tick
+from agent.service.repair.plan import COMING, LeftOut, PlannedJob, PlannedTick, RepairPlan
+from agent.util.timestamps import timestamp
+
+
+def _withheld(table: Table, key: JobKey) -> dict[int, Replay]:
+    """Return the ticks of a job that unfinished repairs keep from getting a run, each with its repair."""
+    found = ((table.rows.replays[one], position) for one, position in table.replaying.of_jobs.get(key, {}).items())
+    return {
+        tick_ms: replay
+        for replay, position in found
+        for of, tick_ms in (replay.plan.repair.withheld if replay.plan.repair is not None else ())
+        if of == position and state_of(table, *key, tick_ms) in WITHOUT_RUN
+    }
+
+
+class Prospects:
+    """The answers for one plan. It must have the ticks above the one in question.
+
+    Attributes:
+        withheld: gives the ticks of a job that unfinished repairs keep from getting a run.
+    """
+
+    def __init__(self, finder: OpenTickFinder, plan: RepairPlan) -> None:
+        self._finder, self._table, self._plan = finder, finder.table, plan
+        self.withheld = cache(partial(_withheld, finder.table))
+        self._is_stranded = cache(self._has_stranded_run)
+
+    def before(self, job: PlannedJob, tick_ms: int) -> tuple[int, bool] | None:
+        """Return the tick that the run of this one would wait for as its past, and whether it has done its work."""
+        assert job.prepared is not None
+        if not job.prepared.bundle.job.behavior.depends_on_past:
+            return None
+        previous_ms = self._finder.timelines.of("/".join(job.key)).previous_ms(tick_ms)
+        if previous_ms in job.ticks and job.ticks[previous_ms].left in {None, LeftOut.IN_REPAIR}:
+            return previous_ms, False
+        before = tick_before(self._table, *job.key, tick_ms, previous_ms)
+        return None if before is None else (before.tick_ms, before.done)
+
+    def obstacle(self, tick: PlannedTick, gates: Sequence[GatePlan], before: tuple[int, bool] | None) -> str:
+        """Return why the run of a tick could not begin; "" = there is no reason."""
+        if before is not None and not before[1]:
+            outcome = self._outcome(*tick.key, before[0])
+            if outcome is RunState.FAILED or not (outcome or state_of(self._table, *tick.key, before[0]) in UNDER_WAY):
+                return self._waits_for(tick, *tick.key, before[0])
+        for gate in (gate for gate in gates if gate.kind is GateKind.TICKS):
+            outcomes = {at: found for at in gate.ticks_ms if (found := self._outcome(gate.project, gate.job, at))}
+            others = replace(gate, ticks_ms=tuple(at for at in gate.ticks_ms if at not in outcomes))
+            states: list[str] = [NoRun.DISABLED if found is RunState.FAILED else found for found in outcomes.values()]
+            states += awaited_tick_states(self._table, others)  # DISABLED stands for all ticks that never end
+            decision = decide(gate.rule, states)
+            if decision is Decision.UPSTREAM_FAILED or (decision is Decision.WAIT and NoRun.DISABLED in states):
+                failed = (at for at in gate.ticks_ms if self._fails(gate, at, outcomes.get(at)))
+                return self._waits_for(tick, gate.project, gate.job, next(failed, gate.ticks_ms[0]))
+        return ""
+
+    def stops_schedule(self, tick: PlannedTick) -> str:
+        """Return why a schedule that catches up will not come to a tick; "" = there is no reason."""
+        stuck_ms = self._stuck_before(*tick.key, tick.tick_ms)
+        return "" if stuck_ms is None else f"its schedule waits in vain: {self.missing(tick, *tick.key, stuck_ms)}"
+
+    def _stuck_before(self, project: str, job: str, tick_ms: int) -> int | None:
+        """Return a tick whose run waits in vain, and keeps a schedule that catches up from this one; else None."""
+        table = self._table
+        if state_of(table, project, job, tick_ms) not in {TickState.NONE, TickState.DUE}:
+            return None
+        runs = (table.rows.runs[run_id] for run_id in table.schedule_changes.catching_up.get(f"{project}/{job}", ()))
+        earlier = sorted(run.scheduled_at_ms for run in runs if run.scheduled_at_ms < tick_ms)
+        stuck = [at for at in earlier if self._outcome(project, job, at) is RunState.FAILED]
+        holding = stuck if stuck == earlier else holding_catch_up(table, project, job, tick_ms)  # they have its places
+        return next((at for at in stuck if at in holding), None)
+
+    def _outcome(self, project: str, job: str, tick_ms: int) -> RunState | None:
+        """Return how an awaited tick will end, if that differs from its state: it runs again, or waits in vain."""
+        if tick_ms in self.withheld((project, job)):
+            return RunState.FAILED
+        planned = self._plan.find(project, job, tick_ms)
+        if (planned is None or planned.left is not None) and self._is_stranded(project, job, tick_ms):
+            return RunState.FAILED
+        if planned is not None and planned.left in COMING:
+            return RunState.FAILED if planned.blocked and planned.state is not TickState.STALE else RunState.SUCCESS
+        if planned is None and any(claimants(self._table, project, job, tick_ms)):
+            return RunState.SUCCESS
+        return RunState.FAILED if self._never_ends(project, job, tick_ms, planned) else None
+
+    def _never_ends(self, project: str, job: str, tick_ms: int, planned: PlannedTick | None) -> bool:
+        """Return whether a tick that no repair or replay runs is kept from getting a run, or waits in vain."""
+        state, key = state_of(self._table, project, job, tick_ms), f"{project}/{job}"
+        if planned is not None and (planned.withheld or (planned.moves and planned.blocked)):
+            return True
+        followed = self._finder.followed_jobs(key) if state is TickState.NONE else []
+        for above in map(job_of, [key, *followed]):
+            found = self._plan.find(*above, tick_ms)
+            if found is not None and found.left is None:
+                break
+            if self._stuck_before(*above, tick_ms) is not None:
+                return True
+        if planned is not None and (state in UNDER_WAY or state is TickState.NONE):
+            return planned.ends_run or planned.blocked or planned.left is LeftOut.INVALID
+        return state in UNDER_WAY and self._finder.unfinished(one_tick(key, tick_ms, state)).held
+
+    def _has_stranded_run(self, project: str, job: str, tick_ms: int) -> bool:
+        """Return whether a tick has the run of a replay, which waits for a tick that gets no run."""
+        run = last_run(self._table, project, job, tick_ms)[1]
+        waiting = (gate.plan for gate in run.gates if gate.waits) if isinstance(run, Run) else ()
+        return any(self.strands(gate) for gate in waiting if gate.disabled is None)
+
+    def strands(self, gate: GatePlan) -> bool:
+        """Return whether a gate would never open by the rules of replays, which need a run of every tick."""
+        strict, scheduled = replace(gate, disabled=None), replace(gate, disabled=WhenDisabled.WAIT)
+        return any(
+            awaited_tick(self._table, strict, at)[1] is NoRun.MISSING
+            and no_run(self._table, scheduled, at) is not NoRun.MISSING
+            and self._outcome(gate.project, gate.job, at) is not RunState.SUCCESS
+            for at in gate.ticks_ms
+        )
+
+    def _fails(self, gate: GatePlan, tick_ms: int, outcome: RunState | None) -> bool:
+        states: Sequence[str] = (
+            [outcome] if outcome else awaited_tick_states(self._table, replace(gate, ticks_ms=(tick_ms,)))
+        )
+        return NoRun.DISABLED in states or decide(GatePlan(GateKind.TICKS).rule, states) is Decision.UPSTREAM_FAILED
+
+    def _waits_for(self, tick: PlannedTick, project: str, job: str, tick_ms: int) -> str:
+        return f"it would wait in vain: {self.missing(tick, project, job, tick_ms)}"
+
+    def missing(self, tick: PlannedTick, project: str, job: str, tick_ms: int) -> str:
+        """Return why an awaited tick does not run, and what to do."""
+        name, key = relative_name(tick.key[0], (project, job)), f"{project}/{job}"
+        what = f"{name} {timestamp(tick_ms)}"
+        planned = self._plan.find(project, job, tick_ms)
+        if planned is not None and planned.left is None:
+            return f"{what} {'will be stale' if planned.ends_stale else 'runs again'}"
+        if planned is not None and not planned.replaced:
+            return f"{what} is left out"
+        if planned is not None and planned.state is TickState.STALE:
+            return f"{what} becomes outdated, and its job needs only its latest tick; repair again afterwards"
+        if self._finder.is_superseded(key, tick_ms):
+            return f"{what} is older than a success of its job; mark its run as success, or replay it"
+        return f"{what} is not selected; add --tick {key}@{timestamp(tick_ms)}"
