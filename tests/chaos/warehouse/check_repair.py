@@ -43,7 +43,8 @@ async def check(model: Model, api: Api, response: Any) -> None:
     again = (await api("planRepair", EVERYTHING))["plan"]
     known = _by_tick(model, again["ticks"] + again["left_out"])
     failed = [key for key in planned if shown[key]["state"] in TIMED_OUT and await _has_timed_out(model, api, *key)]
-    excused = left_out.keys() | _with_those_below(model, shown, failed)
+    given_up = [key for key, tick in left_out.items() if _is_given_up(model, key, tick, shown)]
+    excused = left_out.keys() | _with_those_below(model, shown, failed + given_up)
     for key, now in sorted(shown.items()):
         (table, tick), state = key, now["state"]
         if state in FAILED and model.jobs[table].spec.needs_all and not now["dismissed"] and key not in known:
@@ -63,7 +64,8 @@ async def check(model: Model, api: Api, response: Any) -> None:
         ):
             raise _wrong(model, *key, f"was repaired without the newest {newer}")
     model.counts["repaired ticks"] += len(planned)
-    model.counts["repaired ticks that time out"] += len(failed)
+    model.counts["repairs with a timeout"] += bool(failed)
+    model.counts["repairs after one that gives up"] += bool(given_up)
 
 
 def _is_overtaken(model: Model, key: tuple[str, int], began: int) -> bool:
@@ -72,6 +74,16 @@ def _is_overtaken(model: Model, key: tuple[str, int], began: int) -> bool:
     later = (model.partition(table, at) for at in model.between(table, tick, model.now()))
     is_unrun = last is None or last.began < began
     return is_unrun and not model.jobs[table].spec.needs_all and any(one.tried < NEVER for one in later)
+
+
+def _is_given_up(model: Model, key: tuple[str, int], left_out: Any, shown: Shown) -> bool:
+    """Return whether the plan has left a tick to an earlier repair, which then may not run it after a later tick."""
+    (table, tick), spec = key, model.jobs[key[0]].spec
+    by_window = spec.needs_all and not (spec.catch_up or spec.past or spec.needs_ticks)
+    in_repair = left_out["reason"] == "in_repair" and left_out["why"].startswith("the repair")
+    if not (by_window and in_repair and key in shown and shown[key]["state"] == left_out["state"]):
+        return False
+    return any(model.partition(table, at).tried < NEVER for at in model.between(table, tick, model.now()))
 
 
 async def _has_timed_out(model: Model, api: Api, table: str, tick: int) -> bool:
