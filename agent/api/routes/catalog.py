@@ -59,7 +59,8 @@ async def _list_plugins(request: web.Request, _parameters: s.ReadQuery) -> c.Plu
     catalog = context_of(request).service.catalog
     name = request.match_info["project"]
     catalog.project(name)
-    return c.PluginsView(plugins=[_plugin(plugin) for _name, plugin in sorted(catalog.plugins(name).items())])
+    plugins = map(_plugin, catalog.plugins(name).values())
+    return c.PluginsView(plugins=sorted(plugins, key=lambda plugin: (plugin.shipped, plugin.name)))
 
 
 def _plugin(plugin: Plugin) -> c.PluginView:
