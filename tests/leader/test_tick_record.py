@@ -347,6 +347,16 @@ def test_a_gate_with_a_skipped_tick_is_decided_as_soon_as_its_failed_one_runs_ag
     assert line.driver.table.rows.finished["w"].state is RunState.SKIPPED
 
 
+def test_a_tick_of_an_earlier_period_is_not_shown_as_disabled_with_the_present_one() -> None:
+    line = daily(catch_up=True)
+    days(line, SUCCESS)
+    line.apply("j", "0 2 * * *", start_date="2026-02-28", catch_up=True)
+    line.settle()
+    line.disable("j")
+    days(line, None)
+    assert [state for _first, _count, state in shown(line)] == ["none", "success", "disabled"]
+
+
 def test_a_schedule_that_begins_after_runs_of_its_job_is_filled_with_them() -> None:
     line = daily()
     report(line, day(1), FAILED, "k")

@@ -183,6 +183,8 @@ class _Outlook:
         if any(self._comes_first(*above) for above in awaited(tick.gates)) or self._overtakes():
             return Step.WAIT
         if any(self._is_at_work(*above) for above in awaited(tick.gates)):  # even if a trigger rule can do without it
+            if self._table.rows.level >= levels.WHOLE_REPAIRS:  # its success may stand for an earlier failure
+                return Step.WAIT
             self._found.add(Step.WAIT)
         if codec.run_of(job).depends_on_past:
             previous_ms = tick.previous_ms if self._table.rows.level >= levels.WHOLE_REPAIRS else None

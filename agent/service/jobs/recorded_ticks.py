@@ -118,18 +118,21 @@ def _with_followed(table: Table, key: str) -> list[Schedule]:
 
 def _parts(record: TickRecord, rows: Sequence[Schedule], span: Span) -> Iterator[tuple[int, int, str, bool, bool]]:
     """Cut a span where anything that is shown changes. Yields after, through, state, stale and dismissed."""
-    for after_ms, through_ms, state in _undecided(rows, span) if span.state is TickState.NONE else (span,):
+    for after_ms, through_ms, state in _undecided(record, rows, span) if span.state is TickState.NONE else (span,):
         for stale in record.stale.within(after_ms, through_ms):
             for part in record.dismissed.within(stale.after_ms, stale.through_ms):
                 dismissed = part.state is not TickState.NONE and state is not TickState.SUCCESS
                 yield part.after_ms, part.through_ms, state, stale.state is not TickState.NONE, dismissed
 
 
-def _undecided(rows: Sequence[Schedule], span: Span) -> Iterator[tuple[int, int, str]]:
+def _undecided(record: TickRecord, rows: Sequence[Schedule], span: Span) -> Iterator[tuple[int, int, str]]:
     """Yield the parts of a span without a state, each with the reason that one of these schedules gives."""
     elsewhere = any(row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER for row in rows)
     since_ms = min(max(span.after_ms, *(row.since_ms for row in rows)), span.through_ms)
     yield span.after_ms, since_ms, ELSEWHERE if elsewhere else EARLIER
+    if not (elsewhere or rows[0].earlier):  # whatever stops the schedule now, it has left its earlier periods
+        after_ms, since_ms = since_ms, min(max(since_ms, record.begun_ms), span.through_ms)
+        yield after_ms, since_ms, TickState.NONE
     yield since_ms, span.through_ms, ELSEWHERE if elsewhere else next(filter(None, map(_stopped, rows)), TickState.NONE)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import cache, partial
 from itertools import chain, islice
 from typing import Final
@@ -68,7 +68,7 @@ class Planner:
             await self._add_job(key)
             if number % AT_ONCE == 0:
                 await asyncio.sleep(0)
-        _spare_older_ticks(self._plan)
+        _spare_older_ticks(self._plan, self._judge.follows)
         for job in (job for job in self._plan.jobs.values() if job.latest):
             self._add_reopened(job)
         return self._plan
@@ -247,8 +247,10 @@ def _gates(upstreams: Upstreams, ticks: Iterable[int]) -> dict[int, tuple[GatePl
     return {tick_ms: upstreams.gates(moment(tick_ms), strict=False, scheduled=True) for tick_ms in ticks}
 
 
-def _spare_older_ticks(plan: RepairPlan) -> None:
+def _spare_older_ticks(plan: RepairPlan, follows: Callable[[JobKey, int], bool]) -> None:
     """Of a job that needs only its latest tick, run that one, those with a waiting run, and those that are awaited.
+
+    follows: whether `schedule.after` would give a tick its run.
 
     An awaited tick that is replaced gets no run. The repair withholds it, so those below wait for the work above it.
     """
@@ -258,6 +260,7 @@ def _spare_older_ticks(plan: RepairPlan) -> None:
         for tick in ticks[:-1] if job.latest else ():
             if (job.key, tick.tick_ms) not in needed and tick.state is not TickState.RUNNING:
                 tick.leave(LeftOut.SUPERSEDED, "the job needs only its latest tick, whose success closes this one")
+                tick.withheld, tick.needs = follows(job.key, tick.tick_ms), []  # else it might run after the latest
         for tick in job.ticks.values():
             tick.withheld |= tick.replaced and (job.key, tick.tick_ms) in needed
             needed.update((above.key, above.tick_ms) for above in tick.needs if tick.runs or tick.withheld)

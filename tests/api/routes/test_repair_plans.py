@@ -167,3 +167,16 @@ async def test_the_causes_of_a_long_chain_of_closed_ticks_are_read_in_one_reques
         await settle(house, job("job0"), *below, ticks=7)
         await dismiss(house, *(f"job{n}" for n in range(6)))
         assert await house.plan(match="exit code") == ([], {"job6 1": "below"})
+
+
+@in_loop
+async def test_an_older_tick_of_a_follower_that_needs_only_its_latest_gets_no_run_from_a_repair(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load"}
+        follower = job("dim", schedule={"after": "load"}, behavior=LATEST)
+        await house.apply(job("load", schedule={}, behavior={}), follower)
+        await settle(house, job("load", days=2), ticks=2)
+        house.down.clear()
+        assert await house.plan() == (["load 1", "load 2", "dim 2"], {"dim 1": "superseded"})
+        ended = await house.repair()
+        assert (ended["passed"], [line for line in house.written if "dim" in line]) == (1, ["dim 2 v1"])

@@ -44,7 +44,8 @@ async def check(model: Model, api: Api, response: Any) -> None:
     known = _by_tick(model, again["ticks"] + again["left_out"])
     failed = [key for key in planned if shown[key]["state"] in TIMED_OUT and await _has_timed_out(model, api, *key)]
     given_up = [key for key, tick in left_out.items() if _is_given_up(model, key, tick, shown)]
-    excused = left_out.keys() | _with_those_below(model, shown, failed + given_up)
+    overtaken = [key for key in planned if shown[key]["state"] != "success" and _is_overtaken(model, key, began)]
+    excused = left_out.keys() | _with_those_below(model, shown, failed + given_up + overtaken)
     for key, now in sorted(shown.items()):
         (table, tick), state = key, now["state"]
         if state in FAILED and model.jobs[table].spec.needs_all and not now["dismissed"] and key not in known:
@@ -65,13 +66,13 @@ async def check(model: Model, api: Api, response: Any) -> None:
             raise _wrong(model, *key, f"was repaired without the newest {newer}")
     model.counts["repaired ticks"] += len(planned)
     model.counts["repairs with a timeout"] += bool(failed)
-    model.counts["repairs after one that gives up"] += bool(given_up)
+    model.counts["repairs with an overtaken tick"] += bool(given_up or overtaken)
 
 
 def _is_overtaken(model: Model, key: tuple[str, int], began: int) -> bool:
-    """Return whether a planned tick got no run, because its job needs only its latest tick and a later one has run."""
-    (table, tick), last = key, model.partition(*key).last
-    later = (model.partition(table, at) for at in model.between(table, tick, model.now()))
+    """Return whether a planned tick got no run, because its job needs only its latest tick and a new one has run."""
+    table, last = key[0], model.partition(*key).last
+    later = (model.partition(table, at) for at in model.between(table, began, model.now()))
     is_unrun = last is None or last.began < began
     return is_unrun and not model.jobs[table].spec.needs_all and any(one.tried < NEVER for one in later)
 

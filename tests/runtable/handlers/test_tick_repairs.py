@@ -303,6 +303,16 @@ def test_a_repair_overtakes_no_tick_of_an_earlier_one_that_keeps_their_order() -
     assert (driver.lead(), driver.work(), driver.replay().blocked) == (["a0"], ["a0", "b0", "b1"], 0)
 
 
+@pytest.mark.parametrize(("level", "ran"), [(levels.WHOLE_REPAIRS, ["b1"]), (levels.WHOLE_REPAIRS - 1, [])])
+def test_a_tick_waits_for_work_whose_success_stands_for_an_earlier_failure(level: int, ran: list[str]) -> None:
+    driver = Repairing(level=level, awaits={"b": [on("a", 0, 1)]})
+    driver.begin("b")
+    driver.put("a", supersedes=True)
+    driver.failed("a", 0)
+    driver.repair(repaired("a", 1), repaired("b", 1))
+    assert driver.work() == ["a1", *ran]
+
+
 # -- no tick runs twice ------------------------------------------------------------------------------------------------
 
 
