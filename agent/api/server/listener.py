@@ -22,6 +22,7 @@ from agent.errors import ConfigError, Refusal
 
 SHUTDOWN_S: Final = 5.0  # for requests in progress
 IDLE_S: Final = 630.0  # between two requests; longer than load balancers keep idle connections
+TAKE_OVER_TURNS: Final = 5  # of the event loop, from an accept until a request that is there has its handler
 BACKLOG: Final = 1024
 CONNECTIONS_MAX: Final = 1024
 
@@ -97,10 +98,12 @@ async def accept_no_more(listening: socket.socket) -> None:
     """Stop accepting connections and let the server take over those already accepted. The socket can be closed then.
 
     Before Python 3.13, a connection that is accepted right before the close is forgotten but stays open. Its client
-    would wait for a response forever (python/cpython#109564).
+    would wait for a response forever (python/cpython#109564). A connection whose handler has not begun misses the
+    shutdown of aiohttp: its request is dropped, and the shutdown waits for it until its time-out.
     """
     asyncio.get_running_loop().remove_reader(listening)
-    await asyncio.sleep(0)
+    for _ in range(TAKE_OVER_TURNS):
+        await asyncio.sleep(0)
 
 
 def build_waiting_app(reason: Callable[[], str]) -> web.Application:

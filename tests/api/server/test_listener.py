@@ -64,19 +64,19 @@ async def ask(door: Listener, ca: Path) -> int:
         return await status(*connection)
 
 
+@pytest.mark.parametrize("turns", range(5))
 @in_loop
-async def test_who_connects_while_the_application_changes_gets_an_answer_or_the_end() -> None:
+async def test_a_request_that_is_sent_before_the_application_changes_is_answered(turns: int) -> None:
     async with opened() as door:
         host, port = door.here.split(":")
-        for turns in (0, 1, 2, 3):
-            with socket.create_connection((host, int(port))) as asking, suppress(ConnectionResetError):
-                asking.setblocking(False)
-                asking.send(ASKED)
-                for _ in range(turns):  # of the loop, in one of which the server accepts
-                    await asyncio.sleep(0)
-                await door.show(build_waiting_app(lambda: "it still waits"))
-                async with asyncio.timeout(20):
-                    await asyncio.get_running_loop().sock_recv(asking, 1)
+        with socket.create_connection((host, int(port))) as asking:
+            asking.setblocking(False)
+            asking.send(ASKED)
+            for _ in range(turns):  # of the loop, in one of which the server accepts
+                await asyncio.sleep(0)
+            await door.show(build_waiting_app(lambda: "it still waits"))
+            async with asyncio.timeout(20):
+                assert (await asyncio.get_running_loop().sock_recv(asking, 100)).startswith(b"HTTP/1.1 200 ")
 
 
 @in_loop
