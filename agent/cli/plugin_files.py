@@ -33,7 +33,7 @@ def copy_shipped(folder: Folder, name: str, new_name: str) -> list[Path]:
         if path.is_symlink() or path.exists():
             fail(f"{folder.shown(folder.name(path))} exists already; {remedy}", REFUSED)
     text = shipped_files()[name].read_text(encoding="utf-8").replace(f"\nname: {name}\n", f'\nname: "{new_name}"\n', 1)
-    copies = {programs / path: FOLDER / path for path in shipped()[name].programs}
+    copies = {programs / path: FOLDER / path for path in shipped()[name].programs or ()}
     try:
         for copy, original in copies.items():
             copy.parent.mkdir(parents=True, exist_ok=True)

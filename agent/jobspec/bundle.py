@@ -126,7 +126,7 @@ class Bundle:
     @property
     def blobs(self) -> tuple[str, ...]:
         """The hashes of all blobs that it references."""
-        programs = (digest for plugin in self.plugins.values() for digest in plugin.programs.values())
+        programs = (digest for plugin in self.plugins.values() for digest in (plugin.programs or {}).values())
         return (*self.assets.values(), *(self.files or {}).values(), *programs)
 
     @property
@@ -194,7 +194,7 @@ def used_plugins(job: JobSpec, plugins: Mapping[str, Plugin]) -> dict[str, Plugi
         plugin = plugins.get(name) or BUILTIN.get(name)
         if plugin is None:
             raise PluginError(f"there is no plugin {name!r}; apply it with `prime plugin apply`")
-        used[name] = replace(plugin, sources={}) if plugin.sources else plugin
+        used[name] = replace(plugin, sources=msgspec.UNSET) if plugin.sources else plugin
     return used
 
 

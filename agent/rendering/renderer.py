@@ -263,7 +263,7 @@ class Renderer:
             files = {LEFT_FILE: self.blobs.get(instance.left), **files}
         reads_secrets = not isinstance(secrets, Masked) or secrets.was_read
         plugin = bundle.plugins[bundles.spec_of(bundle.job, instance.plan.in_job).name]
-        programs = {path: self.blobs.get(digest) for path, digest in plugin.programs.items()}
+        programs = {path: self.blobs.get(digest) for path, digest in (plugin.programs or {}).items()}
         return replace(compiled, instance=name, files=files, reads_secrets=reads_secrets, programs=programs)
 
     def items(self, run: Run, outputs: Mapping[str, InstanceOutputs]) -> tuple[str, ...]:

@@ -34,6 +34,8 @@ class Host:
         plugin, folder = shipped()[name], self.root / f"attempt {len(self.attempts)}"
         self.attempts.append(folder)
         (folder / "out").mkdir(parents=True)
+        assert plugin.programs
+        assert plugin.sources
         programs = {f"{FOLDER}/{path}": plugin.sources[digest] for path, digest in plugin.programs.items()}
         write(folder / "in", {**files, **programs})
         environment = {

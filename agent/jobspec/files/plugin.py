@@ -14,6 +14,8 @@ from enum import StrEnum
 from hashlib import sha256
 from typing import Final
 
+from msgspec import UNSET, UnsetType
+
 from agent.jobspec.errors import PluginError, Problem, Severity
 from agent.jobspec.files import asset_parsers
 from agent.jobspec.files.asset_parsers import AssetParser, read_asset_parsers
@@ -99,8 +101,8 @@ class Plugin:
     asset_parsers: tuple[AssetParser, ...] = ()
     image_key: str = ""
     script_key: str = ""
-    programs: dict[str, str] = field(default_factory=dict)
-    sources: dict[str, str] = field(default_factory=dict, repr=False)
+    programs: dict[str, str] | UnsetType = UNSET  # UNSET is not encoded, so other bundles keep their hashes
+    sources: dict[str, str] | UnsetType = field(default=UNSET, repr=False)
 
     def version(self, name: str = "") -> PluginVersion:
         """Return a version; "" or `default` mean the default one. Raises PluginError for an unknown one."""
@@ -232,8 +234,8 @@ def read_plugin(reader: Reader, appended: str = "") -> Plugin:
         command=command,
         destination_urn_template=reader.string("destination_urn_template", ""),
         image_key=reader.string("image_config", "", pattern=_CONFIG_NAME, expected="the name of a config value"),
-        programs=programs,
-        sources={programs[path]: text for path, text in sources.items()},
+        programs=programs or UNSET,
+        sources={programs[path]: text for path, text in sources.items()} or UNSET,
     )
     _check_runnable(reader, plugin, newer=newer)
     _check_limits(reader, plugin, newer=newer)

@@ -304,7 +304,8 @@ class Runs:
         behavior = bundle.job.behavior
         refuse_newer_features(self._context, bundle.job)
         refuse_newer_plugins(self._context, bundle.plugins.values())
-        if sources := [text.encode() for name in bundle.plugins for text in scope.plugins[name].sources.values()]:
+        texts = (text for name in bundle.plugins for text in (scope.plugins[name].sources or {}).values())
+        if sources := [text.encode() for text in texts]:
             await asyncio.to_thread(self._context.blobs.put_all, sources, but_recent=True)
         return Prepared(
             bundle,

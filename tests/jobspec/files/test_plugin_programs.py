@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from hashlib import sha256
 
 import pytest
@@ -29,6 +30,13 @@ def job(task: str) -> JobSpec:
     found = parse_job(f"version: 3\nname: job\nowner: me\ntask: {task}\n", "job.yaml").job
     assert found is not None
     return found
+
+
+def test_a_bundle_without_programs_has_no_new_keys_so_that_its_hash_stays_after_an_upgrade() -> None:
+    spec = job("{name: load}")
+    plugins = bundles.used_plugins(spec, {"load": plugin(HEAD)})
+    data = bundles.encode(bundles.Bundle(job=spec, project="p", namespace="n", plugins=plugins))
+    assert not {"programs", "sources"} & json.loads(data)["plugins"]["load"].keys()
 
 
 def test_a_bundle_names_programs_by_their_hash_and_any_text_survives() -> None:
