@@ -306,9 +306,8 @@ class Catalog:
         if not move:
             self._refuse_other_namespace(project, namespace, names)
         checked, file_notes = await keep_unchanged(self.archives, checked, await self._with_files(project, checked))
-        archives = {digest for blob in checked for digest in (blob.files or {}).values()}
         encoded = [msgspec.json.encode(blob, order="deterministic") for blob in checked]
-        digests = await self._context.store(encoded, also=archives)
+        digests = await self._context.store(encoded, also={digest for blob in checked for digest in blob.blobs})
         now_ms = self._context.now_ms()
         rows = {
             blob.job.name: _row(project, namespace, digest, blob, now_ms)

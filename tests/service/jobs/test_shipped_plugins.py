@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
+from agent.jobspec.file_archive import pack
 from agent.jobspec.files.plugin_programs import with_programs
 from agent.plugins import shipped
 from agent.runtable import levels
+from agent.service import Service
+from agent.service.context import ANONYMOUS, JobFile, RunRequest
 from agent.store.blob_references import blob_references
+from agent.store.blobs import name_of
 from tests.api.harness import in_loop, prime
 
 PROJECT = "/api/v1/projects/p"
@@ -50,3 +56,23 @@ async def test_older_agents_get_neither_shipped_plugins_nor_programs_but_own_plu
         await agent.ok("POST", f"{PROJECT}/plugins", {"plugins": [spec(OWN)]})
         await agent.ok("POST", f"{PROJECT}/namespaces/n/jobs", {"specs": [spec(TASK)]})
         await agent.ok("POST", f"{PROJECT}/jobs/hello/runs", {})
+
+
+@in_loop
+async def test_a_majority_has_all_blobs_of_a_job_and_of_a_run_before_they_are_accepted_p1(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        held: set[str] = set()
+
+        async def spread(digests: Sequence[str]) -> None:
+            held.update(digests)
+
+        service, archive = Service(replace(agent.service.context, spread=spread)), pack({"lib/a.py": b"1"}, ())[0]
+        archives = {name_of(archive): archive}
+        file = JobFile(
+            "job.yaml", f"{TASK}files: [lib]", {"main.py": b"2"}, (), (), {"lib": name_of(archive)}, archives
+        )
+        await service.catalog.put_jobs("p", "n", [file])
+        assert held == {service.catalog.job("p", "hello").spec, name_of(b"2"), *archives}
+        held.clear()
+        await service.runs.submit("p", "hello", RunRequest(), ANONYMOUS)
+        assert held > {name_of(b"2"), *archives, *(shipped()["python"].sources or ())}
