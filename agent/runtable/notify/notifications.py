@@ -36,7 +36,10 @@ _ENDED: Final = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Subject:
-    """What a notification is about: a run, or something else with an id and a bundle that names its endpoints."""
+    """What a notification is about: a run, or something else with an id and a bundle that names its endpoints.
+
+    run: the run, if it is about one. One that is marked after its end is not in the table.
+    """
 
     id: str
     project: str
@@ -44,6 +47,7 @@ class Subject:
     job: str
     bundle: str
     scheduled_at_ms: int = 0
+    run: Run | None = None
 
 
 def of_run(run: Run) -> Subject:
@@ -55,6 +59,7 @@ def of_run(run: Run) -> Subject:
         job=run.job,
         bundle=run.bundle,
         scheduled_at_ms=run.scheduled_at_ms,
+        run=run,
     )
 
 
@@ -253,7 +258,7 @@ def add(
         fields: the content, by fields of `Event`.
     """
     rows = table.rows
-    run = rows.runs.get(subject.id)
+    run = subject.run if rows.level >= levels.MARKED_TESTS else rows.runs.get(subject.id)
     if run is not None and run.origin is Origin.TEST:
         run.unsent = (*run.unsent, Unsent(kind, rule.endpoint, str(fields.get("instance", ""))))[:UNSENT_MAX]
         return

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.runtable import commands as c
+from agent.runtable import levels
 from agent.runtable.handlers.projects_for_tests import PROJECTS_MAX
 from agent.runtable.rows.catalog_rows import Job, JobResources, Plugin, Secret
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
@@ -43,6 +44,18 @@ def test_a_run_is_of_no_tick_and_tells_nobody(driver: Driver) -> None:
         assert driver.submit(run_id="r3", project="t", origin=origin).code == "invalid"
     report = c.ImportRun(driver.now_ms, "r3", "t", "n", "j", START_MS, RunState.SUCCESS, "me", "a1")
     assert driver.say(report).code == "invalid"
+
+
+@pytest.mark.parametrize(("level", "sent"), [(levels.MARKED_TESTS, 0), (levels.MARKED_TESTS - 1, 1)])
+@pytest.mark.parametrize("failed", [True, False])
+def test_the_mark_of_an_ended_run_tells_nobody(level: int, sent: int, failed: bool) -> None:
+    driver = Driver(level=level).found()
+    assert create(driver) == "ok"
+    driver.submit(project="t", wants=(*TOLD, NotificationRule(EventKind.SUCCESS, "pager", "1")))
+    driver.go("bq2bq", None if failed else Reason.EXIT_CODE)
+    ended = driver.finished[-1].record, driver.table.rows.finished["r1"].index
+    marked = driver.say(c.MarkRun(driver.now_ms, "r1", *ended, "why", "me", "a1", failed=failed), checked=not sent)
+    assert (len(driver.table.rows.events), len(marked.finished[0].run.unsent)) == (sent, 2 - sent)
 
 
 def test_tests_take_a_quarter_of_the_slots_after_everything_else(driver: Driver) -> None:
