@@ -321,7 +321,7 @@ class Instance(Row):
         relist: of such a task: an instance before it was cleared, so the list is made again when the task next runs.
         items_began_ms: of such a task: when the first item started, since the task's last clear.
         dropped: of an item: its value is no longer in the list. It is kept for its attempts, and decides nothing.
-        read_index: of a task or item of a tick: the log index at which its newest attempt was assigned; 0 = none.
+        read_index: in the run of a tick: the log index at which its work began (`stale_ticks.assigned`); 0 = none.
         kept: it has its result from an earlier run, until it is cleared.
     """
 

@@ -29,6 +29,7 @@ from agent.runtable.table import Table
 from agent.runtable.ticks import tick_record
 
 _READ: Final = frozenset({InstanceState.SUCCESS, InstanceState.SKIPPED})
+_BEFORE_TASK: Final = frozenset({InstanceKind.SETUP, InstanceKind.PRE})
 
 
 # -- results -----------------------------------------------------------------------------------------------------------
@@ -41,8 +42,13 @@ def _counts(table: Table, run: Run, instance: Instance) -> bool:
 
 
 def assigned(table: Table, run: Run, instance: Instance) -> None:
-    """Note that an instance has got a new attempt, which reads its inputs as they are from now on."""
-    if _counts(table, run, instance):
+    """Note that an instance has got a new attempt, which reads its inputs as they are from now on.
+
+    An attempt that gets outputs of the one before may continue its work, as dbt does, and then has its inputs too.
+    """
+    fills = run.workspace is not None and instance.plan.kind in _BEFORE_TASK and run.origin in TICK_ORIGINS
+    continues = instance.left is not None and table.rows.level >= levels.CONTINUED_WORK
+    if (fills or _counts(table, run, instance)) and not (continues and instance.read_index):
         instance.read_index = table.rows.index
 
 
@@ -57,7 +63,14 @@ def read_index(run: Run) -> int:
     """Return the log index at which the oldest work began that the data of a run comes from; 0 = it has none."""
     done = (each for each in run.instances if each.plan.kind is InstanceKind.TASK and each.state in _READ)
     works = (each for each in done if not each.items and not each.dropped)  # the items stand for their task
-    return min((each.read_index for each in works if each.read_index), default=0)
+    read = min((each.read_index for each in works if each.read_index), default=0)
+    return min(read, filled_index(run) or read)
+
+
+def filled_index(run: Run) -> int:
+    """Return the log index at which the oldest hook began that has filled the workspace for the task; 0 = none has."""
+    hooks = (each for each in run.instances if each.plan.kind in _BEFORE_TASK and each.state is InstanceState.SUCCESS)
+    return min((each.read_index for each in hooks if each.read_index), default=0)
 
 
 def ended(table: Table, run: Run) -> None:

@@ -29,7 +29,7 @@ from agent.runtable.runs import past, workspaces
 from agent.runtable.runs.repair_ticks import WROTE, awaited, ended_at, last_run
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
-from agent.runtable.ticks.stale_ticks import read_index
+from agent.runtable.ticks.stale_ticks import filled_index, read_index
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.actions.retry_selection import choose, lacks_workspace, to_retry
 from agent.service.context import Context
@@ -120,7 +120,7 @@ def has_new_input(table: Table, run: Run, gates: Sequence[GatePlan], *, renewed:
     if not any(map(_has_worked, run.instances)):
         return False
     read, above = read_index(run), [((project, job), tick_ms) for project, job, tick_ms in awaited(gates)]
-    index = read or ended_at(table.rows.finished.get(run.id))
+    index = read or filled_index(run) or ended_at(table.rows.finished.get(run.id))
     if renewed or any(changed_at(table, job, (tick_ms,)) > index for job, tick_ms in above):
         return True
     record = table.rows.records.get(job_names.known_as(table, f"{run.project}/{run.job}", run.created_at_ms))
