@@ -55,8 +55,11 @@ class Prospects:
         if not job.prepared.bundle.job.behavior.depends_on_past:
             return None
         previous_ms = self._finder.timelines.of("/".join(job.key)).previous_ms(tick_ms)
-        if previous_ms in job.ticks and job.ticks[previous_ms].left in {None, LeftOut.IN_REPAIR}:
-            return previous_ms, False
+        previous = job.ticks.get(previous_ms) if previous_ms is not None else None
+        if previous is not None:  # a schedule gives an undecided tick a run, even if that will wait in vain
+            scheduled = previous.state is TickState.NONE and previous.blocked and not previous.withheld
+            if scheduled or previous.left in {None, LeftOut.IN_REPAIR}:
+                return previous.tick_ms, False
         before = tick_before(self._table, *job.key, tick_ms, previous_ms)
         return None if before is None else (before.tick_ms, before.done)
 

@@ -180,3 +180,14 @@ async def test_an_older_tick_of_a_follower_that_needs_only_its_latest_gets_no_ru
         assert await house.plan() == (["load 1", "load 2", "dim 2"], {"dim 1": "superseded"})
         ended = await house.repair()
         assert (ended["passed"], [line for line in house.written if "dim" in line]) == (1, ["dim 2 v1"])
+
+
+@in_loop
+async def test_no_sum_is_planned_after_one_whose_caught_up_run_will_wait_in_vain(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load 1", "load 3"}
+        await house.begin(job("load", days=4), job("cum", "load", days=4, behavior=PAST), ticks=5)
+        await dismiss(house, "load", since=day(3))
+        await house.act("load", "mark", 4, **BAD)
+        left = {"cum 3": "below", "cum 4": "below"}
+        assert await house.plan(stale=True, older=True) == (["load 1", "load 4", "cum 1", "cum 2"], left)
