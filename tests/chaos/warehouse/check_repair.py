@@ -53,7 +53,8 @@ async def check(model: Model, api: Api, response: Any) -> None:
         if state in FAILED and model.jobs[table].spec.needs_all and not now["dismissed"] and key not in known:
             raise _wrong(model, *key, f"is {state}, and no repair knows of it")
         is_announced = state == "success" and key in planned and planned[key]["ends_stale"]
-        is_wrong = key in known and (now["stale"] if state == "success" else not now["dismissed"])
+        is_closed = now["dismissed"] or (state == "earlier" and key not in planned)  # a plan also has such followers
+        is_wrong = key in known and (now["stale"] if state == "success" else not is_closed)
         if tick <= began and is_wrong and not (key in excused or is_announced):
             run = known[key]["run"]
             gates = (await api("explainRun", run=run))["gates"] if run else []
