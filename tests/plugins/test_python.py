@@ -90,6 +90,17 @@ def test_a_change_of_a_file_that_the_requirements_refer_to_gives_another_environ
     assert last_line(host, files, REQUIREMENTS="lib/all.txt") == "built again"
 
 
+def test_the_config_names_packages_unless_a_file_does_and_what_is_unused_is_named(host: Host) -> None:
+    files = {"main.py": SHOW, "requirements.txt": f"{LINKS}tiny==2.0\n", **wheel("1.0"), **wheel("2.0")}
+    named = {"PACKAGES": "tiny==1.0", "UV_FIND_LINKS": "wheels"}
+    code, output = host.run("python", files, **named)
+    assert (code, output.splitlines()[-1], "ignored" in output) == (0, "1.0", False)
+    code, output = host.run("python", files, REQUIREMENTS="requirements.txt", **named)
+    assert (code, output.splitlines()[-1], "PACKAGES" in output) == (0, "2.0", True)
+    code, output = host.run("python", files)
+    assert (code, "REQUIREMENTS" in output) == (1, True)
+
+
 def test_requirements_from_powershell_are_read(host: Host) -> None:
     files = {"main.py": SHOW, "r.txt": f"{LINKS}tiny\n".replace("\n", "\r\n").encode("utf-16"), **wheel()}
     assert last_line(host, files, REQUIREMENTS="r.txt") == "1.0"

@@ -26,7 +26,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, NoReturn
 
-from .packages import Request, RequestError, request_of
+from .packages import TASK, Request, RequestError, request_of
 
 WRONG_CONFIG: Final = 2
 NOT_INSTALLED: Final = 69  # EX_UNAVAILABLE of sysexits.h, so that a retry rule can tell it from a failure of the task
@@ -80,14 +80,16 @@ def prepare(packages: Sequence[str] = (), *, script: Path | None = None) -> Path
     The config INSTALL, PYTHON and REQUIREMENTS apply. The environment stays locked until the attempt ends.
 
     Args:
-        packages: requirements to install if the config has no REQUIREMENTS.
-        script: a script whose own requirements (PEP 723) are installed then.
+        packages: requirements to install if neither REQUIREMENTS nor the script declares any.
+        script: a script whose own requirements (PEP 723) are installed if the config has no REQUIREMENTS.
     """
     enter_inputs()
     if flag("INSTALL", default=True):
         settings = _uv_settings()
         try:
-            folder = _environment(request_of(settings, packages, script), settings)
+            request = request_of(settings, packages, script)
+            _warn_of_unused(request, script)
+            folder = _environment(request, settings)
         except RequestError as error:
             fail(str(error))
         except OSError as error:
@@ -116,6 +118,14 @@ def execute_module(python: Path, module: str) -> NoReturn:
     start = "import sys; sys.path[:] = [sys.argv.pop(1), *filter(None, sys.path)]; import runpy; "
     start += f"runpy.run_module('{__package__}.{module}', run_name='__main__', alter_sys=True)"
     execute(python, "-c", start, str(Path(__file__).parent.parent))
+
+
+def _warn_of_unused(request: Request, script: Path | None) -> None:
+    """Print a warning if the job names packages that are not installed."""
+    if os.environ.get("PACKAGES", "").strip() and request.source != TASK:
+        _note(f"warning: the config PACKAGES is ignored, because {request.source} declares the packages")
+    if script is not None and not request.install and (file := script.with_name("requirements.txt")).is_file():
+        _note(f"warning: no packages are installed; to install those of {file}, set the config REQUIREMENTS to it")
 
 
 def _installed_python() -> Path:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 FORMAT: Final = "1"  # of environments. Releases share a cache, so a change of how one is built needs a new number
+TASK: Final = "the task"  # the source of packages that no file declares
 _SETTINGS: Final = (
     "UV_CONSTRAINT",
     "UV_DEFAULT_INDEX",
@@ -74,10 +75,10 @@ def request_of(settings: Mapping[str, str], packages: Sequence[str], script: Pat
     """
     if named := settings.get("REQUIREMENTS"):
         declared = _of_file(Path(named))
-    elif script is not None:
+    elif script is not None and _block(script):
         declared = _of_script(script)
     else:
-        declared = _Declared("the task", (*_INSTALL, *packages) if packages else (), "\n".join(packages))
+        declared = _Declared(TASK, (*_INSTALL, *packages) if packages else (), "\n".join(packages))
     required = re.search(_REQUIRES_PYTHON, declared.text)
     if required is None and script is not None:
         required = re.search(_REQUIRES_PYTHON, _block(script))
@@ -115,10 +116,7 @@ def _of_file(path: Path) -> _Declared:
 
 def _of_script(script: Path) -> _Declared:
     """Return the packages in the block of a script, with the versions of `SCRIPT.lock` if that exists."""
-    block = _block(script)
-    if not block:
-        return _Declared(str(script))
-    return _synced(("sync", "--script", str(script), "--active"), script, block, Path(f"{script}.lock"))
+    return _synced(("sync", "--script", str(script), "--active"), script, _block(script), Path(f"{script}.lock"))
 
 
 def _synced(install: tuple[str, ...], file: Path, text: str, lock: Path) -> _Declared:

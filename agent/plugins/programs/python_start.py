@@ -17,7 +17,7 @@ def main() -> None:
         found = f"the job has {', '.join(scripts[:10])}" if scripts else "the job has no Python file"
         environment.fail(f"FILE: there is no {script}; name it in the job's `files`, or set FILE ({found})")
     arguments = environment.words("ARGS")
-    python = environment.prepare(script=script)
+    python = environment.prepare(environment.words("PACKAGES"), script=script)
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (str(inputs), os.environ.get("PYTHONPATH"))))
     environment.execute(python, str(inputs / script), *arguments)
 
