@@ -49,7 +49,7 @@ def plan(client: Client, where: Path, prune: bool) -> None:  # noqa: FBT001  cli
     assert folder.project is not None
     project = folder.project.name
     jobs, _notes = read_jobs(folder, where)
-    _check(folder, where)
+    _check(client, folder, where, jobs)
     before = applied_settings(client, folder)
     settings = changes_of(before, folder)
     planned = _planned(client, folder, jobs)
@@ -68,13 +68,16 @@ def plan(client: Client, where: Path, prune: bool) -> None:  # noqa: FBT001  cli
         raise SystemExit(CHANGES)
 
 
-def _check(folder: Folder, where: Path) -> None:
-    """Exit with the code of a refusal if the agent would refuse a job."""
+def _check(client: Client, folder: Folder, where: Path, jobs: Sequence[FolderJob]) -> None:
+    """Exit with the code of a refusal if `job apply` would refuse a job."""
+    from agent.cli.plugin_files import unapplied_problems
     from agent.jobspec.errors import Severity
     from agent.project.offline_checks import validate
 
     selection = where if where.resolve() != folder.root.resolve() else None
     errors = [problem_view(problem) for problem in validate(folder, selection, elsewhere=True).of(Severity.ERROR)]
+    assert folder.project is not None
+    errors += unapplied_problems(client, folder.project.name, folder, jobs)
     if errors:
         show_problems(errors, folder)
         fail(f"the jobs cannot be applied: {count(len(errors), 'error')}", REFUSED)

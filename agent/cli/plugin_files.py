@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 from agent.cli.common import REFUSED, USAGE, fail, listed
 from agent.client import Client
@@ -47,9 +48,15 @@ def copy_shipped(folder: Folder, name: str, new_name: str) -> list[Path]:
 
 def refuse_unapplied(client: Client, project: str, folder: Folder, jobs: Sequence[FolderJob]) -> None:
     """Raise Refused if a job would get a shipped plugin, because the folder's own of that name is not applied yet."""
-    own = folder.plugins.keys() & shipped_files().keys()
+    if problems := unapplied_problems(client, project, folder, jobs):
+        raise Refused(422, "spec_invalid", problems[0]["message"], problems)
+
+
+def unapplied_problems(client: Client, project: str, folder: Folder, jobs: Sequence[FolderJob]) -> list[dict[str, Any]]:
+    """Return an error at each place where a job would get a shipped plugin instead of the folder's own."""
+    own = {*folder.plugins, *folder.broken_plugins} & shipped_files().keys()
     if not own:
-        return
+        return []
     try:
         own -= {
             one["name"] for one in client.get(["projects", project, "plugins"])["plugins"] if not one.get("shipped")
@@ -62,8 +69,8 @@ def refuse_unapplied(client: Client, project: str, folder: Folder, jobs: Sequenc
         parsed = parse_job(job.file.text, job.file.path, job.file.parents)
         for key, name in plugins_named(parsed.job).items() if parsed.job is not None else ():
             if name in own:
-                message = f"the project's own plugin {name} is not applied; run `prime plugin apply` first"
+                remedy = "correct its file, and run" if name in folder.broken_plugins else "run"
+                message = f"the project's own plugin {name} is not applied; {remedy} `prime plugin apply` first"
                 place = parsed.positions[key]._asdict()
                 problems.append({**place, "key": key, "message": message, "severity": "error"})
-    if problems:
-        raise Refused(422, "spec_invalid", problems[0]["message"], problems)
+    return problems

@@ -75,6 +75,7 @@ class Folder:
 
     Attributes:
         project: None outside a project, or if optimus.yaml has errors. `is_project` tells the two cases apart.
+        broken_plugins: the likely names of plugins whose files have errors. No shipped plugin runs in their place.
         plugin_files: (path, text) of each plugin, with the content of its `program_files`.
         problems: errors in its files, and unreadable files.
         ignored: those of the problems that are files and folders that look like a part of a job and are not read.
@@ -87,6 +88,7 @@ class Folder:
     project: ProjectConfig | None = None
     presets: dict[str, WindowPreset] = field(default_factory=dict)
     plugins: dict[str, Plugin] = field(default_factory=dict)
+    broken_plugins: set[str] = field(default_factory=set)
     plugin_files: list[tuple[str, str]] = field(default_factory=list)
     program_files: list[Path] = field(default_factory=list)
     problems: list[Problem] = field(default_factory=list)
@@ -407,3 +409,16 @@ def _load_plugins(folder: Folder) -> None:
             folder.problems.append(Problem(name, 1, 1, "name", message))
         names[plugin.name] = name
         folder.plugins[plugin.name] = plugin
+    valid = set(names.values())
+    for file, text in folder.plugin_files:
+        if file not in valid:
+            folder.broken_plugins.add(likely_name(text) or Path(file).stem.removeprefix("optimus-plugin-"))
+    folder.broken_plugins -= folder.plugins.keys()
+
+
+def likely_name(text: str) -> str:
+    """Return the name that a job or plugin with errors seems to have, "" if it has none."""
+    for line in text.splitlines():
+        if line.startswith("name:"):
+            return line.removeprefix("name:").partition(" #")[0].strip().strip("'\"")
+    return ""

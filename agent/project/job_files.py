@@ -66,7 +66,7 @@ class Packer:
                     self._packed[start] = str(error)
             result = self._packed[start]
             if isinstance(result, str):
-                messages.append(f"{entry}: {result}")
+                messages.append(f"{entry}: {result}{self._other_start(job, entry)}")
             else:
                 packed[entry] = result
         return packed, messages
@@ -91,6 +91,12 @@ class Packer:
         from agent.jobspec.file_entries import OF_JOB, place_of
 
         return (self._root / job).parent.resolve() if entry.startswith(OF_JOB) else self._root, place_of(entry)
+
+    def _other_start(self, job: str, entry: str) -> str:
+        """Return a hint if an entry does not exist, but would with `./` added or removed."""
+        other = entry.removeprefix("./") if entry.startswith("./") else f"./{entry}"
+        exists = [os.path.lexists(Path(*self.start(job, one))) for one in (entry, other or ".")]
+        return f"; did you mean {other!r}?" if exists == [False, True] else ""
 
     def _pack(self, base: Path, place: str) -> Packed:
         from agent.jobspec.file_archive import pack

@@ -35,8 +35,9 @@ from agent.jobspec.render.resources import Resources, lasting_resources
 from agent.jobspec.template_lookups import Masked
 from agent.jobspec.yaml_document import nearest, nearest_to_few
 from agent.plugins import with_shipped
-from agent.project.folder import ASSETS, PROJECT_FILE, Folder, FolderJob, JobOnDisk
+from agent.project.folder import ASSETS, PROJECT_FILE, Folder, FolderJob, JobOnDisk, likely_name
 from agent.project.job_files import Packed
+from agent.project.task_inputs import input_warnings
 from agent.util.text import listed
 
 if TYPE_CHECKING:
@@ -80,7 +81,7 @@ def validate(folder: Folder, below: Path | None = None, *, elsewhere: bool = Fal
         report.problems += problems
         by_path.append((job.file.path, parsed))
         if parsed.draft is None:
-            unreadable.add(_name_of(job.file.text))
+            unreadable.add(likely_name(job.file.text))
     report.jobs = len(by_path)
     report.problems += duplicate_names(by_path)
     if below is None and folder.project is not None:
@@ -240,11 +241,11 @@ def check(folder: Folder, job: FolderJob, *, elsewhere: bool = False) -> tuple[P
     resources = Resources()
     if spec is None or folder.project is None:
         return parsed, problems, resources
-    unread = _unread_plugins(folder)
+    problems += input_warnings(folder, job, parsed)
     unjudged = [
         key
         for key, plugin in plugins_named(spec).items()
-        if plugin in unread or (elsewhere and plugin not in {**BUILTIN, **folder.plugins})
+        if plugin in folder.broken_plugins or (elsewhere and plugin not in {**BUILTIN, **folder.plugins})
     ]
     found = check_job(
         spec,
@@ -290,16 +291,9 @@ def plugins_named(spec: JobSpec) -> dict[str, str]:
     return {"task.name": spec.task.name, **{f"hooks[{n}].name": hook.name for n, hook in enumerate(spec.hooks)}}
 
 
-def _unread_plugins(folder: Folder) -> set[str]:
-    """Return the plugins whose files have errors. These are reported once, not again for each job with the plugin."""
-    broken = {problem.file for problem in folder.problems if problem.severity is Severity.ERROR}
-    return {_name_of(text) for file, text in folder.plugin_files if file in broken} - {"", *folder.plugins}
-
-
 def _usable_plugins(folder: Folder) -> dict[str, Plugin]:
     """Return the project's plugins and the shipped ones. A shipped one never replaces a file that has errors."""
-    unread = _unread_plugins(folder)
-    return {name: plugin for name, plugin in with_shipped(folder.plugins).items() if name not in unread}
+    return {name: plugin for name, plugin in with_shipped(folder.plugins).items() if name not in folder.broken_plugins}
 
 
 def _presets_are_read(folder: Folder) -> bool:
@@ -354,7 +348,7 @@ def find_job(folder: Folder, name: str) -> tuple[FolderJob, JobSpec]:
     nameless: dict[str, list[Problem]] = {}
     for job in jobs:
         parsed = parse_job(job.file.text, job.file.path, job.file.parents)
-        known = (parsed.draft.name if parsed.draft is not None else "") or _name_of(job.file.text)
+        known = (parsed.draft.name if parsed.draft is not None else "") or likely_name(job.file.text)
         if known == name:
             problems = _reading_problems(folder, job.file, parsed)
             if parsed.job is None or has_errors(problems):
@@ -403,14 +397,6 @@ def names_of_config(job: FolderJob) -> ConfigNames:
     script = script_asset(file.assets)
     text = "" if script is None else file.assets[script].decode(errors="replace")
     return config_names(spec, BUILTIN[spec.task.name], text)
-
-
-def _name_of(text: str) -> str:
-    """Return the name that a broken spec seems to have."""
-    for line in text.splitlines():
-        if line.startswith("name:"):
-            return line.removeprefix("name:").strip().strip("'\"")
-    return ""
 
 
 def bundle_of(folder: Folder, job: FolderJob, spec: JobSpec, values: Mapping[str, Value] | None = None) -> Bundle:

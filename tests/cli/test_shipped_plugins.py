@@ -51,13 +51,26 @@ def test_a_changed_copy_wins_and_the_shipped_plugin_never_runs_in_its_place(ask:
     assert prime("plugin", "add", "python", folder=folder / "jobs").code == 0
     program = folder / "plugins/python/programs/python_start.py"
     program.write_text(program.read_text().replace("    main()", "    print('{{ changed }}')\n    main()"))
-    for words in (("job", "apply", "jobs/load"), ("job", "run", "-f", "jobs/load/job.yaml")):
+    for words in (("job", "plan"), ("job", "apply", "jobs/load"), ("job", "run", "-f", "jobs/load/job.yaml")):
         early = ask(*words)
         assert (early.code, "job.yaml:6:9" in early.err, "prime plugin apply" in early.err) == (REFUSED, True, True)
     assert ask("plugin", "apply").code == 0
     assert ask("job", "apply", "jobs/load").code == 0
     assert sources(ask)["python"] is False
     assert ask("job", "run", "load", "--follow").out.count("{{ changed }}") == 3
+
+
+@pytest.mark.parametrize("text", ["version: 1\nname: python  # ours\nprograms: 3\n", "{"])
+def test_the_shipped_plugin_does_not_run_in_place_of_a_copy_with_errors(ask: Prime, folder: Path, text: str) -> None:
+    write(folder, {**FILES, "plugins/optimus-plugin-python.yaml": text})
+    refused = ask("job", "run", "-f", "jobs/load/job.yaml")
+    assert (refused.code, "job.yaml:6:9" in refused.err) == (REFUSED, True)
+
+
+def test_an_apply_warns_of_a_script_that_does_not_reach_its_task(ask: Prime, folder: Path) -> None:
+    write(folder, {path.replace("assets/extract", "extract"): text for path, text in FILES.items()})
+    applied = ask("job", "apply", "jobs/load")
+    assert (applied.code, applied.err.count("warning: hooks[0].config.FILE")) == (0, 1), applied
 
 
 @pytest.mark.parametrize("name", shipped())

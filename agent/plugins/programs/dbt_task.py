@@ -31,7 +31,7 @@ PROJECT_FILE: Final = "dbt_project.yml"
 OUTPUTS_BYTES_MAX: Final = 60_000
 POD_OUTPUTS_BYTES_MAX: Final = 4000
 _NODE_COMMANDS: Final = frozenset({"build", "run", "test", "seed", "snapshot", "clone"})
-_NOT_COPIED: Final = frozenset({".prime", ".env", ".secret", ".outputs.json"})
+_NOT_COPIED: Final = frozenset({".prime-plugin", ".env", ".secret", ".outputs.json"})
 
 
 def find_project(root: Path, named: str) -> Path:

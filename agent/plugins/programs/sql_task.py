@@ -35,7 +35,8 @@ def read_query(url: Url) -> list[Statement]:
         return _statements(text, "QUERY", url)
     name = os.environ.get("FILE", "").strip() or "query.sql"
     if not (job_folder("in") / name).is_file():
-        raise Failure(f"the job has no file {name}; add assets/{name}, or set the config FILE or QUERY", WRONG_CONFIG)
+        remedy = f"add assets/{name}, list it in the job's `files`, or set the config FILE or QUERY"
+        raise Failure(f"the job has no file {name}; {remedy}", WRONG_CONFIG)
     return _statements(_read(name), name, url)
 
 

@@ -1,0 +1,62 @@
+"""What `validate` reports about files that do not reach the tasks `python`, `sql` and `dbt`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from agent.jobspec.errors import Problem, Severity
+from agent.project.folder import load_folder
+from agent.project.offline_checks import validate
+from tests.project.trees import write
+
+PROJECT = "version: 1\nproject: {name: shop}\nnamespaces: [{name: main, job: {path: jobs}}]\n"
+FILE = "task.config.FILE"
+
+
+def problems_of(root: Path, job: str, paths: str) -> list[Problem]:
+    text = f"{{version: 3, name: load, owner: me, {job}}}"
+    write(root, {"optimus.yaml": PROJECT, "jobs/a/job.yaml": text, **dict.fromkeys(paths.split(), "select 1")})
+    return validate(load_folder(root)).problems
+
+
+@pytest.mark.parametrize(
+    ("job", "paths", "key", "hint"),
+    [
+        ("task: {name: python}", "jobs/a/main.py", FILE, " ./main.py "),
+        ("task: {name: python, config: {FILE: lib/a.py}}", "lib/a.py", FILE, "add lib/a.py "),
+        ("files: [./], task: {name: python, config: {FILE: laod.py}}", "jobs/a/load.py", FILE, "'load.py'"),
+        ("task: {name: python, config: {REQUIREMENTS: r}}", "jobs/a/assets/main.py", "task.config.REQUIREMENTS", ""),
+        ("task: {name: sql}", "jobs/a/query.sql", FILE, "assets/"),
+        ("task: {name: sql, config: {QUERY: select 1}}", "jobs/a/checks/a.sql", "task.name", "assets/"),
+        ("task: {name: dbt, config: {DIR: models}}", "models/dbt_project.yml", "task.config.DIR", "add models "),
+        ("task: {name: dbt}", "", "task.config.DIR", "`files`"),
+        ("task: {name: shell, config: {SCRIPT: x}}, hooks: [{name: python}]", "", "hooks[0].config.FILE", "main.py"),
+    ],
+)
+def test_a_file_that_does_not_arrive_is_a_warning(tmp_path: Path, job: str, paths: str, key: str, hint: str) -> None:
+    (problem,) = problems_of(tmp_path, job, paths)
+    assert (problem.key, problem.severity) == (key, Severity.WARNING)
+    assert hint in problem.message
+
+
+@pytest.mark.parametrize(
+    ("job", "paths"),
+    [
+        ("files: [lib], task: {name: python, config: {FILE: ./lib/a.py}}", "lib/a.py"),
+        ("task: {name: python, config: {FILE: /opt/a.py, REQUIREMENTS: r, INSTALL: false}}", ""),
+        ("task: {name: python, config: {FILE: '{{ .START_DATE }}.py'}}", ""),
+        ("files: [./checks], task: {name: sql}", "jobs/a/assets/query.sql jobs/a/checks/a.sql"),
+        ("files: [models], task: {name: dbt}", "models/dbt_project.yml"),
+        ("files: [.], task: {name: dbt}", "dbt_project.yml"),
+    ],
+)
+def test_a_file_that_arrives_or_is_known_only_in_a_run_is_no_warning(tmp_path: Path, job: str, paths: str) -> None:
+    assert problems_of(tmp_path, job, paths) == []
+
+
+@pytest.mark.parametrize(("entry", "path", "meant"), [("main.py", "jobs/a/main.py", "./main.py"), ("./x", "x", "x")])
+def test_an_entry_with_the_wrong_start_gets_the_right_one(tmp_path: Path, entry: str, path: str, meant: str) -> None:
+    (problem,) = problems_of(tmp_path, f"files: [{entry}], task: {{name: python}}", path)
+    assert (problem.key, repr(meant) in problem.message) == ("files", True)
