@@ -69,18 +69,19 @@ def plan(client: Client, where: Path, prune: bool) -> None:  # noqa: FBT001  cli
 
 
 def _check(client: Client, folder: Folder, where: Path, jobs: Sequence[FolderJob]) -> None:
-    """Exit with the code of a refusal if `job apply` would refuse a job."""
+    """Exit with the code of a refusal if a job has errors. A plan can precede `plugin apply`, so that is a warning."""
     from agent.cli.plugin_files import unapplied_problems
     from agent.jobspec.errors import Severity
     from agent.project.offline_checks import validate
 
     selection = where if where.resolve() != folder.root.resolve() else None
     errors = [problem_view(problem) for problem in validate(folder, selection, elsewhere=True).of(Severity.ERROR)]
-    assert folder.project is not None
-    errors += unapplied_problems(client, folder.project.name, folder, jobs)
     if errors:
         show_problems(errors, folder)
         fail(f"the jobs cannot be applied: {count(len(errors), 'error')}", REFUSED)
+    assert folder.project is not None
+    unapplied = unapplied_problems(client, folder.project.name, folder, jobs)
+    show_problems([{**problem, "severity": "warning"} for problem in unapplied], folder)
 
 
 def _planned(client: Client, folder: Folder, jobs: Sequence[FolderJob]) -> list[dict[str, Any]]:

@@ -51,7 +51,9 @@ def test_a_changed_copy_wins_and_the_shipped_plugin_never_runs_in_its_place(ask:
     assert prime("plugin", "add", "python", folder=folder / "jobs").code == 0
     program = folder / "plugins/python/programs/python_start.py"
     program.write_text(program.read_text().replace("    main()", "    print('{{ changed }}')\n    main()"))
-    for words in (("job", "plan"), ("job", "apply", "jobs/load"), ("job", "run", "-f", "jobs/load/job.yaml")):
+    planned = ask("job", "plan")
+    assert (planned.code, "prime plugin apply" in planned.err) == (5, True)
+    for words in (("job", "apply", "jobs/load"), ("job", "run", "-f", "jobs/load/job.yaml")):
         early = ask(*words)
         assert (early.code, "job.yaml:6:9" in early.err, "prime plugin apply" in early.err) == (REFUSED, True, True)
     assert ask("plugin", "apply").code == 0
