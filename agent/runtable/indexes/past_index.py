@@ -27,7 +27,7 @@ class PastTicks:
         """Update the index for a run that was added to the table, or has ended."""
         if row.origin is not _SCHEDULE and row.origin not in TICK_ORIGINS:
             return
-        if isinstance(row, FinishedRow) and row.past is _IGNORED:
+        if isinstance(row, FinishedRow) and (row.past is _IGNORED or (row.replaced and not self._has_run(row))):
             self.remove(row)
             return
         job, tick_ms = (row.project, row.job), row.scheduled_at_ms
@@ -45,10 +45,14 @@ class PastTicks:
         ticks = self.ticks.get(job, _NONE)
         place = bisect_left(ticks, tick_ms)
         known = place < len(ticks) and ticks[place] == tick_ms
-        if known and not any(map(self.counts, self._awaiting.runs_of(*job, tick_ms))):
+        if known and not self._has_run(row):
             del ticks[place]
             if not ticks:
                 del self.ticks[job]
+
+    def _has_run(self, row: FinishedRow) -> bool:
+        """Return whether a run stands for this one's tick and counts. `retry --latest` takes the tick from a run."""
+        return any(map(self.counts, self._awaiting.runs_of(row.project, row.job, row.scheduled_at_ms)))
 
     def counts(self, run_id: str) -> bool:
         """Return whether the table knows a run and it counts for later ticks."""

@@ -296,3 +296,15 @@ def test_a_replay_counts_a_forgotten_run_once_however_often_its_tick_is_repeated
         driver.go("bq2bq", FAILED, new)
         old = new
     assert driver.replay().counts == {RunState.FAILED: 1}
+
+
+def test_a_loaded_table_has_the_same_past_if_a_run_outlasts_the_one_in_its_place(driver: Scheduling) -> None:
+    driver.give(1)
+    driver.go("bq2bq", FAILED, "s1")
+    record = driver.finished[-1].record
+    assert repeat(driver, "s1", "again").ok
+    driver.go("bq2bq", run_id="again")
+    assert driver.say(c.NoteRun(driver.now_ms, "s1", record, ended_at(driver, "s1"), "seen", "me", "a1")).ok
+    driver.table.forget_finished("again")
+    assert "s1" in driver.table.rows.finished
+    assert Table(driver.table.rows).past.ticks == driver.table.past.ticks == {}
