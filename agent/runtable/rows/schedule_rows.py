@@ -167,3 +167,8 @@ class Schedule(FrozenRow, frozen=True):
     def runs(self) -> bool:
         """Whether its ticks get runs now."""
         return self.off is None and not self.terms.obstacle and (self.terms.scheduled or bool(self.earlier))
+
+    @property
+    def catches_up(self) -> bool:
+        """Whether it has `catch_up`, or still has to decide ticks of a timetable that had it."""
+        return self.terms.timetable.catch_up or any(stretch.timetable.catch_up for stretch in self.earlier)

@@ -124,7 +124,7 @@ def first_ticks(
 
 def _goes_on(row: Schedule, mark_ms: int, finder: TickFinder) -> bool:
     """Return whether a schedule that no longer catches up still has to, for ticks from before its last change."""
-    if row.terms.timetable.catch_up or not any(stretch.timetable.catch_up for stretch in row.earlier):
+    if row.terms.timetable.catch_up or not row.catches_up:
         return False
     oldest_ms = finder.undecided_ms(row, mark_ms)
     return oldest_ms is not None and oldest_ms <= row.earlier[-1].until_ms

@@ -174,7 +174,7 @@ class OpenTickFinder:
     def to_come(self, key: str) -> Iterator[int]:
         """Yield the past ticks of a job that run, wait, or have yet to get a run from its schedule, open or not."""
         row, timeline = self.table.rows.schedules[key], self.timelines.of(key)
-        behind = row.runs and row.terms.timetable.catch_up and not row.terms.after
+        behind = row.runs and row.catches_up and not row.terms.after
         after_ms = self._decided_ms(key, row) if behind else FOR_EVER
         for span in self.table.rows.records[key].states.within(NEVER, self.now_ms):
             if span.state in UNFINISHED:
@@ -281,7 +281,7 @@ class OpenTickFinder:
         """Return the unfinished tick before which a schedule that catches up has stopped, or None."""
         rows, run_ids = self.table.rows, self.table.schedule_changes.catching_up.get(key)
         row = rows.schedules.get(key) if run_ids and self._record(key) is not None else None
-        if not run_ids or row is None or not (row.runs and row.terms.timetable.catch_up):
+        if not run_ids or row is None or not (row.runs and row.catches_up):
             return None
         last = one_tick(key, max(rows.runs[run_id].scheduled_at_ms for run_id in run_ids), TickState.RUNNING)
         return max((*self.going(key)[-1:], last), key=lambda ticks: ticks.last_ms)  # `going` has no dismissed ones

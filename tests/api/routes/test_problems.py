@@ -281,6 +281,8 @@ async def test_ticks_that_a_schedule_cannot_catch_up_with_are_blocked_too(tmp_pa
         found = await problems(agent)
         (problem,) = found["problems"]
         assert (found["open_ticks"], jobs_of(problem["blocks"])) == (5, {"facts": ("blocked", 4)})
+        await apply(agent, "facts", after("load"), "behavior: {catch_up: false, depends_on_past: true}\n")
+        assert (await problems(agent))["open_ticks"] == 5  # the schedule still has to catch up with its old ticks
 
 
 async def repaired(agent: Prime, problem: Any) -> Any:
