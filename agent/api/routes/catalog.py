@@ -272,7 +272,7 @@ ROUTES = (
         summary="What applying jobs would change; stores nothing",
         role=Role.VIEWER,
         handler=_plan_jobs,
-        refusals=(422,),
+        refusals=(409, 422),
         body_bytes_max=JOBS_BODY_BYTES_MAX,
     ),
     Route(
