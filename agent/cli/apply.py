@@ -95,15 +95,14 @@ def apply_jobs(
 
 
 def _add_input_warnings(responses: Sequence[dict[str, Any]], folder: Folder, jobs: Sequence[FolderJob]) -> None:
-    """Add the warnings about missing files to the responses of their jobs. An agent cannot see the folder."""
+    """Add the warnings about missing files to the last response. An agent cannot see the folder."""
     from agent.jobspec.files.job import parse_job
     from agent.project.task_inputs import input_warnings
 
-    warnings = {name: response["warnings"] for response in responses for name in response["jobs"]}
     for job in jobs:
         parsed = parse_job(job.file.text, job.file.path, job.file.parents)
         if parsed.job is not None:
-            warnings[parsed.job.name] += map(problem_view, input_warnings(folder, job, parsed))
+            responses[-1]["warnings"] += map(problem_view, input_warnings(folder, job, parsed))
 
 
 def drop_settled_warnings(responses: Sequence[dict[str, Any]], folder: Folder, jobs: Sequence[FolderJob]) -> None:
