@@ -454,9 +454,8 @@ class _Frame:
     def _literal(self, operand: nodes.Bool | nodes.NumberLiteral | nodes.String, wanted: Type) -> Value:
         """Return a literal as a parameter of a type. An untyped number fits an int if its value does."""
         match wanted:
-            case Type.STRING:
-                if not isinstance(operand, nodes.String):
-                    raise self._error(f"expected string; found {operand}")
+            case Type.STRING if not isinstance(operand, nodes.String):
+                raise self._error(f"expected string; found {operand}")
             case Type.INT:
                 if not isinstance(operand, nodes.NumberLiteral) or operand.value.integer is None:
                     raise self._error(f"expected integer; found {operand}")

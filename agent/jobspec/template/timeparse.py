@@ -186,8 +186,7 @@ class _Parse:
                 _, self.rest = _name(WEEKDAYS, self.rest, whole=element == "Monday")
             case "1" | "01":
                 self.month, self.rest = _digits(self.rest, 2, len(element))
-                if not 1 <= self.month <= 12:
-                    self.out_of_range = "month"
+                self.out_of_range = "" if 1 <= self.month <= 12 else "month"
             case "2" | "_2" | "02":
                 if element == "_2":
                     self.rest = self.rest.removeprefix(" ")
