@@ -101,7 +101,7 @@ class Worker:
             local_names=self.attempts.keys,
             changed=self._notify_ended,
         )
-        disk = WorkspaceDisk(settings.attempts.parent / "workspaces")
+        disk = WorkspaceDisk(settings.attempts.absolute().parent / "workspaces")  # tasks run in other folders
         self.workspaces = Workspaces(replica, disk, executors, settings.agent_id, self._has_work)
         self.runner = AttemptRunner(
             replica,

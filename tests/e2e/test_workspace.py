@@ -9,6 +9,7 @@ import pytest
 
 from tests.cli.terminal import prime
 from tests.e2e.cluster import cluster, submit, wait_final
+from tests.e2e.conftest import Start
 from tests.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.timeout(240)]
@@ -61,3 +62,10 @@ def test_runs_of_a_killed_agent_fail_and_a_retry_keeps_their_files_only_if_it_ha
         assert len(agents_of(wait_final(client, there[0]))[0]) == 2
         assert sorted((tmp_path / "sums").read_text().splitlines()) == [f"{one} 42" for one in sorted(runs)]
         until(lambda: not any(tmp_path.glob("m*/workspaces/*")), "all workspaces are deleted")
+
+
+def test_tasks_find_their_workspace_if_the_data_directory_is_a_relative_path(start_agent: Start) -> None:
+    agent = start_agent("a", "--executors", "process", "--data-dir", "a")
+    agent.apply("sum", "cat $WORKSPACE/a $WORKSPACE/b | wc -l", extra=HOOKS, behavior="workspace: true")
+    run_id = agent.submit("sum")
+    assert (agent.wait_final(run_id)["state"], agent.output(run_id).split()) == ("success", [b"42"])
