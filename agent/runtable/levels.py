@@ -45,7 +45,7 @@ PULL_POLICY: Final = 6  # a job's own pull policy
 RENAMED_GATES: Final = 6  # a run that was prepared before a rename waits for the new name
 RERUNS_WAKE: Final = 6  # a gate is judged when an awaited tick runs again
 WHOLE_REPAIRS: Final = 6  # a repair waits for indirect inputs, and neither `overlap` nor `after` stops its runs
-CONTINUED_WORK: Final = 6  # an attempt that gets the outputs of the one before has also that one's inputs
-MARKED_TESTS: Final = 6  # marking the ended run of a test notifies nobody
+CONTINUED_WORK: Final = 6  # an attempt that continues an earlier attempt counts as having read its inputs
+MARKED_TESTS: Final = 6  # marking the ended run of a test sends no notification
 
 NEWEST: Final = 6  # the highest level that this program understands

@@ -49,7 +49,7 @@ class Workspaces:
         self._opened = asyncio.Event()
 
     async def open(self, attempt: LocalAttempt, run: Run) -> None:
-        """Give an attempt the workspace of its run. Fail hooks and teardowns go without one that is lost.
+        """Give an attempt the workspace of its run. Fail hooks and teardowns also run if it is lost.
 
         Raises WorkspaceLost, OSError.
         """

@@ -38,7 +38,7 @@ _ENDED: Final = {
 class Subject:
     """What a notification is about: a run, or something else with an id and a bundle that names its endpoints.
 
-    run: the run, if it is about one. One that is marked after its end is not in the table.
+    run: the run, if the subject is a run. The table lacks a run that is marked after its end.
     """
 
     id: str

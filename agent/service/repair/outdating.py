@@ -81,7 +81,7 @@ class Outdating:
             self.first.setdefault(tick.key, tick)
 
     def leaves(self, tick: PlannedTick, run: Run | None, inputs: Sequence[GatePlan], *, reached: bool) -> None:
-        """Note what becomes of a tick that is left out. reached: one of its inputs changes, or becomes stale."""
+        """Record whether a left-out tick ends stale, and outdates others. reached: an input changes or goes stale."""
         stopped = tick.blocked or tick.ends_run or tick.withheld
         if tick.left is LeftOut.IN_REPAIR:
             tick.outdates = not stopped or tick.state is TickState.STALE

@@ -1,4 +1,4 @@
-"""Whether the run of a tick could begin, by what becomes of the ticks that it waits for under a plan."""
+"""A forecast for a plan: how the awaited ticks will end, and whether the run of a tick can then begin."""
 
 from __future__ import annotations
 

@@ -182,7 +182,7 @@ class TickJudge:
             tick.ends_stale = True
 
     def _leave(self, job: PlannedJob, tick: PlannedTick, run: Run | None, case: _Case) -> None:
-        """Note what becomes of a tick without a run of the repair."""
+        """Record the expected result of a tick that the repair does not run."""
         if case.freed and tick.left is not LeftOut.IN_REPAIR:
             self._about_own_start(job, tick, run)
         replays = (replay.plan for replay, _position in claimants(self._table, *tick.key, tick.tick_ms))
@@ -193,7 +193,7 @@ class TickJudge:
         tick.moves = case.moved or tick.withheld or going or tick.state is TickState.NONE
 
     def _is_in_line(self, job: PlannedJob, tick: PlannedTick) -> bool:
-        """Return whether a tick builds on one that is left to a schedule which catches up. Its run would not wait."""
+        """Return whether a catch-up has yet to run the tick before. A repair of this tick would not wait for it."""
         key = "/".join(job.key)
         if tick.state is not TickState.NONE or not is_needed(self._table, key) or self.follows(job.key, tick.tick_ms):
             return False
