@@ -86,4 +86,6 @@ STOPPED_WAKES: Final = 9  # gates are judged when the awaited schedule disables 
 PENDING_SUCCESS: Final = 9  # a gate waits for the rerun of a later tick whose success would stand for an awaited one
 SESSIONS: Final = 9  # single sign-on
 
-NEWEST: Final = 9  # the highest level that this program understands
+# 0.11.0
+
+NEWEST: Final = 10  # the highest level that this program understands
