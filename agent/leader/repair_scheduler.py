@@ -86,12 +86,15 @@ class RepairPlanner:
     def __init__(self, source: TickSource) -> None:
         self._source = source
         self._next: dict[Place, RepairTick] = {}
+        self._job_changes = 0  # of the table, when `_next` was last emptied
         self._again_ms: dict[Place, int] = {}
         self.looked = 0
 
     async def proposals(self, table: Table, now_ms: int) -> list[RepairTick]:
         """Return what to propose now, at most one tick of each job. Proposing it twice is harmless."""
         going, self.looked = table.replaying.repairs, 0
+        if self._job_changes != table.job_changes:  # an awaited job may have another name, or other ticks
+            self._next, self._job_changes = {}, table.job_changes
         self._next = {place: command for place, command in self._next.items() if place[0] in going}
         self._again_ms = {place: at_ms for place, at_ms in self._again_ms.items() if at_ms > now_ms}
         repairs = {replay.parts: replay for replay in (table.rows.replays[replay_id] for replay_id in going)}

@@ -87,5 +87,6 @@ PENDING_SUCCESS: Final = 9  # a gate waits for the rerun of a later tick whose s
 SESSIONS: Final = 9  # single sign-on
 
 # 0.11.0
+ENDING_SCHEDULES: Final = 10  # AWAITED_SCHEDULES also holds with an `end_date`, and not for a deleted job
 
 NEWEST: Final = 10  # the highest level that this program understands

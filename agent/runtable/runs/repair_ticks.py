@@ -96,14 +96,19 @@ def has_newer_data(table: Table, project: str, job: str, tick_ms: int) -> bool:
 
 
 def is_to_come(table: Table, project: str, job: str, tick_ms: int) -> bool:
-    """Return whether a schedule that is behind has yet to give a past tick its run. An early failure settles none."""
+    """Return whether a schedule that is behind has yet to give a past tick its run. An early failure settles none.
+
+    The mark stops at the last tick of a timetable. Only an older run can await a later time, and that run times out.
+    """
     key, state = f"{project}/{job}", state_of(table, project, job, tick_ms)
     row = table.rows.schedules.get(key)
     if row is None or not row.runs or not (state in _UNDECIDED or ENDED_AS.get(state) in RUN_UNSUCCESSFUL):
         return False
-    timetable = row.terms.timetable
-    moves = not timetable.end_date or key in table.schedule_changes.catching_up  # the mark stops at the last tick
-    if row.catches_up and timetable.interval and moves:
+    if table.rows.level < levels.ENDING_SCHEDULES:
+        moves = not row.terms.timetable.end_date or key in table.schedule_changes.catching_up
+    elif not (moves := job in table.rows.jobs.get(project, ())):
+        return False
+    if row.catches_up and row.terms.timetable.interval and moves:
         last_ms = table.rows.time_ms
     else:
         last_ms = row.earlier[-1].until_ms if row.earlier else NEVER

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from agent.leader.repair_scheduler import RepairPlanner
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.rows.audit import By
@@ -32,8 +33,8 @@ from agent.runtable.runs.replays import ACTIVE_MAX
 from agent.runtable.views.explain_replay import explain_replay
 from tests.runtable.builders import HOUR_MS, hook, mentions, task
 from tests.runtable.hourly import at, on
-from tests.runtable.repairing import Repairing, repaired
-from tests.runtable.replaying import template
+from tests.runtable.repairing import Repairing, Source, repaired
+from tests.runtable.replaying import at_once, template
 
 FAILURE = NotificationRule(EventKind.FAILURE, "pager", "0", resolves=True)
 HTTP = GatePlan(GateKind.HTTP, name="file")
@@ -231,14 +232,34 @@ def test_a_tick_below_a_catch_up_gets_no_run_that_could_time_out(job: str, level
     assert driver.work() == [f"{job}12"]
 
 
-@pytest.mark.parametrize(("end_date", "blocked"), [("", 0), ("2023-11-14", 1)])
-def test_a_tick_below_an_early_failure_waits_if_a_catch_up_will_repeat_that(end_date: str, blocked: int) -> None:
-    driver = catching_up(levels.NEWEST, end_date=end_date)
+@pytest.mark.parametrize(
+    ("level", "end_date", "blocked"),
+    [(levels.NEWEST, "", 0), (levels.NEWEST, "2030-01-01", 0), (levels.ENDING_SCHEDULES - 1, "2030-01-01", 1)],
+)
+def test_a_tick_below_an_early_failure_waits_for_the_catch_up(level: int, end_date: str, blocked: int) -> None:
+    driver = catching_up(level, end_date=end_date)
     driver.failed("a", 12)
     driver.repair(repaired("b", 12))
     assert (driver.lead(), driver.replay().blocked) == ([], blocked)
     driver.ran("a", 12, origin=Origin.SCHEDULE)
     assert driver.work() == ([] if blocked else ["b12"])
+
+
+def test_a_tick_does_not_wait_without_a_run_for_the_catch_up_of_a_deleted_job() -> None:
+    driver = catching_up(levels.NEWEST)
+    driver.repair(repaired("b", 12))
+    assert driver.say(c.DeleteJob(driver.now_ms, "p", "n", "a")).ok
+    assert driver.lead() == ["b12"]
+
+
+def test_the_leader_asks_again_what_a_tick_awaits_after_a_job_has_changed() -> None:
+    driver = catching_up(levels.NEWEST)
+    driver.repair(repaired("b", 12))
+    planner = RepairPlanner(Source(driver.table, driver.awaits))
+    assert at_once(planner.proposals(driver.table, driver.now_ms)) == []
+    driver.awaits["b"] = ["z"]
+    driver.put("z")
+    assert [command.gates[0].job for command in at_once(planner.proposals(driver.table, driver.now_ms))] == ["z"]
 
 
 @pytest.mark.parametrize("stuck", [False, True])
