@@ -88,5 +88,6 @@ SESSIONS: Final = 9  # single sign-on
 
 # 0.11.0
 ENDING_SCHEDULES: Final = 10  # AWAITED_SCHEDULES also holds with an `end_date`, and not for a deleted job
+DELAYED_SCHEDULES: Final = 10  # PATIENT_GATES also holds below a catch-up that waits for a repair
 
 NEWEST: Final = 10  # the highest level that this program understands

@@ -571,6 +571,11 @@ def _deciding(table: Table, run: Run) -> list[Instance]:
     return core if table.rows.level < levels.ITEMS else [instance for instance in core if not instance.plan.item_of]
 
 
+def has_failed(table: Table, run: Run) -> bool:
+    """Return whether an unfinished run can no longer succeed, as while its fail hooks run."""
+    return run.ending or any(as_seen(instance) in INSTANCE_UNSUCCESSFUL for instance in _deciding(table, run))
+
+
 def _result(table: Table, run: Run) -> tuple[RunState, Reason | None]:
     """Return the result of a run whose instances have ended.
 

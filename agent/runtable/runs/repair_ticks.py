@@ -156,11 +156,20 @@ def waits_for_repair(table: Table, run: Run, due_ms: int = NEVER) -> bool:
         if not working.isdisjoint([*replays, row.replay] if isinstance(row, Run) else replays):
             return True
         further = [*_waited_for(table, row)] if isinstance(row, Run) else []
-        if state_of(table, *above) is TickState.FOLLOWING:
-            further.append((*_followed(table, *above[:2]), above[2]))
+        further += _before_its_run(table, *above)
         todo += [tick for tick in further if tick not in seen]
         seen.update(further)
     return False
+
+
+def _before_its_run(table: Table, project: str, job: str, tick_ms: int) -> Iterator[tuple[str, str, int]]:
+    """Yield the ticks that must end before a schedule gives a tick its run."""
+    state = state_of(table, project, job, tick_ms)
+    undecided = state in _UNDECIDED and table.rows.level >= levels.DELAYED_SCHEDULES
+    if state is TickState.FOLLOWING or undecided:
+        yield *_followed(table, project, job), tick_ms
+    runs = (table.rows.runs[run_id] for run_id in table.schedule_changes.catching_up.get(f"{project}/{job}", ()))
+    yield from ((project, job, run.scheduled_at_ms) for run in runs if undecided and run.scheduled_at_ms < tick_ms)
 
 
 def is_held_by_repair(table: Table, run: Run) -> bool:

@@ -5,7 +5,7 @@ The rules are in docs/design/problems.md. Nothing here reads the history, a log 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from enum import StrEnum
 from typing import Final
 
@@ -200,11 +200,11 @@ class OpenTickFinder:
             self._succeeded[key] = next((ticks.last_ms for ticks in found if ticks is not None), NEVER)
         return self._succeeded[key]
 
-    def closed_by_latest(self, key: str) -> Iterator[tuple[int, TickState]]:
-        """Yield the ended ticks that would be open without the latest success of their job, the newest first."""
+    def closed_by_repeated(self, key: str, runs_again: Callable[[int], bool]) -> Iterator[tuple[int, TickState]]:
+        """Yield the ended ticks that would be open without the successes that run again, the newest first."""
         record, timeline = self.table.rows.records[key], self.timelines.of(key)
-        for after_ms, through_ms, state in record.states.back_from(self.succeeded_ms(key) - 1):
-            if state is TickState.SUCCESS and timeline.bounds(after_ms, through_ms) is not None:
+        for after_ms, through_ms, state in record.states.back_from(self.succeeded_ms(key)):
+            if state is TickState.SUCCESS and not all(map(runs_again, timeline.within(after_ms, through_ms))):
                 return
             needed = state in KINDS and (state not in ON_PURPOSE or self._needs.get(key, _ALL).incremental)
             for times in reversed(_undismissed(record, after_ms, through_ms)) if needed else ():

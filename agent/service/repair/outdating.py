@@ -81,18 +81,20 @@ class Outdating:
     def leaves(self, tick: PlannedTick, run: Run | None, inputs: Sequence[GatePlan], *, reached: bool) -> None:
         """Record whether a left-out tick ends stale, and outdates others. reached: an input changes or goes stale."""
         stopped = tick.blocked or tick.ends_run or tick.withheld
+        may_run = not stopped or (tick.doubtful and not tick.ends_run)
         if tick.left is LeftOut.IN_REPAIR:
-            tick.outdates = not stopped or tick.state is TickState.STALE
+            tick.outdates = True
             renewed = (self._plan.find(*each) for each in awaited(inputs))  # no replay waits for a later repair
             too_early = any(each is not None and each.left is None for each in renewed)
-            stays = stopped and (reached or is_stale(self._table, *tick.key, tick.tick_ms))  # it keeps its old data
-            tick.ends_stale = tick.outdates and (stays or too_early or self.stale_input(inputs) is not None)
+            keeps = stopped and tick.state is TickState.STALE  # its old data
+            stays = keeps and (reached or is_stale(self._table, *tick.key, tick.tick_ms))
+            tick.ends_stale = stays or too_early or self.stale_input(inputs) is not None
         elif tick.unfinished or (tick.released and not stopped):
             successes = (self._plan.find(*each) for each in awaited(inputs))
             waits = all(each is None or each.state is not TickState.STALE for each in successes)
             too_early = reached and not (waits and (run is None or run.final or run.only_waits))
-            tick.outdates = not stopped
-            tick.ends_stale = not stopped and (too_early or self.stale_input(inputs) is not None)
+            tick.outdates = may_run
+            tick.ends_stale = may_run and (too_early or self.stale_input(inputs) is not None)
         else:
             tick.outdates = reached and self._has_data(tick.key, tick.tick_ms, tick.state)
             stored = not self._finder.is_superseded("/".join(tick.key), tick.tick_ms)

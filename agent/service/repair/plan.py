@@ -51,7 +51,8 @@ class PlannedTick:
         changed: whether the applied job differs from that of its run; None = unknown.
         blocked: what it waits for will not succeed.
         released: it is dismissed or has failed, and a schedule that catches up will give it a run.
-        spoiled: a replay gives it a run all the same, so it loses the success that it has.
+        spoiled: other work gives it a run that may not succeed, so it loses the success that it has.
+        doubtful: it is left to work with other rules or another spec, which may succeed although it is `blocked`.
         ends_run: its waiting run is ended, because the repair would let it begin.
         withheld: the repair has it without a run, as in `RepairTerms`.
         follows: it gets its run without the repair, because of a tick above it that runs again.
@@ -74,6 +75,7 @@ class PlannedTick:
     blocked: bool = False
     released: bool = False
     spoiled: bool = False
+    doubtful: bool = False
     ends_run: bool = False
     withheld: bool = False
     follows: bool = False

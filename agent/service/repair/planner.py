@@ -51,7 +51,7 @@ class Planner:
         self._catalog, self._runs, self._finder, self._selection, self._rules = catalog, runs, finder, selection, rules
         self._table, self._earlier, self._scope = finder.table, EarlierRuns(context, catalog), cache(runs.scope)
         self._plan = RepairPlan(self._table.rows.index)
-        self._judge = TickJudge(finder, self._earlier, self._plan, selection, rules)
+        self._judge = TickJudge(context, catalog, finder, self._plan, selection, rules)
         self._outdating = self._judge.outdating
         self._count = self._foreseen = 0
 
@@ -138,13 +138,14 @@ class Planner:
             del plan.jobs[key]
 
     def _add_reopened(self, job: PlannedJob) -> None:
-        """List the ticks that only the latest success of a job closes, if the plan runs that one again."""
-        text = "/".join(job.key)
-        latest = job.ticks.get(self._finder.succeeded_ms(text))
-        if latest is None or not latest.runs:
-            return
+        """List the ticks that only the latest success of a job closes, if that one runs again."""
+
+        def runs_again(tick_ms: int) -> bool:
+            planned = job.ticks.get(tick_ms)
+            return (planned is not None and planned.runs) or any(claimants(self._table, *job.key, tick_ms))
+
         why = "the job needs only its latest tick, which runs again; this one is open unless that succeeds"
-        for tick_ms, state in self._finder.closed_by_latest(text):
+        for tick_ms, state in self._finder.closed_by_repeated("/".join(job.key), runs_again):
             if not self._has_room():
                 break
             if tick_ms not in job.ticks or job.ticks[tick_ms].replaced:

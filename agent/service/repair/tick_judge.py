@@ -11,13 +11,17 @@ from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import NEVER, InstanceState, Run
 from agent.runtable.rows.tick_rows import WITHOUT_RUN, WROTE, TickState
+from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import as_input, is_needed
 from agent.runtable.runs.repair_ticks import awaited, has_newer_data
 from agent.runtable.ticks.replay_ticks import claimants, may_pass
 from agent.runtable.ticks.tick_runs import ENDED_AS
+from agent.service.context import Context
+from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.undecided_ticks import stopped
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.repair.inheritance import WHOLE, EarlierRuns, has_new_input, repeats_task
+from agent.service.repair.other_work import OtherWork
 from agent.service.repair.outdating import Outdating
 from agent.service.repair.plan import LeftOut, PlannedJob, PlannedTick, RepairAction, RepairPlan
 from agent.service.repair.prospects import Prospects
@@ -79,7 +83,6 @@ class _Case:
     """
 
     above: Sequence[PlannedTick]
-    gates: Sequence[GatePlan]
     inputs: Sequence[GatePlan]
     renewed: bool
     reached: bool
@@ -99,12 +102,19 @@ class TickJudge:
     """
 
     def __init__(
-        self, finder: OpenTickFinder, earlier: EarlierRuns, plan: RepairPlan, selection: Selection, rules: Rules
+        self,
+        context: Context,
+        catalog: Catalog,
+        finder: OpenTickFinder,
+        plan: RepairPlan,
+        selection: Selection,
+        rules: Rules,
     ) -> None:
-        self._finder, self._earlier, self._plan, self._selection, self._rules = finder, earlier, plan, selection, rules
-        self._table = finder.table
+        self._finder, self._plan, self._selection, self._rules = finder, plan, selection, rules
+        self._table, self._earlier = finder.table, EarlierRuns(context, catalog)
         self.open: dict[JobKey, set[int]] = {}
         self._prospects = Prospects(finder, plan, selection.reach)
+        self._others = OtherWork(context, catalog, self._prospects)
         self.withheld = self._prospects.withheld
         self.outdating = Outdating(finder, plan)
 
@@ -140,7 +150,7 @@ class TickJudge:
         reason = self._is_taken(tick, run, freed=freed) or self._danger(job, tick, run, again=again)
         if reason or case.obstacle:
             tick.leave(*(reason or (LeftOut.BELOW, case.obstacle)))
-            self._leave(job, tick, run, case)
+            await self._leave(job, tick, run, case)
         else:
             self._run(tick, kept, case)
 
@@ -150,7 +160,7 @@ class TickJudge:
         before, own = self._prospects.before(job, tick.tick_ms), self._own_input(tick)
         rewritten = any(self.outdating.writing.get(job.key) in gate.ticks_ms for gate in own)
         renewed, cause = rewritten or any(each.left is None for each in above), self.outdating.cause(tick, above)
-        case = _Case(above, gates, (*gates, *own), renewed, renewed or cause is not None)
+        case = _Case(above, (*gates, *own), renewed, renewed or cause is not None)
         if tick.replaced:
             return case if case.reached else None
         waited = job.ticks.get(before[0]) if before is not None else None
@@ -201,21 +211,29 @@ class TickJudge:
             tick.why += "; it will be stale, as its input is"
             tick.ends_stale = True
 
-    def _leave(self, job: PlannedJob, tick: PlannedTick, run: Run | None, case: _Case) -> None:
+    async def _leave(self, job: PlannedJob, tick: PlannedTick, run: Run | None, case: _Case) -> None:
         """Record the expected result of a tick that the repair does not run."""
+        await self._foresee_others(tick, run, case)
         if tick.left is not LeftOut.IN_REPAIR and self._prospects.stops_schedule(tick):
             tick.blocked = True  # only its schedule can give it a run now
         if case.freed and tick.left is not LeftOut.IN_REPAIR:
             self._about_own_start(job, tick, run)
-        for replay, position in claimants(self._table, *tick.key, tick.tick_ms):
-            if replay.plan.repair is None:
-                ended = tick.state in ENDED_AS or tick.state is TickState.STALE
-                passed = ended and may_pass(self._table, replay, position, tick.tick_ms)
-                tick.spoiled = case.stuck or (replay.plan.gated and any(map(self._prospects.strands, case.gates)))
-                tick.blocked |= passed or tick.spoiled
         self.outdating.leaves(tick, run, case.inputs, reached=case.reached)
         going = tick.left is LeftOut.IN_REPAIR or (tick.left is LeftOut.RUNNING and not tick.blocked)
         tick.moves = case.moved or tick.withheld or going or tick.state is TickState.NONE
+
+    async def _foresee_others(self, tick: PlannedTick, run: Run | None, case: _Case) -> None:
+        """Record what the unfinished run of a left-out tick will do, or the replays that have it."""
+        going = run is not None and not run.final
+        if not (going or tick.left is LeftOut.IN_REPAIR):
+            return
+        replays = [each for each in claimants(self._table, *tick.key, tick.tick_ms) if not each[0].plan.repair]
+        tick.spoiled = bool(replays) and case.stuck
+        tick.spoiled |= await self._others.may_fail(tick, run)
+        tick.doubtful = tick.left is LeftOut.IN_REPAIR or bool(tick.changed) or not (run and run.only_waits)
+        ended = tick.state in ENDED_AS or tick.state is TickState.STALE
+        passed = ended and any(may_pass(self._table, *each, tick.tick_ms) for each in replays)
+        tick.blocked = tick.spoiled or passed or (tick.blocked and tick.left is LeftOut.IN_REPAIR)
 
     def _is_in_line(self, job: PlannedJob, tick: PlannedTick) -> bool:
         """Return whether a catch-up has yet to run the tick before. A repair of this tick would not wait for it."""
@@ -270,7 +288,7 @@ class TickJudge:
             kind = "replay" if others[0].plan.repair is None else "repair"
             return LeftOut.IN_REPAIR, f"the {kind} {others[0].parts[0]} has it"
         if run is not None and going and not run.only_waits:
-            return LeftOut.RUNNING, "its run is at work"
+            return LeftOut.RUNNING, "its run is failing" if has_failed(self._table, run) else "its run is at work"
         if going and not (freed or tick.changed):
             return LeftOut.RUNNING, "its run has the applied spec, and waits for nothing that a repair could run"
         if (

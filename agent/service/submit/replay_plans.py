@@ -14,6 +14,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from agent.errors import Refusal
+from agent.jobspec import bundle as bundles
 from agent.jobspec.awaited import affected_ticks
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.intervals import interval_of
@@ -23,7 +24,15 @@ from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import RUN_SUCCESSFUL, Origin
-from agent.runtable.rows.replay_rows import JOBS_MAX, PARALLEL_MAX, STRETCHES_MAX, TICKS_MAX, ReplayJob, ReplayPlan
+from agent.runtable.rows.replay_rows import (
+    JOBS_MAX,
+    PARALLEL_MAX,
+    STRETCHES_MAX,
+    TICKS_MAX,
+    Replay,
+    ReplayJob,
+    ReplayPlan,
+)
 from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.runs.past import tick_before
 from agent.runtable.table import Table
@@ -229,6 +238,16 @@ def upstream_positions(
     """
     positions = {key: plan.position(*key) for key in upstream_keys(table, bundle, created_ms).values()}
     return {key: at for key, at in positions.items() if at is not None and at < position}
+
+
+async def in_replay(context: Context, replay: Replay, position: int) -> tuple[Bundle, Replayed]:
+    """Return the bundle of a replay's job, and its upstream jobs in that replay. Raises BlobError."""
+    plan = replay.plan
+    bundle = bundles.decode(await context.load(plan.jobs[position].bundle))
+    positions = upstream_positions(context.replica.table, plan, position, bundle, replay.created_at_ms)
+    above = {key: plan.jobs[at] for key, at in positions.items()}
+    jobs = {key: (job, bundles.decode(await context.load(job.bundle))) for key, job in above.items()}
+    return bundle, Replayed(replay=replay.id, jobs=jobs, alone=not plan.gated, created_ms=replay.created_at_ms)
 
 
 def replay_job(bundle: Bundle, stretches: Stretches) -> ReplayJob:

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
-from agent.jobspec.bundle import Bundle
 from agent.leader.replay_scheduler import ReplayPlanner
 from agent.runtable import codec
 from agent.runtable import commands as c
@@ -19,18 +18,18 @@ from agent.runtable.apply import REFUSALS
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import Origin
-from agent.runtable.rows.replay_rows import JOBS_BYTES_MAX, Replay, ReplayJob, ReplayPlan, ReplayState
+from agent.runtable.rows.replay_rows import JOBS_BYTES_MAX, Replay, ReplayPlan, ReplayState
 from agent.runtable.runs.replays import find_conflict, parts_of
 from agent.service.context import STATUS, Caller, Context, new_id
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.reach import UNLIMITED, Reach
 from agent.service.rights import ALL, Rights
-from agent.service.submit.gates import Replayed, ticks_gates
+from agent.service.submit.gates import ticks_gates
 from agent.service.submit.instance_plans import without_sensors
 from agent.service.submit.overrides import audited, require_user
 from agent.service.submit.replay_parts import ReplayParts
-from agent.service.submit.replay_plans import DryRun, ReplayDraft, ReplayPlans, upstream_positions
+from agent.service.submit.replay_plans import DryRun, ReplayDraft, ReplayPlans, in_replay
 from agent.service.submit.replay_request import ReplayRequest
 from agent.service.submit.runs import Prepared, Runs, request_key
 from agent.store.errors import BlobError
@@ -135,17 +134,10 @@ class Replays:
             position: the index of the job in the replay's plan.
             tick_ms: the tick.
         """
-        plan = replay.plan
-        if position == 0 and not plan.gated:
+        if position == 0 and not replay.plan.gated:
             return ()
-        bundle = await self._bundle(plan.jobs[position])
-        positions = upstream_positions(self._context.replica.table, plan, position, bundle, replay.created_at_ms)
-        jobs = {key: (plan.jobs[at], await self._bundle(plan.jobs[at])) for key, at in positions.items()}
-        replayed = Replayed(replay=replay.id, jobs=jobs, alone=not plan.gated, created_ms=replay.created_at_ms)
+        bundle, replayed = await in_replay(self._context, replay, position)
         return await ticks_gates(self._catalog, bundle, moment(tick_ms), strict=False, replayed=replayed)
-
-    async def _bundle(self, job: ReplayJob) -> Bundle:
-        return bundles.decode(await self._context.load(job.bundle))
 
     async def obstacle(self, replay: Replay) -> str:
         """Return why the gates of the replay's next run cannot be determined, "" if they can (P11).

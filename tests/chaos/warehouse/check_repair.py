@@ -19,7 +19,7 @@ FAILED: Final = ("failed", "upstream_failed", "marked_failed", "outage", "failur
 NEVER_OPEN: Final = ("earlier", "followed_skipped")  # a plan also has closed ticks, if they follow one that it runs
 ON_PURPOSE: Final = ("disabled", "overlap_skipped")  # open only with an incremental window
 TIMED_OUT: Final = ("failed", "failed_after_task")
-TIME_LIMITS: Final = ("timeout", "queue_timeout")
+TIME_LIMITS: Final = ("timeout", "queue_timeout", "late")
 
 
 async def until_idle(model: Model) -> None:
@@ -48,7 +48,9 @@ async def check(model: Model, api: Api, response: Any) -> None:
     given_up = [key for key, tick in left_out.items() if _is_given_up(model, key, tick, shown)]
     overtaken = [key for key in planned if shown[key]["state"] != "success" and _is_overtaken(model, key, began)]
     unlisted = (key for key in sorted(known.keys() - planned.keys() - left_out.keys()) if key in shown)
-    failed += [key for key in unlisted if await _has_waited_too_long(model, api, key, began)]
+    failed += [key for key in unlisted if await _given_up_runs(model, api, key, began)]
+    for key in sorted(left_out.keys() & known.keys() & shown.keys()):
+        failed += [key for run in await _given_up_runs(model, api, key, began) if _was_too_slow(model, key, run)]
     excused = left_out.keys() | _with_those_below(model, shown, failed + given_up + overtaken)
     for key, now in sorted(shown.items()):
         (table, tick), state = key, now["state"]
@@ -114,22 +116,31 @@ async def _has_timed_out(model: Model, api: Api, table: str, tick: int) -> bool:
     return run["origin"] == "replay" and any(instance["reason"] in TIME_LIMITS for instance in run["instances"])
 
 
-async def _has_waited_too_long(model: Model, api: Api, key: tuple[str, int], began: int) -> bool:
-    """Return whether a run that the plan does not know has given up waiting since, which opens its tick."""
-    ends = (run["finished_at"] for run in await runs_of(model, api, *key) if run["reason"] in TIME_LIMITS)
-    return any(end is not None and began < ms_of(end) for end in ends)
+async def _given_up_runs(model: Model, api: Api, key: tuple[str, int], began: int) -> list[Any]:
+    """Return the runs of a tick that a time limit has ended since the plan was made."""
+    runs = (run for run in await runs_of(model, api, *key) if run["reason"] in TIME_LIMITS)
+    return [run for run in runs if run["finished_at"] is not None and began < ms_of(run["finished_at"])]
+
+
+def _was_too_slow(model: Model, key: tuple[str, int], run: Any) -> bool:
+    """Return whether a run that has given up did not wait in vain. No plan knows how long work takes."""
+    came = (model.partition(*above).written > ms_of(run["finished_at"]) for above in _above(model, *key))
+    return run["state"] != "upstream_failed" or any(came)
+
+
+def _above(model: Model, table: str, tick: int) -> list[tuple[str, int]]:
+    """Return the ticks that a tick waits for, or has read."""
+    spec = model.jobs[table].spec
+    above = [(need.table, at) for need in spec.needs for at in model.inputs(spec, tick, need.table)]
+    above += [(one.table, tick) for one in model.followed(table, tick)[1:]]
+    return above + [(table, at) for at in model.between(table, -NEVER, tick - 1) if spec.past or spec.catch_up]
 
 
 def _with_those_below(model: Model, shown: Shown, ticks: Iterable[tuple[str, int]]) -> set[tuple[str, int]]:
     """Return some ticks, and those that wait for them or have read them."""
     found = set(ticks)
     for table, tick in shown if found else ():  # jobs come after those that they name, and ticks in their order
-        job = model.jobs[table]
-        above = [(need.table, at) for need in job.spec.needs for at in model.inputs(job.spec, tick, need.table)]
-        above += [(one.table, tick) for one in model.followed(table, tick)[1:]]
-        if job.spec.past or job.spec.catch_up:
-            above += [(table, at) for at in model.between(table, -NEVER, tick - 1)]
-        if not found.isdisjoint(above):
+        if not found.isdisjoint(_above(model, table, tick)):
             found.add((table, tick))
     return found
 

@@ -1,0 +1,75 @@
+"""A forecast for the ticks that a plan leaves to other work: to their unfinished runs, or to other replays.
+
+That work keeps the spec with which it began, and a replay has stricter rules than a schedule. So each tick is judged by
+the gates that its run has or will get, not by those of the applied job.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+
+from agent.errors import Refusal
+from agent.runtable.rows.gate_rows import Gate, GatePlan, GateState
+from agent.runtable.rows.model import Run
+from agent.runtable.rows.replay_rows import Replay
+from agent.runtable.runs.gates import verdict
+from agent.runtable.runs.lifecycle import has_failed
+from agent.runtable.runs.past import past_of
+from agent.runtable.ticks.replay_ticks import claimants
+from agent.service.context import Context
+from agent.service.jobs.catalog import Catalog
+from agent.service.repair.plan import PlannedTick
+from agent.service.repair.prospects import Prospects
+from agent.service.submit.gates import Replayed, Upstreams, upstreams_of
+from agent.service.submit.replay_plans import in_replay
+from agent.store.errors import BlobError
+from agent.util.timestamps import moment
+
+
+class OtherWork:
+    """The answers for one plan. It must have the ticks above the one in question."""
+
+    def __init__(self, context: Context, catalog: Catalog, prospects: Prospects) -> None:
+        self._context, self._catalog, self._prospects = context, catalog, prospects
+        self._table = context.replica.table
+        self._upstreams: dict[tuple[str, int], Upstreams] = {}
+        self._stopping: set[str] = set()  # replays with `stop_on_failure` and a tick that may fail
+
+    async def may_fail(self, tick: PlannedTick, run: Run | None) -> bool:
+        """Return whether the unfinished run of a tick, or the one that a replay will create, may not succeed."""
+        table, fails = self._table, False
+        claims = list(claimants(table, *tick.key, tick.tick_ms))
+        replays = [replay for replay, _position in claims]
+        if run is not None and not run.final and not run.claimed:
+            before = past_of(table, run) if run.behind else None
+            gates = [gate.plan for gate in run.gates[run.behind :] if gate.waits]
+            fails = has_failed(table, run) or await self._is_shut(tick, gates, before and (before.tick_ms, before.done))
+            replays += filter(None, [table.rows.replays.get(run.replay)])
+        for replay, position in claims:
+            fails = fails or not replay.goes_on or replay.id in self._stopping
+            try:
+                fails = fails or await self._is_shut(tick, await self._gates(replay, position, tick.tick_ms), None)
+            except (Refusal, BlobError):  # the replay stands still, and `prime replay show` says why
+                fails = True
+        if fails or tick.spoiled:
+            self._stopping.update(replay.id for replay in replays if replay.plan.stop_on_failure)
+        return fails
+
+    async def _is_shut(self, tick: PlannedTick, gates: Sequence[GatePlan], before: tuple[int, bool] | None) -> bool:
+        """Return whether a run may wait in vain. A replay's run can also fail before a repair has come to its input."""
+        strict = [gate for gate in gates if gate.ticks_ms and gate.disabled is None]
+        if any(
+            verdict(self._table, Gate(gate)) is GateState.FAILED or self._prospects.strands(gate) for gate in strict
+        ):
+            return True
+        return bool(await self._prospects.obstacle(tick, gates, before))
+
+    async def _gates(self, replay: Replay, position: int, tick_ms: int) -> tuple[GatePlan, ...]:
+        repairs = replay.plan.repair is not None
+        if (replay.id, position) not in self._upstreams:
+            bundle, replayed = await in_replay(self._context, replay, position)
+            found = await upstreams_of(self._catalog, bundle, Replayed() if repairs else replayed)
+            self._upstreams[replay.id, position] = found
+        gates = self._upstreams[replay.id, position].gates
+        return await asyncio.to_thread(gates, moment(tick_ms), strict=False, scheduled=repairs)
