@@ -17,6 +17,9 @@ from tests.api.harness import Prime, prime
 from tests.project.trees import lib
 
 REPAIRS, PLANS = "/api/v1/repairs", "/api/v1/repair-plans"
+REPLAYS = "/api/v1/replays"
+BAD = {"state": "failed", "reason": "the source was wrong"}
+LATEST = {"needs_ticks": "latest", "retry": {"count": 0}}
 WINDOW = {"size": "24h", "offset": "0", "truncate_to": "d"}
 
 
@@ -161,3 +164,17 @@ async def warehouse(root: Path) -> AsyncIterator[Warehouse]:
         agent.engine.start = noting  # type: ignore[method-assign]
         agent.tasks.append(asyncio.create_task(run_schedules(agent.replica, agent.service.scheduled_runs)))
         yield found
+
+
+async def settle(house: Warehouse, *jobs: dict[str, object], ticks: int) -> None:
+    """Apply jobs, and wait until so many ticks have ended and their results are examined."""
+    await house.begin(*jobs, ticks=ticks)
+    await house.agent.until(lambda: not house.agent.replica.table.rows.runs)
+    await house.wrong()
+    house.written.clear()
+
+
+async def dismiss(house: Warehouse, *jobs: str, **period: str) -> None:
+    """Dismiss the open ticks of jobs."""
+    sent = {"project": "p", "jobs": jobs, "reason": "not needed", **period}
+    await house.agent.ok("POST", "/api/v1/problems/dismiss", sent)

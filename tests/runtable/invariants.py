@@ -107,7 +107,7 @@ def _check_workspace(rows: TableImage, run: Run) -> None:
     assert workspace.away == bool(workspace.agent and (agent is None or agent.lost)), f"{run.id}: away, or not"
     for instance in (instance for instance in run.instances if instance.plan.needs_files and not instance.dropped):
         where = f"{run.id}/{instance.plan.name}"
-        for attempt in instance.current:
+        for attempt in instance.current if instance.plan.at_once is None else ():  # listing items writes no files
             counts = attempt.open or attempt.state is AttemptState.SUCCESS
             assert not counts or attempt.agent == workspace.agent, f"{where}: has worked without the workspace"
         assert not (instance.state is InstanceState.SCHEDULED and not instance.open_attempt and workspace.gone), where

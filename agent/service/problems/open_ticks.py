@@ -179,9 +179,13 @@ class OpenTickFinder:
     def to_come(self, key: str) -> Iterator[int]:
         """Yield the past ticks of a job that run, wait, or have yet to get a run from its schedule, open or not."""
         row, timeline = self.table.rows.schedules[key], self.timelines.of(key)
-        behind = row.runs and row.catches_up and not row.terms.after
-        after_ms = self._decided_ms(key, row) if behind else FOR_EVER
-        for span in self.table.rows.records[key].states.within(NEVER, self.now_ms):
+        schedules, record = self.table.rows.schedules, self.table.rows.records[key]
+        source = [each for each in (key, *followed_jobs(self.table, key)) if each in schedules][-1]  # of its ticks
+        first = schedules[source]
+        behind = row.runs and first.runs and first.catches_up and not first.terms.after
+        after_ms = self._decided_ms(source, first) if behind else FOR_EVER
+        after_ms = after_ms if source == key else max(after_ms, record.begun_ms)
+        for span in record.states.within(NEVER, self.now_ms):
             if span.state in UNFINISHED:
                 yield from timeline.within(span.after_ms, span.through_ms)
             elif span.state is _NONE and span.through_ms > after_ms:

@@ -10,12 +10,14 @@ import asyncio
 from collections.abc import Sequence
 
 from agent.errors import Refusal
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import Gate, GatePlan, GateState
 from agent.runtable.rows.model import Run
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.runs.gates import verdict
 from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import past_of
+from agent.runtable.table import Table
 from agent.runtable.ticks.replay_ticks import claimants
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
@@ -25,6 +27,13 @@ from agent.service.submit.gates import Replayed, Upstreams, upstreams_of
 from agent.service.submit.replay_plans import in_replay
 from agent.store.errors import BlobError
 from agent.util.timestamps import moment
+
+
+def is_notable(table: Table, run: Run | None) -> bool:
+    """Return whether an unfinished run is about to open its tick, or to outdate those below by running it again."""
+    if run is None or run.final or run.origin not in TICK_ORIGINS:
+        return False
+    return bool(run.replay or run.retried or run.repeats) or has_failed(table, run)
 
 
 class OtherWork:

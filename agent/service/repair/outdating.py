@@ -89,7 +89,7 @@ class Outdating:
             keeps = stopped and tick.state is TickState.STALE  # its old data
             stays = keeps and (reached or is_stale(self._table, *tick.key, tick.tick_ms))
             tick.ends_stale = stays or too_early or self.stale_input(inputs) is not None
-        elif tick.unfinished or (tick.released and not stopped):
+        elif tick.unfinished or (tick.released and may_run):
             successes = (self._plan.find(*each) for each in awaited(inputs))
             waits = all(each is None or each.state is not TickState.STALE for each in successes)
             too_early = reached and not (waits and (run is None or run.final or run.only_waits))

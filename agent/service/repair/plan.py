@@ -52,7 +52,7 @@ class PlannedTick:
         blocked: what it waits for will not succeed.
         released: it is dismissed or has failed, and a schedule that catches up will give it a run.
         spoiled: other work gives it a run that may not succeed, so it loses the success that it has.
-        doubtful: it is left to work with other rules or another spec, which may succeed although it is `blocked`.
+        doubtful: it is left to other work, which may succeed although the tick is `blocked`.
         ends_run: its waiting run is ended, because the repair would let it begin.
         withheld: the repair has it without a run, as in `RepairTerms`.
         follows: it gets its run without the repair, because of a tick above it that runs again.

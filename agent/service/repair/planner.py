@@ -28,6 +28,7 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.reach import stopped_at
 from agent.service.repair.inheritance import EarlierRuns
+from agent.service.repair.other_work import is_notable
 from agent.service.repair.plan import LeftOut, PlannedJob, PlannedTick, RepairPlan
 from agent.service.repair.request import Selection
 from agent.service.repair.tick_judge import Rules, TickJudge
@@ -168,9 +169,11 @@ class Planner:
         found |= {at: state_of(table, *key, at) for at in withheld}  # not open yet, but they will be missed
         self._judge.open[key] = set(found)
         index = table.concurrency
-        for run_id in (*index.active(key), *index.held(key), *index.behind(key)) if everything else ():
+        for run_id in (*index.active(key), *index.held(key), *index.behind(key)):
             run = table.rows.runs[run_id]
-            if run.origin in TICK_ORIGINS and run.only_waits and timeline.previous_ms(run.scheduled_at_ms) is not None:
+            waits = everything and run.origin in TICK_ORIGINS and run.only_waits
+            notable = is_notable(table, run) and (everything or selection.has(key, run.scheduled_at_ms))
+            if (waits or notable) and timeline.previous_ms(run.scheduled_at_ms) is not None:
                 found[run.scheduled_at_ms] = TickState.RUNNING
         coming = (at for at in finder.to_come("/".join(key)) if at not in found) if everything else ()
         found |= {at: state_of(table, *key, at) for at in list(self._limited(coming))}
@@ -180,11 +183,11 @@ class Planner:
         return found
 
     def _replayed(self, key: JobKey) -> Iterator[int]:
-        """Yield the ticks of a job that unfinished replays have yet to run. One that waits in vain will be open."""
+        """Yield the ticks of a job that other replays or repairs have yet to run. They may end open or stale."""
         timeline = self._finder.timelines.of("/".join(key))
         for replay_id, position in sorted(self._table.replaying.of_jobs.get(key, {}).items()):
             replay = self._table.rows.replays[replay_id]
-            if replay.goes_on and replay.plan.repair is None and not replay.progress[position].exhausted:
+            if replay.goes_on and not replay.progress[position].exhausted:
                 ticks = ticks_after(replay.plan, position, replay.progress[position].cursor)
                 yield from (at for at in ticks if timeline.next_ms(at - 1) == at)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import cache, partial
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -12,8 +13,9 @@ from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import Run, RunState
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.tick_rows import UNDER_WAY, WITHOUT_RUN, TickState
+from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import tick_before
-from agent.runtable.runs.repair_ticks import is_to_come, last_run, stopped_at
+from agent.runtable.runs.repair_ticks import is_to_come, last_run
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table
 from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states
@@ -29,6 +31,8 @@ from agent.service.reach import Reach, ask_owner
 from agent.service.repair.plan import COMING, LeftOut, PlannedJob, PlannedTick, RepairPlan
 from agent.util.pacing import in_slices
 from agent.util.timestamps import timestamp
+
+_UNDECIDED: Final = frozenset({TickState.NONE, TickState.DUE, TickState.FOLLOWING})
 
 
 def _withheld(table: Table, key: JobKey) -> dict[int, Replay]:
@@ -60,6 +64,7 @@ class Prospects:
         self._finder, self._table, self._plan, self._reach = finder, finder.table, plan, reach
         self.withheld = cache(partial(_withheld, finder.table))
         self._is_stranded = cache(self._has_stranded_run)
+        self._first_blocked: dict[JobKey, int] = {}
 
     def before(self, job: PlannedJob, tick_ms: int) -> tuple[int, bool] | None:
         """Return the tick that the run of this one would wait for as its past, and whether it has done its work."""
@@ -90,29 +95,30 @@ class Prospects:
         return ""
 
     def stops_schedule(self, tick: PlannedTick) -> str:
-        """Return why a schedule that catches up will not come to a tick; "" = there is no reason."""
+        """Return why a schedule that catches up may not come to a tick; "" = there is no reason."""
         stuck_ms = self._stuck_before(*tick.key, tick.tick_ms)
         return "" if stuck_ms is None else f"its schedule waits in vain: {self.missing(tick, *tick.key, stuck_ms)}"
 
     def is_released(self, tick: PlannedTick) -> bool:
-        """Return whether a schedule will run a tick that has failed early, or is dismissed. That ends the dismissal."""
+        """Return whether a schedule may run a tick that has failed early, or is dismissed. That ends the dismissal."""
         given_up = tick.state in ENDED_AS or self._finder.is_dismissed("/".join(tick.key), tick.tick_ms)
-        at = *tick.key, tick.tick_ms
-        return given_up and is_to_come(self._table, *at) and self._stopped_at(*at) is None
+        return given_up and is_to_come(self._table, *tick.key, tick.tick_ms)
+
+    def note_blocked(self, tick: PlannedTick) -> None:
+        """Note that the run of a left-out tick could not begin. If its schedule has yet to create it, it will."""
+        if is_to_come(self._table, *tick.key, tick.tick_ms):
+            self._first_blocked.setdefault(tick.key, tick.tick_ms)
 
     def _stuck_before(self, project: str, job: str, tick_ms: int) -> int | None:
-        """Return `_stopped_at` for a tick without a state, else None."""
-        undecided = state_of(self._table, project, job, tick_ms) in {TickState.NONE, TickState.DUE}
-        return self._stopped_at(project, job, tick_ms) if undecided else None
-
-    def _stopped_at(self, project: str, job: str, tick_ms: int) -> int | None:
-        """Return a tick whose run waits in vain, and keeps a schedule that catches up from this one; else None."""
+        """Return an earlier tick of a catch-up whose run waits in vain, or will. Any such run may stop the schedule."""
         table = self._table
+        if state_of(table, project, job, tick_ms) not in _UNDECIDED and not is_to_come(table, project, job, tick_ms):
+            return None
         runs = (table.rows.runs[run_id] for run_id in table.schedule_changes.catching_up.get(f"{project}/{job}", ()))
-        earlier = sorted(run.scheduled_at_ms for run in runs if run.scheduled_at_ms < tick_ms)
-        stuck = [at for at in earlier if self._outcome(project, job, at) is RunState.FAILED]
-        holding = stuck if stuck == earlier else stopped_at(table, f"{project}/{job}", tick_ms)  # they have its places
-        return next((at for at in stuck if at in holding), None)
+        earlier = sorted(run.scheduled_at_ms for run in runs if run.scheduled_at_ms < tick_ms and not run.begun)
+        stuck = (at for at in earlier if self._outcome(project, job, at) is RunState.FAILED)
+        first_ms = self._first_blocked.get((project, job), tick_ms)
+        return next(stuck, first_ms if first_ms < tick_ms else None)
 
     def _outcome(self, project: str, job: str, tick_ms: int) -> RunState | None:
         """Return how an awaited tick will end, if that differs from its state: it runs again, or waits in vain."""
@@ -142,6 +148,9 @@ class Prospects:
                 return True
         if planned is not None and (state in UNDER_WAY or state is TickState.NONE):
             return planned.ends_run or planned.blocked or planned.left is LeftOut.INVALID
+        run = last_run(self._table, project, job, tick_ms)[1]
+        if isinstance(run, Run) and has_failed(self._table, run):
+            return True
         return state in UNDER_WAY and self._finder.unfinished(one_tick(key, tick_ms, state)).held
 
     def _has_stranded_run(self, project: str, job: str, tick_ms: int) -> bool:

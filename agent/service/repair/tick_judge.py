@@ -21,7 +21,7 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.undecided_ticks import stopped
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.repair.inheritance import WHOLE, EarlierRuns, has_new_input, repeats_task
-from agent.service.repair.other_work import OtherWork
+from agent.service.repair.other_work import OtherWork, is_notable
 from agent.service.repair.outdating import Outdating
 from agent.service.repair.plan import LeftOut, PlannedJob, PlannedTick, RepairAction, RepairPlan
 from agent.service.repair.prospects import Prospects
@@ -121,7 +121,7 @@ class TickJudge:
     async def add(self, job: PlannedJob, tick: PlannedTick, run: Run | None, gates: Sequence[GatePlan]) -> None:
         """Add a tick if it is selected, or below a tick of the plan. run: its present one."""
         assert job.prepared is not None
-        case = await self._case(job, tick, gates)
+        case = await self._case(job, tick, run, gates)
         if case is None:
             return
         if tick.state is TickState.SUCCESS:
@@ -154,7 +154,9 @@ class TickJudge:
         else:
             self._run(tick, kept, case)
 
-    async def _case(self, job: PlannedJob, tick: PlannedTick, gates: Sequence[GatePlan]) -> _Case | None:
+    async def _case(
+        self, job: PlannedJob, tick: PlannedTick, run: Run | None, gates: Sequence[GatePlan]
+    ) -> _Case | None:
         """Return what the plan means for a tick so far, or None if it does not concern the tick."""
         above = [found for each in awaited(gates) if (found := self._plan.find(*each)) is not None]
         before, own = self._prospects.before(job, tick.tick_ms), self._own_input(tick)
@@ -169,7 +171,7 @@ class TickJudge:
         is_open = tick.tick_ms in self.open[job.key]
         selected = is_open and self._selection.has(job.key, tick.tick_ms)
         tick.released = self._prospects.is_released(tick)
-        by_others = tick.released or self._is_replayed(tick)
+        by_others = tick.released or self._is_replayed(tick) or is_notable(self._table, run)
         if not (selected or above or earlier or cause or by_others):
             return None
         case.freed = renewed or (waited is not None and waited.left is None and tick.state is not TickState.STALE)
@@ -189,9 +191,9 @@ class TickJudge:
         return case if concerned else None
 
     def _is_replayed(self, tick: PlannedTick) -> bool:
-        """Return whether a replay will run a tick. That ends its dismissal, and outdates the ticks below it."""
+        """Return whether a replay or a repair will run a tick. That ends its dismissal, and outdates others."""
         replays = claimants(self._table, *tick.key, tick.tick_ms)
-        return any(not (each[0].plan.repair or may_pass(self._table, *each, tick.tick_ms)) for each in replays)
+        return any(each[0].plan.repair or not may_pass(self._table, *each, tick.tick_ms) for each in replays)
 
     def _may_open(self, tick: PlannedTick) -> bool:
         """Return whether a tick has no result yet, and would be open if its run had to wait in vain."""
@@ -215,7 +217,9 @@ class TickJudge:
         """Record the expected result of a tick that the repair does not run."""
         await self._foresee_others(tick, run, case)
         if tick.left is not LeftOut.IN_REPAIR and self._prospects.stops_schedule(tick):
-            tick.blocked = True  # only its schedule can give it a run now
+            tick.blocked = tick.doubtful = True  # only its schedule can give it a run now
+        if case.stuck:
+            self._prospects.note_blocked(tick)
         if case.freed and tick.left is not LeftOut.IN_REPAIR:
             self._about_own_start(job, tick, run)
         self.outdating.leaves(tick, run, case.inputs, reached=case.reached)

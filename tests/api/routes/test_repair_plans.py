@@ -7,26 +7,26 @@ from pathlib import Path
 import pytest
 
 from tests.api.harness import in_loop
-from tests.api.repairing import PLANS, REPAIRS, WINDOW, Warehouse, day, hook, job, named, short, warehouse
+from tests.api.repairing import (
+    BAD,
+    LATEST,
+    PLANS,
+    REPAIRS,
+    REPLAYS,
+    WINDOW,
+    Warehouse,
+    day,
+    dismiss,
+    hook,
+    job,
+    named,
+    settle,
+    short,
+    warehouse,
+)
 
-REPLAYS = "/api/v1/replays"
 JOB = "/api/v1/projects/p/jobs"
-BAD = {"state": "failed", "reason": "the source was wrong"}
 PAST = {"catch_up": True, "depends_on_past": True, "retry": {"count": 0}}
-LATEST = {"needs_ticks": "latest", "retry": {"count": 0}}
-
-
-async def dismiss(house: Warehouse, *jobs: str, **period: str) -> None:
-    sent = {"project": "p", "jobs": jobs, "reason": "not needed", **period}
-    await house.agent.ok("POST", "/api/v1/problems/dismiss", sent)
-
-
-async def settle(house: Warehouse, *jobs: dict[str, object], ticks: int) -> None:
-    """Apply jobs, and wait until so many ticks have ended and their results are examined."""
-    await house.begin(*jobs, ticks=ticks)
-    await house.agent.until(lambda: not house.agent.replica.table.rows.runs)
-    await house.wrong()
-    house.written.clear()
 
 
 async def fail_unseen(house: Warehouse, *jobs: dict[str, object]) -> None:
@@ -279,7 +279,7 @@ async def test_no_tick_is_planned_below_a_failure_that_a_replay_will_pass(tmp_pa
         await house.agent.ok("POST", REPLAYS, sent)
         await house.apply(job("report", "load", schedule={"start_date": day(3)[:10], "interval": "@once"}))
         await house.agent.until(lambda: len(house.agent.replica.table.rows.runs) == 2)
-        assert await house.plan() == ([], {"load 2": "in_repair", "load 3": "in_repair", "report 3": "below"})
+        assert await house.plan() == ([], {f"load {n}": "in_repair" for n in (1, 2, 3)} | {"report 3": "below"})
 
 
 @in_loop

@@ -381,6 +381,22 @@ def test_runs_that_wait_for_a_repair_at_work_do_not_time_out(level: int, *, pati
     assert {driver.run(run_id).state for run_id in below} == {RunState.UPSTREAM_FAILED}
 
 
+@pytest.mark.parametrize("job", ["a", "f"])
+@pytest.mark.parametrize("level", [levels.DELAYED_SCHEDULES, levels.DELAYED_SCHEDULES - 1])
+def test_a_run_below_a_catch_up_that_waits_for_a_repair_does_not_time_out(level: int, job: str) -> None:
+    driver = catching_up(level)
+    driver.failed("c", 11)
+    run = replace(template(job="a", origin=Origin.SCHEDULE), run_id="s", scheduled_at_ms=at(11), gates=(on("c", 11),))
+    seen = ("0" * 64, driver.table.rows.schedules["p/a"].revision, driver.table.rows.high_water["p/a"])
+    assert driver.say(c.ScheduleTicks(driver.now_ms, "p", "a", *seen, at(11), (), run, gives=True, catching_up=True)).ok
+    below = driver.accept("b", 12, replace(on(job, 12), timeout_ms=60_000))
+    driver.awaits.clear()
+    driver.repair(repaired("c", 11))
+    assert driver.lead() == ["c11"]
+    driver.pass_time(120_000)
+    assert driver.run(below).final is (level < levels.DELAYED_SCHEDULES)
+
+
 @pytest.mark.parametrize(("level", "ran"), [(levels.PATIENT_GATES, ["b0"]), (levels.PATIENT_GATES - 1, [])])
 def test_a_claimed_run_outlasts_its_queue_time_out(level: int, ran: list[str]) -> None:
     driver = Repairing(level=level, awaits={"b": ["a"]})

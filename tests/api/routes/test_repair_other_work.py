@@ -1,0 +1,75 @@
+"""A plan foresees what becomes of the ticks that it leaves to unfinished runs and to other replays."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.api.harness import in_loop
+from tests.api.repairing import BAD, LATEST, REPLAYS, Warehouse, day, dismiss, hook, job, settle, warehouse
+
+
+async def replay(house: Warehouse, name: str, first: int, last: int, **sent: object) -> None:
+    """Start a replay with one run at a time, and wait for its first run."""
+    period = {"start": day(first), "end": day(last), "parallel": 1}
+    await house.agent.ok("POST", REPLAYS, {"project": "p", "job": name, **period, **sent})
+    await house.agent.until(lambda: any(run.replay for run in house.agent.replica.table.rows.runs.values()))
+
+
+@in_loop
+async def test_no_tick_runs_below_a_failed_run_that_is_still_in_its_hooks(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"report"}
+        await settle(house, job("report"), ticks=1)
+        house.down, house.slow = {"load 1"}, {"load.page"}
+        await house.apply(job("load", hooks=[hook("page", "fail")]), job("report", "load"))
+        await house.agent.until(lambda: "load.page 1 v1" in house.written)
+        assert await house.plan() == ([], {"report 1": "below", "load 1": "running"})
+
+
+@in_loop
+async def test_the_ticks_that_only_some_successes_close_are_listed_if_a_replay_repeats_these(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"dim 2", "dim 4"}
+        await settle(house, job("dim", days=5), ticks=5)
+        await house.apply(job("dim", days=5, behavior=LATEST))
+        house.slow = {"dim 2"}
+        house.down.clear()
+        await replay(house, "dim", 2, 5)
+        assert (await house.plan())[1]["dim 4"] == "superseded"
+
+
+@in_loop
+async def test_a_tick_of_another_replay_is_judged_by_the_dependencies_of_that_replay(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load 2", "core 2", "report 2"}
+        await settle(house, *(job(name, days=2) for name in ("load", "core", "report")), ticks=6)
+        await house.apply(job("core", "load", days=2))
+        house.down, house.slow = set(), {"core 1"}
+        await replay(house, "core", 1, 2)
+        await house.apply(job("core", days=2), job("report", "core", days=2))
+        runs, left = await house.plan(**{"except": ["load"]})
+        assert (runs, left["core 2"], left["report 2"]) == ([], "in_repair", "below")
+
+
+@in_loop
+async def test_no_tick_runs_below_those_that_a_replay_will_not_reach_after_a_failure(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"core 2", "report 2"}
+        await settle(house, job("load", days=2), job("core", "load", days=2), job("report", days=2), ticks=6)
+        await house.act("load", "mark", 1, **BAD)
+        await house.apply(job("report", "core", days=2))
+        await replay(house, "core", 1, 2, stop_on_failure=True)
+        runs, left = await house.plan()
+        assert (runs, left["report 2"]) == ([], "below")
+
+
+@in_loop
+async def test_no_tick_runs_below_a_catch_up_that_will_stop_at_a_later_tick(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load 1", "load 2", "report 3"}
+        await settle(house, job("load", days=3), job("report", days=3), ticks=6)
+        await dismiss(house, "load", since=day(2))
+        await house.begin(job("core", "load", days=3, behavior={"catch_up": True, "max_active_runs": 1}), ticks=7)
+        await house.apply(job("report", "core", days=3))
+        runs, left = await house.plan()
+        assert (runs, left["report 3"]) == (["load 1", "core 1"], "below")
