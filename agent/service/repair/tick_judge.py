@@ -196,10 +196,8 @@ class TickJudge:
         return any(each[0].plan.repair or not may_pass(self._table, *each, tick.tick_ms) for each in replays)
 
     def _may_open(self, tick: PlannedTick) -> bool:
-        """Return whether a tick has no result yet, and would be open if its run had to wait in vain."""
-        key = "/".join(tick.key)
-        closed = self._finder.is_dismissed(key, tick.tick_ms) or self._finder.is_superseded(key, tick.tick_ms)
-        return tick.unfinished and not closed
+        """Return whether a tick has no result yet, and a failure would open it. That also ends a dismissal."""
+        return tick.unfinished and not self._finder.is_superseded("/".join(tick.key), tick.tick_ms)
 
     def _run(self, tick: PlannedTick, kept: Sequence[KeptInstance], case: _Case) -> None:
         tick.keeps = tuple(each.name for each in kept if each.state is InstanceState.SUCCESS)

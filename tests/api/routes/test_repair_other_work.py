@@ -73,3 +73,12 @@ async def test_no_tick_runs_below_a_catch_up_that_will_stop_at_a_later_tick(tmp_
         await house.apply(job("report", "core", days=3))
         runs, left = await house.plan()
         assert (runs, left["report 3"]) == (["load 1", "core 1"], "below")
+
+
+@in_loop
+async def test_a_dismissed_tick_is_listed_if_its_waiting_run_may_fail(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load"}
+        await house.begin(job("load"), job("report", "load"), ticks=2)
+        await dismiss(house, "report")
+        assert await house.plan(**{"except": ["load"]}) == ([], {"load 1": "excepted", "report 1": "named"})
