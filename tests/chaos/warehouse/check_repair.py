@@ -46,7 +46,7 @@ async def check(model: Model, api: Api, response: Any) -> None:
     known = _by_tick(model, again["ticks"] + again["left_out"])
     failed = [key for key in planned if shown[key]["state"] in TIMED_OUT and await _has_timed_out(model, api, *key)]
     given_up = [key for key, tick in left_out.items() if _is_given_up(model, key, tick, shown)]
-    overtaken = [key for key in planned if shown[key]["state"] != "success" and _is_overtaken(model, key, began)]
+    overtaken = [key for key in planned if _is_overtaken(model, key, began)]
     unlisted = (key for key in sorted(known.keys() - planned.keys() - left_out.keys()) if key in shown)
     failed += [key for key in unlisted if await _given_up_runs(model, api, key, began)]
     for key in sorted(left_out.keys() & known.keys() & shown.keys()):
