@@ -97,7 +97,7 @@ def _looks_fresh(model: Model, key: tuple[str, int], began: int) -> bool:
 
 def _is_unrun(model: Model, key: tuple[str, int], began: int) -> bool:
     last = model.partition(*key).last
-    return last is None or last.began < began
+    return last is None or not began <= last.began < NEVER  # a run that was marked has never begun
 
 
 def _is_given_up(model: Model, key: tuple[str, int], left_out: Any, shown: Shown) -> bool:
