@@ -113,6 +113,7 @@ class TickJudge:
         self._finder, self._plan, self._selection, self._rules = finder, plan, selection, rules
         self._table, self._earlier = finder.table, EarlierRuns(context, catalog)
         self.open: dict[JobKey, set[int]] = {}
+        self._passed: dict[tuple[JobKey, int], Sequence[GatePlan]] = {}  # ticks that may get no data, with their past
         self._prospects = Prospects(finder, plan, selection.reach)
         self._others = OtherWork(context, catalog, self._prospects)
         self.withheld = self._prospects.withheld
@@ -223,6 +224,8 @@ class TickJudge:
         self.outdating.leaves(tick, run, case.inputs, reached=case.reached)
         going = tick.left is LeftOut.IN_REPAIR or (tick.left is LeftOut.RUNNING and not tick.blocked)
         tick.moves = case.moved or tick.withheld or going or tick.state is TickState.NONE
+        if tick.moves and tick.state in WITHOUT_RUN:
+            self._passed[tick.key, tick.tick_ms] = self._own_input(tick)[-1:]
 
     async def _foresee_others(self, tick: PlannedTick, run: Run | None, case: _Case) -> None:
         """Record what the unfinished run of a left-out tick will do, or the replays that have it."""
@@ -333,7 +336,7 @@ class TickJudge:
     # -- reasons above the tick ----------------------------------------------------------------------------------------
 
     def _own_input(self, tick: PlannedTick) -> tuple[GatePlan, ...]:
-        """Return the earlier tick whose data the run of this one would build on, as `past.as_input` will by then."""
+        """Return the earlier tick on whose data its run would build (`past.as_input`), or the two that may be it."""
         key = "/".join(tick.key)
         if not is_needed(self._table, key):
             return ()
@@ -341,7 +344,7 @@ class TickJudge:
         planned_ms = self.outdating.writing.get(tick.key, tick.tick_ms)
         if planned_ms < tick.tick_ms and all(gate.ticks_ms[0] < planned_ms for gate in found):
             return (GatePlan(GateKind.TICKS, *tick.key, ticks_ms=(planned_ms,)),)
-        return found
+        return (*found, *(further for gate in found for further in self._passed.get((tick.key, gate.ticks_ms[0]), ())))
 
     def _stale_again(self, tick: PlannedTick, inputs: Sequence[GatePlan]) -> str:
         """Return why a stale tick would stay so after a run; "" = there is no reason."""

@@ -29,6 +29,10 @@ from tests.reference.keys import JOB
 pytestmark = pytest.mark.no_cover
 
 SEEDS = (0, 1, 2, 5)  # every sixth seed, from 5 on, has workspaces
+TANGLED = {  # seeds and their days, for cases that take too many steps to write down
+    "a follower of a catch-up builds on a stale past": (31126, 14),
+    "a missed tick lays a stale past bare": (31374, 7),
+}
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 
 
@@ -56,6 +60,12 @@ def test_the_warehouse_agrees_with_prime_whatever_users_do() -> None:
         "repaired ticks",
     )
     assert [name for name in often if name not in counts] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("seed", "days"), TANGLED.values(), ids=TANGLED)
+def test_a_plan_holds_in_a_project_with_many_troubles_at_once(seed: int, days: int) -> None:
+    assert " 0 failures" in warehouse("--seeds", seed, "--days", days)
 
 
 def test_a_seed_is_the_same_story_each_time() -> None:
