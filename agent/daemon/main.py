@@ -223,7 +223,7 @@ def _acting_loops(daemon: Components) -> dict[str, Loop]:
         "founding": daemon.bootstrap.runner.watch_forever,
         "http gates": HttpGates(replica, service.context.renderer, service.context.fetch_missing, proxy).run_forever,
         "leader": partial(lead, replica, daemon.membership.unreachable),
-        "repairs": partial(run_repairs, replica, service.repair.ticks),
+        "repairs": partial(run_repairs, replica, service.repair.ticks, service.stale.hurry),
         "replays": partial(run_replays, replica, service.replays.gates_of),
         "schedules": partial(run_schedules, replica, service.scheduled_runs),
         "tick deadlines": partial(run_tick_deadlines, replica, service.tick_alerts.rules_of),

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from itertools import islice
 from typing import Final, Protocol
 
@@ -46,8 +46,11 @@ class TickSource(Protocol):
         """Return what the run of a tick takes from the earlier one."""
 
 
-async def run_repairs(replica: Replica, source: TickSource) -> None:
-    """Propose the ticks of repairs while this agent leads. Ends when cancelled."""
+async def run_repairs(replica: Replica, source: TickSource, examine: Callable[[], Awaitable[None]]) -> None:
+    """Propose the ticks of repairs while this agent leads. Ends when cancelled.
+
+    examine: finds the ticks that the latest results have made stale.
+    """
     planner = RepairPlanner(source)
 
     def has_work() -> bool:
@@ -59,6 +62,7 @@ async def run_repairs(replica: Replica, source: TickSource) -> None:
             planner = RepairPlanner(source)
             await asyncio.shield(changed)
             continue
+        await examine()
         commands = await planner.proposals(replica.table, replica.clock.now_ms())
         if not any(await asyncio.gather(*(_propose(replica, command, term) for command in commands))):
             await asyncio.sleep(PAUSE_S + planner.looked * PAUSE_PER_JOB_S)

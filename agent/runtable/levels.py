@@ -89,5 +89,6 @@ SESSIONS: Final = 9  # single sign-on
 # 0.11.0
 ENDING_SCHEDULES: Final = 10  # AWAITED_SCHEDULES also holds with an `end_date`, and not for a deleted job
 DELAYED_SCHEDULES: Final = 10  # PATIENT_GATES also holds below a catch-up that waits for a repair
+FRESH_INPUTS: Final = 10  # AWAITED_RERUNS also holds for the stale input of a tick without a success
 
 NEWEST: Final = 10  # the highest level that this program understands

@@ -286,7 +286,7 @@ async def prime(
             for one in (
                 lead(replica),
                 run_replays(replica, service.replays.gates_of),
-                run_repairs(replica, service.repair.ticks),
+                run_repairs(replica, service.repair.ticks, service.stale.hurry),
                 worker.run_forever(),
             )
         ]

@@ -215,11 +215,17 @@ def decide_tick(table: Table, replay: Replay, tick: RepairedTick) -> Step:
         return Step.WAIT
     outlook = _Outlook(table, replay, tick)
     step = outlook.step()
-    if (
-        step in {Step.WAIT, Step.BLOCKED}
-        or state_of(table, job.project, job.job, tick.tick_ms) is not TickState.SUCCESS
-    ):
-        return step
+    return step if step in {Step.WAIT, Step.BLOCKED} else _by_inputs(table, replay, tick, outlook, step)
+
+
+def _by_inputs(table: Table, replay: Replay, tick: RepairedTick, outlook: _Outlook, step: Step) -> Step:
+    """Return the step of a tick whose run could begin, by whether its inputs are stale or have changed."""
+    job, terms = replay.plan.jobs[tick.position], replay.plan.repair
+    assert terms is not None
+    if state_of(table, job.project, job.job, tick.tick_ms) is not TickState.SUCCESS:
+        gates = (gate for gate in tick.gates if _needs_latest(table, gate.project, gate.job))
+        early = (outlook.may_be_replaced(*above) for above in awaited([*gates]) if is_stale(table, *above))
+        return Step.WAIT if table.rows.level >= levels.FRESH_INPUTS and any(early) else step
     inputs = (*tick.gates, *past.as_input(table, job.project, job.job, tick.previous_ms))
     unexamined = _unexamined(table, inputs)
     stale = (above for above in awaited(inputs) if is_stale(table, *above) and above not in unexamined)
@@ -231,6 +237,13 @@ def decide_tick(table: Table, replay: Replay, tick: RepairedTick) -> Step:
         index = terms.seen_index
     flagged = index <= terms.seen_index and is_stale(table, job.project, job.job, tick.tick_ms)
     return step if flagged or unexamined or has_changed(table, inputs, index) else Step.PASS
+
+
+def _needs_latest(table: Table, project: str, job: str) -> bool:
+    """Return whether an unfinished repair has a job, and has found that it needs only its latest tick."""
+    others = table.replaying.of_jobs.get((project, job), {})
+    found = ((table.rows.replays[replay_id].plan.repair, position) for replay_id, position in others.items())
+    return any(terms is not None and position in terms.latest for terms, position in found)
 
 
 def _unexamined(table: Table, inputs: Sequence[GatePlan]) -> set[tuple[str, str, int]]:
@@ -381,7 +394,9 @@ class _Outlook:
         rows, key = self._table.rows, f"{project}/{job}"
         if rows.level < levels.AWAITED_RERUNS:
             return False
-        unexamined = (each.changed and each.key == key and each.tick_ms > tick_ms for each in rows.results.values())
+        since_ms = self._replay.created_at_ms if rows.level >= levels.FRESH_INPUTS else NEVER  # its plan saw the others
+        results = (each for each in rows.results.values() if each.at_ms >= since_ms)
+        unexamined = (each.changed and each.key == key and each.tick_ms > tick_ms for each in results)
         return self._has_rerun_after(project, job, tick_ms) or any(unexamined)
 
     def _has_rerun_after(self, project: str, job: str, tick_ms: int) -> bool:

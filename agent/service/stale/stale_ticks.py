@@ -46,6 +46,7 @@ class StaleTicks:
         self._context, self._read = context, partial(upstreams_of_job, context, catalog)
         self._passed: tuple[ref[Table], int] | None = None  # the results up to this one have no consequence
         self._examining = asyncio.Lock()
+        self._failed = False
 
     async def catch_up(self) -> bool:
         """Let the stale ticks reflect every result that this agent knows. Return False if that fails or takes long."""
@@ -83,15 +84,22 @@ class StaleTicks:
                 await asyncio.shield(changed)
                 continue
             await asyncio.sleep(PAUSE_S)
-            try:
+            self._failed = False
+            await self.hurry()
+            if self._failed:
+                await asyncio.wait((replica.leader_changed(),), timeout=RETRY_S)
+
+    async def hurry(self) -> None:
+        """Examine the results now, for the leader's next decisions. After a failure only `run_forever` tries again."""
+        try:
+            if not self._failed:
                 await self._catch_up()
-            except (Refusal, BlobError) as error:
-                log.warning("stale ticks are not up to date", extra={"error": str(error)})
-            except Exception:  # the next leader would meet the same result, so it must not stop the agent
-                log.exception("stale ticks cannot be found")
-            else:
-                continue
-            await asyncio.wait((replica.leader_changed(),), timeout=RETRY_S)
+        except (Refusal, BlobError) as error:
+            self._failed = True
+            log.warning("stale ticks are not up to date", extra={"error": str(error)})
+        except Exception:  # the next leader would meet the same result, so it must not stop the agent
+            self._failed = True
+            log.exception("stale ticks cannot be found")
 
     def _last(self) -> int:
         """Return the number of the last result that needs no examination."""

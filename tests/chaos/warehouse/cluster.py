@@ -181,7 +181,7 @@ class Host:
         self.spawn(run_schedules(replica, service.scheduled_runs))
         self.spawn(run_record_fills(replica, context.load))
         self.spawn(service.stale.run_forever())
-        self.spawn(run_repairs(replica, service.repair.ticks))
+        self.spawn(run_repairs(replica, service.repair.ticks, service.stale.hurry))
         self.spawn(run_tick_deadlines(replica, service.tick_alerts.rules_of))
         self.spawn(HttpGates(replica, context.renderer, context.fetch_missing).run_forever())
 

@@ -602,6 +602,19 @@ def test_a_tick_waits_while_the_success_that_stands_for_its_input_runs_again(
     assert (driver.work(failing), driver.replay().blocked) == (["a1", *ran], 1 - len(ran))
 
 
+@pytest.mark.parametrize(("level", "going"), [(levels.FRESH_INPUTS, ["a1"]), (levels.FRESH_INPUTS - 1, ["a1", "b0"])])
+def test_a_failed_tick_waits_for_the_rerun_that_may_replace_its_stale_input(level: int, going: list[str]) -> None:
+    driver = Repairing(level=level, awaits={"b": ["a"]})
+    driver.begin("a", "b")
+    driver.ran("a", 0)
+    driver.failed("a", 1)
+    driver.failed("b", 0)
+    make_stale(driver, "a")
+    driver.repair(repaired("a", 1), repaired("b", 0), latest=(0,))
+    assert driver.say(driver.proposals()[0]).ok
+    assert driver.lead() == going
+
+
 @pytest.mark.parametrize(("level", "waits"), [(levels.AWAITED_RERUNS, True), (levels.AWAITED_RERUNS - 1, False)])
 def test_a_tick_waits_until_it_is_known_whether_a_later_success_replaces_its_stale_input(
     level: int, *, waits: bool
