@@ -90,5 +90,6 @@ SESSIONS: Final = 9  # single sign-on
 ENDING_SCHEDULES: Final = 10  # AWAITED_SCHEDULES also holds with an `end_date`, and not for a deleted job
 DELAYED_SCHEDULES: Final = 10  # PATIENT_GATES also holds below a catch-up that waits for a repair
 FRESH_INPUTS: Final = 10  # AWAITED_RERUNS also holds for the stale input of a tick without a success
+ENDLESS_WAITS: Final = 10  # a repair does not wait behind a run that awaits a tick which nothing will run
 
 NEWEST: Final = 10  # the highest level that this program understands

@@ -22,7 +22,7 @@ from agent.runtable.runs.gates import await_repair
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
-from agent.runtable.ticks.awaited_ticks import awaited_tick_states, is_under_way, reruns_after
+from agent.runtable.ticks.awaited_ticks import awaited_tick_states, is_under_way, never_come, reruns_after
 from agent.runtable.ticks.replay_ticks import claimants, key_of
 from agent.runtable.ticks.schedule_ticks import mark_ms
 from agent.runtable.ticks.tick_record import state_of
@@ -448,6 +448,13 @@ class _Outlook:
         for gate in run.gates[run.behind :]:
             if gate.waits:
                 self._at_gate(gate.plan)
+                if self._is_endless(gate.plan):
+                    self._found.add(Step.BLOCKED)
+
+    def _is_endless(self, gate: GatePlan) -> bool:
+        """Return whether a run waits for a tick that neither a schedule nor a replay will run."""
+        ticks = never_come(self._table, gate) if self._table.rows.level >= levels.ENDLESS_WAITS else ()
+        return any(not any(claimants(self._table, gate.project, gate.job, tick_ms)) for tick_ms in ticks)
 
 
 def _unreached(table: Table, project: str, job: str, through_ms: int) -> Iterator[tuple[str, str, int]]:

@@ -14,6 +14,8 @@ from collections.abc import Iterable, Iterator
 from enum import StrEnum
 from typing import Final
 
+from msgspec.structs import replace
+
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
@@ -149,6 +151,22 @@ def no_run(table: Table, plan: GatePlan, tick_ms: int) -> NoRun | RunState:
         reasons = (_by_schedule(table, other, tick_ms, recorded) for other in _followed(table, key, tick_ms))
         return next((reason for reason in reasons if reason is not NoRun.MISSING), found)
     return _FOLLOWED.get(recorded, found) if found is NoRun.MISSING else found
+
+
+def stranded(table: Table, plan: GatePlan, tick_ms: int) -> NoRun | RunState | None:
+    """Return why no schedule gives a run to a tick for which a replay's gate would wait; None = there is no reason."""
+    if awaited_tick(table, replace(plan, disabled=None), tick_ms)[1] is not NoRun.MISSING:
+        return None
+    reason = no_run(table, replace(plan, disabled=WhenDisabled.WAIT), tick_ms)
+    return None if reason is NoRun.MISSING else reason
+
+
+def never_come(table: Table, plan: GatePlan) -> Iterator[int]:
+    """Yield the ticks for which a gate waits although no schedule will run them, unless an operator acts."""
+    if plan.disabled is None:
+        yield from (tick_ms for tick_ms in plan.ticks_ms if stranded(table, plan, tick_ms) is not None)
+    elif NoRun.DISABLED in awaited_tick_states(table, plan):
+        yield from (tick_ms for tick_ms in plan.ticks_ms if awaited_tick(table, plan, tick_ms)[1] is NoRun.DISABLED)
 
 
 def _followed(table: Table, key: str, tick_ms: int) -> Iterator[str]:

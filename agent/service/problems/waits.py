@@ -6,15 +6,13 @@ from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from msgspec.structs import replace
-
-from agent.runtable.rows.gate_rows import GateKind, GatePlan, TriggerRule, WhenDisabled
-from agent.runtable.rows.model import RUN_FINAL, RUN_SUCCESSFUL, RUN_UNSUCCESSFUL, Run, RunState
+from agent.runtable.rows.gate_rows import GateKind, GatePlan, TriggerRule
+from agent.runtable.rows.model import RUN_FINAL, RUN_SUCCESSFUL, RUN_UNSUCCESSFUL, Run
 from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.runs.past import past_of
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table
-from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick, awaited_tick_states, is_met, no_run
+from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick, awaited_tick_states, is_met, stranded
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, one_tick
 
@@ -39,14 +37,6 @@ _UNRECORDED: Final[dict[str, TickState]] = {
 def is_stuck(ticks: Ticks) -> bool:
     """Return whether awaited ticks get no success without an operator."""
     return ticks.state not in UNFINISHED and ticks.state is not TickState.NONE
-
-
-def stranded(table: Table, plan: GatePlan, tick_ms: int) -> NoRun | RunState | None:
-    """Return why no schedule gives a run to a tick for which a replay's gate would wait; None = there is no reason."""
-    if awaited_tick(table, replace(plan, disabled=None), tick_ms)[1] is not NoRun.MISSING:
-        return None
-    reason = no_run(table, replace(plan, disabled=WhenDisabled.WAIT), tick_ms)
-    return None if reason is NoRun.MISSING else reason
 
 
 def holders_of(table: Table, run: Run) -> list[Ticks]:

@@ -18,7 +18,7 @@ from agent.runtable.runs.past import tick_before
 from agent.runtable.runs.repair_ticks import is_to_come, last_run
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table
-from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states
+from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states, stranded
 from agent.runtable.ticks.replay_ticks import claimants
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS
@@ -26,7 +26,6 @@ from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.undecided_ticks import followed_jobs
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.tick_ranges import job_of, one_tick
-from agent.service.problems.waits import stranded
 from agent.service.reach import Reach, ask_owner
 from agent.service.repair.plan import COMING, LeftOut, PlannedJob, PlannedTick, RepairPlan
 from agent.util.pacing import in_slices

@@ -211,6 +211,19 @@ def test_a_tick_below_a_job_that_follows_a_stuck_one_gets_no_run() -> None:
     assert (driver.lead(), driver.replay().blocked) == ([], 1)
 
 
+@pytest.mark.parametrize("disabled", [None, WhenDisabled.WAIT])
+@pytest.mark.parametrize(("level", "blocked"), [(levels.ENDLESS_WAITS, 1), (levels.ENDLESS_WAITS - 1, 0)])
+def test_a_repair_does_not_wait_behind_a_run_whose_input_is_disabled(
+    level: int, blocked: int, disabled: WhenDisabled | None
+) -> None:
+    driver = Repairing(level=level, awaits={"c": ["b"]})
+    driver.begin("a", "b", "c")
+    assert driver.say(c.DisableSchedules(driver.now_ms, "p", ("a",), "it is broken")).ok
+    driver.accept("b", 5, replace(on("a", 5), disabled=disabled))
+    driver.repair(repaired("c", 5))
+    assert (driver.lead(), driver.replay().blocked) == ([], blocked)
+
+
 def catching_up(level: int, **timetable: Any) -> Repairing:
     """a has yet to catch up all its ticks, and f runs after it."""
     driver = Repairing(level=level, awaits={"b": ["a"], "c": ["f"]})
