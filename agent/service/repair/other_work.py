@@ -53,7 +53,8 @@ class OtherWork:
         if run is not None and not run.final and not run.claimed:
             before = past_of(table, run) if run.behind else None
             gates = [gate.plan for gate in run.gates[run.behind :] if gate.waits]
-            fails = has_failed(table, run) or await self._is_shut(tick, gates, before and (before.tick_ms, before.done))
+            fails = has_failed(table, run) or self._prospects.awaits_no_tick(tick)
+            fails = fails or await self._is_shut(tick, gates, before and (before.tick_ms, before.done))
             replays += filter(None, [table.rows.replays.get(run.replay)])
         for replay, position in claims:
             fails = fails or not replay.goes_on or replay.id in self._stopping

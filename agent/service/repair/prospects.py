@@ -158,6 +158,10 @@ class Prospects:
         waiting = (gate.plan for gate in run.gates if gate.waits) if isinstance(run, Run) else ()
         return any(self.strands(gate) for gate in waiting if gate.disabled is None)
 
+    def awaits_no_tick(self, tick: PlannedTick) -> bool:
+        """Return whether the unfinished run of a tick waits for a time that is no tick."""
+        return self._finder.tick(one_tick("/".join(tick.key), tick.tick_ms, TickState.RUNNING)).no_tick is not None
+
     def strands(self, gate: GatePlan) -> bool:
         """Return whether a gate would never open by the rules of replays, which need a run of every tick."""
         return any(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.api.harness import in_loop
-from tests.api.repairing import BAD, LATEST, REPLAYS, Warehouse, day, dismiss, hook, job, settle, warehouse
+from tests.api.repairing import BAD, LATEST, REPLAYS, Warehouse, day, dismiss, hook, job, named, settle, warehouse
 
 
 async def replay(house: Warehouse, name: str, first: int, last: int, **sent: object) -> None:
@@ -82,3 +82,13 @@ async def test_a_dismissed_tick_is_listed_if_its_waiting_run_may_fail(tmp_path: 
         await house.begin(job("load"), job("report", "load"), ticks=2)
         await dismiss(house, "report")
         assert await house.plan(**{"except": ["load"]}) == ([], {"load 1": "excepted", "report 1": "named"})
+
+
+@in_loop
+async def test_no_tick_runs_below_an_excepted_run_that_waits_for_no_tick(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await house.begin(job("report", "load"), job("mail", "report"), ticks=2)
+        await house.begin(job("load", schedule={"start_date": "2024-01-01", "interval": "@once"}), ticks=3)
+        runs, left = await house.plan(**{"except": ["report"]})
+        assert (runs, left["report 1"]) == ([], "excepted")
+        assert (await house.plan(**{"except": ["report"]}, ticks=[named("mail", 1)], project="p"))[0] == []
