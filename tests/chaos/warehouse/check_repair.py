@@ -50,7 +50,8 @@ async def check(model: Model, api: Api, response: Any) -> None:
     unlisted = (key for key in sorted(known.keys() - planned.keys() - left_out.keys()) if key in shown)
     failed += [key for key in unlisted if await _given_up_runs(model, api, key, began)]
     for key in sorted(left_out.keys() & known.keys() & shown.keys()):
-        failed += [key for run in await _given_up_runs(model, api, key, began) if _was_too_slow(model, key, run)]
+        runs = await _given_up_runs(model, api, key, began)
+        failed += [key for run in runs if await _was_too_slow(model, api, key, run)]
     excused = left_out.keys() | _with_those_below(model, shown, failed + given_up + overtaken)
     for key, now in sorted(shown.items()):
         (table, tick), state = key, now["state"]
@@ -122,10 +123,11 @@ async def _given_up_runs(model: Model, api: Api, key: tuple[str, int], began: in
     return [run for run in runs if run["finished_at"] is not None and began < ms_of(run["finished_at"])]
 
 
-def _was_too_slow(model: Model, key: tuple[str, int], run: Any) -> bool:
+async def _was_too_slow(model: Model, api: Api, key: tuple[str, int], run: Any) -> bool:
     """Return whether a run that has given up did not wait in vain. No plan knows how long work takes."""
-    came = (model.partition(*above).written > ms_of(run["finished_at"]) for above in _above(model, *key))
-    return run["state"] != "upstream_failed" or any(came)
+    above = [one for tick in _above(model, *key) for one in await runs_of(model, api, *tick)]
+    came = [ms_of(one["finished_at"]) for one in above if one["state"] in ("success", "skipped")]
+    return run["state"] != "upstream_failed" or max(came, default=0) > ms_of(run["finished_at"])
 
 
 def _above(model: Model, table: str, tick: int) -> list[tuple[str, int]]:
