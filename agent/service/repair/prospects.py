@@ -63,6 +63,7 @@ class Prospects:
         self._finder, self._table, self._plan, self._reach = finder, finder.table, plan, reach
         self.withheld = cache(partial(_withheld, finder.table))
         self._is_stranded = cache(self._has_stranded_run)
+        self._before: dict[tuple[JobKey, int], tuple[int, bool] | None] = {}
         self._first_blocked: dict[JobKey, int] = {}
 
     def before(self, job: PlannedJob, tick_ms: int) -> tuple[int, bool] | None:
@@ -70,6 +71,15 @@ class Prospects:
         assert job.prepared is not None
         if not job.prepared.bundle.job.behavior.depends_on_past:
             return None
+        found = self._before_now(job, tick_ms)
+        done = job.ticks.get(found[0]) if found is not None and found[1] else None
+        if done is not None and done.moves and done.state in WITHOUT_RUN:  # it may be missed, and is then passed over
+            further = self._before.get((job.key, done.tick_ms))
+            found = found if further is None or further[1] else further
+        self._before[job.key, tick_ms] = found
+        return found
+
+    def _before_now(self, job: PlannedJob, tick_ms: int) -> tuple[int, bool] | None:
         previous_ms = self._finder.timelines.of("/".join(job.key)).previous_ms(tick_ms)
         previous = job.ticks.get(previous_ms) if previous_ms is not None else None
         if previous is not None:  # a schedule gives an undecided tick a run, even if that will wait in vain

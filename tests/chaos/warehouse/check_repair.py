@@ -10,6 +10,7 @@ from tests.chaos.warehouse.api import Api
 from tests.chaos.warehouse.check_results import Shown, outdated_input, ticks_of
 from tests.chaos.warehouse.check_starts import runs_of
 from tests.chaos.warehouse.model import NEVER, Model, Wrong
+from tests.chaos.warehouse.specs import PROJECT
 from tests.chaos.warehouse.timetables import HOUR, ms_of, short
 
 RULE: Final = "a repair leaves only what its plan leaves out"
@@ -47,7 +48,8 @@ async def check(model: Model, api: Api, response: Any) -> None:
     failed = [key for key in planned if shown[key]["state"] in TIMED_OUT and await _has_timed_out(model, api, *key)]
     given_up = [key for key, tick in left_out.items() if _is_given_up(model, key, tick, shown)]
     overtaken = [key for key in planned if _is_overtaken(model, key, began)]
-    unlisted = (key for key in sorted(known.keys() - planned.keys() - left_out.keys()) if key in shown)
+    unlisted = [key for key in sorted(known.keys() - planned.keys() - left_out.keys()) if key in shown]
+    failed += [key for key in unlisted if await _is_overdue(model, api, key)]
     failed += [key for key in unlisted if await _given_up_runs(model, api, key, began)]
     for key in sorted(left_out.keys() & known.keys() & shown.keys()):
         runs = await _given_up_runs(model, api, key, began)
@@ -115,6 +117,14 @@ async def _has_timed_out(model: Model, api: Api, table: str, tick: int) -> bool:
     """Return whether a time limit of its job has ended the run of a tick. Tasks have not stopped failing then."""
     run = max(await runs_of(model, api, table, tick), key=lambda one: ms_of(one["created_at"]))
     return run["origin"] == "replay" and any(instance["reason"] in TIME_LIMITS for instance in run["instances"])
+
+
+async def _is_overdue(model: Model, api: Api, key: tuple[str, int]) -> bool:
+    """Return whether a tick is open only because its deadline has passed, and nothing above it has failed."""
+    problems = (await api("listProblems", {"job": model.jobs[key[0]].name, "project": PROJECT}))["problems"]
+    late = (one for problem in problems for one in problem["roots"] + problem["blocks"] if one["kind"] == "overdue")
+    own = (one for one in late if model.named(one["job"]).table == key[0])
+    return any(ms_of(one["first"]) <= key[1] <= ms_of(one["last"]) for one in own)
 
 
 async def _given_up_runs(model: Model, api: Api, key: tuple[str, int], began: int) -> list[Any]:
