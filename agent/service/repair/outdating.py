@@ -67,8 +67,8 @@ class Outdating:
 
     @staticmethod
     def will_read_stale(tick: PlannedTick, above: Iterable[PlannedTick]) -> bool:
-        """Return whether a tick has a run or is about to get one, and awaits a tick that becomes stale."""
-        return tick.unfinished and any(each.outdates and each.ends_stale for each in above)
+        """Return whether a tick has a run or is about to get one, and awaits a tick that will be stale."""
+        return tick.unfinished and any(each.ends_stale for each in above)
 
     # -- the ticks of the plan -----------------------------------------------------------------------------------------
 

@@ -92,3 +92,17 @@ async def test_no_tick_runs_below_an_excepted_run_that_waits_for_no_tick(tmp_pat
         runs, left = await house.plan(**{"except": ["report"]})
         assert (runs, left["report 1"]) == ([], "excepted")
         assert (await house.plan(**{"except": ["report"]}, ticks=[named("mail", 1)], project="p"))[0] == []
+
+
+@in_loop
+async def test_a_run_at_work_is_listed_if_its_input_stays_stale(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await settle(house, job("load"), job("core", "load"), ticks=2)
+        await house.act("load", "clear")
+        house.slow = {"report"}
+        await house.apply(job("report", "core"))
+        await house.agent.until(lambda: "report 1 v1" in house.written)
+        assert await house.plan(stale=True, **{"except": ["core"]}) == (
+            [],
+            {"core 1": "excepted", "report 1": "running"},
+        )
