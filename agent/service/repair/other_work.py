@@ -57,7 +57,8 @@ class OtherWork:
             fails = fails or await self._is_shut(tick, gates, before and (before.tick_ms, before.done))
             replays += filter(None, [table.rows.replays.get(run.replay)])
         for replay, position in claims:
-            fails = fails or not replay.goes_on or replay.id in self._stopping
+            gives_up = replay.plan.repair is not None and tick.held_up  # no repair waits for a later one
+            fails = fails or gives_up or not replay.goes_on or replay.id in self._stopping
             try:
                 fails = fails or await self._is_shut(tick, await self._gates(replay, position, tick.tick_ms), None)
             except (Refusal, BlobError):  # the replay stands still, and `prime replay show` says why

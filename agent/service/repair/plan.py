@@ -53,6 +53,7 @@ class PlannedTick:
         released: it is dismissed or has failed, and a schedule that catches up will give it a run.
         spoiled: other work gives it a run that may not succeed, so it loses the success that it has.
         doubtful: it is left to other work, which may succeed although the tick is `blocked`.
+        held_up: it waits for a tick that the plan runs, perhaps through others.
         ends_run: its waiting run is ended, because the repair would let it begin.
         withheld: the repair has it without a run, as in `RepairTerms`.
         follows: it gets its run without the repair, because of a tick above it that runs again.
@@ -76,6 +77,7 @@ class PlannedTick:
     released: bool = False
     spoiled: bool = False
     doubtful: bool = False
+    held_up: bool = False
     ends_run: bool = False
     withheld: bool = False
     follows: bool = False

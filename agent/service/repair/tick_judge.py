@@ -176,6 +176,7 @@ class TickJudge:
         if not (selected or above or earlier or cause or by_others):
             return None
         case.freed = renewed or (waited is not None and waited.left is None and tick.state is not TickState.STALE)
+        tick.held_up = case.freed or any(each.held_up for each in (*above, waited) if each is not None)
         in_vain = await self._prospects.obstacle(tick, gates, before)
         case.stuck, case.obstacle = bool(in_vain), in_vain or self._stale_again(tick, case.inputs)
         if not (case.obstacle or case.freed or self._is_named(tick)):

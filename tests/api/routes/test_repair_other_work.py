@@ -102,7 +102,5 @@ async def test_a_run_at_work_is_listed_if_its_input_stays_stale(tmp_path: Path) 
         house.slow = {"report"}
         await house.apply(job("report", "core"))
         await house.agent.until(lambda: "report 1 v1" in house.written)
-        assert await house.plan(stale=True, **{"except": ["core"]}) == (
-            [],
-            {"core 1": "excepted", "report 1": "running"},
-        )
+        runs, left = await house.plan(stale=True, **{"except": ["core"]})
+        assert (runs, left) == ([], {"core 1": "excepted", "report 1": "running"})
