@@ -205,6 +205,8 @@ def _touch(table: Table, *run_ids: str, size_later: bool = False) -> tuple[Finis
         gates.settle(table, run)
         todo += concurrency.settle(table, run)
         lifecycle.settle(table, run)
+        if run.held and table.rows.level >= levels.LATE_IN_QUEUES:  # a mark or a released claim can end its wait
+            table.deadlines.add_start(run)
         notifications.check_slas(table, run)
         ended = lifecycle.finish_if_over(table, run)
         if ended is not None:

@@ -66,9 +66,10 @@ class Deadlines:
         """Add the time-out of a run, and the time at which it is too late to start."""
         if run.end_due_ms is not None:
             self._add((run.end_due_ms, RUN, run.id, ""))
-        self._add_start(run)
+        self.add_start(run)
 
-    def _add_start(self, run: Run) -> None:
+    def add_start(self, run: Run) -> None:
+        """Add the time at which a run is too late to start, if it has one."""
         due_ms = run.start_due_ms
         if due_ms is not None:
             self._add((due_ms, START, run.id, ""))
@@ -78,14 +79,14 @@ class Deadlines:
         if instance.due_ms is not None:
             self._add((instance.due_ms, INSTANCE, run.id, instance.plan.name))
         if instance.blocked:
-            self._add_start(run)
+            self.add_start(run)
 
     def add_gate(self, run: Run, number: int) -> None:
         """Add the deadline of a gate, if it has one of its own. If it was the last to open, the run may start now."""
         due_ms = run.gates[number].due_ms
         if due_ms is not None:
             self._add((due_ms, GATE, run.id, str(number)))
-        self._add_start(run)
+        self.add_start(run)
 
     def add_slas(self, run: Run) -> None:
         """Add the SLAs of a run and its instances."""

@@ -8,7 +8,7 @@ from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import InstanceKind, InstanceState, Overlap, Reason, RunState
 from agent.runtable.table import Table
 from agent.runtable.views.explain import explain
-from tests.runtable.builders import HOUR_MS, START_MS, hook, mentions, task
+from tests.runtable.builders import HOUR_MS, START_MS, hook, mentions, sensor, task
 from tests.runtable.scheduling import Scheduling
 
 MINUTE_MS = 60_000
@@ -36,6 +36,14 @@ def test_a_run_that_gets_no_agent_in_time_fails_and_none_of_its_hooks_runs(drive
     assert late(driver, "s1")
     assert set(driver.states("s1").values()) == {InstanceState.CANCELLED}
     assert mentions(driver.why(run_id="s1"), "late", 600)
+
+
+def test_a_run_without_a_place_is_late_after_its_command_was_marked(driver: Scheduling) -> None:
+    driver.submit(run_id="r1")
+    driver.give(1, sensor(), task(), start_within_ms=MINUTE_MS, max_active=1, overlap=Overlap.QUEUE)
+    assert driver.mark("file", InstanceState.SUCCESS, "s1").ok
+    driver.pass_time(MINUTE_MS)
+    assert late(driver, "s1")
 
 
 def test_a_run_that_gets_no_place_in_time_fails_too_and_names_what_has_it(driver: Scheduling) -> None:
