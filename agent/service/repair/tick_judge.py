@@ -8,12 +8,14 @@ from typing import Final
 
 from agent.runtable.commands import KeptInstance
 from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import NEVER, InstanceState, Run
 from agent.runtable.rows.tick_rows import WITHOUT_RUN, WROTE, TickState
 from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import as_input, is_needed
 from agent.runtable.runs.repair_ticks import awaited, has_newer_data
+from agent.runtable.ticks.awaited_ticks import is_under_way
 from agent.runtable.ticks.replay_ticks import claimants, may_pass
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.context import Context
@@ -277,7 +279,12 @@ class TickJudge:
         return bool(row.terms.after) and needed and tick_ms > record.begun_ms and unrun
 
     def _is_older(self, job: PlannedJob, tick: PlannedTick) -> bool:
-        return job.ordered and has_newer_data(self._table, *job.key, tick.tick_ms)
+        """Return whether a later tick has run. With `latest`, a later run that is next in the queue counts too."""
+        table = self._table
+        held = (table.rows.runs[run_id] for run_id in table.concurrency.held(job.key)) if job.latest else ()
+        later = (run for run in held if run.origin in TICK_ORIGINS and run.scheduled_at_ms > tick.tick_ms)
+        overtaken = not tick.unfinished and any(map(is_under_way, later))
+        return job.ordered and (overtaken or has_newer_data(table, *job.key, tick.tick_ms))
 
     # -- reasons in the tick itself ------------------------------------------------------------------------------------
 

@@ -104,3 +104,18 @@ async def test_a_run_at_work_is_listed_if_its_input_stays_stale(tmp_path: Path) 
         await house.agent.until(lambda: "report 1 v1" in house.written)
         runs, left = await house.plan(stale=True, **{"except": ["core"]})
         assert (runs, left) == ([], {"core 1": "excepted", "report 1": "running"})
+
+
+@in_loop
+async def test_no_older_tick_is_planned_if_the_latest_one_only_waits_for_its_place(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"dim 2"}
+        await settle(house, job("dim", days=3), ticks=3)
+        await house.act("dim", "mark", 3, **BAD)
+        await house.apply(job("dim", days=3, behavior={**LATEST, "max_active_runs": 1}))
+        house.slow = {"dim 1"}
+        await replay(house, "dim", 1, 1)
+        await replay(house, "dim", 3, 3)
+        await house.agent.until(lambda: len(house.agent.replica.table.rows.runs) == 2)
+        runs, left = await house.plan()
+        assert (runs, left["dim 2"]) == ([], "superseded")
