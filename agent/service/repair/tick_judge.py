@@ -175,7 +175,8 @@ class TickJudge:
         selected = is_open and self._selection.has(job.key, tick.tick_ms)
         tick.released = self._prospects.is_released(tick)
         by_others = tick.released or self._is_replayed(tick) or is_notable(self._table, run)
-        if not (selected or above or earlier or cause or by_others):
+        may_open = self._may_open(tick) and self._selection.has(job.key, tick.tick_ms)
+        if not (selected or may_open or above or earlier or cause or by_others):
             return None
         case.freed = renewed or (waited is not None and waited.left is None and tick.state is not TickState.STALE)
         tick.held_up = case.freed or any(each.held_up for each in (*above, waited) if each is not None)

@@ -119,3 +119,15 @@ async def test_no_older_tick_is_planned_if_the_latest_one_only_waits_for_its_pla
         await house.agent.until(lambda: len(house.agent.replica.table.rows.runs) == 2)
         runs, left = await house.plan()
         assert (runs, left["dim 2"]) == ([], "superseded")
+
+
+@in_loop
+async def test_the_ticks_at_which_a_catch_up_will_wait_in_vain_are_listed(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load 2"}
+        await settle(house, job("load", days=2), ticks=2)
+        await dismiss(house, "load")
+        house.slow = {"core 1"}
+        await house.apply(job("core", "load", days=2, behavior={"catch_up": True, "max_active_runs": 1}))
+        await house.agent.until(lambda: "core 1 v1" in house.written)
+        assert await house.plan() == ([], {"core 2": "below"})

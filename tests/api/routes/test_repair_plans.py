@@ -97,7 +97,7 @@ async def test_the_ticks_that_a_schedule_has_yet_to_catch_up_are_open_behind_a_d
         house.down = {"cum 1"}
         await house.begin(job("cum", days=4, behavior=PAST), ticks=2)
         await dismiss(house, "cum", until=day(2))
-        assert await house.plan() == ([], {"cum 3": "below", "cum 4": "below"})
+        assert await house.plan() == ([], {"cum 2": "named", "cum 3": "below", "cum 4": "below"})
 
 
 @in_loop
@@ -205,7 +205,7 @@ async def test_no_tick_is_planned_below_one_that_a_stopped_schedule_will_not_cat
         await house.agent.ok("POST", "/api/v1/projects/p/jobs/cum/imported", imported)
         schedule = {"start_date": day(4)[:10], "interval": "@once"}
         await house.begin(job("report", "cum", schedule=schedule), ticks=4)
-        assert await house.plan() == ([], {"cum 4": "below", "report 4": "below"})
+        assert await house.plan() == ([], {"cum 2": "named", "cum 4": "below", "report 4": "below"})
 
 
 @in_loop
@@ -217,7 +217,7 @@ async def test_a_dismissed_tick_behind_a_stopped_catch_up_gets_no_run_when_its_i
         await house.begin(job("load", days=5), job("cum", "load", days=5, behavior=PAST), ticks=7)
         await house.agent.ok("POST", f"{JOB}/cum/imported", {"scheduled_at": day(3), "state": "success"})
         await dismiss(house, "cum", until=day(4))
-        left = {"cum 4": "named", "cum 5": "below"}
+        left = {"cum 2": "named", "cum 4": "named", "cum 5": "below"}
         assert await house.plan() == (["load 4", "load 5"], left)
 
 
