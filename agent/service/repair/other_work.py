@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from agent.errors import Refusal
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import Gate, GatePlan, GateState
-from agent.runtable.rows.model import Run
+from agent.runtable.rows.model import Overlap, Run
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.runs.gates import verdict
 from agent.runtable.runs.lifecycle import has_failed
@@ -33,7 +33,12 @@ def is_notable(table: Table, run: Run | None) -> bool:
     """Return whether an unfinished run is about to open its tick, or to outdate those below by running it again."""
     if run is None or run.final or run.origin not in TICK_ORIGINS:
         return False
-    return bool(run.replay or run.retried or run.repeats) or has_failed(table, run)
+    return bool(run.replay or run.retried or run.repeats) or _is_doomed(table, run)
+
+
+def _is_doomed(table: Table, run: Run) -> bool:
+    """Return whether an unfinished run has failed already, or waits while the next tick of its job would cancel it."""
+    return has_failed(table, run) or (run.only_waits and run.overlap is Overlap.CANCEL_PREVIOUS)
 
 
 class OtherWork:
@@ -53,7 +58,7 @@ class OtherWork:
         if run is not None and not run.final and not run.claimed:
             before = past_of(table, run) if run.behind else None
             gates = [gate.plan for gate in run.gates[run.behind :] if gate.waits]
-            fails = has_failed(table, run) or self._prospects.awaits_no_tick(tick)
+            fails = _is_doomed(table, run) or self._prospects.awaits_no_tick(tick)
             fails = fails or await self._is_shut(tick, gates, before and (before.tick_ms, before.done))
             replays += filter(None, [table.rows.replays.get(run.replay)])
         for replay, position in claims:

@@ -131,3 +131,10 @@ async def test_the_ticks_at_which_a_catch_up_will_wait_in_vain_are_listed(tmp_pa
         await house.apply(job("core", "load", days=2, behavior={"catch_up": True, "max_active_runs": 1}))
         await house.agent.until(lambda: "core 1 v1" in house.written)
         assert await house.plan() == ([], {"core 2": "below"})
+
+
+@in_loop
+async def test_a_waiting_run_is_listed_if_the_next_tick_would_cancel_it(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await house.begin(job("report", "load", behavior={"catch_up": True, "overlap": "cancel_previous"}), ticks=1)
+        assert await house.plan() == ([], {"report 1": "running"})
