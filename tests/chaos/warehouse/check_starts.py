@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from itertools import pairwise
 from typing import Any, Final
 
 from tests.chaos.warehouse.api import Api, Refused
@@ -134,11 +135,15 @@ class Start:
         """Return since when the job that this one follows works on a tick, which will then come here."""
         if self._job.paused(tick, NEVER, "disabled", "deleted", "external"):
             return NEVER
-        after = self._job.spec_at(tick).after
-        if any(since > tick and spec.after != after for since, spec in self._job.versions):
-            return NEVER  # the tick was missed when the job stopped following that one
-        above = [self._model.partition(job.table, tick) for job in self._model.followed(self._job.table, tick)[1:]]
-        return min((one.tried for one in above if one.last and one.last.working and one.since == NEVER), default=NEVER)
+        found = NEVER
+        for job, followed in pairwise(self._model.followed(self._job.table, tick)):
+            above = self._model.partition(followed.table, tick)
+            if any(since > tick and spec.after != followed.table for since, spec in job.versions):
+                break  # the tick was missed when the job stopped following that one
+            if above.since < NEVER:
+                break  # it has come here already
+            found = min(found, above.tried) if above.last and above.last.working else found
+        return found
 
     def _fate(self, tick: int) -> str:
         return "was tried" if self._model.partition(self._job.table, tick).tried < NEVER else "is still to come"
