@@ -92,5 +92,6 @@ DELAYED_SCHEDULES: Final = 10  # PATIENT_GATES also holds below a catch-up that 
 FRESH_INPUTS: Final = 10  # AWAITED_RERUNS also holds for the stale input of a tick without a success
 ENDLESS_WAITS: Final = 10  # a repair does not wait behind a run that awaits a tick which nothing will run
 LATE_IN_QUEUES: Final = 10  # `start_within` also ends a held run whose command was marked or whose claim has ended
+AWAITED_WAITERS: Final = 10  # a repair waits for a waiting run above a tick, even if others have decided its gate
 
 NEWEST: Final = 10  # the highest level that this program understands

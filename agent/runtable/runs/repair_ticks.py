@@ -322,10 +322,13 @@ class _Outlook:
         return next((step for step in (Step.BLOCKED, Step.WAIT, Step.RUN_TO_WAIT) if step in self._found), Step.RUN)
 
     def is_early(self) -> bool:
-        """Return whether a repair, a replay or a catch-up has yet to end its work on an awaited tick."""
+        """Return whether a repair, a replay or a schedule has yet to end its work on an awaited tick."""
         gates = self._tick.gates
         replayed = any(self._comes_first(*above) or self._is_replayed(*above) for above in awaited(gates))
-        return replayed or any(self._is_caught_up_soon(awaited([gate])) for gate in gates)
+        if replayed or any(self._is_caught_up_soon(awaited([gate])) for gate in gates):
+            return True
+        above = awaited(gates) if self._table.rows.level >= levels.AWAITED_WAITERS else ()
+        return any(self._comes_soon([tick]) for tick in above if state_of(self._table, *tick) in UNDER_WAY)
 
     def _past_will_change(self, project: str, job: str) -> bool:
         """Return whether other work has yet to write an earlier tick of the job, on which this one builds."""
@@ -337,8 +340,11 @@ class _Outlook:
 
     def _is_caught_up_soon(self, ticks: Iterable[tuple[str, str, int]]) -> bool:
         """Return whether a schedule has yet to come to one of its ticks, and does not wait in vain."""
+        return self._comes_soon(islice((above for above in ticks if self._is_to_come(*above)), 1))
+
+    def _comes_soon(self, ticks: Iterable[tuple[str, str, int]]) -> bool:
         alone = _Outlook(self._table, self._replay, self._tick)
-        alone._todo += islice((above for above in ticks if self._is_to_come(*above)), 1)
+        alone._todo += ticks
         return alone._walk() is Step.WAIT
 
     def _overtakes(self) -> bool:

@@ -144,6 +144,17 @@ def test_a_tick_waits_for_work_above_it_although_a_skipped_tick_has_decided_its_
     assert (driver.lead(), driver.state("b", 1)) == ([], TickState.SKIPPED)
 
 
+@pytest.mark.parametrize(("level", "passed"), [(levels.AWAITED_WAITERS, 0), (levels.AWAITED_WAITERS - 1, 1)])
+def test_a_tick_waits_for_a_waiting_run_above_it_although_its_gate_is_decided(level: int, passed: int) -> None:
+    driver = Repairing(level=level, awaits={"b": [on("a", 0, 1)]})
+    driver.begin("a", "b")
+    driver.report("a", 0, RunState.SKIPPED)
+    driver.accept("a", 1, replace(HTTP, timeout_ms=HOUR_MS))
+    driver.ran("b", 1)
+    driver.repair(repaired("b", 1), stale=True)
+    assert (driver.lead(), driver.replay().passed) == ([], passed)
+
+
 @pytest.mark.parametrize("cancelled", [False, True])
 def test_a_run_that_a_schedule_gives_a_claimed_tick_waits_for_the_repair(cancelled: bool) -> None:
     driver = cluster(b=["a"])
