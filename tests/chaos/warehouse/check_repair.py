@@ -47,7 +47,7 @@ async def check(model: Model, api: Api, response: Any) -> None:
     known = _by_tick(model, again["ticks"] + again["left_out"])
     failed = [key for key in planned if shown[key]["state"] in TIMED_OUT and await _has_timed_out(model, api, *key)]
     given_up = [key for key, tick in left_out.items() if _is_given_up(model, key, tick, shown)]
-    overtaken = [key for key in planned if _is_overtaken(model, key, began)]
+    overtaken = [key for key in planned if await _is_overtaken(model, api, key, began)]
     unlisted = [key for key in sorted(known.keys() - planned.keys() - left_out.keys()) if key in shown]
     failed += [key for key in unlisted if await _is_overdue(model, api, key)]
     failed += [key for key in unlisted if await _given_up_runs(model, api, key, began)]
@@ -69,7 +69,7 @@ async def check(model: Model, api: Api, response: Any) -> None:
             why = "; ".join([known[key]["why"], *(gate["why"] for gate in gates if gate["state"] != "open")])
             raise _wrong(model, *key, f"is {'stale' if now['stale'] else state}: {why}")
         is_repaired = key in planned and state == "success" and not (now["stale"] and key in excused)
-        is_passed = _is_overtaken(model, key, began) or _looks_fresh(model, key, began)
+        is_passed = key in overtaken or _looks_fresh(model, key, began)
         if is_repaired and not is_passed and (newer := outdated_input(model, table, tick, shown)):
             raise _wrong(model, *key, f"was repaired without the newest {newer}")
     model.counts["repaired ticks"] += len(planned)
@@ -83,11 +83,12 @@ def _is_replaced(model: Model, key: tuple[str, int], shown: Shown) -> bool:
     return not model.jobs[key[0]].spec.needs_all and "success" in later
 
 
-def _is_overtaken(model: Model, key: tuple[str, int], began: int) -> bool:
-    """Return whether a planned tick got no run, because its job needs only its latest tick and a new one has run."""
-    later = (model.partition(key[0], at) for at in model.between(key[0], began, model.now()))
-    is_latest = not model.jobs[key[0]].spec.needs_all
-    return _is_unrun(model, key, began) and is_latest and any(one.tried < NEVER for one in later)
+async def _is_overtaken(model: Model, api: Api, key: tuple[str, int], began: int) -> bool:
+    """Return whether a planned tick got no run, because its job needs only its latest tick and a new one began."""
+    if model.jobs[key[0]].spec.needs_all or not _is_unrun(model, key, began):
+        return False
+    later = [run for at in model.between(key[0], began, model.now()) for run in await runs_of(model, api, key[0], at)]
+    return any(instance["attempts"] for run in later for instance in run["instances"])
 
 
 def _looks_fresh(model: Model, key: tuple[str, int], began: int) -> bool:
