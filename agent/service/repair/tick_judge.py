@@ -174,7 +174,7 @@ class TickJudge:
         is_open = tick.tick_ms in self.open[job.key]
         selected = is_open and self._selection.has(job.key, tick.tick_ms)
         tick.released = self._prospects.is_released(tick)
-        by_others = tick.released or self._is_replayed(tick) or is_notable(self._table, run)
+        by_others = tick.released or self._is_replayed(tick, above) or is_notable(self._table, run)
         may_open = self._may_open(tick) and self._selection.has(job.key, tick.tick_ms)
         if not (selected or may_open or above or earlier or cause or by_others):
             return None
@@ -195,10 +195,11 @@ class TickJudge:
         concerned = concerned or self.outdating.will_read_stale(tick, filter(None, (*above, waited, read)))
         return case if concerned else None
 
-    def _is_replayed(self, tick: PlannedTick) -> bool:
-        """Return whether a replay or a repair will run a tick. That ends its dismissal, and outdates others."""
+    def _is_replayed(self, tick: PlannedTick, above: Sequence[PlannedTick]) -> bool:
+        """Return whether a replay or a repair may run a tick. That ends its dismissal, and outdates others."""
         replays = claimants(self._table, *tick.key, tick.tick_ms)
-        return any(each[0].plan.repair or not may_pass(self._table, *each, tick.tick_ms) for each in replays)
+        follows = any(each.left is LeftOut.IN_REPAIR for each in above)  # a replay passes no tick below its own runs
+        return any(follows or each[0].plan.repair or not may_pass(self._table, *each, tick.tick_ms) for each in replays)
 
     def _may_open(self, tick: PlannedTick) -> bool:
         """Return whether a tick has no result yet, and a failure would open it. That also ends a dismissal."""
