@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from itertools import groupby, islice
 from typing import Final
@@ -11,11 +11,10 @@ from agent.errors import Refusal
 from agent.jobspec.timeline import Timeline
 from agent.leader.timelines import timeline_of
 from agent.runtable import levels
-from agent.runtable.rows.schedule_rows import Schedule
-from agent.runtable.rows.tick_rows import WITHOUT_RUN, Span, TickRecord, TickState
+from agent.runtable.rows.tick_rows import WITHOUT_RUN, Span, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_runs import tick_run
-from agent.service.jobs.undecided_ticks import EARLIER, ELSEWHERE, reasons, with_followed
+from agent.service.jobs.undecided_ticks import EARLIER, ELSEWHERE, reasons
 
 MEANING: Final[dict[str, str]] = {
     EARLIER: "no run: the schedule began later in this cluster",
@@ -95,9 +94,9 @@ def newest_ranges(
 
 def ranges_within(table: Table, key: str, timeline: Timeline, after_ms: int, through_ms: int) -> Iterator[TickRange]:
     """Yield the ranges of a job's record that have ticks, newest first. key: `project/job`."""
-    record, rows, (project, _, job) = table.rows.records[key], with_followed(table, key), key.partition("/")
+    record, (project, _, job) = table.rows.records[key], key.partition("/")
     for span in reversed(list(record.states.within(after_ms, through_ms))):
-        for first_ms, last_ms, state, stale, dismissed in reversed(list(_parts(record, rows, span))):
+        for first_ms, last_ms, state, stale, dismissed in reversed(list(_parts(table, key, span))):
             ticks = _ticks(timeline, first_ms, last_ms, own=span.state not in WITHOUT_RUN)
             if ticks is not None:
                 run = tick_run(table, project, job, ticks[0]) if ticks[2] == 1 else None
@@ -105,9 +104,10 @@ def ranges_within(table: Table, key: str, timeline: Timeline, after_ms: int, thr
                 yield TickRange(*ticks, state, stale, dismissed, run[0] if run is not None else "", apart)
 
 
-def _parts(record: TickRecord, rows: Sequence[Schedule], span: Span) -> Iterator[tuple[int, int, str, bool, bool]]:
+def _parts(table: Table, key: str, span: Span) -> Iterator[tuple[int, int, str, bool, bool]]:
     """Cut a span where anything that is shown changes. Yields after, through, state, stale and dismissed."""
-    for after_ms, through_ms, state in reasons(record, rows, span) if span.state is TickState.NONE else (span,):
+    record = table.rows.records[key]
+    for after_ms, through_ms, state in reasons(table, key, span) if span.state is TickState.NONE else (span,):
         for stale in record.stale.within(after_ms, through_ms):
             for part in record.dismissed.within(stale.after_ms, stale.through_ms):
                 dismissed = part.state is not TickState.NONE and state is not TickState.SUCCESS

@@ -31,7 +31,7 @@ from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, replay_ticks, schedule_ticks
 from agent.runtable.ticks.awaited_ticks import missed_range
 from agent.runtable.ticks.tick_runs import ENDED_AS
-from agent.service.jobs.undecided_ticks import UNINTENDED, followed_jobs, reasons, stopped, with_followed
+from agent.service.jobs.undecided_ticks import UNINTENDED, followed_jobs, reasons, stopped
 from agent.service.problems.job_needs import ON_PURPOSE, Needs
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, Timelines, job_of, one_tick
 from agent.service.problems.waits import holders_of, is_stuck
@@ -185,6 +185,8 @@ class OpenTickFinder:
         behind = row.runs and first.runs and first.catches_up and not first.terms.after
         after_ms = self._decided_ms(source, first) if behind else FOR_EVER
         after_ms = after_ms if source == key else max(after_ms, record.begun_ms)
+        if row.runs and row.catches_up and row.earlier:  # it has yet to finish a timetable of its own
+            after_ms = min(after_ms, self._decided_ms(key, row))
         for span in record.states.within(NEVER, self.now_ms):
             if span.state in UNFINISHED:
                 yield from timeline.within(span.after_ms, span.through_ms)
@@ -268,7 +270,7 @@ class OpenTickFinder:
         state = stopped(row) or _NONE
         if state is TickState.DISABLED or not record.filled:
             return []
-        if row.terms.after and (span := self._while_stopped(key, record)) is not None:
+        if row.terms.after and (span := self._while_stopped(key)) is not None:
             return self._without_state(span, key, KINDS[span.state])
         if state is _NONE and not row.terms.deadlines:
             return []
@@ -276,12 +278,12 @@ class OpenTickFinder:
         through_ms = self._undecided_ms(key, row, after_ms, overdue=state is _NONE)
         return self._without_state(Span(after_ms, through_ms, state), key, KINDS.get(state, OpenKind.OVERDUE))
 
-    def _while_stopped(self, key: str, record: TickRecord) -> Span | None:
+    def _while_stopped(self, key: str) -> Span | None:
         """Return the time in which a follower lacks ticks because it, or a job that it runs after, has stopped itself.
 
         Its mark says nothing here, because its ticks get their runs in any order.
         """
-        parts = reasons(record, with_followed(self.table, key), Span(NEVER, self.now_ms, _NONE))
+        parts = reasons(self.table, key, Span(NEVER, self.now_ms, _NONE))
         return next((Span(after, last, TickState(why)) for after, last, why in parts if why in UNINTENDED), None)
 
     def _decided_ms(self, key: str, row: Schedule) -> int:

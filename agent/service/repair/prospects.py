@@ -106,7 +106,7 @@ class Prospects:
     def stops_schedule(self, tick: PlannedTick) -> str:
         """Return why a schedule that catches up may not come to a tick; "" = there is no reason."""
         stuck_ms = self._stuck_before(*tick.key, tick.tick_ms)
-        return "" if stuck_ms is None else f"its schedule waits in vain: {self.missing(tick, *tick.key, stuck_ms)}"
+        return "" if stuck_ms is None else f"its catch-up is held up: {self.missing(tick, *tick.key, stuck_ms)}"
 
     def is_released(self, tick: PlannedTick) -> bool:
         """Return whether a schedule may run a tick that has failed early, or is dismissed. That ends the dismissal."""

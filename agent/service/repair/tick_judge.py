@@ -303,7 +303,8 @@ class TickJudge:
             kind = "replay" if others[0].plan.repair is None else "repair"
             return LeftOut.IN_REPAIR, f"the {kind} {others[0].parts[0]} has it"
         if run is not None and going and not run.only_waits:
-            return LeftOut.RUNNING, "its run is failing" if has_failed(self._table, run) else "its run is at work"
+            failing = f"its run {run.id} cannot succeed any more; repair again when it has ended"
+            return LeftOut.RUNNING, failing if has_failed(self._table, run) else "its run is at work"
         if going and not (freed or tick.changed):
             return LeftOut.RUNNING, "its run has the applied spec, and waits for nothing that a repair could run"
         if (

@@ -138,3 +138,14 @@ async def test_a_waiting_run_is_listed_if_the_next_tick_would_cancel_it(tmp_path
     async with warehouse(tmp_path) as house:
         await house.begin(job("report", "load", behavior={"catch_up": True, "overlap": "cancel_previous"}), ticks=1)
         assert await house.plan() == ([], {"report 1": "running"})
+
+
+@in_loop
+async def test_the_ticks_of_a_follower_are_still_to_come_while_the_other_job_catches_up(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.slow = {"load 1"}
+        load = job("load", days=3, behavior={"catch_up": True, "max_active_runs": 1})
+        await house.apply(load, job("report", schedule={"after": "load"}))
+        await house.agent.until(lambda: "load 1 v1" in house.written)
+        ranges = (await house.agent.ok("GET", "/api/v1/projects/p/jobs/report/record"))["ranges"]
+        assert [(each["state"], each["count"]) for each in ranges] == [("none", 2), ("following", 1)]

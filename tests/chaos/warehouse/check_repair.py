@@ -144,7 +144,8 @@ async def _was_too_slow(model: Model, api: Api, key: tuple[str, int], run: Any) 
 def _above(model: Model, table: str, tick: int) -> list[tuple[str, int]]:
     """Return the ticks that a tick waits for, or has read."""
     spec = model.jobs[table].spec
-    above = [(need.table, at) for need in spec.needs for at in model.inputs(spec, tick, need.table)]
+    tables = [*(need.table for need in spec.needs), *filter(None, [spec.after])]
+    above = [(other, at) for other in tables for at in model.inputs(spec, tick, other)]
     above += [(one.table, tick) for one in model.followed(table, tick)[1:]]
     return above + [(table, at) for at in model.between(table, -NEVER, tick - 1) if spec.past or spec.catch_up]
 

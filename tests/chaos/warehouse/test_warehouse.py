@@ -35,6 +35,7 @@ TANGLED = {  # seeds and their days, for cases that take too many steps to write
     "a skipped tick is missed, and its past waits in vain": (33493, 10),
     "an earlier repair does not wait for this one": (31574, 14),
     "a replay runs a skipped tick below one of its own": (40790, 14),
+    "a follower catches up with its former timetable": (40939, 14),
     "an input turns stale as the tick below it is due": (33367, 3),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
