@@ -25,7 +25,7 @@ from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.repair.inheritance import WHOLE, EarlierRuns, has_new_input, repeats_task
 from agent.service.repair.other_work import OtherWork, is_notable
 from agent.service.repair.outdating import Outdating
-from agent.service.repair.plan import LeftOut, PlannedJob, PlannedTick, RepairAction, RepairPlan
+from agent.service.repair.plan import INCLUDED_BY, LeftOut, PlannedJob, PlannedTick, RepairAction, RepairPlan
 from agent.service.repair.prospects import Prospects
 from agent.service.repair.request import NamedTick, Selection
 from agent.util.timestamps import timestamp
@@ -153,6 +153,8 @@ class TickJudge:
         reason = self._is_taken(tick, run, freed=freed) or self._danger(job, tick, run, again=again)
         if reason or case.obstacle:
             tick.leave(*(reason or (LeftOut.BELOW, case.obstacle)))
+            if case.obstacle and tick.left in INCLUDED_BY:
+                tick.why += " once the ticks above it have fresh data"
             await self._leave(job, tick, run, case)
         else:
             self._run(tick, kept, case)
