@@ -288,6 +288,7 @@ def test_with_default_leases_work_outlasts_a_lost_majority_and_moves_when_an_ope
         one.start()
         run_id, victim = start_work(one, work)
         others = one.others(victim)
+        until(lambda: lease_left_s(victim) > 110, "it has renewed a lease from before the cluster's terms")
         for member in others:
             member.kill()
         assert lease_left_s(victim) > 90
