@@ -1,4 +1,4 @@
-"""A plan foresees what becomes of the ticks that it leaves to unfinished runs and to other replays."""
+"""Plans of repairs while other runs and replays are unfinished."""
 
 from __future__ import annotations
 

@@ -139,7 +139,7 @@ class Simulation:
         self.tasks.calm()
         await users.resume_all()
         await self._sleep(8, 10 * MINUTE)  # for agents to return, and commands to be tried again
-        await asyncio.sleep(30)  # runs time out at full minutes, and no plan can foresee one that does so meanwhile
+        await asyncio.sleep(30)  # runs time out at full minutes; none may do so between the plan and its start
         await check_repair.until_idle(self.model)
         response = await users.start_repair(check_repair.EVERYTHING)
         with self._judging():
