@@ -94,4 +94,7 @@ ENDLESS_WAITS: Final = 10  # a repair does not wait behind a run that awaits a t
 LATE_IN_QUEUES: Final = 10  # `start_within` also ends a held run whose command was marked or whose claim has ended
 AWAITED_WAITERS: Final = 10  # a repair waits for a waiting run above a tick, even if others have decided its gate
 
-NEWEST: Final = 10  # the highest level that this program understands
+# 0.12.0
+ENDED_PERIODS: Final = 11  # gates are judged when a schedule leaves a replaced timetable behind
+
+NEWEST: Final = 11  # the highest level that this program understands

@@ -234,6 +234,12 @@ def wake_for(table: Table, project: str, jobs: Iterable[str]) -> None:
     table.woken += _awaiting_any(table, _with_followers(table, project, jobs))
 
 
+def wake_within(table: Table, project: str, job: str, after_ms: int, through_ms: int) -> None:
+    """Do as `wake_for` does, only for the runs that wait for ticks in a span."""
+    for owner, _, name in (key.partition("/") for key in _with_followers(table, project, [job])):
+        table.woken += table.awaiting.waiters_within((owner, name), after_ms, through_ms)
+
+
 def _with_followers(table: Table, project: str, jobs: Iterable[str]) -> list[str]:
     keys = dict.fromkeys(f"{project}/{job}" for job in jobs)
     todo = list(keys) if table.rows.level >= levels.TICK_RECORDS else []

@@ -306,6 +306,8 @@ def settle(table: Table, cmd: c.ScheduleTicks, missed: Sequence[Missed]) -> None
         table.put_schedule(key, new_row)
     schedule_ticks.move(table, key, cmd.through_ms)
     tick_record.missed(table, key, cmd.previous_ms if cmd.follows else cmd.mark_ms, missed)
+    if row.earlier and table.rows.level >= levels.ENDED_PERIODS:  # their ticks without a state count as missed now
+        awaited_ticks.wake_within(table, cmd.project, cmd.job, cmd.mark_ms, cmd.through_ms if earlier else FOR_EVER)
 
 
 def _alike(last: Missed, new: Missed) -> bool:

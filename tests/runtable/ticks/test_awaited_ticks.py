@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.runtable import commands as c
-from agent.runtable.levels import STOPPED_WAKES, UNDECIDED_WAKES
+from agent.runtable.levels import ENDED_PERIODS, STOPPED_WAKES, UNDECIDED_WAKES
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, OnFailure, TriggerRule, WhenDisabled
 from agent.runtable.rows.model import InstanceState, Limits, Origin, Reason, RunState
@@ -293,3 +293,16 @@ def test_a_gate_is_judged_when_the_awaited_schedule_disables_itself(level: int) 
     with mock.patch.object(invariants, "check_gates"):  # below the level, the gate is decided and waits
         driver.ran("a", 11, reason=Reason.EXIT_CODE, origin=Origin.SCHEDULE)
     assert driver.run(waiting).final is (level >= STOPPED_WAKES)
+
+
+@pytest.mark.parametrize("level", [ENDED_PERIODS, ENDED_PERIODS - 1])
+@pytest.mark.parametrize("through", [4, 10])
+def test_a_gate_is_judged_when_the_awaited_schedule_leaves_its_former_timetable(level: int, through: int) -> None:
+    driver = Hourly(level=level).begin("a", "b")
+    driver.put("a", timetable=Timetable("30 * * * *"))
+    waiting = driver.accept("b", 3, replace(on("a", 3), on_failure=OnFailure.SKIP, disabled=WhenDisabled.MET))
+    assert not driver.run(waiting).final
+    seen = ("0" * 64, driver.table.rows.schedules["p/a"].revision, mark_ms(driver.table.rows, "p", "a"))
+    with mock.patch.object(invariants, "check_gates"):  # below the level, the gate is decided and waits
+        assert driver.say(c.ScheduleTicks(driver.now_ms, "p", "a", *seen, at(through))).ok
+    assert driver.run(waiting).final is (level >= ENDED_PERIODS)
