@@ -146,6 +146,8 @@ class Planner:
             return (planned is not None and planned.runs) or any(claimants(self._table, *job.key, tick_ms))
 
         why = "the job needs only its latest tick, which runs again; this one is open unless that succeeds"
+        if self._table.rows.schedules["/".join(job.key)].terms.supersedes:
+            why += ", and then blocks the ticks that wait for it"
         for tick_ms, state in self._finder.closed_by_repeated("/".join(job.key), runs_again):
             if not self._has_room():
                 break

@@ -54,7 +54,8 @@ async def check(model: Model, api: Api, response: Any) -> None:
     for key in sorted(left_out.keys() & known.keys() & shown.keys()):
         runs = await _given_up_runs(model, api, key, began)
         failed += [key for run in runs if await _was_too_slow(model, api, key, run)]
-    excused = left_out.keys() | _with_those_below(model, shown, failed + given_up + overtaken)
+    reopened = [key for key, tick in left_out.items() if _is_reopened(model, key, tick, shown)]
+    excused = left_out.keys() | _with_those_below(model, shown, failed + given_up + overtaken + reopened)
     for key, now in sorted(shown.items()):
         (table, tick), state = key, now["state"]
         if state in FAILED and model.jobs[table].spec.needs_all and not now["dismissed"] and key not in known:
@@ -81,6 +82,14 @@ def _is_replaced(model: Model, key: tuple[str, int], shown: Shown) -> bool:
     """Return whether a later success has closed a tick, because its job needs only its latest one."""
     later = (shown[key[0], at]["state"] for at in model.between(*key, model.now()) if (key[0], at) in shown)
     return not model.jobs[key[0]].spec.needs_all and "success" in later
+
+
+def _is_reopened(model: Model, key: tuple[str, int], left_out: Any, shown: Shown) -> bool:
+    """Return whether a tick is needed again, because the success that stood for it ran again and was skipped."""
+    if model.jobs[key[0]].spec.needs_ticks != "latest" or "which runs again" not in left_out["why"]:
+        return False
+    later = {shown[key[0], at]["state"] for at in model.between(*key, model.now()) if (key[0], at) in shown}
+    return "skipped" in later and "success" not in later
 
 
 async def _is_overtaken(model: Model, api: Api, key: tuple[str, int], began: int) -> bool:
