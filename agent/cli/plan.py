@@ -178,6 +178,11 @@ def _show(
         for name in names:
             fate = "would be deleted" if prune else "stays; `job apply --prune` deletes it"
             click.echo(f"- {name} is not in the folder of the namespace {namespace}: {fate}")
+    if missing and any(job["effect"] == "new" and job["next_tick"] for job in jobs):
+        formatting.note(
+            "note: a job under a new name has no past ticks, and with catch_up it runs them again; "
+            "to keep them, run `prime job rename OLD NEW` before the apply"
+        )
     for change in dependencies:
         reader, writer = (change[side].removeprefix(f"{project}/") for side in ("job", "on"))
         mark, verb = ("+", "depends") if change["effect"] == "added" else ("-", "no longer depends")

@@ -167,3 +167,11 @@ def test_a_plan_has_new_dependencies_of_jobs_whose_files_are_unchanged(ask: Prim
     )
     assert "snowflake://shop.raw.orders" in ask("job", "plan").out
     assert ask("job", "apply").code == ask("job", "plan").code == 0
+
+
+def test_a_plan_names_the_rename_if_a_scheduled_job_appears_as_another_is_gone(applied: Prime, folder: Path) -> None:
+    shell_job(folder, "other", "true")
+    assert "prime job rename" not in applied("job", "plan").err
+    file = folder / "jobs/greet/job.yaml"
+    file.write_text(file.read_text().replace("name: greet", "name: welcome"))
+    assert "prime job rename" in applied("job", "plan").err
