@@ -1,7 +1,7 @@
 // Overview: problems and their reasons, the activity of the day, active runs, next ticks, recent failures, the cluster.
 import { get } from "./api.js";
 import { draw, el, own, svg } from "./dom.js";
-import { DAY, HOUR, MINUTE, SECOND, clock, count, now, rough, span, time, when } from "./format.js";
+import { DAY, HOUR, MINUTE, SECOND, clock, count, date, now, rough, span, time, when } from "./format.js";
 import { problemLines, readProblems, staleLines, withOutput } from "./problems.js";
 import { repair } from "./repair.js";
 import { guarded, lacks } from "./rights.js";
@@ -443,6 +443,8 @@ function active(data, replays) {
   });
   return section("Active", [runs, repeated], "list", "Nothing runs");
 }
+/** The time of day, or the date if it is more than a day away. @param {number} moment */
+const brief = (moment) => (Math.abs(moment - now()) < DAY ? clock(moment) : date(moment));
 /** @param {Schemas["OverviewAnswer"]} data */
 const next = (data) =>
   section(
@@ -451,13 +453,13 @@ const next = (data) =>
       el(
         "li",
         { key: `${one.project}/${one.job}` },
-        time(one.at, Date.parse(one.at) - now() < DAY ? clock(Date.parse(one.at)) : undefined),
+        time(one.at, brief(Date.parse(one.at))),
         el("span", { class: "clip" }, named({ ...one, name: one.job })),
         el("span", { class: "quiet nowrap" }, `in ${rough(Date.parse(one.at) - now())}`),
       ),
     ),
     "list times",
-    "No schedules",
+    "No tick is coming",
   );
 /** @param {Schemas["OverviewAnswer"]} data */
 const failures = (data) =>
@@ -467,7 +469,7 @@ const failures = (data) =>
       el(
         "li",
         { key: one.run },
-        time(one.scheduled_at, clock(Date.parse(one.scheduled_at))),
+        time(one.scheduled_at, brief(Date.parse(one.scheduled_at))),
         el("span", { class: "clip" }, named({ ...one, name: one.job }, runPath(one.run))),
         one.recovered ? badge("success", "Recovered") : badge("failed", `×${one.count}`),
         el("p", { class: "quiet small wide indent reason" }, withOutput(one)),
