@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from enum import StrEnum
+from itertools import takewhile
 from typing import Final
 
 import msgspec
@@ -26,6 +27,7 @@ from agent.runtable.rows.model import (
 )
 from agent.runtable.rows.schedule_rows import SETTLED_ELSEWHERE, MissedReason, Schedule
 from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, Span, TickRecord, TickState
+from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.repair_ticks import stopped_at
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, replay_ticks, schedule_ticks
@@ -322,12 +324,15 @@ class OpenTickFinder:
         return next((last for last in found if last is not None and last.last_ms < ticks.last_ms), None)
 
     def _backlog(self, key: str) -> list[OpenTicks]:
-        """Return the due ticks that get no run while the schedule catches up with a blocked one."""
-        last = self.catches_up_with(key)
-        if last is None or not self.unfinished(last).held:
+        """Return the due ticks that get no run while the schedule, or a followed one, catches up with a blocked one."""
+        schedules, chain = self.table.rows.schedules, (key, *followed_jobs(self.table, key))
+        found = map(self.catches_up_with, takewhile(lambda each: each in schedules and schedules[each].runs, chain))
+        last = next((each for each in found if each is not None and self.unfinished(each).held), None)
+        if last is None:
             return []
-        row = self.table.rows.schedules[key]
-        after_ms = max([self._decided_ms(key, row), *(one.last_ms for one in self.ended(key) if one.state is _NONE)])
+        row, after_ms = schedules[key], self._decided_ms(last.key, schedules[last.key])
+        begun_ms = NEVER if last.key == key else self.table.rows.records[key].begun_ms
+        after_ms = max([after_ms, begun_ms, *(one.last_ms for one in self.ended(key) if one.state is _NONE)])
         through_ms = self._undecided_ms(key, row, after_ms, overdue=False)
         return self._without_state(Span(after_ms, through_ms, _NONE), key, OpenKind.BLOCKED)
 
@@ -412,6 +417,8 @@ class OpenTickFinder:
             kind = OpenKind.OVERDUE if due_ms is not None and due_ms <= self.now_ms else None
             if run is not None and _had_no_success(self.table, run):
                 kind = OpenKind.REPAIRING
+            if run is not None and run.begun and run.cancelled_by is None and has_failed(self.table, run):
+                kind = OpenKind.FAILED
             kind = None if kind is None or self._is_closed(ticks) else kind
             found = self._unfinished[key, tick_ms] = Unfinished(ticks, run, tuple(holders), due_ms, kind)
             found.no_tick = next(iter(no_ticks), None)

@@ -20,6 +20,7 @@ from agent.service.problems.changed_jobs import ChangedJobs
 from agent.service.problems.deadlines import Deadline, deadlines_of
 from agent.service.problems.endings import Ending
 from agent.service.problems.expected_ends import End, ExpectedEnds, UsualDurations
+from agent.service.problems.open_ticks import OpenKind
 from agent.service.problems.remedies import CHANGED_TASK, remedy_of, repair_command
 from agent.service.problems.survey import Group, Survey, kind_of, stale_id, total
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
@@ -157,7 +158,9 @@ def cause_of(graph: WaitGraph, number: int) -> Ending:
     """Return the cause of a root. For an unfinished run it has more details than that by which roots are grouped."""
     node, cause = graph.nodes[number], graph.cause(number)
     run = graph.finder.table.rows.runs.get(node.run_id) if node.ticks.state in UNFINISHED else None
-    return cause if run is None or any(gate.waits for gate in run.gates) else _with_details(graph, run, cause)
+    if run is None or node.kind is OpenKind.FAILED or any(gate.waits for gate in run.gates):
+        return cause
+    return _with_details(graph, run, cause)
 
 
 def _with_details(graph: WaitGraph, run: Run, cause: Ending) -> Ending:

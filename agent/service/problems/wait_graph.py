@@ -19,6 +19,7 @@ from agent.runtable.views.run_progress import Progress, progress_of
 from agent.service.problems.endings import MOVED, EndedRun, Ending, Endings
 from agent.service.problems.job_needs import ON_PURPOSE
 from agent.service.problems.open_ticks import KINDS, OpenKind, OpenTickFinder, OpenTicks
+from agent.service.problems.run_causes import cause
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of, one_tick
 from agent.service.problems.waits import is_stuck
 from agent.service.reach import UNLIMITED, Reach, ask_owner
@@ -174,6 +175,8 @@ class WaitGraph:
             return f"waits for a time that is no tick of {job_of(tick.no_tick.key)[1]}"
         if node.kind is OpenKind.REPAIRING:
             return "runs again"
+        if node.kind is OpenKind.FAILED:
+            return f"{cause(run)[1]}; the rest of its run goes on"
         progress = progress_of(run, self.finder.now_ms)
         if progress is not Progress.WAITING:
             return "still running" if progress is Progress.RUNNING else "waits for its turn to start"
