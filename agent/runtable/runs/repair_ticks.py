@@ -203,7 +203,7 @@ def decide_tick(table: Table, replay: Replay, tick: RepairedTick) -> Step:
     assert terms is not None
     if (tick.position, tick.tick_ms) in terms.withheld:
         return Step.WAIT if _is_still_withheld(table, replay, tick) else Step.PASS
-    if not _is_wanted(table, replay, terms, tick):
+    if not _is_wanted(table, replay, terms, tick.position, tick.tick_ms):
         return Step.PASS
     if tick.position in terms.ordered and has_newer_data(table, job.project, job.job, tick.tick_ms):
         if tick.position not in terms.latest:
@@ -265,18 +265,26 @@ def _is_still_withheld(table: Table, replay: Replay, tick: RepairedTick) -> bool
     return _Outlook(table, replay, tick).step() is Step.WAIT
 
 
-def _is_wanted(table: Table, replay: Replay, terms: RepairTerms, tick: RepairedTick) -> bool:
+def is_ruled_out(table: Table, replay: Replay, position: int, tick_ms: int) -> bool:
+    """Return whether a repair will give a tick no run, whatever becomes of the work above it."""
+    job, terms = replay.plan.jobs[position], replay.plan.repair
+    assert terms is not None
+    overtaken = position in terms.ordered and has_newer_data(table, job.project, job.job, tick_ms)
+    return overtaken or not _is_wanted(table, replay, terms, position, tick_ms)
+
+
+def _is_wanted(table: Table, replay: Replay, terms: RepairTerms, position: int, tick_ms: int) -> bool:
     """Return whether nothing has happened to a tick, since the plan was made, that rules a run out."""
-    job, tick_ms = replay.plan.jobs[tick.position], tick.tick_ms
+    job = replay.plan.jobs[position]
     record = table.rows.records.get(f"{job.project}/{job.job}", TickRecord())
     succeeded = record.states.at(tick_ms) is TickState.SUCCESS
     dismissed = record.dismissed.at(tick_ms) is not TickState.NONE and not succeeded
-    if dismissed and (tick.position, tick_ms) not in terms.dismissed:
+    if dismissed and (position, tick_ms) not in terms.dismissed:
         return False
     run_id, row = last_run(table, job.project, job.job, tick_ms)
     if isinstance(row, Run):
         return row.claimed == replay.id
-    own = table.rows.ticks.get(key_of(replay, tick.position, tick_ms))
+    own = table.rows.ticks.get(key_of(replay, position, tick_ms))
     if own is not None:
         state = run_state(table, own)
         return own == run_id and (state is RunState.CANCELLED or (replay.failed_again and state in RUN_UNSUCCESSFUL))

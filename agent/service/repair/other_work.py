@@ -17,8 +17,9 @@ from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.runs.gates import verdict
 from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import past_of
+from agent.runtable.runs.repair_ticks import is_ruled_out
 from agent.runtable.table import Table
-from agent.runtable.ticks.replay_ticks import claimants
+from agent.runtable.ticks.replay_ticks import claimants, may_pass
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.repair.plan import PlannedTick
@@ -39,6 +40,12 @@ def is_notable(table: Table, run: Run | None) -> bool:
 def _is_doomed(table: Table, run: Run) -> bool:
     """Return whether an unfinished run has failed already, or waits while the next tick of its job would cancel it."""
     return has_failed(table, run) or (run.only_waits and run.overlap is Overlap.CANCEL_PREVIOUS)
+
+
+def is_passed(table: Table, tick: PlannedTick) -> bool:
+    """Return whether a replay or a repair that has a tick may leave it as it is."""
+    claims = claimants(table, *tick.key, tick.tick_ms)
+    return any((is_ruled_out if claim[0].plan.repair else may_pass)(table, *claim, tick.tick_ms) for claim in claims)
 
 
 class OtherWork:

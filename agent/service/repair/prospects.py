@@ -20,6 +20,7 @@ from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table
 from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states, stranded
 from agent.runtable.ticks.replay_ticks import claimants
+from agent.runtable.ticks.schedule_ticks import mark_ms
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.jobs.dependencies import relative_name
@@ -43,6 +44,16 @@ def _withheld(table: Table, key: JobKey) -> dict[int, Replay]:
         for of, tick_ms in (replay.plan.repair.withheld if replay.plan.repair is not None else ())
         if of == position and state_of(table, *key, tick_ms) in WITHOUT_RUN
     }
+
+
+def will_be_missed(table: Table, project: str, job: str, tick_ms: int) -> bool:
+    """Return whether an undecided tick is of a timetable without `catch_up`, and an earlier one still catches up."""
+    row = table.rows.schedules.get(f"{project}/{job}")
+    if row is None or not (row.runs and row.catches_up) or state_of(table, project, job, tick_ms) is not TickState.NONE:
+        return False
+    timetable = next((each.timetable for each in row.earlier if tick_ms <= each.until_ms), row.terms.timetable)
+    is_due = mark_ms(table.rows, project, job) < tick_ms <= table.rows.time_ms
+    return is_due and bool(timetable.interval) and not timetable.catch_up
 
 
 def _stays_shut(gate: GatePlan, outcomes: Sequence[RunState], others: Sequence[str]) -> bool:
@@ -105,6 +116,8 @@ class Prospects:
 
     def stops_schedule(self, tick: PlannedTick) -> str:
         """Return why a schedule that catches up may not come to a tick; "" = there is no reason."""
+        if will_be_missed(self._table, *tick.key, tick.tick_ms):
+            return "its schedule is behind, and will miss it, as catch_up was removed; repair again afterwards"
         stuck_ms = self._stuck_before(*tick.key, tick.tick_ms)
         return "" if stuck_ms is None else f"its catch-up is held up: {self.missing(tick, *tick.key, stuck_ms)}"
 
@@ -153,7 +166,7 @@ class Prospects:
             found = self._plan.find(*above, tick_ms)
             if found is not None and found.left is None:
                 break
-            if self._stuck_before(*above, tick_ms) is not None:
+            if self._stuck_before(*above, tick_ms) is not None or will_be_missed(self._table, *above, tick_ms):
                 return True
         if planned is not None and (state in UNDER_WAY or state is TickState.NONE):
             return planned.ends_run or planned.blocked or planned.left is LeftOut.INVALID

@@ -23,7 +23,7 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.undecided_ticks import stopped
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.repair.inheritance import WHOLE, EarlierRuns, has_new_input, repeats_task
-from agent.service.repair.other_work import OtherWork, is_notable
+from agent.service.repair.other_work import OtherWork, is_notable, is_passed
 from agent.service.repair.outdating import Outdating
 from agent.service.repair.plan import INCLUDED_BY, LeftOut, PlannedJob, PlannedTick, RepairAction, RepairPlan
 from agent.service.repair.prospects import Prospects
@@ -244,7 +244,7 @@ class TickJudge:
         tick.spoiled |= await self._others.may_fail(tick, run)
         tick.doubtful = tick.left is LeftOut.IN_REPAIR or bool(tick.changed) or not (run and run.only_waits)
         ended = tick.state in ENDED_AS or tick.state is TickState.STALE
-        passed = ended and any(may_pass(self._table, *each, tick.tick_ms) for each in replays)
+        passed = ended and is_passed(self._table, tick)
         tick.blocked = tick.spoiled or passed or (tick.blocked and tick.left is LeftOut.IN_REPAIR)
 
     def _is_in_line(self, job: PlannedJob, tick: PlannedTick) -> bool:

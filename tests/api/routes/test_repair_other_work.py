@@ -5,7 +5,21 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.api.harness import in_loop
-from tests.api.repairing import BAD, LATEST, REPLAYS, Warehouse, day, dismiss, hook, job, named, settle, warehouse
+from tests.api.incidents import problems
+from tests.api.repairing import (
+    BAD,
+    LATEST,
+    REPAIRS,
+    REPLAYS,
+    Warehouse,
+    day,
+    dismiss,
+    hook,
+    job,
+    named,
+    settle,
+    warehouse,
+)
 
 
 async def replay(house: Warehouse, name: str, first: int, last: int, **sent: object) -> None:
@@ -24,6 +38,18 @@ async def test_no_tick_runs_below_a_failed_run_that_is_still_in_its_hooks(tmp_pa
         await house.apply(job("load", hooks=[hook("page", "fail")]), job("report", "load"))
         await house.agent.until(lambda: "load.page 1 v1" in house.written)
         assert await house.plan() == ([], {"report 1": "below", "load 1": "running"})
+
+
+@in_loop
+async def test_a_failure_is_a_problem_while_its_hooks_still_run(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down, house.slow = {"load 1"}, {"load.page"}
+        await house.apply(job("load", hooks=[hook("page", "fail")]), job("report", "load"))
+        await house.agent.until(lambda: "load.page 1 v1" in house.written)
+        await house.agent.until(lambda: len(house.agent.replica.table.rows.runs) == 2)
+        (problem,) = (await problems(house.agent))["problems"]
+        assert (problem["kind"], problem["why"]) == ("failed", "exit code 3; the rest of its run goes on")
+        assert ([each["job"] for each in problem["blocks"]], problem["command"]) == (["report"], "")
 
 
 @in_loop
@@ -149,3 +175,32 @@ async def test_the_ticks_of_a_follower_are_still_to_come_while_the_other_job_cat
         await house.agent.until(lambda: "load 1 v1" in house.written)
         ranges = (await house.agent.ok("GET", "/api/v1/projects/p/jobs/report/record"))["ranges"]
         assert [(each["state"], each["count"]) for each in ranges] == [("none", 2), ("following", 1)]
+
+
+@in_loop
+async def test_no_tick_runs_below_one_that_an_earlier_repair_will_pass(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"core", "report 2"}
+        await settle(house, job("core", days=2), job("report", days=2), ticks=4)
+        await house.apply(job("report", "core", days=2))
+        house.down, house.slow = {"core 2"}, {"core 1"}
+        await house.agent.ok("POST", REPAIRS, {"parallel": 1, "except": ["report"]})
+        await house.agent.until(lambda: "core 1 v1" in house.written)
+        assert (await house.plan())[0] == ["report 2"]
+        await dismiss(house, "core", since=day(2))
+        runs, left = await house.plan()
+        assert (runs, left["report 2"]) == ([], "below")
+
+
+@in_loop
+async def test_the_ticks_of_a_follower_are_blocked_while_the_other_job_cannot_catch_up(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load 1"}
+        load = job("load", days=4, behavior={"catch_up": True, "depends_on_past": True, "retry": {"count": 0}})
+        await house.begin(load, job("report", schedule={"after": "load"}), ticks=2)
+        (problem,) = (await problems(house.agent))["problems"]
+        assert {each["job"]: each["count"] for each in problem["blocks"]} == {"load": 3, "report": 4}
+        house.down.clear()
+        await house.repair()
+        await house.agent.until(lambda: "report 4 v1" in house.written)
+        assert sorted(house.written) == [f"{name} {day} v1" for name in ("load", "report") for day in (1, 2, 3, 4)]
