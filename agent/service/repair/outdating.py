@@ -8,12 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from msgspec.structs import replace
+
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import GatePlan
-from agent.runtable.rows.model import NEVER, Run
-from agent.runtable.rows.tick_rows import FOR_EVER, UNDER_WAY, TickRecord, TickState
+from agent.runtable.rows.model import NEVER, Run, RunState
+from agent.runtable.rows.tick_rows import FOR_EVER, MISSED, UNDER_WAY, WROTE, TickRecord, TickState
 from agent.runtable.runs.past import is_needed
 from agent.runtable.runs.repair_ticks import awaited, is_stale
+from agent.runtable.runs.trigger_rules import Decision, decide
+from agent.runtable.ticks.awaited_ticks import awaited_tick_states
+from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.repair.plan import COMING, LeftOut, PlannedTick, RepairPlan, stretches
@@ -90,9 +95,7 @@ class Outdating:
             stays = keeps and (reached or is_stale(self._table, *tick.key, tick.tick_ms))
             tick.ends_stale = stays or too_early or self.stale_input(inputs) is not None
         elif tick.unfinished or (tick.released and may_run):
-            successes = (self._plan.find(*each) for each in awaited(inputs))
-            waits = all(each is None or each.state is not TickState.STALE for each in successes)
-            too_early = reached and not (waits and (run is None or run.final or run.only_waits))
+            too_early = reached and not self._waits_for_changes(tick, run, inputs)
             tick.outdates = may_run
             tick.ends_stale = may_run and (too_early or self.stale_input(inputs) is not None)
         else:
@@ -101,6 +104,30 @@ class Outdating:
             tick.ends_stale = stored and (tick.outdates or tick.state is TickState.STALE)
         if tick.outdates and is_needed(self._table, "/".join(tick.key)):
             self.first.setdefault(tick.key, tick)
+
+    def _waits_for_changes(self, tick: PlannedTick, run: Run | None, inputs: Sequence[GatePlan]) -> bool:
+        """Return whether the unfinished run of a tick, or the next one, cannot begin before its inputs have changed."""
+        shut = inputs
+        if run is not None and not run.final:
+            if not run.only_waits:
+                return False
+            own = [gate for gate in inputs if (gate.project, gate.job) == tick.key and run.behind]
+            shut = [*own, *(gate.plan for gate in run.gates if gate.waits)]
+        held = {above for gate in shut for above in awaited([gate]) if self._holds(tick, gate, *above)}
+        return all(above in held for above in awaited(inputs) if self._changes(*above))
+
+    def _changes(self, project: str, job: str, tick_ms: int) -> bool:
+        planned = self._plan.find(project, job, tick_ms)
+        return planned is not None and (planned.left is None or planned.outdates)
+
+    def _holds(self, tick: PlannedTick, gate: GatePlan, project: str, job: str, tick_ms: int) -> bool:
+        """Return whether a tick that will change keeps a gate shut until then, whatever becomes of the others."""
+        state = state_of(self._table, project, job, tick_ms)
+        passed_over = tick.key == (project, job) and state in MISSED  # by `depends_on_past`
+        if passed_over or state in WROTE or not self._changes(project, job, tick_ms):
+            return False
+        states = awaited_tick_states(self._table, replace(gate, ticks_ms=(tick_ms,)))
+        return decide(gate.rule, [*states, RunState.SUCCESS]) in {Decision.WAIT, Decision.UPSTREAM_FAILED}
 
     def stale_input(self, inputs: Sequence[GatePlan]) -> tuple[str, str, int] | None:
         """Return an awaited tick that will be stale after the repair, or None."""

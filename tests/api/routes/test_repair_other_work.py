@@ -9,6 +9,7 @@ from tests.api.incidents import problems
 from tests.api.repairing import (
     BAD,
     LATEST,
+    PLANS,
     REPAIRS,
     REPLAYS,
     Warehouse,
@@ -18,6 +19,7 @@ from tests.api.repairing import (
     job,
     named,
     settle,
+    short,
     warehouse,
 )
 
@@ -204,3 +206,17 @@ async def test_the_ticks_of_a_follower_are_blocked_while_the_other_job_cannot_ca
         await house.repair()
         await house.agent.until(lambda: "report 4 v1" in house.written)
         assert sorted(house.written) == [f"{name} {day} v1" for name in ("load", "report") for day in (1, 2, 3, 4)]
+
+
+@in_loop
+async def test_a_left_out_run_that_can_do_without_a_repaired_input_may_read_it_too_early(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load 1", "report 2"}
+        await settle(house, job("report", days=2), ticks=2)
+        house.slow = {"load 2"}
+        core = job("core", {"job": "load", "trigger_rule": "all_done"}, days=2, task={"window": {"size": "48h"}})
+        await house.apply(job("load", days=2), core, job("report", "core", days=2))
+        rows = house.agent.replica.table.rows
+        await house.agent.until(lambda: (len(rows.finished), len(rows.runs)) == (4, 2))
+        plan = (await house.agent.ok("POST", PLANS, {"except": ["core"]}))["plan"]
+        assert {short(tick): tick["ends_stale"] for tick in plan["ticks"]} == {"load 1": False, "report 2": True}

@@ -47,7 +47,7 @@ async def check(model: Model, api: Api, response: Any) -> None:
     known = _by_tick(model, again["ticks"] + again["left_out"])
     failed = [key for key in planned if shown[key]["state"] in TIMED_OUT and await _has_timed_out(model, api, *key)]
     given_up = [key for key, tick in left_out.items() if _is_given_up(model, key, tick, shown)]
-    overtaken = [key for key in planned if await _is_overtaken(model, api, key, began)]
+    overtaken = [key for key in planned if await _is_overtaken(model, api, key, shown[key]["state"], began)]
     unlisted = [key for key in sorted(known.keys() - planned.keys() - left_out.keys()) if key in shown]
     failed += [key for key in unlisted if await _is_overdue(model, api, key)]
     failed += [key for key in unlisted if await _given_up_runs(model, api, key, began)]
@@ -92,9 +92,9 @@ def _is_reopened(model: Model, key: tuple[str, int], left_out: Any, shown: Shown
     return "skipped" in later and "success" not in later
 
 
-async def _is_overtaken(model: Model, api: Api, key: tuple[str, int], began: int) -> bool:
-    """Return whether a planned tick got no run, because its job needs only its latest tick and a new one began."""
-    if model.jobs[key[0]].spec.needs_all or not _is_unrun(model, key, began):
+async def _is_overtaken(model: Model, api: Api, key: tuple[str, int], state: str, began: int) -> bool:
+    """Return whether a planned tick was given up, because its job needs only its latest tick and a new one began."""
+    if model.jobs[key[0]].spec.needs_all or not (state == "cancelled" or _is_unrun(model, key, began)):
         return False
     later = [run for at in model.between(key[0], began, model.now()) for run in await runs_of(model, api, key[0], at)]
     return any(instance["attempts"] for run in later for instance in run["instances"])

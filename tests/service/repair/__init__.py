@@ -1,1 +1,1 @@
-"""The parts of a repair's plan that need only the run table."""
+"""Tests of `agent.service.repair`."""
