@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest import mock
 
 import pytest
 from msgspec.structs import replace
@@ -31,6 +32,7 @@ from agent.runtable.rows.tick_rows import StaleEdit, TickState
 from agent.runtable.rows.workspace_rows import Workspace
 from agent.runtable.runs.replays import ACTIVE_MAX
 from agent.runtable.views.explain_replay import explain_replay
+from tests.runtable import invariants
 from tests.runtable.builders import HOUR_MS, hook, mentions, task
 from tests.runtable.hourly import at, on
 from tests.runtable.repairing import Repairing, Source, repaired
@@ -701,6 +703,20 @@ def test_on_failure_ends_no_scheduled_run_before_a_repair_has_come_to_its_input(
             driver.finish("b0")
     assert driver.run(run).state is (RunState.QUEUED if waits and end == "runs" else RunState.SKIPPED)
     assert driver.run(run).final or driver.run(run).begun
+
+
+@pytest.mark.parametrize("level", [levels.ENDED_CLAIMS, levels.ENDED_CLAIMS - 1])
+def test_on_failure_ends_a_run_once_a_repair_has_none_of_its_inputs_left(level: int) -> None:
+    driver = Repairing(level=level)
+    driver.begin("a", "b", "c")
+    driver.failed("a", 0)
+    driver.repair(repaired("a", 1))
+    gate = replace(on("a", 0, 1), on_failure=OnFailure.SKIP, disabled=WhenDisabled.MET)
+    run = driver.accept("b", 1, gate, origin=Origin.SCHEDULE)
+    assert not driver.run(run).final
+    with mock.patch.object(invariants, "check_gates"):  # below the level, the gate is decided and waits
+        assert driver.lead() == ["a1"]
+    assert driver.run(run).final is (level >= levels.ENDED_CLAIMS)
 
 
 @pytest.mark.parametrize("level", [levels.AWAITED_REPAIRS, levels.AWAITED_REPAIRS - 1])
