@@ -383,6 +383,8 @@ def _cancel(table: Table, cmd: c.CancelReplay, execute: Execute) -> str:
                 why=cmd.why,
             )
             execute(cancel)
+        for job in replay.plan.jobs if table.rows.level >= levels.ENDED_CLAIMS else ():  # its runs take time to stop
+            claims.wake_readers(table, replay, job)
         end_if_over(table, replay.id)
     return "ok"
 

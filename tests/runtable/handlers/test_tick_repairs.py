@@ -706,16 +706,26 @@ def test_on_failure_ends_no_scheduled_run_before_a_repair_has_come_to_its_input(
 
 
 @pytest.mark.parametrize("level", [levels.ENDED_CLAIMS, levels.ENDED_CLAIMS - 1])
-def test_on_failure_ends_a_run_once_a_repair_has_none_of_its_inputs_left(level: int) -> None:
+@pytest.mark.parametrize("cancelled", [False, True])
+def test_on_failure_ends_a_run_once_a_repair_has_none_of_its_inputs_left(level: int, *, cancelled: bool) -> None:
     driver = Repairing(level=level)
     driver.begin("a", "b", "c")
     driver.failed("a", 0)
-    driver.repair(repaired("a", 1))
+    driver.failed("c", 0)
+    driver.repair(repaired("c", 0), repaired("a", 1), parallel=1)
+    assert driver.lead() == ["c0"]
+    (at_work,) = driver.going()
+    driver.plan()
+    assert driver.start("bq2bq", at_work.id).ok
     gate = replace(on("a", 0, 1), on_failure=OnFailure.SKIP, disabled=WhenDisabled.MET)
     run = driver.accept("b", 1, gate, origin=Origin.SCHEDULE)
     assert not driver.run(run).final
     with mock.patch.object(invariants, "check_gates"):  # below the level, the gate is decided and waits
-        assert driver.lead() == ["a1"]
+        if cancelled:
+            assert driver.stop().ok
+        else:
+            driver.end("bq2bq", None, at_work.id)
+            assert driver.lead() == ["a1"]
     assert driver.run(run).final is (level >= levels.ENDED_CLAIMS)
 
 
