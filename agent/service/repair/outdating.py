@@ -95,7 +95,7 @@ class Outdating:
             stays = keeps and (reached or is_stale(self._table, *tick.key, tick.tick_ms))
             tick.ends_stale = stays or too_early or self.stale_input(inputs) is not None
         elif tick.unfinished or (tick.released and may_run):
-            too_early = reached and not self._waits_for_changes(tick, run, inputs)
+            too_early = self.reads_early(tick, run, inputs)
             tick.outdates = may_run
             tick.ends_stale = may_run and (too_early or self.stale_input(inputs) is not None)
         else:
@@ -105,16 +105,14 @@ class Outdating:
         if tick.outdates and is_needed(self._table, "/".join(tick.key)):
             self.first.setdefault(tick.key, tick)
 
-    def _waits_for_changes(self, tick: PlannedTick, run: Run | None, inputs: Sequence[GatePlan]) -> bool:
-        """Return whether the unfinished run of a tick, or the next one, cannot begin before its inputs have changed."""
+    def reads_early(self, tick: PlannedTick, run: Run | None, inputs: Sequence[GatePlan]) -> bool:
+        """Return whether the unfinished run of a tick, or the next one, may begin before an input has changed."""
         shut = inputs
         if run is not None and not run.final:
-            if not run.only_waits:
-                return False
             own = [gate for gate in inputs if (gate.project, gate.job) == tick.key and run.behind]
-            shut = [*own, *(gate.plan for gate in run.gates if gate.waits)]
+            shut = [*own, *(gate.plan for gate in run.gates if gate.waits)] if run.only_waits else ()
         held = {above for gate in shut for above in awaited([gate]) if self._holds(tick, gate, *above)}
-        return all(above in held for above in awaited(inputs) if self._changes(*above))
+        return any(above not in held for above in awaited(inputs) if self._changes(*above))
 
     def _changes(self, project: str, job: str, tick_ms: int) -> bool:
         planned = self._plan.find(project, job, tick_ms)

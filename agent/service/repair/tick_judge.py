@@ -195,6 +195,7 @@ class TickJudge:
         undecided = case.moved and tick.state in {TickState.NONE, TickState.FOLLOWING}
         concerned = selected or case.freed or by_others or undecided or (case.obstacle and listed)
         concerned = concerned or self.outdating.will_read_stale(tick, filter(None, (*above, waited, read)))
+        concerned = concerned or (tick.unfinished and self.outdating.reads_early(tick, run, case.inputs))
         return case if concerned else None
 
     def _is_replayed(self, tick: PlannedTick, above: Sequence[PlannedTick]) -> bool:

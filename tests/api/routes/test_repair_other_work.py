@@ -220,3 +220,15 @@ async def test_a_left_out_run_that_can_do_without_a_repaired_input_may_read_it_t
         await house.agent.until(lambda: (len(rows.finished), len(rows.runs)) == (4, 2))
         plan = (await house.agent.ok("POST", PLANS, {"except": ["core"]}))["plan"]
         assert {short(tick): tick["ends_stale"] for tick in plan["ticks"]} == {"load 1": False, "report 2": True}
+
+
+@in_loop
+async def test_a_run_at_work_is_listed_if_a_replay_will_change_its_input(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await settle(house, job("load", days=2), ticks=2)
+        house.slow = {"load 1", "report"}
+        await replay(house, "load", 1, 2)
+        await house.apply(job("report", "load", schedule={"start_date": "2024-01-03", "interval": "@once"}))
+        await house.agent.until(lambda: "report 2 v1" in house.written)
+        plan = (await house.agent.ok("POST", PLANS, {}))["plan"]
+        assert "report 2" in map(short, plan["left_out"])
