@@ -96,6 +96,7 @@ AWAITED_WAITERS: Final = 10  # a repair waits for a waiting run above a tick, ev
 
 # 0.12.0
 ENDED_PERIODS: Final = 11  # gates are judged when a schedule leaves a replaced timetable behind
-ENDED_CLAIMS: Final = 11  # gates are also judged when a repair gives an awaited tick its run, or is cancelled
+ENDED_CLAIMS: Final = 11  # gates are judged when a repair is cancelled, not when its last run has stopped
+LATE_RUNS: Final = 11  # gates are judged when a replay or a repair gives an awaited tick its first run
 
 NEWEST: Final = 11  # the highest level that this program understands

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from agent.runtable import codec, levels
+from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.handlers import operator_commands, submission
 from agent.runtable.handlers.effect import Effect
@@ -15,7 +15,6 @@ from agent.runtable.rows.audit import Audit
 from agent.runtable.rows.gate_rows import GateState
 from agent.runtable.rows.model import (
     INSTANCE_SUCCESSFUL,
-    NEVER,
     FinishedRow,
     Instance,
     InstanceKind,
@@ -24,7 +23,6 @@ from agent.runtable.rows.model import (
     Run,
 )
 from agent.runtable.rows.replay_rows import TICKS_MAX, Replay
-from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.runs import concurrency, gates, items, lifecycle, past, repair_ticks, replays, requests
 from agent.runtable.runs.namespace_room import room_of_replayed
 from agent.runtable.runs.repair_ticks import RepairedTick, Step
@@ -109,9 +107,6 @@ def decide_tick(table: Table, cmd: c.RepairTick) -> Effect:
     effect = Effect("ok") if cmd.tick_ms is None else _decide(table, replay, cmd, cmd.tick_ms)
     if effect.code == "ok" and cmd.done:
         replays.exhaust(table, table.rows.replays[replay.id], cmd.job)
-    if effect.code == "ok" and table.rows.level >= levels.ENDED_CLAIMS:
-        last_ms = FOR_EVER if cmd.done or cmd.tick_ms is None else cmd.tick_ms
-        claims.wake_readers(table, replay, replay.plan.jobs[cmd.job], cmd.cursor or NEVER, last_ms)
     return effect
 
 

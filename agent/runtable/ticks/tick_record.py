@@ -136,6 +136,8 @@ def of_run(table: Table, run: Run, state: TickState) -> None:
                 put(table, key, Span(after_ms, other_ms - 1, state))
                 after_ms = other_ms
             put(table, key, Span(after_ms, tick_ms, state))
+        if state is TickState.RUNNING and run.origin is not Origin.SCHEDULE and table.rows.level >= levels.LATE_RUNS:
+            wake(table, key, [span_of(table, run, state)])  # the tick may have counted as missed, or been claimed
 
 
 def _note_origin(table: Table, key: str, run: Run) -> None:

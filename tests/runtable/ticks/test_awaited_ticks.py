@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.runtable import commands as c
-from agent.runtable.levels import ENDED_PERIODS, STOPPED_WAKES, UNDECIDED_WAKES
+from agent.runtable.levels import ENDED_PERIODS, LATE_RUNS, STOPPED_WAKES, UNDECIDED_WAKES
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, OnFailure, TriggerRule, WhenDisabled
 from agent.runtable.rows.model import InstanceState, Limits, Origin, Reason, RunState
@@ -306,3 +306,17 @@ def test_a_gate_is_judged_when_the_awaited_schedule_leaves_its_former_timetable(
     with mock.patch.object(invariants, "check_gates"):  # below the level, the gate is decided and waits
         assert driver.say(c.ScheduleTicks(driver.now_ms, "p", "a", *seen, at(through))).ok
     assert driver.run(waiting).final is (level >= ENDED_PERIODS)
+
+
+@pytest.mark.parametrize("level", [LATE_RUNS, LATE_RUNS - 1])
+def test_a_gate_is_judged_when_a_tick_of_a_stopped_schedule_is_replayed(level: int) -> None:
+    driver = Hourly(level=level).begin("b")
+    driver.put("a", disable_after=1)
+    driver.now_ms = at(13)
+    driver.ran("a", 11, reason=Reason.EXIT_CODE, origin=Origin.SCHEDULE)
+    driver.report("a", 12, RunState.SKIPPED)
+    waiting = driver.accept("b", 13, replace(on("a", 12, 13), disabled=WhenDisabled.MET))
+    assert not driver.run(waiting).final
+    with mock.patch.object(invariants, "check_gates"):  # below the level, the gate is decided and waits
+        driver.accept("a", 13)
+    assert driver.run(waiting).final is (level >= LATE_RUNS)
