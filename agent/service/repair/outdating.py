@@ -86,11 +86,13 @@ class Outdating:
     def leaves(self, tick: PlannedTick, run: Run | None, inputs: Sequence[GatePlan], *, reached: bool) -> None:
         """Record whether a left-out tick ends stale, and outdates others. reached: an input changes or goes stale."""
         stopped = tick.blocked or tick.ends_run or tick.withheld
-        may_run = not stopped or (tick.doubtful and not tick.ends_run)
+        above = [found for each in awaited(inputs) if (found := self._plan.find(*each)) is not None]
+        moved = any(each.moves or each.outdates or each.left is None for each in above)  # a skip there can end its wait
+        freeable = tick.doubtful or (tick.unfinished and moved and not tick.withheld)
+        may_run = not stopped or (freeable and not tick.ends_run)
         if tick.left is LeftOut.IN_REPAIR:
             tick.outdates = True
-            renewed = (self._plan.find(*each) for each in awaited(inputs))  # no replay waits for a later repair
-            too_early = any(each is not None and each.left is None for each in renewed)
+            too_early = any(each.left is None for each in above)  # no replay waits for a later repair
             keeps = stopped and tick.state is TickState.STALE  # its old data
             stays = keeps and (reached or is_stale(self._table, *tick.key, tick.tick_ms))
             tick.ends_stale = stays or too_early or self.stale_input(inputs) is not None
