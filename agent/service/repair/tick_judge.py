@@ -246,7 +246,8 @@ class TickJudge:
         tick.doubtful = tick.left is LeftOut.IN_REPAIR or bool(tick.changed) or not (run and run.only_waits)
         ended = tick.state in ENDED_AS or tick.state is TickState.STALE
         passed = ended and is_passed(self._table, tick)
-        tick.blocked = tick.spoiled or passed or (tick.blocked and tick.left is LeftOut.IN_REPAIR)
+        tick.blocked = tick.spoiled or passed or (tick.blocked and tick.left in {LeftOut.IN_REPAIR, LeftOut.BELOW})
+        tick.doubtful |= not tick.spoiled
 
     def _is_in_line(self, job: PlannedJob, tick: PlannedTick) -> bool:
         """Return whether a catch-up has yet to run the tick before. A repair of this tick would not wait for it."""
