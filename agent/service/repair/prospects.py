@@ -47,9 +47,9 @@ def _withheld(table: Table, key: JobKey) -> dict[int, Replay]:
 
 
 def will_be_missed(table: Table, project: str, job: str, tick_ms: int) -> bool:
-    """Return whether an undecided tick is of a timetable without `catch_up`, and an earlier one still catches up."""
+    """Return whether a tick ahead of its schedule is of a timetable without `catch_up`, while an earlier one has it."""
     row = table.rows.schedules.get(f"{project}/{job}")
-    if row is None or not (row.runs and row.catches_up) or state_of(table, project, job, tick_ms) is not TickState.NONE:
+    if row is None or not (row.runs and row.catches_up):
         return False
     timetable = next((each.timetable for each in row.earlier if tick_ms <= each.until_ms), row.terms.timetable)
     is_due = mark_ms(table.rows, project, job) < tick_ms <= table.rows.time_ms
@@ -116,7 +116,7 @@ class Prospects:
 
     def stops_schedule(self, tick: PlannedTick) -> str:
         """Return why a schedule that catches up may not come to a tick; "" = there is no reason."""
-        if will_be_missed(self._table, *tick.key, tick.tick_ms):
+        if self._is_missed(*tick.key, tick.tick_ms):
             return "its schedule is behind, and will miss it, as catch_up was removed; repair again afterwards"
         stuck_ms = self._stuck_before(*tick.key, tick.tick_ms)
         return "" if stuck_ms is None else f"its catch-up is held up: {self.missing(tick, *tick.key, stuck_ms)}"
@@ -166,7 +166,7 @@ class Prospects:
             found = self._plan.find(*above, tick_ms)
             if found is not None and found.left is None:
                 break
-            if self._stuck_before(*above, tick_ms) is not None or will_be_missed(self._table, *above, tick_ms):
+            if self._stuck_before(*above, tick_ms) is not None or self._is_missed(*above, tick_ms):
                 return True
         if planned is not None and (state in UNDER_WAY or state is TickState.NONE):
             return planned.ends_run or planned.blocked or planned.left is LeftOut.INVALID
@@ -174,6 +174,10 @@ class Prospects:
         if isinstance(run, Run) and has_failed(self._table, run):
             return True
         return state in UNDER_WAY and self._finder.unfinished(one_tick(key, tick_ms, state)).held
+
+    def _is_missed(self, project: str, job: str, tick_ms: int) -> bool:
+        is_undecided = state_of(self._table, project, job, tick_ms) is TickState.NONE
+        return is_undecided and will_be_missed(self._table, project, job, tick_ms)
 
     def _has_stranded_run(self, project: str, job: str, tick_ms: int) -> bool:
         """Return whether a tick has the run of a replay, which waits for a tick that gets no run."""

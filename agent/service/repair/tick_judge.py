@@ -26,7 +26,7 @@ from agent.service.repair.inheritance import WHOLE, EarlierRuns, has_new_input, 
 from agent.service.repair.other_work import OtherWork, is_notable, is_passed
 from agent.service.repair.outdating import Outdating
 from agent.service.repair.plan import INCLUDED_BY, LeftOut, PlannedJob, PlannedTick, RepairAction, RepairPlan
-from agent.service.repair.prospects import Prospects
+from agent.service.repair.prospects import Prospects, will_be_missed
 from agent.service.repair.request import NamedTick, Selection
 from agent.util.timestamps import timestamp
 
@@ -223,7 +223,8 @@ class TickJudge:
     async def _leave(self, job: PlannedJob, tick: PlannedTick, run: Run | None, case: _Case) -> None:
         """Record the expected result of a tick that the repair does not run."""
         await self._foresee_others(tick, run, case)
-        if tick.left is not LeftOut.IN_REPAIR and self._prospects.stops_schedule(tick):
+        missed = tick.released and will_be_missed(self._table, *tick.key, tick.tick_ms)
+        if tick.left is not LeftOut.IN_REPAIR and (missed or self._prospects.stops_schedule(tick)):
             tick.blocked = tick.doubtful = True  # only its schedule can give it a run now
         if case.stuck:
             self._prospects.note_blocked(tick)
