@@ -572,8 +572,11 @@ def _deciding(table: Table, run: Run) -> list[Instance]:
 
 
 def has_failed(table: Table, run: Run) -> bool:
-    """Return whether an unfinished run can no longer succeed, as while its fail hooks run."""
-    return run.ending or any(as_seen(instance) in INSTANCE_UNSUCCESSFUL for instance in _deciding(table, run))
+    """Return whether an unfinished run can no longer succeed, as while its fail hooks or other items run."""
+    deciding = _deciding(table, run)
+    going = (task for task in deciding if task.items and not (task.final or task.relist or task.mark))
+    instances = (*deciding, *(item for task in going for item in run.items_of(task)))
+    return run.ending or any(as_seen(instance) in INSTANCE_UNSUCCESSFUL for instance in instances)
 
 
 def _result(table: Table, run: Run) -> tuple[RunState, Reason | None]:

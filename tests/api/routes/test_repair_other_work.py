@@ -232,3 +232,16 @@ async def test_a_run_at_work_is_listed_if_a_replay_will_change_its_input(tmp_pat
         await house.agent.until(lambda: "report 2 v1" in house.written)
         plan = (await house.agent.ok("POST", PLANS, {}))["plan"]
         assert "report 2" in map(short, plan["left_out"])
+
+
+@in_loop
+async def test_no_tick_runs_below_a_run_whose_item_has_failed(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"report"}
+        await settle(house, job("report"), ticks=1)
+        house.down, house.slow = {"load.0"}, {"load.1"}
+        await house.apply(job("load", task={"for_each": {"values": ["de", "fr"]}}), job("report", "load"))
+        runs = house.agent.replica.table.rows.runs
+        await house.agent.until(lambda: any(each.final for run in runs.values() for each in run.instances))
+        assert await house.plan() == ([], {"report 1": "below", "load 1": "running"})
+        assert await house.wrong() == (2, 0)
