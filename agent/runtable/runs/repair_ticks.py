@@ -148,14 +148,14 @@ def waits_for_repair(table: Table, run: Run, due_ms: int = NEVER) -> bool:
     runs = (table.rows.runs[run_id] for run_id in table.replaying.of_repairs())
     repairs = (table.rows.replays[each.replay] for each in runs if each.begun)
     working = {part for repair in repairs if repair.created_at_ms >= due_ms for part in repair.parts}
-    todo = [*_waited_for(table, run)] if working and table.rows.level >= levels.PATIENT_GATES else []
+    todo = [*waited_for(table, run)] if working and table.rows.level >= levels.PATIENT_GATES else []
     seen = set(todo)
     for above in todo:  # grows in the loop
         row = last_run(table, *above)[1]
         replays = [replay.id for replay, _position in claimants(table, *above)]
         if not working.isdisjoint([*replays, row.replay] if isinstance(row, Run) else replays):
             return True
-        further = [*_waited_for(table, row)] if isinstance(row, Run) else []
+        further = [*waited_for(table, row)] if isinstance(row, Run) else []
         further += _before_its_run(table, *above)
         todo += [tick for tick in further if tick not in seen]
         seen.update(further)
@@ -181,7 +181,7 @@ def is_held_by_repair(table: Table, run: Run) -> bool:
     return of_tick and waits_for_repair(table, run, run.scheduled_at_ms)
 
 
-def _waited_for(table: Table, run: Run) -> Iterator[tuple[str, str, int]]:
+def waited_for(table: Table, run: Run) -> Iterator[tuple[str, str, int]]:
     """Yield the ticks that a run waits for: those that have its job's places, its past, and those of its gates."""
     if run.held and table.rows.level >= levels.PATIENT_QUEUES:
         active = (table.rows.runs[run_id] for run_id in table.concurrency.active((run.project, run.job)))

@@ -114,9 +114,10 @@ class Outdating:
             own = [gate for gate in inputs if (gate.project, gate.job) == tick.key and run.behind]
             shut = [*own, *(gate.plan for gate in run.gates if gate.waits)] if run.only_waits else ()
         held = {above for gate in shut for above in awaited([gate]) if self._holds(tick, gate, *above)}
-        return any(above not in held for above in awaited(inputs) if self._changes(*above))
+        return any(above not in held for above in awaited(inputs) if self.changes(*above))
 
-    def _changes(self, project: str, job: str, tick_ms: int) -> bool:
+    def changes(self, project: str, job: str, tick_ms: int) -> bool:
+        """Return whether the plan runs a tick, or expects it to change or to become stale."""
         planned = self._plan.find(project, job, tick_ms)
         return planned is not None and (planned.left is None or planned.outdates)
 
@@ -124,7 +125,7 @@ class Outdating:
         """Return whether a tick that will change keeps a gate shut until then, whatever becomes of the others."""
         state = state_of(self._table, project, job, tick_ms)
         passed_over = tick.key == (project, job) and state in MISSED  # by `depends_on_past`
-        if passed_over or state in WROTE or not self._changes(project, job, tick_ms):
+        if passed_over or state in WROTE or not self.changes(project, job, tick_ms):
             return False
         states = awaited_tick_states(self._table, replace(gate, ticks_ms=(tick_ms,)))
         return decide(gate.rule, [*states, RunState.SUCCESS]) in {Decision.WAIT, Decision.UPSTREAM_FAILED}

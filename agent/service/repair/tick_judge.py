@@ -14,7 +14,7 @@ from agent.runtable.rows.model import NEVER, InstanceState, Run
 from agent.runtable.rows.tick_rows import WITHOUT_RUN, WROTE, TickState
 from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import as_input, is_needed
-from agent.runtable.runs.repair_ticks import awaited, has_newer_data
+from agent.runtable.runs.repair_ticks import awaited, has_newer_data, waited_for
 from agent.runtable.ticks.awaited_ticks import is_under_way
 from agent.runtable.ticks.replay_ticks import claimants, may_pass
 from agent.runtable.ticks.tick_runs import ENDED_AS
@@ -177,6 +177,8 @@ class TickJudge:
         selected = is_open and self._selection.has(job.key, tick.tick_ms)
         tick.released = self._prospects.is_released(tick)
         by_others = tick.released or self._is_replayed(tick, above) or is_notable(self._table, run)
+        if run is not None and not run.final:  # an older spec can wait for other ticks
+            by_others = by_others or any(self.outdating.changes(*each) for each in waited_for(self._table, run))
         may_open = self._may_open(tick) and self._selection.has(job.key, tick.tick_ms)
         if not (selected or may_open or above or earlier or cause or by_others):
             return None
