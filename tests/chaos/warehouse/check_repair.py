@@ -54,6 +54,8 @@ async def check(model: Model, api: Api, response: Any) -> None:
     for key in sorted(left_out.keys() & known.keys() & shown.keys()):
         runs = await _given_up_runs(model, api, key, began)
         failed += [key for run in runs if await _was_too_slow(model, api, key, run)]
+    stopping = {table for table, _tick in failed}  # a time limit counts for `disable_after`
+    failed += [key for key in unlisted if key[0] in stopping and known[key]["state"] == "failures"]
     reopened = [key for key, tick in left_out.items() if _is_reopened(model, key, tick, shown)]
     excused = left_out.keys() | _with_those_below(model, shown, failed + given_up + overtaken + reopened)
     for key, now in sorted(shown.items()):
