@@ -341,10 +341,21 @@ class _Outlook:
     def _past_will_change(self, project: str, job: str) -> bool:
         """Return whether other work has yet to write an earlier tick of the job, on which this one builds."""
         table, previous_ms = self._table, self._tick.previous_ms
-        read = awaited(past.as_input(table, project, job, previous_ms))
+        read = [*awaited(past.as_input(table, project, job, previous_ms))]
         if any(self._comes_first(*above) or self._is_at_work(*above) for above in read):
             return True
+        passed_over = self._replayed_within(project, job, read[0][2] if read else NEVER, previous_ms or NEVER)
+        if table.rows.level >= levels.AWAITED_GAPS and any(self._comes_first(project, job, at) for at in passed_over):
+            return True
         return self._is_caught_up_soon(_unreached(table, project, job, previous_ms or NEVER))
+
+    def _replayed_within(self, project: str, job: str, after_ms: int, through_ms: int) -> Iterator[int]:
+        """Yield the first and the last time of each part of a span that another unfinished replay has."""
+        for replay_id, position in self._table.replaying.of_jobs.get((project, job), {}).items():
+            other = self._table.rows.replays[replay_id].plan.jobs[position]
+            for first_ms, last_ms in other.stretches if replay_id != self._replay.id else ():
+                ends = max(first_ms, after_ms + 1), min(last_ms, through_ms)
+                yield from ends if ends[0] <= ends[1] else ()
 
     def _is_caught_up_soon(self, ticks: Iterable[tuple[str, str, int]]) -> bool:
         """Return whether a schedule has yet to come to one of its ticks, and does not wait in vain."""

@@ -76,6 +76,7 @@ class Prospects:
         self._is_stranded = cache(self._has_stranded_run)
         self._before: dict[tuple[JobKey, int], tuple[int, bool] | None] = {}
         self._first_blocked: dict[JobKey, int] = {}
+        self._last_replayed: dict[JobKey, int] = {}
 
     def before(self, job: PlannedJob, tick_ms: int) -> tuple[int, bool] | None:
         """Return the tick that the run of this one would wait for as its past, and whether it has done its work."""
@@ -98,6 +99,9 @@ class Prospects:
             if scheduled or previous.left in {None, LeftOut.IN_REPAIR}:
                 return previous.tick_ms, False
         before = tick_before(self._table, *job.key, tick_ms, previous_ms)
+        replayed_ms = self._last_replayed.get(job.key, tick_ms)
+        if replayed_ms < tick_ms and (before is None or before.tick_ms < replayed_ms):  # it is passed over until then
+            return replayed_ms, False
         return None if before is None else (before.tick_ms, before.done)
 
     async def obstacle(self, tick: PlannedTick, gates: Sequence[GatePlan], before: tuple[int, bool] | None) -> str:
@@ -125,6 +129,10 @@ class Prospects:
         """Return whether a schedule may run a tick that has failed early, or is dismissed. That ends the dismissal."""
         given_up = tick.state in ENDED_AS or self._finder.is_dismissed("/".join(tick.key), tick.tick_ms)
         return given_up and is_to_come(self._table, *tick.key, tick.tick_ms)
+
+    def note_replayed(self, tick: PlannedTick) -> None:
+        """Note that a tick is left to a replay or a repair. Later ticks of its job may build on it then."""
+        self._last_replayed[tick.key] = tick.tick_ms
 
     def note_blocked(self, tick: PlannedTick) -> None:
         """Note that the run of a left-out tick could not begin. If its schedule has yet to create it, it will."""

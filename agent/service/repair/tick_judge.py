@@ -165,12 +165,14 @@ class TickJudge:
         """Return what the plan means for a tick so far, or None if it does not concern the tick."""
         above = [found for each in awaited(gates) if (found := self._plan.find(*each)) is not None]
         before, own = self._prospects.before(job, tick.tick_ms), self._own_input(tick)
+        waited = job.ticks.get(before[0]) if before is not None else None
+        if waited is not None and waited.left is LeftOut.IN_REPAIR and own and own[0].ticks_ms[0] < waited.tick_ms:
+            own = (GatePlan(GateKind.TICKS, *tick.key, ticks_ms=(waited.tick_ms,)), *own)  # it fills a gap
         rewritten = any(self.outdating.writing.get(job.key) in gate.ticks_ms for gate in own)
         renewed, cause = rewritten or any(each.left is None for each in above), self.outdating.cause(tick, above)
         case = _Case(above, (*gates, *own), renewed, renewed or cause is not None)
         if tick.replaced:
             return case if case.reached else None
-        waited = job.ticks.get(before[0]) if before is not None else None
         read = next((job.ticks.get(gate.ticks_ms[0]) for gate in own), None)  # `waited` may get no data
         earlier = waited or read
         is_open = tick.tick_ms in self.open[job.key]
@@ -228,6 +230,8 @@ class TickJudge:
         missed = tick.released and will_be_missed(self._table, *tick.key, tick.tick_ms)
         if tick.left is not LeftOut.IN_REPAIR and (missed or self._prospects.stops_schedule(tick)):
             tick.blocked = tick.doubtful = True  # only its schedule can give it a run now
+        if tick.left is LeftOut.IN_REPAIR:
+            self._prospects.note_replayed(tick)
         if case.stuck:
             self._prospects.note_blocked(tick)
         if case.freed and tick.left is not LeftOut.IN_REPAIR:

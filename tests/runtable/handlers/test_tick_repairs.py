@@ -1048,3 +1048,16 @@ def test_a_run_gets_the_workspace_that_has_the_files_of_the_instances_that_it_ke
     driver.repair(repaired("a", 0, run=run))
     driver.lead()
     assert [run.workspace for run in driver.going()] == [Workspace(("mock",), (), "a1", "old-1-7", used=True)]
+
+
+@pytest.mark.parametrize("level", [levels.AWAITED_GAPS, levels.AWAITED_GAPS - 1])
+def test_a_tick_waits_for_the_repair_of_a_gap_in_its_past(level: int) -> None:
+    driver, run = Repairing(level=level), replace(template(job="a"), depends_on_past=True)
+    driver.begin("b")
+    driver.put("a", depends_on_past=True)
+    driver.ran("a", 0)
+    driver.repair(repaired("b", 0), repaired("a", 1, 5, run=run), parallel=1)
+    assert driver.lead() == ["b0"]
+    driver.now_ms += 1
+    assert driver.say(driver.command([repaired("a", 3, run=run)], name="later-")).ok
+    assert driver.lead() == (["b0"] if level >= levels.AWAITED_GAPS else ["a3", "b0"])
