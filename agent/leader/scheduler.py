@@ -36,7 +36,7 @@ from agent.runtable.rows.model import InstanceState, Run
 from agent.runtable.rows.schedule_rows import Missed, MissedReason, Schedule
 from agent.runtable.runs import gates
 from agent.runtable.runs.places import Places
-from agent.runtable.runs.repair_ticks import STUCK_MAX
+from agent.runtable.runs.tick_waits import STUCK_MAX
 from agent.runtable.table import Table
 from agent.runtable.ticks import schedule_ticks
 from agent.util.pacing import paced

@@ -14,8 +14,8 @@ from agent.runtable.apply import Applied
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import FinishedRow, Reason, Run
 from agent.runtable.rows.replay_rows import RepairTerms, Replay, ReplayJob, ReplayPlan
-from agent.runtable.runs.repair_ticks import last_run
 from agent.runtable.table import Table
+from agent.runtable.ticks.tick_data import last_run
 from tests.runtable.builders import HOUR_MS
 from tests.runtable.hourly import FIRST_MS, Hourly, at, on
 from tests.runtable.replaying import at_once, template

@@ -29,6 +29,7 @@ from agent.runtable.runs.repair_ticks import RepairedTick, Step
 from agent.runtable.table import Table
 from agent.runtable.ticks import claims, followers
 from agent.runtable.ticks.replay_ticks import TickDecision, key_of, run_id_of
+from agent.runtable.ticks.tick_data import has_newer_data, last_run
 from agent.runtable.ticks.tick_runs import run_state
 
 _OVERTAKEN: Final = "cancel, as a later tick has run"
@@ -116,7 +117,7 @@ def _decide(table: Table, replay: Replay, cmd: c.RepairTick, tick_ms: int) -> Ef
     if not (job.has(tick_ms) and replay.plan.comes_after(tick_ms, cmd.cursor)):
         return Effect("invalid")
     step = repair_ticks.decide_tick(table, replay, RepairedTick(cmd.job, tick_ms, cmd.gates, cmd.previous_ms))
-    run_id, row = repair_ticks.last_run(table, job.project, job.job, tick_ms)
+    run_id, row = last_run(table, job.project, job.job, tick_ms)
     own = table.rows.ticks.get(key_of(replay, cmd.job, tick_ms))
     before, effect = run_state(table, own) if own is not None else None, None
     if step not in {Step.PASS, Step.BLOCKED}:
@@ -131,7 +132,7 @@ def _decide(table: Table, replay: Replay, cmd: c.RepairTick, tick_ms: int) -> Ef
         claims.release(table, run)
         if effect is not None and run.scheduled_at_ms == tick_ms:
             _give_way(table, run, replay, f"cancel, as run {run_id_of(replay, cmd.job, tick_ms)} takes its place")
-        elif cmd.job in terms.ordered and repair_ticks.has_newer_data(table, job.project, job.job, tick_ms):
+        elif cmd.job in terms.ordered and has_newer_data(table, job.project, job.job, tick_ms):
             _give_way(table, run, replay, _OVERTAKEN)
     if effect is None:
         after_ms = tick_ms - 1 if cmd.previous_ms is None else cmd.previous_ms
@@ -218,7 +219,7 @@ def end_if_overtaken(table: Table, run: Run) -> None:
         return
     to_come = any(instance.plan.kind is InstanceKind.TASK and not instance.final for instance in run.instances)
     latest = to_come and replay.plan.position(run.project, run.job) in terms.latest
-    if latest and repair_ticks.has_newer_data(table, run.project, run.job, run.scheduled_at_ms):
+    if latest and has_newer_data(table, run.project, run.job, run.scheduled_at_ms):
         _give_way(table, run, replay, _OVERTAKEN)
 
 

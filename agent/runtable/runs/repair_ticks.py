@@ -8,28 +8,23 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum, auto
-from itertools import chain, islice
-from typing import Final, NamedTuple
+from itertools import islice
+from typing import NamedTuple
 
 from agent.runtable import codec, levels
-from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
-from agent.runtable.rows.model import NEVER, RUN_UNSUCCESSFUL, FinishedRow, Run, RunState
+from agent.runtable.rows.model import NEVER, RUN_UNSUCCESSFUL, Run, RunState
 from agent.runtable.rows.replay_rows import RepairTerms, Replay
-from agent.runtable.rows.tick_rows import FOR_EVER, UNDER_WAY, WITHOUT_RUN, WROTE, TickRecord, TickState
+from agent.runtable.rows.tick_rows import FOR_EVER, UNDER_WAY, WITHOUT_RUN, TickRecord, TickState
 from agent.runtable.runs import past
-from agent.runtable.runs.gates import await_repair
+from agent.runtable.runs.tick_waits import followed_job, held_by, holding_catch_up, is_to_come, unreached
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table
-from agent.runtable.ticks import job_names
 from agent.runtable.ticks.awaited_ticks import awaited_tick_states, is_under_way, never_come, reruns_after
 from agent.runtable.ticks.replay_ticks import claimants, key_of
-from agent.runtable.ticks.schedule_ticks import mark_ms
+from agent.runtable.ticks.tick_data import awaited, ended_at, has_changed, has_newer_data, is_stale, last_run
 from agent.runtable.ticks.tick_record import state_of
-from agent.runtable.ticks.tick_runs import ENDED_AS, run_state, tick_run
-
-STUCK_MAX: Final = 16  # runs of a schedule that catches up may wait for failed ticks, and later ones go on
-_UNDECIDED: Final = frozenset({TickState.NONE, TickState.DUE})
+from agent.runtable.ticks.tick_runs import ENDED_AS, run_state
 
 
 class Step(Enum):
@@ -51,145 +46,6 @@ class RepairedTick(NamedTuple):
     tick_ms: int
     gates: Sequence[GatePlan]
     previous_ms: int | None
-
-
-def last_run(table: Table, project: str, job: str, tick_ms: int) -> tuple[str, Run | FinishedRow | None]:
-    """Return the id and the row of the run that stands for a tick; "" and None if the table knows none."""
-    run_id, _state = tick_run(table, project, job, tick_ms) or ("", None)
-    return run_id, table.rows.runs.get(run_id) or table.rows.finished.get(run_id)
-
-
-def ended_at(row: Run | FinishedRow | None) -> int:
-    """Return the log index at which a run has ended; 0 = it has not, or long ago."""
-    return row.ended_index or row.index if isinstance(row, FinishedRow) else 0
-
-
-def is_stale(table: Table, project: str, job: str, tick_ms: int) -> bool:
-    """Return whether a tick has succeeded and is stale."""
-    record = table.rows.records.get(f"{project}/{job}", TickRecord())
-    return record.stale.at(tick_ms) is not TickState.NONE and record.states.at(tick_ms) is TickState.SUCCESS
-
-
-def awaited(gates: Sequence[GatePlan]) -> Iterator[tuple[str, str, int]]:
-    """Yield the ticks that some gates wait for, the latest of each first."""
-    return ((gate.project, gate.job, tick_ms) for gate in gates for tick_ms in reversed(gate.ticks_ms))
-
-
-def has_changed(table: Table, gates: Sequence[GatePlan], index: int) -> bool:
-    """Return whether the data of an awaited tick has changed after a log index."""
-    rows = (last_run(table, *above)[1] for above in awaited(gates))
-    return any(row is not None and row.changed_index > index for row in rows)
-
-
-def has_newer_data(table: Table, project: str, job: str, tick_ms: int) -> bool:
-    """Return whether the task of a later tick has written its data, or may be writing it."""
-    for after_ms, through_ms, state in table.rows.records.get(f"{project}/{job}", TickRecord()).states.within(tick_ms):
-        if state in WROTE:
-            return True
-        later_ms = table.past.after((project, job), after_ms) if state is TickState.RUNNING else None
-        while later_ms is not None and later_ms <= through_ms:
-            _run_id, row = last_run(table, project, job, later_ms)
-            if isinstance(row, Run) and row.begun:
-                return True
-            later_ms = table.past.after((project, job), later_ms)
-    return False
-
-
-def is_to_come(table: Table, project: str, job: str, tick_ms: int) -> bool:
-    """Return whether a schedule that is behind has yet to give a past tick its run. An early failure settles none.
-
-    The mark stops at the last tick of a timetable. Only an older run can await a later time, and that run times out.
-    """
-    key, state = f"{project}/{job}", state_of(table, project, job, tick_ms)
-    row = table.rows.schedules.get(key)
-    if row is None or not row.runs or not (state in _UNDECIDED or ENDED_AS.get(state) in RUN_UNSUCCESSFUL):
-        return False
-    if table.rows.level < levels.ENDING_SCHEDULES:
-        moves = not row.terms.timetable.end_date or key in table.schedule_changes.catching_up
-    elif not (moves := job in table.rows.jobs.get(project, ())):
-        return False
-    if row.catches_up and row.terms.timetable.interval and moves:
-        last_ms = table.rows.time_ms
-    else:
-        last_ms = row.earlier[-1].until_ms if row.earlier else NEVER
-    return tick_ms in row.pending or mark_ms(table.rows, project, job) < tick_ms <= last_ms
-
-
-def holding_catch_up(table: Table, project: str, job: str, tick_ms: int) -> list[int]:
-    """Return the earlier ticks whose waiting runs keep a schedule that catches up from coming to this one."""
-    state = state_of(table, project, job, tick_ms)
-    undecided = state is TickState.NONE or (state is TickState.DUE and table.rows.level >= levels.WHOLE_REPAIRS)
-    return stopped_at(table, f"{project}/{job}", tick_ms) if undecided else []
-
-
-def stopped_at(table: Table, key: str, tick_ms: int) -> list[int]:
-    """Return the ticks before a time whose waiting runs keep a schedule (`project/job`) from catching up."""
-    runs = (table.rows.runs[run_id] for run_id in table.schedule_changes.catching_up.get(key, ()))
-    holding = (run for run in runs if not run.begun and (run.behind or not await_repair(table, run)))
-    return sorted(run.scheduled_at_ms for run in holding if run.scheduled_at_ms < tick_ms)
-
-
-def _held_by(table: Table, key: str, tick_ms: int) -> list[int]:
-    """Return `stopped_at`, or all earlier ticks of a catch-up if their waiting runs leave it no place."""
-    runs = (table.rows.runs[run_id] for run_id in table.schedule_changes.catching_up.get(key, ()))
-    waiting = sorted(run.scheduled_at_ms for run in runs if not run.begun and run.scheduled_at_ms < tick_ms)
-    terms = table.rows.schedules[key].terms
-    places = 1 if terms.depends_on_past else min(terms.at_once or STUCK_MAX, STUCK_MAX)
-    return waiting if len(waiting) >= places else stopped_at(table, key, tick_ms)
-
-
-def waits_for_repair(table: Table, run: Run, due_ms: int = NEVER) -> bool:
-    """Return whether a run waits for a tick of a repair that is at work, directly or through other waiting runs.
-
-    Such a run does not time out. A repair has a limited number of runs, each with a deadline, so this ends (P1).
-
-    due_ms: only repairs count that were accepted at this time or later.
-    """
-    runs = (table.rows.runs[run_id] for run_id in table.replaying.of_repairs())
-    repairs = (table.rows.replays[each.replay] for each in runs if each.begun)
-    working = {part for repair in repairs if repair.created_at_ms >= due_ms for part in repair.parts}
-    todo = [*waited_for(table, run)] if working and table.rows.level >= levels.PATIENT_GATES else []
-    seen = set(todo)
-    for above in todo:  # grows in the loop
-        row = last_run(table, *above)[1]
-        replays = [replay.id for replay, _position in claimants(table, *above)]
-        if not working.isdisjoint([*replays, row.replay] if isinstance(row, Run) else replays):
-            return True
-        further = [*waited_for(table, row)] if isinstance(row, Run) else []
-        further += _before_its_run(table, *above)
-        todo += [tick for tick in further if tick not in seen]
-        seen.update(further)
-    return False
-
-
-def _before_its_run(table: Table, project: str, job: str, tick_ms: int) -> Iterator[tuple[str, str, int]]:
-    """Yield the ticks that must end before a schedule gives a tick its run."""
-    state = state_of(table, project, job, tick_ms)
-    undecided = state in _UNDECIDED and table.rows.level >= levels.DELAYED_SCHEDULES
-    if state is TickState.FOLLOWING or undecided:
-        yield *_followed(table, project, job), tick_ms
-    runs = (table.rows.runs[run_id] for run_id in table.schedule_changes.catching_up.get(f"{project}/{job}", ()))
-    yield from ((project, job, run.scheduled_at_ms) for run in runs if undecided and run.scheduled_at_ms < tick_ms)
-
-
-def is_held_by_repair(table: Table, run: Run) -> bool:
-    """Return whether a held run outlasts its queue time-out, because a repair delays it and may count on its result.
-
-    A plan has no tick that became due after it.
-    """
-    of_tick = run.origin in TICK_ORIGINS and table.rows.level >= levels.PATIENT_QUEUES
-    return of_tick and waits_for_repair(table, run, run.scheduled_at_ms)
-
-
-def waited_for(table: Table, run: Run) -> Iterator[tuple[str, str, int]]:
-    """Yield the ticks that a run waits for: those that have its job's places, its past, and those of its gates."""
-    if run.held and table.rows.level >= levels.PATIENT_QUEUES:
-        active = (table.rows.runs[run_id] for run_id in table.concurrency.active((run.project, run.job)))
-        yield from ((run.project, run.job, each.scheduled_at_ms) for each in active if each.origin in TICK_ORIGINS)
-    before = past.past_of(table, run) if run.behind else None
-    if before is not None:
-        yield run.project, run.job, before.tick_ms
-    yield from awaited([gate.plan for gate in run.gates if gate.waits])
 
 
 def free_places(table: Table, replay: Replay) -> int:
@@ -260,7 +116,7 @@ def _is_still_withheld(table: Table, replay: Replay, tick: RepairedTick) -> bool
     has_run = state_of(table, job.project, job.job, tick.tick_ms) not in WITHOUT_RUN
     if has_run and table.rows.level >= levels.WHOLE_REPAIRS:
         return _Outlook(table, replay, tick).is_early()
-    followed = _followed(table, job.project, job.job)
+    followed = followed_job(table, job.project, job.job)
     tick = tick._replace(gates=[gate for gate in tick.gates if (gate.project, gate.job) == followed])
     return _Outlook(table, replay, tick).step() is Step.WAIT
 
@@ -347,7 +203,7 @@ class _Outlook:
         passed_over = self._replayed_within(project, job, read[0][2] if read else NEVER, previous_ms or NEVER)
         if table.rows.level >= levels.AWAITED_GAPS and any(self._comes_first(project, job, at) for at in passed_over):
             return True
-        return self._is_caught_up_soon(_unreached(table, project, job, previous_ms or NEVER))
+        return self._is_caught_up_soon(unreached(table, project, job, previous_ms or NEVER))
 
     def _replayed_within(self, project: str, job: str, after_ms: int, through_ms: int) -> Iterator[int]:
         """Yield the first and the last time of each part of a span that another unfinished replay has."""
@@ -458,11 +314,11 @@ class _Outlook:
         state, record = state_of(table, project, job, tick_ms), table.rows.records.get(key)
         undecided = state is TickState.NONE and record is not None and tick_ms > record.begun_ms
         if state is TickState.FOLLOWING or (undecided and table.rows.level >= levels.AWAITED_SCHEDULES):
-            self._follow(*_followed(table, project, job), tick_ms)
+            self._follow(*followed_job(table, project, job), tick_ms)
         to_come = self._is_to_come(project, job, tick_ms)
         if to_come:  # a run would time out during a long catch-up
             self._found.add(Step.WAIT)
-        for earlier_ms in _held_by(table, key, tick_ms) if to_come else holding_catch_up(table, project, job, tick_ms):
+        for earlier_ms in held_by(table, key, tick_ms) if to_come else holding_catch_up(table, project, job, tick_ms):
             self._follow(project, job, earlier_ms)
         _run_id, run = last_run(table, project, job, tick_ms)
         if not isinstance(run, Run):
@@ -480,21 +336,6 @@ class _Outlook:
         """Return whether a run waits for a tick that neither a schedule nor a replay will run."""
         ticks = never_come(self._table, gate) if self._table.rows.level >= levels.ENDLESS_WAITS else ()
         return any(not any(claimants(self._table, gate.project, gate.job, tick_ms)) for tick_ms in ticks)
-
-
-def _unreached(table: Table, project: str, job: str, through_ms: int) -> Iterator[tuple[str, str, int]]:
-    """Yield times up to one that stand for all ticks which a job's schedule has not decided."""
-    key = f"{project}/{job}"
-    row, record = table.rows.schedules.get(key), table.rows.records.get(key, TickRecord())
-    pending = [tick_ms for tick_ms in row.pending if tick_ms <= through_ms] if row is not None else []
-    ends = (span.through_ms for span in record.states.within(mark_ms(table.rows, project, job), through_ms))
-    return ((project, job, at_ms) for at_ms in chain(pending, ends))
-
-
-def _followed(table: Table, project: str, job: str) -> tuple[str, str]:
-    row = table.rows.schedules.get(f"{project}/{job}")
-    owner, _, name = job_names.meant(table, row.terms.after if row is not None else "").partition("/")
-    return owner, name
 
 
 def _rank(replay: Replay, position: int) -> tuple[int, str, int, int]:

@@ -28,7 +28,7 @@ from agent.runtable.rows.model import (
 from agent.runtable.rows.schedule_rows import SETTLED_ELSEWHERE, MissedReason, Schedule
 from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, Span, TickRecord, TickState
 from agent.runtable.runs.lifecycle import has_failed
-from agent.runtable.runs.repair_ticks import stopped_at
+from agent.runtable.runs.tick_waits import stopped_at
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, replay_ticks, schedule_ticks
 from agent.runtable.ticks.awaited_ticks import missed_range

@@ -27,10 +27,10 @@ from agent.runtable.rows.model import (
 from agent.runtable.rows.replay_rows import ReplayJob
 from agent.runtable.rows.tick_rows import WROTE, TickRecord, TickState
 from agent.runtable.runs import past, workspaces
-from agent.runtable.runs.repair_ticks import awaited, ended_at, last_run
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.stale_ticks import filled_index, read_index
+from agent.runtable.ticks.tick_data import awaited, ended_at, last_run
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.actions.retry_selection import choose, lacks_workspace, to_retry
 from agent.service.context import Context

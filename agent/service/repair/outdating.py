@@ -15,9 +15,9 @@ from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import NEVER, Run, RunState
 from agent.runtable.rows.tick_rows import FOR_EVER, MISSED, UNDER_WAY, WROTE, TickRecord, TickState
 from agent.runtable.runs.past import is_needed
-from agent.runtable.runs.repair_ticks import awaited, is_stale
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.ticks.awaited_ticks import awaited_tick_states
+from agent.runtable.ticks.tick_data import awaited, is_stale
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.problems.open_ticks import OpenTickFinder

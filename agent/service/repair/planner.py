@@ -16,10 +16,10 @@ from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.replay_rows import TICKS_MAX
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs import past
-from agent.runtable.runs.repair_ticks import last_run
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.replay_ticks import claimants
+from agent.runtable.ticks.tick_data import last_run
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.context import Context

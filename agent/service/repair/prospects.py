@@ -15,12 +15,13 @@ from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.tick_rows import UNDER_WAY, WITHOUT_RUN, TickState
 from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import tick_before
-from agent.runtable.runs.repair_ticks import is_to_come, last_run
+from agent.runtable.runs.tick_waits import is_to_come
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table
 from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states, stranded
 from agent.runtable.ticks.replay_ticks import claimants
 from agent.runtable.ticks.schedule_ticks import mark_ms
+from agent.runtable.ticks.tick_data import last_run
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.jobs.dependencies import relative_name

@@ -14,9 +14,10 @@ from agent.runtable.rows.model import NEVER, InstanceState, Run
 from agent.runtable.rows.tick_rows import WITHOUT_RUN, WROTE, TickState
 from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import as_input, is_needed
-from agent.runtable.runs.repair_ticks import awaited, has_newer_data, waited_for
+from agent.runtable.runs.tick_waits import waited_for
 from agent.runtable.ticks.awaited_ticks import is_under_way
 from agent.runtable.ticks.replay_ticks import claimants, may_pass
+from agent.runtable.ticks.tick_data import awaited, has_newer_data
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog

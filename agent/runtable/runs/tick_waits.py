@@ -1,0 +1,137 @@
+"""What an unfinished tick waits for: a catch-up that has yet to come to it, other ticks, or a repair."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import chain
+from typing import Final
+
+from agent.runtable import levels
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
+from agent.runtable.rows.model import NEVER, RUN_UNSUCCESSFUL, Run
+from agent.runtable.rows.tick_rows import TickRecord, TickState
+from agent.runtable.runs import past
+from agent.runtable.runs.gates import await_repair
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
+from agent.runtable.ticks.replay_ticks import claimants
+from agent.runtable.ticks.schedule_ticks import mark_ms
+from agent.runtable.ticks.tick_data import awaited, last_run
+from agent.runtable.ticks.tick_record import state_of
+from agent.runtable.ticks.tick_runs import ENDED_AS
+
+STUCK_MAX: Final = 16  # runs of a schedule that catches up may wait for failed ticks, and later ones go on
+_UNDECIDED: Final = frozenset({TickState.NONE, TickState.DUE})
+
+
+def is_to_come(table: Table, project: str, job: str, tick_ms: int) -> bool:
+    """Return whether a schedule that is behind has yet to give a past tick its run. An early failure settles none.
+
+    The mark stops at the last tick of a timetable. Only an older run can await a later time, and that run times out.
+    """
+    key, state = f"{project}/{job}", state_of(table, project, job, tick_ms)
+    row = table.rows.schedules.get(key)
+    if row is None or not row.runs or not (state in _UNDECIDED or ENDED_AS.get(state) in RUN_UNSUCCESSFUL):
+        return False
+    if table.rows.level < levels.ENDING_SCHEDULES:
+        moves = not row.terms.timetable.end_date or key in table.schedule_changes.catching_up
+    elif not (moves := job in table.rows.jobs.get(project, ())):
+        return False
+    if row.catches_up and row.terms.timetable.interval and moves:
+        last_ms = table.rows.time_ms
+    else:
+        last_ms = row.earlier[-1].until_ms if row.earlier else NEVER
+    return tick_ms in row.pending or mark_ms(table.rows, project, job) < tick_ms <= last_ms
+
+
+def holding_catch_up(table: Table, project: str, job: str, tick_ms: int) -> list[int]:
+    """Return the earlier ticks whose waiting runs keep a schedule that catches up from coming to this one."""
+    state = state_of(table, project, job, tick_ms)
+    undecided = state is TickState.NONE or (state is TickState.DUE and table.rows.level >= levels.WHOLE_REPAIRS)
+    return stopped_at(table, f"{project}/{job}", tick_ms) if undecided else []
+
+
+def stopped_at(table: Table, key: str, tick_ms: int) -> list[int]:
+    """Return the ticks before a time whose waiting runs keep a schedule (`project/job`) from catching up."""
+    runs = (table.rows.runs[run_id] for run_id in table.schedule_changes.catching_up.get(key, ()))
+    holding = (run for run in runs if not run.begun and (run.behind or not await_repair(table, run)))
+    return sorted(run.scheduled_at_ms for run in holding if run.scheduled_at_ms < tick_ms)
+
+
+def held_by(table: Table, key: str, tick_ms: int) -> list[int]:
+    """Return `stopped_at`, or all earlier ticks of a catch-up if their waiting runs leave it no place."""
+    runs = (table.rows.runs[run_id] for run_id in table.schedule_changes.catching_up.get(key, ()))
+    waiting = sorted(run.scheduled_at_ms for run in runs if not run.begun and run.scheduled_at_ms < tick_ms)
+    terms = table.rows.schedules[key].terms
+    places = 1 if terms.depends_on_past else min(terms.at_once or STUCK_MAX, STUCK_MAX)
+    return waiting if len(waiting) >= places else stopped_at(table, key, tick_ms)
+
+
+def waits_for_repair(table: Table, run: Run, due_ms: int = NEVER) -> bool:
+    """Return whether a run waits for a tick of a repair that is at work, directly or through other waiting runs.
+
+    Such a run does not time out. A repair has a limited number of runs, each with a deadline, so this ends (P1).
+
+    due_ms: only repairs count that were accepted at this time or later.
+    """
+    runs = (table.rows.runs[run_id] for run_id in table.replaying.of_repairs())
+    repairs = (table.rows.replays[each.replay] for each in runs if each.begun)
+    working = {part for repair in repairs if repair.created_at_ms >= due_ms for part in repair.parts}
+    todo = [*waited_for(table, run)] if working and table.rows.level >= levels.PATIENT_GATES else []
+    seen = set(todo)
+    for above in todo:  # grows in the loop
+        row = last_run(table, *above)[1]
+        replays = [replay.id for replay, _position in claimants(table, *above)]
+        if not working.isdisjoint([*replays, row.replay] if isinstance(row, Run) else replays):
+            return True
+        further = [*waited_for(table, row)] if isinstance(row, Run) else []
+        further += _before_its_run(table, *above)
+        todo += [tick for tick in further if tick not in seen]
+        seen.update(further)
+    return False
+
+
+def _before_its_run(table: Table, project: str, job: str, tick_ms: int) -> Iterator[tuple[str, str, int]]:
+    """Yield the ticks that must end before a schedule gives a tick its run."""
+    state = state_of(table, project, job, tick_ms)
+    undecided = state in _UNDECIDED and table.rows.level >= levels.DELAYED_SCHEDULES
+    if state is TickState.FOLLOWING or undecided:
+        yield *followed_job(table, project, job), tick_ms
+    runs = (table.rows.runs[run_id] for run_id in table.schedule_changes.catching_up.get(f"{project}/{job}", ()))
+    yield from ((project, job, run.scheduled_at_ms) for run in runs if undecided and run.scheduled_at_ms < tick_ms)
+
+
+def is_held_by_repair(table: Table, run: Run) -> bool:
+    """Return whether a held run outlasts its queue time-out, because a repair delays it and may count on its result.
+
+    A plan has no tick that became due after it.
+    """
+    of_tick = run.origin in TICK_ORIGINS and table.rows.level >= levels.PATIENT_QUEUES
+    return of_tick and waits_for_repair(table, run, run.scheduled_at_ms)
+
+
+def waited_for(table: Table, run: Run) -> Iterator[tuple[str, str, int]]:
+    """Yield the ticks that a run waits for: those that have its job's places, its past, and those of its gates."""
+    if run.held and table.rows.level >= levels.PATIENT_QUEUES:
+        active = (table.rows.runs[run_id] for run_id in table.concurrency.active((run.project, run.job)))
+        yield from ((run.project, run.job, each.scheduled_at_ms) for each in active if each.origin in TICK_ORIGINS)
+    before = past.past_of(table, run) if run.behind else None
+    if before is not None:
+        yield run.project, run.job, before.tick_ms
+    yield from awaited([gate.plan for gate in run.gates if gate.waits])
+
+
+def unreached(table: Table, project: str, job: str, through_ms: int) -> Iterator[tuple[str, str, int]]:
+    """Yield times up to one that stand for all ticks which a job's schedule has not decided."""
+    key = f"{project}/{job}"
+    row, record = table.rows.schedules.get(key), table.rows.records.get(key, TickRecord())
+    pending = [tick_ms for tick_ms in row.pending if tick_ms <= through_ms] if row is not None else []
+    ends = (span.through_ms for span in record.states.within(mark_ms(table.rows, project, job), through_ms))
+    return ((project, job, at_ms) for at_ms in chain(pending, ends))
+
+
+def followed_job(table: Table, project: str, job: str) -> tuple[str, str]:
+    """Return the project and the name of the job that a job runs after; empty if there is none."""
+    row = table.rows.schedules.get(f"{project}/{job}")
+    owner, _, name = job_names.meant(table, row.terms.after if row is not None else "").partition("/")
+    return owner, name

@@ -1,0 +1,53 @@
+"""The data of a tick, as far as the run table knows it: its last run, and whether it is stale, changed or replaced."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from agent.runtable.rows.gate_rows import GatePlan
+from agent.runtable.rows.model import FinishedRow, Run
+from agent.runtable.rows.tick_rows import WROTE, TickRecord, TickState
+from agent.runtable.table import Table
+from agent.runtable.ticks.tick_runs import tick_run
+
+
+def last_run(table: Table, project: str, job: str, tick_ms: int) -> tuple[str, Run | FinishedRow | None]:
+    """Return the id and the row of the run that stands for a tick; "" and None if the table knows none."""
+    run_id, _state = tick_run(table, project, job, tick_ms) or ("", None)
+    return run_id, table.rows.runs.get(run_id) or table.rows.finished.get(run_id)
+
+
+def ended_at(row: Run | FinishedRow | None) -> int:
+    """Return the log index at which a run has ended; 0 = it has not, or long ago."""
+    return row.ended_index or row.index if isinstance(row, FinishedRow) else 0
+
+
+def is_stale(table: Table, project: str, job: str, tick_ms: int) -> bool:
+    """Return whether a tick has succeeded and is stale."""
+    record = table.rows.records.get(f"{project}/{job}", TickRecord())
+    return record.stale.at(tick_ms) is not TickState.NONE and record.states.at(tick_ms) is TickState.SUCCESS
+
+
+def awaited(gates: Sequence[GatePlan]) -> Iterator[tuple[str, str, int]]:
+    """Yield the ticks that some gates wait for, the latest of each first."""
+    return ((gate.project, gate.job, tick_ms) for gate in gates for tick_ms in reversed(gate.ticks_ms))
+
+
+def has_changed(table: Table, gates: Sequence[GatePlan], index: int) -> bool:
+    """Return whether the data of an awaited tick has changed after a log index."""
+    rows = (last_run(table, *above)[1] for above in awaited(gates))
+    return any(row is not None and row.changed_index > index for row in rows)
+
+
+def has_newer_data(table: Table, project: str, job: str, tick_ms: int) -> bool:
+    """Return whether the task of a later tick has written its data, or may be writing it."""
+    for after_ms, through_ms, state in table.rows.records.get(f"{project}/{job}", TickRecord()).states.within(tick_ms):
+        if state in WROTE:
+            return True
+        later_ms = table.past.after((project, job), after_ms) if state is TickState.RUNNING else None
+        while later_ms is not None and later_ms <= through_ms:
+            _run_id, row = last_run(table, project, job, later_ms)
+            if isinstance(row, Run) and row.begun:
+                return True
+            later_ms = table.past.after((project, job), later_ms)
+    return False
