@@ -73,6 +73,7 @@ async def check(model: Model, api: Api, response: Any) -> None:
             raise _wrong(model, *key, f"is {'stale' if now['stale'] else state}: {why}")
         is_repaired = key in planned and state == "success" and not (now["stale"] and key in excused)
         is_passed = key in overtaken or _looks_fresh(model, key, began)
+        is_passed = is_passed or (_is_replaced(model, key, shown) and _is_unrun(model, key, began))
         if is_repaired and not is_passed and (newer := outdated_input(model, table, tick, shown)):
             raise _wrong(model, *key, f"was repaired without the newest {newer}")
     model.counts["repaired ticks"] += len(planned)
