@@ -9,13 +9,13 @@ from typing import Final
 from agent.runtable.commands import KeptInstance
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
-from agent.runtable.rows.gate_rows import GateKind, GatePlan
+from agent.runtable.rows.gate_rows import GateKind, GatePlan, WhenDisabled
 from agent.runtable.rows.model import NEVER, InstanceState, Run
 from agent.runtable.rows.tick_rows import WITHOUT_RUN, WROTE, TickState
 from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import as_input, is_needed
 from agent.runtable.runs.tick_waits import waited_for
-from agent.runtable.ticks.awaited_ticks import is_under_way
+from agent.runtable.ticks.awaited_ticks import NoRun, is_under_way, no_run
 from agent.runtable.ticks.replay_ticks import claimants, may_pass
 from agent.runtable.ticks.tick_data import awaited, has_newer_data
 from agent.runtable.ticks.tick_runs import ENDED_AS
@@ -319,14 +319,17 @@ class TickJudge:
             return LeftOut.RUNNING, failing if has_failed(self._table, run) else "its run is at work"
         if going and not (freed or tick.changed):
             return LeftOut.RUNNING, "its run has the applied spec, and waits for nothing that a repair could run"
-        if (
-            tick.state in {TickState.FOLLOWING, TickState.DUE, TickState.NONE}
-            and not freed
-            and not self._is_named(tick)
-        ):
+        if self._is_left_to_schedule(tick) and not (freed or self._is_named(tick)):
             return LeftOut.RUNNING, "its schedule has yet to give it a run"
         excepted = tick.key in self._selection.excepted or not self._may_touch(tick)
         return (LeftOut.EXCEPTED, "its job is excepted") if excepted else None
+
+    def _is_left_to_schedule(self, tick: PlannedTick) -> bool:
+        """Return whether a tick has had no run, and its schedule has not left it behind with a former timetable."""
+        if tick.state is not TickState.NONE:
+            return tick.state in {TickState.FOLLOWING, TickState.DUE}
+        gate = GatePlan(GateKind.TICKS, *tick.key, disabled=WhenDisabled.WAIT)
+        return no_run(self._table, gate, tick.tick_ms) is not NoRun.MISSED
 
     def _may_touch(self, tick: PlannedTick) -> bool:
         return self._selection.reach.has_job(self._table, tick.key)
