@@ -239,7 +239,7 @@ class TickJudge:
             self._about_own_start(job, tick, run)
         self.outdating.leaves(tick, run, case.inputs, reached=case.reached)
         going = tick.left is LeftOut.IN_REPAIR or (tick.left is LeftOut.RUNNING and not tick.blocked)
-        tick.moves = case.moved or tick.withheld or going or tick.state is TickState.NONE
+        tick.moves = case.moved or tick.withheld or going or tick.unfinished  # a run that waits in vain times out
         if tick.moves and tick.state in WITHOUT_RUN:
             self._passed[tick.key, tick.tick_ms] = self._own_input(tick)[-1:]
 
