@@ -173,7 +173,7 @@ class TickJudge:
         renewed, cause = rewritten or any(each.left is None for each in above), self.outdating.cause(tick, above)
         case = _Case(above, (*gates, *own), renewed, renewed or cause is not None)
         if tick.replaced:
-            return case if case.reached else None
+            return case if case.reached or self._is_replayed(tick, above) else None
         read = next((job.ticks.get(gate.ticks_ms[0]) for gate in own), None)  # `waited` may get no data
         earlier = waited or read
         is_open = tick.tick_ms in self.open[job.key]

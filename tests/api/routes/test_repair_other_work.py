@@ -245,3 +245,13 @@ async def test_no_tick_runs_below_a_run_whose_item_has_failed(tmp_path: Path) ->
         await house.agent.until(lambda: any(each.final for run in runs.values() for each in run.instances))
         assert await house.plan() == ([], {"report 1": "below", "load 1": "running"})
         assert await house.wrong() == (2, 0)
+
+
+@in_loop
+async def test_the_ticks_below_a_replaced_one_are_listed_if_a_replay_repeats_it(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await settle(house, job("dim", days=3), job("report", "dim", days=3), ticks=6)
+        await house.apply(job("dim", days=3, behavior=LATEST))
+        house.slow = {"dim 1"}
+        await replay(house, "dim", 1, 2)
+        assert (await house.plan())[1]["report 2"] == "stale"
