@@ -56,7 +56,7 @@ async def check(model: Model, api: Api, response: Any) -> None:
         failed += [key for run in runs if await _was_too_slow(model, api, key, run)]
     stopping = {table for table, _tick in failed}  # a time limit counts for `disable_after`
     failed += [key for key in unlisted if key[0] in stopping and known[key]["state"] == "failures"]
-    reopened = [key for key, tick in left_out.items() if _is_reopened(model, key, tick, shown)]
+    reopened = [key for key, tick in left_out.items() if _is_reopened(model, key, tick, shown, began)]
     excused = left_out.keys() | _with_those_below(model, shown, failed + given_up + overtaken + reopened)
     for key, now in sorted(shown.items()):
         (table, tick), state = key, now["state"]
@@ -87,11 +87,11 @@ def _is_replaced(model: Model, key: tuple[str, int], shown: Shown) -> bool:
     return not model.jobs[key[0]].spec.needs_all and "success" in later
 
 
-def _is_reopened(model: Model, key: tuple[str, int], left_out: Any, shown: Shown) -> bool:
+def _is_reopened(model: Model, key: tuple[str, int], left_out: Any, shown: Shown, began: int) -> bool:
     """Return whether a tick is needed again, because the success that stood for it ran again and was skipped."""
     if model.jobs[key[0]].spec.needs_ticks != "latest" or "which runs again" not in left_out["why"]:
         return False
-    later = {shown[key[0], at]["state"] for at in model.between(*key, model.now()) if (key[0], at) in shown}
+    later = {shown[key[0], at]["state"] for at in model.between(*key, began) if (key[0], at) in shown}
     return "skipped" in later and "success" not in later
 
 
