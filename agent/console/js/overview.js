@@ -260,6 +260,7 @@ function activity(data, ruler) {
         { class: "legend" },
         key("success", "succeeded", 0),
         key("failed", "failed", 7),
+        key("running", "unfinished", 0),
         key("planned", "scheduled", 0.5),
       ),
     ),
