@@ -158,9 +158,9 @@ def cause_of(graph: WaitGraph, number: int) -> Ending:
     """Return the cause of a root. For an unfinished run it has more details than that by which roots are grouped."""
     node, cause = graph.nodes[number], graph.cause(number)
     run = graph.finder.table.rows.runs.get(node.run_id) if node.ticks.state in UNFINISHED else None
-    if run is None or node.kind is OpenKind.FAILED or any(gate.waits for gate in run.gates):
-        return cause
-    return _with_details(graph, run, cause)
+    if run is not None and node.kind is OpenKind.FAILED:
+        return replace(cause, why=f"{cause.why} (the rest of its run goes on)")
+    return cause if run is None or any(gate.waits for gate in run.gates) else _with_details(graph, run, cause)
 
 
 def _with_details(graph: WaitGraph, run: Run, cause: Ending) -> Ending:

@@ -19,7 +19,7 @@ from agent.runtable.views.run_progress import Progress, progress_of
 from agent.service.problems.endings import MOVED, EndedRun, Ending, Endings
 from agent.service.problems.job_needs import ON_PURPOSE
 from agent.service.problems.open_ticks import KINDS, OpenKind, OpenTickFinder, OpenTicks
-from agent.service.problems.run_causes import cause
+from agent.service.problems.run_causes import cause, first_failed
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of, one_tick
 from agent.service.problems.waits import is_stuck
 from agent.service.reach import UNLIMITED, Reach, ask_owner
@@ -153,6 +153,8 @@ class WaitGraph:
         if self.is_foreign(node.ticks.key):
             why = ask_owner(self.finder.table, job_of(node.ticks.key))
         elif state in UNFINISHED:
+            if ending is not None and ending.how:
+                return ending
             why = self._doing(node)
         elif state in _WITH_RUN and ending is not None and ending.how:
             if not ending.awaited and ending.previous_ms is None:
@@ -176,7 +178,7 @@ class WaitGraph:
         if node.kind is OpenKind.REPAIRING:
             return "runs again"
         if node.kind is OpenKind.FAILED:
-            return f"{cause(run)[1]}; the rest of its run goes on"
+            return cause(run)[1]
         progress = progress_of(run, self.finder.now_ms)
         if progress is not Progress.WAITING:
             return "still running" if progress is Progress.RUNNING else "waits for its turn to start"
@@ -204,7 +206,11 @@ class WaitGraph:
         if ticks.state in UNFINISHED:
             tick = self.finder.unfinished(ticks)
             run = tick.run if tick.run is not None and self.reach.has(tick.run.project, tick.run.namespace) else None
-            yield self._add(Node(ticks, tick.kind, run.id if run is not None else ""))
+            node = Node(ticks, tick.kind, run.id if run is not None else "")
+            if run is not None and tick.kind is OpenKind.FAILED and (failed := first_failed(run)) is not None:
+                node.ended_run = run.id, failed.since_ms  # its group stays the same when the run has ended
+                node.ending = self._read(node.ended_run, 0)
+            yield self._add(node)
             return
         numbers = self._open_ended(ticks.key)
         after_ms = ticks.first_ms - 1
@@ -248,10 +254,14 @@ class WaitGraph:
         run_id, _state = tick_run(table, *job, ticks.last_ms) or ("", None)
         row = table.rows.finished.get(run_id)
         run: EndedRun = (*job, ticks.last_ms, ENDED_AS[ticks.state]) if row is None else (run_id, row.finished_at_ms)
+        ending = self._read(run, place)
+        return run_id or (ending.run_id if ending is not None else ""), ending, run
+
+    def _read(self, run: EndedRun, place: int) -> Ending | None:
         ending = self._endings.get(run, self.reach)
         if ending is None:
             self.unread[run] = place
-        return run_id or (ending.run_id if ending is not None else ""), ending, run
+        return ending
 
     # -- waits ---------------------------------------------------------------------------------------------------------
 

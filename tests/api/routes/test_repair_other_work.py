@@ -50,8 +50,12 @@ async def test_a_failure_is_a_problem_while_its_hooks_still_run(tmp_path: Path) 
         await house.agent.until(lambda: "load.page 1 v1" in house.written)
         await house.agent.until(lambda: len(house.agent.replica.table.rows.runs) == 2)
         (problem,) = (await problems(house.agent))["problems"]
-        assert (problem["kind"], problem["why"]) == ("failed", "exit code 3; the rest of its run goes on")
+        assert (problem["kind"], problem["why"]) == ("failed", "exit code 3 (the rest of its run goes on)")
         assert ([each["job"] for each in problem["blocks"]], problem["command"]) == (["report"], "")
+        assert problem["output"] == "the warehouse is down"
+        await house.act("load", "mark", state="success", instance="page", assume_stopped=True, reason="it hangs")
+        (ended,) = (await problems(house.agent))["problems"]
+        assert (ended["id"], ended["why"]) == (problem["id"], "exit code 3")
 
 
 @in_loop
