@@ -13,6 +13,7 @@ from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import Run, RunState
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.tick_rows import UNDER_WAY, WITHOUT_RUN, TickState
+from agent.runtable.runs.concurrency import is_limited
 from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import tick_before
 from agent.runtable.runs.tick_waits import is_to_come
@@ -118,6 +119,22 @@ class Prospects:
                 failed = (at for at in gate.ticks_ms if self._fails(gate, at, outcomes.get(at)))
                 return self._waits_for(tick, gate.project, gate.job, next(failed, gate.ticks_ms[0]))
         return ""
+
+    def crowded_out(self, tick: PlannedTick) -> str:
+        """Return why a new run would get no place of its job within its queue time-out; "" = there is no reason."""
+        table = self._table
+        active = (table.rows.runs[run_id] for run_id in table.concurrency.active(tick.key))
+        earlier = (run for run in active if run.lends and is_limited(run) and run.scheduled_at_ms < tick.tick_ms)
+        keeping = (run for run in earlier if (not tick.run_id or run.retried or run.repeats) and self._outlasts(run))
+        stuck = [run for run in keeping if self._outcome(*tick.key, run.scheduled_at_ms) is RunState.FAILED]
+        if not stuck or len(stuck) < stuck[0].max_active:
+            return ""
+        return f"waiting runs keep its job's places: {self.missing(tick, *tick.key, stuck[0].scheduled_at_ms)}"
+
+    def _outlasts(self, run: Run) -> bool:
+        """Return whether a run may wait at a gate for longer than another run of its job waits for a place."""
+        limit_ms = self._finder.now_ms + run.queue_timeout_ms  # that of a catch-up is longer than the job's
+        return run.catching_up or any((gate.due_ms or 0) > limit_ms for gate in run.gates)
 
     def stops_schedule(self, tick: PlannedTick) -> str:
         """Return why a schedule that catches up may not come to a tick; "" = there is no reason."""

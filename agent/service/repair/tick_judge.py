@@ -187,7 +187,7 @@ class TickJudge:
             return None
         case.freed = renewed or (waited is not None and waited.left is None and tick.state is not TickState.STALE)
         tick.held_up = case.freed or any(each.held_up for each in (*above, waited) if each is not None)
-        in_vain = await self._prospects.obstacle(tick, gates, before)
+        in_vain = await self._prospects.obstacle(tick, gates, before) or self._prospects.crowded_out(tick)
         case.stuck, case.obstacle = bool(in_vain), in_vain or self._stale_again(tick, case.inputs)
         if not (case.obstacle or case.freed or self._is_named(tick)):
             case.obstacle = self._prospects.stops_schedule(tick)

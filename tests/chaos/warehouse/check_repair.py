@@ -48,6 +48,8 @@ async def check(model: Model, api: Api, response: Any) -> None:
     failed = [key for key in planned if shown[key]["state"] in TIMED_OUT and await _has_timed_out(model, api, *key)]
     given_up = [key for key, tick in left_out.items() if _is_given_up(model, key, tick, shown)]
     overtaken = [key for key in planned if await _is_overtaken(model, api, key, shown[key]["state"], began)]
+    cancelled = (key for key, tick in shown.items() if tick["state"] == "overlap_cancelled" and key not in known)
+    overtaken += [key for key in cancelled if await _is_cancelled_since(model, api, key, began)]
     unlisted = [key for key in sorted(known.keys() - planned.keys() - left_out.keys()) if key in shown]
     failed += [key for key in unlisted if await _is_overdue(model, api, key)]
     failed += [key for key in unlisted if await _given_up_runs(model, api, key, began)]
@@ -101,6 +103,12 @@ async def _is_overtaken(model: Model, api: Api, key: tuple[str, int], state: str
         return False
     later = [run for at in model.between(key[0], began, model.now()) for run in await runs_of(model, api, key[0], at)]
     return any(instance["attempts"] for run in later for instance in run["instances"])
+
+
+async def _is_cancelled_since(model: Model, api: Api, key: tuple[str, int], began: int) -> bool:
+    """Return whether `overlap` has cancelled the last tick that was due at the plan, for the sake of a new one."""
+    ends = (ms_of(run["finished_at"]) for run in await runs_of(model, api, *key) if run["finished_at"])
+    return not model.between(*key, began) and max(ends, default=0) > began
 
 
 def _looks_fresh(model: Model, key: tuple[str, int], began: int) -> bool:
