@@ -122,7 +122,7 @@ def _is_still_withheld(table: Table, replay: Replay, tick: RepairedTick) -> bool
 
 
 def is_ruled_out(table: Table, replay: Replay, position: int, tick_ms: int) -> bool:
-    """Return whether a repair will give a tick no run, whatever becomes of the work above it."""
+    """Return whether a repair will give a tick no run, even if all its inputs succeed."""
     job, terms = replay.plan.jobs[position], replay.plan.repair
     assert terms is not None
     overtaken = position in terms.ordered and has_newer_data(table, job.project, job.job, tick_ms)

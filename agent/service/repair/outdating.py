@@ -122,7 +122,7 @@ class Outdating:
         return planned is not None and (planned.left is None or planned.outdates)
 
     def _holds(self, tick: PlannedTick, gate: GatePlan, project: str, job: str, tick_ms: int) -> bool:
-        """Return whether a tick that will change keeps a gate shut until then, whatever becomes of the others."""
+        """Return whether a gate must wait for the new result of this tick, even if its other ticks succeed."""
         state = state_of(self._table, project, job, tick_ms)
         passed_over = tick.key == (project, job) and state in MISSED  # by `depends_on_past`
         if passed_over or state in WROTE or not self.changes(project, job, tick_ms):
