@@ -64,8 +64,29 @@ async def test_an_outage_of_30_jobs_is_repaired_once_although_two_operators_ask_
         assert await house.plan(match="disk full") == ([], {})
         answers = await asyncio.gather(*(house.agent.ok("POST", REPAIRS, {}) for _ in range(2)))
         await house.rest()
-        assert sorted(answer["plan"]["total"] for answer in answers) == [0, 30]
+        assert max(answer["plan"]["total"] for answer in answers) == 30  # the other plan may be as in the next test
         assert (sorted(house.written), await house.wrong()) == ([f"{name} 1 v1" for name in names], (0, 0))
+
+
+@pytest.mark.parametrize("stale", [False, True])
+@in_loop
+async def test_a_repair_passes_the_ticks_that_another_has_run_since_its_plan(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, stale: bool
+) -> None:
+    async with warehouse(tmp_path) as house:
+        await late_report(house)
+        propose = house.agent.replica.propose
+
+        async def overtaken(command: c.Command, *args: Any, **more: Any) -> Any:
+            if isinstance(command, c.CreateRepair):
+                monkeypatch.undo()
+                await house.repair()
+            return await propose(command, *args, **more)
+
+        monkeypatch.setattr(house.agent.replica, "propose", overtaken)
+        late = await house.repair(stale=stale)
+        assert (late["state"], late["ticks"], late["passed"]) == ("success", 3, 3)
+        assert (house.written, await house.wrong()) == (["load 1 v2", "core 1 v2", "report 1 v2"], (0, 0))
 
 
 @in_loop
