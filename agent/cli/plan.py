@@ -178,10 +178,13 @@ def _show(
         for name in names:
             fate = "would be deleted" if prune else "stays; `job apply --prune` deletes it"
             click.echo(f"- {name} is not in the folder of the namespace {namespace}: {fate}")
-    if missing and any(job["effect"] == "new" and job["next_tick"] for job in jobs):
+    gone = [name for names in missing.values() for name in names]
+    new = [job["name"] for job in jobs if job["effect"] == "new" and job["next_tick"]]
+    if gone and new:
+        pair = f"{gone[0]} {new[0]}" if len(gone) == len(new) == 1 else "OLD NEW"
         formatting.note(
             "note: a job under a new name has no past ticks, and with catch_up it runs them again; "
-            "to keep them, run `prime job rename OLD NEW` before the apply"
+            f"to keep them, run `prime job rename {pair}` before the apply"
         )
     for change in dependencies:
         reader, writer = (change[side].removeprefix(f"{project}/") for side in ("job", "on"))

@@ -174,4 +174,4 @@ def test_a_plan_names_the_rename_if_a_scheduled_job_appears_as_another_is_gone(a
     assert "prime job rename" not in applied("job", "plan").err
     file = folder / "jobs/greet/job.yaml"
     file.write_text(file.read_text().replace("name: greet", "name: welcome"))
-    assert "prime job rename" in applied("job", "plan").err
+    assert "prime job rename greet welcome" in applied("job", "plan").err
