@@ -22,6 +22,7 @@ from agent.daemon.main import SWITCH_S
 from agent.errors import Refusal
 from agent.leader.scheduler import Tick
 from agent.runtable import commands as c
+from agent.util.collector import short_collections
 from tests.api.harness import AGENT, Prime, job_yaml, prime
 from tests.api.incidents import CATCH_UP, after
 
@@ -42,7 +43,7 @@ def main() -> None:
     logging.disable(logging.WARNING)
     gc.freeze()  # as an agent does with its modules
     sys.setswitchinterval(SWITCH_S)
-    with tempfile.TemporaryDirectory(prefix="bench-problems-") as folder:
+    with short_collections(), tempfile.TemporaryDirectory(prefix="bench-problems-") as folder:
         asyncio.run(_measure(Path(folder), parser.parse_args().jobs))
 
 
