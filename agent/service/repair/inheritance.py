@@ -22,6 +22,7 @@ from agent.runtable.rows.model import (
     InstancePlan,
     InstanceState,
     Kept,
+    Reason,
     Run,
 )
 from agent.runtable.rows.replay_rows import ReplayJob
@@ -43,6 +44,7 @@ from agent.util.timestamps import moment
 
 WHOLE: Final = frozenset({TickState.SUCCESS, TickState.MARKED_FAILED})  # every instance runs again
 _BEFORE_TASK: Final = frozenset({InstanceKind.SETUP, InstanceKind.PRE})
+_NO_OUTPUT: Final = " has no output "  # in the message of `template_lookups.Tasks.why`
 
 
 class EarlierRuns:
@@ -145,7 +147,8 @@ def kept_instances(run: Run, old: Bundle, new: Bundle, plans: Sequence[InstanceP
     """Return what a retry would keep of a run, as far as that is valid for another bundle.
 
     If the job has changed, results are only kept to spare a task that has succeeded. That task must be unchanged, and
-    have the same hooks before it.
+    have the same hooks before it. Otherwise nothing is kept if an instance has failed for lack of another one's output,
+    because it would fail again.
     """
     kinds = {plan.name: plan.kind for plan in plans}
     if old != new:
@@ -153,6 +156,8 @@ def kept_instances(run: Run, old: Bundle, new: Bundle, plans: Sequence[InstanceP
         same = before == {each for each in kinds.items() if each[1] in _BEFORE_TASK} and _task_of(old) == _task_of(new)
         if not (same and _has_loaded(run)):
             return ()
+    elif any(one.reason is Reason.EXECUTOR_ERROR and _NO_OUTPUT in one.message for one in run.instances):
+        return ()
     again = set(choose(run, to_retry(run)).names)
     found = [*_instances(run, [one for one in run.instances if kinds.get(one.plan.in_job) is one.plan.kind], again)]
     return tuple(found) if any(each.state is InstanceState.SUCCESS for each in found) else ()

@@ -259,6 +259,20 @@ async def test_a_successful_task_is_kept_unless_it_has_changed_and_then_needs_co
         assert await house.wrong() == (0, 0)
 
 
+@pytest.mark.parametrize("reader", ["task", "for_each", "hook"])
+@in_loop
+async def test_a_repair_keeps_no_instance_whose_missing_output_has_failed_the_run(tmp_path: Path, reader: str) -> None:
+    value = "{{ .tasks.get.outputs.value }}"
+    hooks = [hook("get", "pre"), hook("check", "post", value if reader == "hook" else "v1")]
+    task = {"for_each": {"values": value}} if reader == "for_each" else None
+    async with warehouse(tmp_path) as house:
+        await house.begin(job("ads", query=value if reader == "task" else "v1", task=task, hooks=hooks), ticks=1)
+        await house.agent.until(lambda: not house.agent.replica.table.rows.runs)
+        assert await house.plan() == (([], {"ads 1": "stale"}) if reader == "hook" else (["ads 1"], {}))
+        await house.repair(stale=True)
+        assert house.written[0] == "ads.get 1 v1"
+
+
 @in_loop
 async def test_a_repair_takes_the_applied_files_and_keeps_no_task_that_had_others(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
