@@ -136,7 +136,10 @@ class Outdating:
 
     def _ends_stale(self, project: str, job: str, tick_ms: int) -> bool:
         planned = self._plan.find(project, job, tick_ms)
+        record = self._table.rows.records.get(f"{project}/{job}", TickRecord())
+        flagged = record.stale.at(tick_ms) is not TickState.NONE
+        if flagged and planned is not None and planned.left is not None and planned.blocked:
+            return True  # only a task that runs ends its staleness
         if planned is not None and (planned.ends_stale or planned.left in COMING):
             return planned.ends_stale
-        record = self._table.rows.records.get(f"{project}/{job}", TickRecord())
-        return record.stale.at(tick_ms) is not TickState.NONE and record.states.at(tick_ms) not in UNDER_WAY
+        return flagged and record.states.at(tick_ms) not in UNDER_WAY

@@ -259,3 +259,16 @@ async def test_the_ticks_below_a_replaced_one_are_listed_if_a_replay_repeats_it(
         house.slow = {"dim 1"}
         await replay(house, "dim", 1, 2)
         assert (await house.plan())[1]["report 2"] == "stale"
+
+
+@in_loop
+async def test_no_stale_tick_runs_on_a_stale_past_whose_rerun_waits_in_vain(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"sum 2"}
+        behavior = {"catch_up": True, "depends_on_past": True}
+        total = job("sum", "load", days=3, behavior=behavior, task={"skip_exit_code": 3})
+        await settle(house, job("load", days=3), total, ticks=6)
+        await house.act("load", "mark", **BAD)
+        await house.wrong()
+        await replay(house, "sum", 1, 1)
+        assert await house.plan(stale=True, jobs=["sum"]) == ([], {"sum 1": "in_repair", "sum 3": "below"})
