@@ -112,9 +112,11 @@ class _Names:
     def one(self, entry: Json) -> str:
         return formatting.cell(f"{entry['project']}/{entry['job']}" if self._with_project else entry["job"])
 
-    def some(self, entries: Sequence[Json], number: int) -> str:
-        shown = entries[:NAMES_MAX]
-        return ", ".join(map(self.one, shown)) + (f" and {number - len(shown)} more" if number > len(shown) else "")
+    def some(self, entries: Sequence[Json], number: int, roots: Sequence[Json] = ()) -> str:
+        """Return the first of a number of names. roots: entries with other ticks, perhaps of the same jobs."""
+        own, first = {*map(self.one, roots)}, map(self.one, entries[:NAMES_MAX])
+        shown = [f"other ticks of {name}" if name in own else name for name in first]
+        return ", ".join(shown) + (f" and {number - len(shown)} more" if number > len(shown) else "")
 
 
 def _summary(response: Json) -> str:
@@ -138,7 +140,7 @@ def _problem(problem: Json, names: _Names) -> Iterator[str]:
     if not alone:
         yield _line("jobs", names.some(problem["roots"], problem["root_jobs"]))
     if problem["blocks"]:
-        yield _line("blocks", names.some(problem["blocks"], problem["blocked_jobs"]))
+        yield _line("blocks", names.some(problem["blocks"], problem["blocked_jobs"], problem["roots"]))
     for deadline in problem["deadlines"][:DEADLINES_MAX]:
         due = f"{'was' if deadline['passed'] else 'is'} due {when(deadline['due'])}"
         yield _line("deadline", "; ".join(filter(None, (f"{names.one(deadline)} {due}", expected(deadline)))))

@@ -39,6 +39,14 @@ def test_a_failed_tick_is_listed_with_its_cause_until_it_is_dismissed(applied: P
     assert "a holiday" in applied("audit", "list").out
 
 
+def test_a_job_that_waits_for_its_own_past_is_not_said_to_block_itself(applied: Prime, folder: Path) -> None:
+    shell_job(folder, "ledger", "exit 3", f"{DAILY}behavior: {{depends_on_past: true}}\n")
+    assert applied("job", "apply").code == 0
+    assert applied("replay", "create", "ledger", "2024-01-04", "2024-01-05", "--wait").code == 1
+    assert "blocks    other ticks of ledger" in applied("problems", "--job", "ledger").out
+    assert applied("problems", "dismiss", "ledger", "--reason", "tried").code == 0
+
+
 def test_a_root_cause_of_several_ticks_is_not_named_by_its_last(capsys: pytest.CaptureFixture[str]) -> None:
     """The failed ticks of another team's job are one root, also those after the explained run."""
     ticks = {"job": "rates", "kind": "failed", "closed": False, "count": 2, "first": TICK}
