@@ -9,7 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.gate_rows import GateKind, GatePlan
+from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan
 from agent.runtable.rows.model import Run, RunState
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.tick_rows import UNDER_WAY, WITHOUT_RUN, TickState
@@ -206,14 +206,23 @@ class Prospects:
         return is_undecided and will_be_missed(self._table, project, job, tick_ms)
 
     def _has_stranded_run(self, project: str, job: str, tick_ms: int) -> bool:
-        """Return whether a tick has the run of a replay, which waits for a tick that gets no run."""
+        """Return whether a tick has a run that gives up too early, or a replay's, whose input gets no run."""
         run = last_run(self._table, project, job, tick_ms)[1]
-        waiting = (gate.plan for gate in run.gates if gate.waits) if isinstance(run, Run) else ()
-        return any(self.strands(gate) for gate in waiting if gate.disabled is None)
+        waiting = (gate for gate in run.gates if gate.waits) if isinstance(run, Run) else ()
+        return any(self._times_out(one) or (one.plan.disabled is None and self.strands(one.plan)) for one in waiting)
 
     def awaits_no_tick(self, tick: PlannedTick) -> bool:
         """Return whether the unfinished run of a tick waits for a time that is no tick."""
         return self._finder.tick(one_tick("/".join(tick.key), tick.tick_ms, TickState.RUNNING)).no_tick is not None
+
+    def _times_out(self, gate: Gate) -> bool:
+        """Return whether a gate gives up before the tick is due that decides about its last awaited time."""
+        plan, key = gate.plan, f"{gate.plan.project}/{gate.plan.job}"
+        if gate.due_ms is None or not (plan.ticks_ms and key in self._table.rows.records):
+            return False
+        last_ms = max(plan.ticks_ms)
+        is_undecided = state_of(self._table, plan.project, plan.job, last_ms) is TickState.NONE
+        return is_undecided and (self._finder.timelines.of(key).next_ms(last_ms - 1) or last_ms) > gate.due_ms
 
     def strands(self, gate: GatePlan) -> bool:
         """Return whether a gate would never open by the rules of replays, which need a run of every tick."""

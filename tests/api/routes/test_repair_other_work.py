@@ -272,3 +272,14 @@ async def test_no_stale_tick_runs_on_a_stale_past_whose_rerun_waits_in_vain(tmp_
         await house.wrong()
         await replay(house, "sum", 1, 1)
         assert await house.plan(stale=True, jobs=["sum"]) == ([], {"sum 1": "in_repair", "sum 3": "below"})
+
+
+@in_loop
+async def test_no_tick_runs_below_a_run_that_gives_up_before_its_input_is_due(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"report"}
+        await settle(house, job("report"), ticks=1)
+        await house.begin(job("core", {"job": "load", "timeout": "1h"}), ticks=2)
+        rarely = {"start_date": "2024-01-01", "interval": "@every 876000h"}
+        await house.apply(job("load", schedule=rarely), job("report", "core"))
+        assert (await house.plan(**{"except": ["core"]}))[1]["report 1"] == "below"
