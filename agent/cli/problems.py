@@ -85,7 +85,7 @@ def _show(response: Json, *, whole: bool) -> None:
     for problem in response["problems"]:
         lines += ["", *_problem(problem, names)]
     for stale in response["stale"]:
-        lines += ["", *_stale(stale, names)]
+        lines += ["", *_stale(stale, names, response["problems"])]
     click.echo("\n".join(lines).strip("\n"))
     if whole:
         click.echo()
@@ -159,11 +159,13 @@ def _problem(problem: Json, names: _Names) -> Iterator[str]:
         yield _line("id", problem["id"])
 
 
-def _stale(stale: Json, names: _Names) -> Iterator[str]:
+def _stale(stale: Json, names: _Names, problems: Sequence[Json]) -> Iterator[str]:
     ticks = f"{count(stale['stale_ticks'], 'tick')} {formatting.coloured('stale', 'yellow')}"
-    yield f"{ticks}: the data of {names.one(stale)} has changed after they read it"
+    yield f"{ticks}: the data of {names.one(stale)} has changed or was marked as failed after they read it"
     yield _line("jobs", names.some(stale["ticks"], stale["stale_jobs"]))
     yield _line("repair", stale["command"])
+    if any(names.one(root) == names.one(stale) for problem in problems for root in problem["roots"]):
+        yield _line("", f"repair the problem of {names.one(stale)} first, as these ticks may wait for it")
 
 
 def _line(label: str, text: str) -> str:
@@ -276,6 +278,9 @@ def _show_dismissed(response: Json, *, dry_run: bool) -> None:
     cut = f" ({response['jobs'] - len(rows)} are not listed)" if response["jobs"] > len(rows) else ""
     click.echo(f"{'would dismiss' if dry_run else 'dismissed'} {what}{cut}")
     if response["unfinished"]:
-        formatting.note(f"note: not ended yet: {count(response['unfinished'], 'tick')}; a failure opens a tick again")
+        formatting.note(
+            f"note: not ended yet: {count(response['unfinished'], 'tick')}; their runs go on, and a failure or a "
+            "cancel opens a tick again. To end them, cancel the runs first and then dismiss"
+        )
     if response["still_blocked"]:
         formatting.note(f"note: still open below: {count(response['still_blocked'], 'tick')}; see `prime problems`")

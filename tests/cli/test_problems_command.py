@@ -47,6 +47,16 @@ def test_a_job_that_waits_for_its_own_past_is_not_said_to_block_itself(applied: 
     assert applied("problems", "dismiss", "ledger", "--reason", "tried").code == 0
 
 
+def test_the_stale_ticks_below_bad_data_point_to_its_problem(applied: Prime, folder: Path) -> None:
+    shell_job(folder, "source", "true", DAILY)
+    shell_job(folder, "reader", "true", f"{DAILY}dependencies: [{{job: source}}]\n")
+    assert applied("job", "apply").code == 0
+    assert [applied("replay", "create", name, TICK, "--wait").code for name in ("source", "reader")] == [0, 0]
+    run = applied("run", "list", "--job", "source", "-o", "json").json()["runs"][0]["id"]
+    assert applied("run", "mark", run, "failed", "--reason", "bad data").code == 0
+    assert "repair the problem of source first" in applied("problems", "--job", "source").out
+
+
 def test_a_root_cause_of_several_ticks_is_not_named_by_its_last(capsys: pytest.CaptureFixture[str]) -> None:
     """The failed ticks of another team's job are one root, also those after the explained run."""
     ticks = {"job": "rates", "kind": "failed", "closed": False, "count": 2, "first": TICK}
