@@ -201,7 +201,9 @@ class _Outlook:
         if any(self._comes_first(*above) or self._is_at_work(*above) for above in read):
             return True
         passed_over = self._replayed_within(project, job, read[0][2] if read else NEVER, previous_ms or NEVER)
-        if table.rows.level >= levels.AWAITED_GAPS and any(self._comes_first(project, job, at) for at in passed_over):
+        waits = (self._comes_soon([above]) for above in read if state_of(table, *above) in UNDER_WAY)
+        replayed = (self._comes_first(project, job, at) for at in passed_over)
+        if table.rows.level >= levels.AWAITED_GAPS and (any(replayed) or any(waits)):
             return True
         return self._is_caught_up_soon(unreached(table, project, job, previous_ms or NEVER))
 

@@ -1061,3 +1061,14 @@ def test_a_tick_waits_for_the_repair_of_a_gap_in_its_past(level: int) -> None:
     driver.now_ms += 1
     assert driver.say(driver.command([repaired("a", 3, run=run)], name="later-")).ok
     assert driver.lead() == (["b0"] if level >= levels.AWAITED_GAPS else ["a3", "b0"])
+
+
+@pytest.mark.parametrize("level", [levels.AWAITED_GAPS, levels.AWAITED_GAPS - 1])
+def test_a_tick_waits_for_the_waiting_run_of_its_past_behind_a_skipped_tick(level: int) -> None:
+    driver, run = Repairing(level=level), replace(template(job="a"), depends_on_past=True)
+    driver.begin("b")
+    driver.put("a", depends_on_past=True)
+    driver.accept("a", 0, HTTP)
+    driver.report("a", 1, RunState.SKIPPED)
+    driver.repair(repaired("a", 2, run=run))
+    assert driver.lead() == ([] if level >= levels.AWAITED_GAPS else ["a2"])
