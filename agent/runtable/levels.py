@@ -98,6 +98,7 @@ AWAITED_WAITERS: Final = 10  # a repair waits for a waiting run above a tick, ev
 ENDED_PERIODS: Final = 11  # gates are judged when a schedule leaves a replaced timetable behind
 ENDED_CLAIMS: Final = 11  # gates are judged when a repair is cancelled, not when its last run has stopped
 LATE_RUNS: Final = 11  # gates are judged when a replay or a repair gives an awaited tick its first run
+PLANNED_RERUNS: Final = 11  # `AWAITED_RERUNS` also holds for a later tick that a replay has yet to run
 AWAITED_GAPS: Final = 11  # with `depends_on_past`, a repair waits for the ticks behind a missed or skipped one
 
 NEWEST: Final = 11  # the highest level that this program understands

@@ -283,7 +283,12 @@ class _Outlook:
         return self._has_rerun_after(project, job, tick_ms) or any(unexamined)
 
     def _has_rerun_after(self, project: str, job: str, tick_ms: int) -> bool:
-        """Return whether a later tick runs again, in a run that does not wait for this repair."""
+        """Return whether a later tick runs again, or is about to, in work that does not wait for this repair."""
+        rows, others = self._table.rows, self._table.replaying.of_jobs.get((project, job), {})
+        ends = (rows.replays[replay_id].plan.jobs[position].stretches[-1][1] for replay_id, position in others.items())
+        planned = (self._comes_first(project, job, last_ms) for last_ms in ends if last_ms > tick_ms)
+        if rows.level >= levels.PLANNED_RERUNS and any(planned):
+            return True
         later = reruns_after(self._table, project, job, tick_ms)
         return any(not run.claimed or self._comes_first(project, job, run.scheduled_at_ms) for run in later)
 

@@ -1072,3 +1072,14 @@ def test_a_tick_waits_for_the_waiting_run_of_its_past_behind_a_skipped_tick(leve
     driver.report("a", 1, RunState.SKIPPED)
     driver.repair(repaired("a", 2, run=run))
     assert driver.lead() == ([] if level >= levels.AWAITED_GAPS else ["a2"])
+
+
+@pytest.mark.parametrize(("level", "ran"), [(levels.PLANNED_RERUNS, ["b0"]), (levels.PLANNED_RERUNS - 1, [])])
+def test_a_tick_waits_for_a_planned_success_that_will_stand_for_its_input(level: int, ran: list[str]) -> None:
+    driver = failed_input(level)
+    driver.awaits["a"] = ["c"]
+    driver.put("c")
+    driver.failed("c", 1)
+    driver.failed("a", 1)
+    driver.repair(repaired("c", 1), repaired("a", 1), repaired("b", 0), parallel=2)
+    assert driver.work() == ["c1", "a1", *ran]
