@@ -272,8 +272,11 @@ class Scheduler:
             if len(steps) >= unused and begun.get(key):  # what waiting runs leave free is for jobs that have no run
                 continue
             step, looked = self._step(table, key, now_ms), looked + 1
-            if step is None or not step.tick.catching_up:  # it was changed meanwhile, and is due again if necessary
+            if step is None:  # it was changed meanwhile, and is due again if necessary
                 del self._behind[key]
+            elif not step.tick.catching_up:  # time alone can do that, so no change may follow
+                del self._behind[key]
+                self._agenda.put_off(key, now_ms)
             elif stuck[step.team] < share and self._has_room(table, step) and _can_begin(table, step):
                 self._held.give(step.team)
                 del self._behind[key]

@@ -591,3 +591,16 @@ def test_what_is_for_the_latest_tick_only_is_skipped_in_others() -> None:
     found = {run.run.scheduled_at_ms: run.run.instances[1].state for run in line.driver.finished}
     states = [found[at_ms] for at_ms in sorted(found)]
     assert states == [InstanceState.SKIPPED, InstanceState.SKIPPED, InstanceState.SUCCESS]
+
+
+def test_a_former_follower_that_cannot_catch_up_is_not_forgotten_when_its_own_tick_is_due() -> None:
+    line = daily()
+    line.apply("next", "", after="p/j", catch_up=True)
+    line.disable("next")
+    line.until("03-03 12:00")
+    with mock.patch.object(scheduler, "_can_begin", return_value=False):
+        line.apply("next", "0 18 * * *", catch_up=True, start_date="2026-03-01")
+        line.enable("next")
+        line.until("03-04 12:00")
+    line.until("03-04 19:00")
+    assert sorted(line.given("next")) == [*DAYS[:2], "03-03 18:00", "03-04 18:00"]
