@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from enum import StrEnum
-from itertools import takewhile
+from itertools import filterfalse, takewhile
 from typing import Final
 
 import msgspec
@@ -209,10 +209,13 @@ class OpenTickFinder:
         return self._succeeded[key]
 
     def closed_by_repeated(self, key: str, runs_again: Callable[[int], bool]) -> Iterator[tuple[int, TickState]]:
-        """Yield the ended ticks that would be open without the successes that run again, the newest first."""
+        """Yield the ended ticks that would be open or stale without the successes that run again, the newest first."""
         record, timeline = self.table.rows.records[key], self.timelines.of(key)
         for after_ms, through_ms, state in record.states.back_from(self.succeeded_ms(key)):
-            if state is TickState.SUCCESS and not all(map(runs_again, timeline.within(after_ms, through_ms))):
+            successes = timeline.within(after_ms, through_ms, reverse=True) if state is TickState.SUCCESS else ()
+            for tick_ms in filterfalse(runs_again, successes):
+                if record.stale.at(tick_ms) is not _NONE and self.is_superseded(key, tick_ms):
+                    yield tick_ms, TickState.STALE
                 return
             needed = state in KINDS and (state not in ON_PURPOSE or self._needs.get(key, _ALL).incremental)
             for times in reversed(_undismissed(record, after_ms, through_ms)) if needed else ():

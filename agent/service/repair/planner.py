@@ -27,12 +27,13 @@ from agent.service.jobs import job_links
 from agent.service.jobs.catalog import Catalog
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.reach import stopped_at
+from agent.service.repair.early_readers import EarlyReaders
 from agent.service.repair.inheritance import EarlierRuns
 from agent.service.repair.other_work import is_notable
 from agent.service.repair.plan import LeftOut, PlannedJob, PlannedTick, RepairPlan
 from agent.service.repair.request import Selection
 from agent.service.repair.tick_judge import Rules, TickJudge
-from agent.service.submit.gates import Upstreams, upstreams_of
+from agent.service.submit.gates import Upstreams, upstreams_of, upstreams_of_job
 from agent.service.submit.runs import Runs
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
@@ -54,6 +55,7 @@ class Planner:
         self._plan = RepairPlan(self._table.rows.index)
         self._judge = TickJudge(context, catalog, finder, self._plan, selection, rules)
         self._outdating = self._judge.outdating
+        self._readers = EarlyReaders(finder, self._outdating, partial(upstreams_of_job, context, catalog))
         self._count = self._foreseen = 0
 
     async def plan(self) -> RepairPlan:
@@ -116,7 +118,9 @@ class Planner:
         in_line = past.is_needed(self._table, text) or text in self._table.schedule_changes.catching_up
         chained = chained and (in_line or key in self._table.replaying.of_jobs)  # later ticks wait for selected ones
         candidates = self._candidates(key, everything=bool(above) or key in plan.jobs or chained)
-        candidates |= {at: state_of(self._table, *key, at) for at in self._following(key, above)}
+        read = {at for at in await self._readers.awaited(key) if above or self._selection.has(key, at)}
+        self._judge.read_early[key] = read
+        candidates |= {at: state_of(self._table, *key, at) for at in (*read, *self._following(key, above))}
         reached = any(one.left is None or one.outdates or one.moves for job in above for one in job.ticks.values())
         if not (candidates or reached or key in self._outdating.first):
             return
@@ -145,7 +149,7 @@ class Planner:
             planned = job.ticks.get(tick_ms)
             return (planned is not None and planned.runs) or any(claimants(self._table, *job.key, tick_ms))
 
-        why = "the job needs only its latest tick, which runs again; this one is open unless that succeeds"
+        why = "the job needs only its latest tick, which runs again; this one counts again unless that succeeds"
         if self._table.rows.schedules["/".join(job.key)].terms.supersedes:
             why += ", and then blocks the ticks that wait for it"
         for tick_ms, state in self._finder.closed_by_repeated("/".join(job.key), runs_again):

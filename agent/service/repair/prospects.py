@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import cache, partial
+from itertools import chain
 from typing import Final
 
 from msgspec.structs import replace
@@ -79,6 +80,7 @@ class Prospects:
         self._before: dict[tuple[JobKey, int], tuple[int, bool] | None] = {}
         self._first_blocked: dict[JobKey, int] = {}
         self._last_replayed: dict[JobKey, int] = {}
+        self._next_stuck: dict[JobKey, dict[str, list[int]]] = {}  # by replay, the ticks whose runs may wait in vain
 
     def before(self, job: PlannedJob, tick_ms: int) -> tuple[int, bool] | None:
         """Return the tick that the run of this one would wait for as its past, and whether it has done its work."""
@@ -120,16 +122,20 @@ class Prospects:
                 return self._waits_for(tick, gate.project, gate.job, next(failed, gate.ticks_ms[0]))
         return ""
 
-    def crowded_out(self, tick: PlannedTick) -> str:
+    def crowded_out(self, job: PlannedJob, tick: PlannedTick) -> str:
         """Return why a new run would get no place of its job within its queue time-out; "" = there is no reason."""
         table = self._table
         active = (table.rows.runs[run_id] for run_id in table.concurrency.active(tick.key))
         earlier = (run for run in active if run.lends and is_limited(run) and run.scheduled_at_ms < tick.tick_ms)
         keeping = (run for run in earlier if (not tick.run_id or run.retried or run.repeats) and self._outlasts(run))
         stuck = [run for run in keeping if self._outcome(*tick.key, run.scheduled_at_ms) is RunState.FAILED]
-        if not stuck or len(stuck) < stuck[0].max_active:
+        assert job.prepared is not None
+        limit = stuck[0].max_active if stuck else job.prepared.max_active
+        coming = () if tick.run_id else chain(*self._next_stuck.get(tick.key, {}).values())
+        ticks = [*(run.scheduled_at_ms for run in stuck), *coming]
+        if not 0 < limit <= len(ticks):
             return ""
-        return f"waiting runs keep its job's places: {self.missing(tick, *tick.key, stuck[0].scheduled_at_ms)}"
+        return f"waiting runs keep its job's places: {self.missing(tick, *tick.key, ticks[0])}"
 
     def _outlasts(self, run: Run) -> bool:
         """Return whether a run may wait at a gate for longer than another run of its job waits for a place."""
@@ -151,6 +157,10 @@ class Prospects:
     def note_replayed(self, tick: PlannedTick) -> None:
         """Note that a tick is left to a replay or a repair. Later ticks of its job may build on it then."""
         self._last_replayed[tick.key] = tick.tick_ms
+        for replay, _position in claimants(self._table, *tick.key, tick.tick_ms) if tick.spoiled else ():
+            ticks = self._next_stuck.setdefault(tick.key, {}).setdefault(replay.id, [])
+            if replay.plan.repair is None and replay.goes_on and len(ticks) < replay.plan.parallel:
+                ticks.append(tick.tick_ms)
 
     def note_blocked(self, tick: PlannedTick) -> None:
         """Note that the run of a left-out tick could not begin. If its schedule has yet to create it, it will."""

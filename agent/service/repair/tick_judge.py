@@ -100,6 +100,7 @@ class TickJudge:
 
     Attributes:
         open: by job, the ticks that the selection can mean.
+        read_early: by job, the unfinished ticks that a tick with data awaits.
         withheld: gives the ticks of a job that unfinished repairs keep from getting a run.
         outdating: what the ticks so far make stale.
     """
@@ -116,6 +117,7 @@ class TickJudge:
         self._finder, self._plan, self._selection, self._rules = finder, plan, selection, rules
         self._table, self._earlier = finder.table, EarlierRuns(context, catalog)
         self.open: dict[JobKey, set[int]] = {}
+        self.read_early: dict[JobKey, set[int]] = {}
         self._passed: dict[tuple[JobKey, int], Sequence[GatePlan]] = {}  # ticks that may get no data, with their past
         self._prospects = Prospects(finder, plan, selection.reach)
         self._others = OtherWork(context, catalog, self._prospects)
@@ -180,6 +182,7 @@ class TickJudge:
         selected = is_open and self._selection.has(job.key, tick.tick_ms)
         tick.released = self._prospects.is_released(tick)
         by_others = tick.released or self._is_replayed(tick, above) or is_notable(self._table, run)
+        by_others = by_others or tick.tick_ms in self.read_early[job.key]
         if run is not None and not run.final:  # an older spec can wait for other ticks
             by_others = by_others or any(self.outdating.changes(*each) for each in waited_for(self._table, run))
         may_open = self._may_open(tick) and self._selection.has(job.key, tick.tick_ms)
@@ -187,7 +190,7 @@ class TickJudge:
             return None
         case.freed = renewed or (waited is not None and waited.left is None and tick.state is not TickState.STALE)
         tick.held_up = case.freed or any(each.held_up for each in (*above, waited) if each is not None)
-        in_vain = await self._prospects.obstacle(tick, gates, before) or self._prospects.crowded_out(tick)
+        in_vain = await self._prospects.obstacle(tick, gates, before) or self._prospects.crowded_out(job, tick)
         case.stuck, case.obstacle = bool(in_vain), in_vain or self._stale_again(tick, case.inputs)
         if not (case.obstacle or case.freed or self._is_named(tick)):
             case.obstacle = self._prospects.stops_schedule(tick)

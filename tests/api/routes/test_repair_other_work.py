@@ -283,3 +283,38 @@ async def test_no_tick_runs_below_a_run_that_gives_up_before_its_input_is_due(tm
         rarely = {"start_date": "2024-01-01", "interval": "@every 876000h"}
         await house.apply(job("load", schedule=rarely), job("report", "core"))
         assert (await house.plan(**{"except": ["core"]}))[1]["report 1"] == "below"
+
+
+@in_loop
+async def test_a_tick_that_has_run_before_its_input_is_listed_while_that_is_at_work(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await settle(house, job("report", days=2), ticks=2)
+        house.slow = {"load 1"}
+        load = job("load", days=3, behavior={"catch_up": True, "max_active_runs": 1})
+        await house.apply(load, job("report", "load", days=2))
+        await house.agent.until(lambda: "load 1 v1" in house.written)
+        left = {"load 1": "running", "load 2": "running", "report 1": "stale", "report 2": "stale"}
+        assert await house.plan() == ([], left)
+
+
+@in_loop
+async def test_a_tick_that_has_run_before_its_past_is_listed_while_that_is_at_work(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.slow = {"sum 1"}
+        await house.apply(job("sum", days=2))
+        await house.agent.until(lambda: len(house.agent.replica.table.rows.finished) == 1)
+        assert await house.plan() == ([], {})
+        await house.apply(job("sum", days=2, behavior={"catch_up": True, "depends_on_past": True}))
+        assert await house.plan() == ([], {"sum 1": "running", "sum 2": "stale"})
+
+
+@in_loop
+async def test_a_missed_tick_is_left_out_if_the_next_run_of_a_replay_will_keep_its_place(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load 2"}
+        await settle(house, job("load", days=3), ticks=3)
+        await house.apply(job("core", "load", days=3, behavior={"max_active_runs": 1}))
+        house.slow = {"core 1"}
+        await replay(house, "core", 1, 2)
+        _runs, left = await house.plan(ticks=[named("core", 3)], jobs=["core"])
+        assert left["core 3"] == "below"

@@ -111,6 +111,18 @@ async def test_the_ticks_that_only_the_latest_success_closes_are_listed_if_that_
 
 
 @in_loop
+async def test_a_stale_tick_that_only_the_latest_success_closes_is_listed_if_that_runs_again(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"dim 2"}
+        await settle(house, job("load", days=3), job("dim", "load", days=3), ticks=6)
+        for number in (1, 3):
+            await house.act("load", "clear", number)
+        assert await house.wrong() == (1, 2)
+        await house.apply(job("dim", "load", days=3, behavior=LATEST))
+        assert await house.plan(stale=True) == (["dim 3"], {"dim 1": "superseded", "dim 2": "superseded"})
+
+
+@in_loop
 async def test_no_tick_is_planned_below_the_run_of_a_replay_which_waits_in_vain(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
         house.down = {"load"}
