@@ -31,6 +31,7 @@ KEPT_S: Final = 1.0  # and for so long while nothing changes; deadlines pass wit
 CHEAP_S: Final = 0.02  # a result that costs less than this is computed again after each change
 PATIENCE_S: Final = 1.0  # a list waits no longer for causes
 READS_MAX: Final = 200  # runs that a list waits for
+READS_PARTIAL: Final = 40  # the same if more are unread, so that the list lacks causes anyway
 ACTION_PATIENCE_S: Final = 20.0  # the same for an action on a group, which needs all causes
 ROUNDS_MAX: Final = 3  # the cause of one run can lead to another run
 SURVEYS_MAX: Final = 50  # in memory, one for each reach (P12)
@@ -107,11 +108,12 @@ class Problems:
         survey = await self._surveyed(min_index, reach, fresh=False)
         for _ in range(ROUNDS_MAX):
             wanted, read = most_urgent(survey.graph), self.endings.count
-            await self.endings.read(wanted, reads, until_s - time.monotonic())
+            most = reads if len(wanted) <= reads else min(reads, READS_PARTIAL)
+            await self.endings.read(wanted, most, until_s - time.monotonic())
             if not wanted or self.endings.count == read:
                 break
             survey = await self._surveyed(min_index, reach, fresh=True, census=survey.census)
-            reads -= len(wanted)
+            reads = max(0, reads - len(wanted))
         return survey
 
     async def _surveyed(self, min_index: int, reach: Reach, *, fresh: bool, census: Census | None = None) -> Survey:
@@ -146,6 +148,7 @@ class Problems:
         self.check(scope, reach)
         survey = await self.survey(await self.newest_index() if min_index else 0, reach=reach)
         _check_ids(survey, () if only is None else (only,))
+        await asyncio.sleep(0)  # freeing the survey before it has taken milliseconds
         return await self.reports.of(survey, scope, only, limit)
 
     async def newest_index(self) -> int:

@@ -27,7 +27,7 @@ from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
 from agent.service.problems.wait_graph import WaitGraph, reach
 from agent.service.problems.waits import is_stuck
 from agent.service.reach import namespace_of
-from agent.util.pacing import Steps, paced
+from agent.util.pacing import Steps, in_slices, paced
 from agent.util.timestamps import moment
 
 LISTED: Final = 10  # jobs in each list of a group (P12)
@@ -60,8 +60,8 @@ class Reports:
         """Return what is wrong with some jobs. only: the id of the one group to show. limit: of groups."""
         census, listed = survey.census, LISTED if only is None else LISTED_OF_ONE
         table = census.finder.table
-        keys = [key for key in census.open if scope.has(table, key)]
-        groups = [group for group in await paced(groups_above(survey, keys)) if only in (None, group.id)]
+        counts = {key: total(ticks) async for key, ticks in in_slices(census.open.items()) if scope.has(table, key)}
+        groups = [group for group in await paced(groups_above(survey, list(counts))) if only in (None, group.id)]
         stale = [
             (root, by_job)
             for root, by_job in census.stale_by.items()
@@ -69,8 +69,8 @@ class Reports:
         ]
         most = heapq.nsmallest(limit, stale, key=lambda each: (-len(each[1]), each[0]))
         return v.ProblemReport(
-            open_ticks=sum(total(census.open[key]) for key in keys),
-            open_jobs=len(keys),
+            open_ticks=sum(counts.values()),
+            open_jobs=len(counts),
             stale_ticks=sum(total(ticks) for key, ticks in census.stale.items() if scope.has(table, key)),
             problems=[
                 await self._problem(survey, group, listed)
