@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from types import SimpleNamespace
 from typing import Final
 
@@ -43,11 +44,13 @@ class Focus:
 
     Attributes:
         followers: the share of jobs with `schedule.after`.
+        burst: users do many things just before the last repair; each number gives other ones. 0 = they do not.
     """
 
     days: int = 14
     finished_max: int | None = None
     followers: float | None = None
+    burst: int = 0
 
 
 ANY: Final = Focus()
@@ -130,6 +133,10 @@ class Simulation:
             await self._look()
             if rng.random() < 0.1:
                 await self._check_records()
+        if self._focus.burst:
+            hectic = random.Random(f"{self.seed} {self._focus.burst} {self._focus.days}")
+            self.tasks.failing = hectic.choice([0.1, 0.3, 0.5])
+            await users.burst(hectic, partial(self._sleep, offset_ms=10 * MINUTE))
         if self._sought in check_repair.RULE:
             await self._repair(users)
         await self._check_records()

@@ -75,6 +75,11 @@ def test_a_plan_holds_in_a_project_with_many_troubles_at_once(seed: int, days: i
     assert " 0 failures" in warehouse("--seeds", seed, "--days", days)
 
 
+@pytest.mark.slow
+def test_a_plan_holds_after_a_burst_of_actions() -> None:
+    assert " 0 failures" in warehouse("--seeds", 70281, 70360, "--days", 4, "--burst", 1)
+
+
 def test_a_seed_is_the_same_story_each_time() -> None:
     one, other, _summary = warehouse("--everything", "--seeds", 0, 0).split("\n\n")
     assert one == other

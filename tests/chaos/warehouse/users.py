@@ -51,6 +51,14 @@ class Users:
         (action,) = self._rng.choices(list(ACTIONS), self._weights)
         await action(self)
 
+    async def burst(self, rng: random.Random, pause: Callable[[int], Awaitable[None]]) -> None:
+        """Do several things that leave work unfinished. pause: waits for so many half hours."""
+        self._rng = rng
+        for _ in range(rng.randint(4, 12)):
+            await pause(rng.randint(1, 6))
+            await rng.choice(HECTIC)(self)
+            self.repeated.clear()
+
     async def resume_all(self) -> None:
         """Apply and enable all jobs."""
         for job in self._model.jobs.values():
@@ -406,3 +414,10 @@ ACTIONS: Final[dict[Callable[[Users], Awaitable[None]], tuple[int, tuple[str, ..
     Users.limit: (2, ("setPool", "resetPool", "setLimits", "drainAgent")),
 }
 """What users do: how often, and with which routes."""
+HECTIC: Final = (  # the actions of a burst
+    *[Users.replay] * 4,
+    *[Users.repair] * 2,
+    *[Users.change] * 2,
+    *(Users.disable, Users.cancel, Users.dismiss, Users.mark, Users.mark, Users.clear, Users.retry),
+    *(Users.retry_latest, Users.steer_replay, Users.report, Users.delete),
+)
