@@ -42,13 +42,8 @@ def succeeded(table: Table, run: Run) -> None:
 
 def _make_due(table: Table, key: str, tick_ms: int) -> TickState | None:
     """Add a tick to the pending ones of a schedule, if it needs a run. Return its new state; None = it has none."""
-    rows, (project, _, job) = table.rows, key.partition("/")
-    row, record = rows.schedules[key], rows.records.get(key)
-    if record is not None and tick_ms <= record.begun_ms:  # the job had other ticks then
-        return None
-    last = tick_run(table, project, job, tick_ms)
-    known = tick_key(project, job, tick_ms, Origin.SCHEDULE) in rows.ticks or (last is not None and not last[0])
-    if known or tick_ms in row.pending or (last is not None and _may_have_followed(table, key, tick_ms)):
+    rows, row, (project, _, job) = table.rows, table.rows.schedules[key], key.partition("/")
+    if not has_yet_to_follow(table, key, tick_ms):
         return None
     if job not in rows.jobs.get(project, {}):
         return TickState.DISABLED
@@ -62,6 +57,17 @@ def _make_due(table: Table, key: str, tick_ms: int) -> TickState | None:
     rows.ticks_missed[missed.reason] = rows.ticks_missed.get(missed.reason, 0) + 1
     table.put_schedule(key, replace(row, missed=with_range(row.missed, missed)))
     return TickState.OUTAGE
+
+
+def has_yet_to_follow(table: Table, key: str, tick_ms: int) -> bool:
+    """Return whether a tick of a job with `after` has never been due. The run of a replay does not change that."""
+    rows, (project, _, job) = table.rows, key.partition("/")
+    row, record = rows.schedules[key], rows.records.get(key)
+    if record is not None and tick_ms <= record.begun_ms:  # the job had other ticks then
+        return False
+    last = tick_run(table, project, job, tick_ms)
+    known = tick_key(project, job, tick_ms, Origin.SCHEDULE) in rows.ticks or (last is not None and not last[0])
+    return not (known or tick_ms in row.pending or (last is not None and _may_have_followed(table, key, tick_ms)))
 
 
 def _may_have_followed(table: Table, key: str, tick_ms: int) -> bool:

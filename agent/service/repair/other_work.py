@@ -55,28 +55,22 @@ class OtherWork:
         self._context, self._catalog, self._prospects = context, catalog, prospects
         self._table = context.replica.table
         self._upstreams: dict[tuple[str, int], Upstreams] = {}
-        self._stopping: set[str] = set()  # replays with `stop_on_failure` and a tick that may fail
 
     async def may_fail(self, tick: PlannedTick, run: Run | None) -> bool:
         """Return whether the unfinished run of a tick, or the one that a replay will create, may not succeed."""
         table, fails = self._table, False
-        claims = list(claimants(table, *tick.key, tick.tick_ms))
-        replays = [replay for replay, _position in claims]
         if run is not None and not run.final and not run.claimed:
             before = past_of(table, run) if run.behind else None
             gates = [gate.plan for gate in run.gates[run.behind :] if gate.waits]
             fails = _is_doomed(table, run) or self._prospects.awaits_no_tick(tick)
             fails = fails or await self._is_shut(tick, gates, before and (before.tick_ms, before.done))
-            replays += filter(None, [table.rows.replays.get(run.replay)])
-        for replay, position in claims:
+        for replay, position in list(claimants(table, *tick.key, tick.tick_ms)):
             gives_up = replay.plan.repair is not None and tick.held_up  # no repair waits for a later one
-            fails = fails or gives_up or not replay.goes_on or replay.id in self._stopping
+            fails = fails or gives_up or not replay.goes_on or replay.plan.stop_on_failure  # any of its runs may fail
             try:
                 fails = fails or await self._is_shut(tick, await self._gates(replay, position, tick.tick_ms), None)
             except (Refusal, BlobError):  # the replay stands still, and `prime replay show` says why
                 fails = True
-        if fails or tick.spoiled:
-            self._stopping.update(replay.id for replay in replays if replay.plan.stop_on_failure)
         return fails
 
     async def _is_shut(self, tick: PlannedTick, gates: Sequence[GatePlan], before: tuple[int, bool] | None) -> bool:

@@ -201,10 +201,14 @@ class Planner:
         """Yield the ticks, also closed ones, whose state `schedule.after` changes with those of the plan."""
         text = "/".join(key)
         followed = job_names.meant(self._table, self._table.rows.schedules[text].terms.after)
-        for job in (job for job in above if "/".join(job.key) == followed):
-            timeline = self._finder.timelines.of(text)
-            ticks = (at for at, tick in job.ticks.items() if tick.left is None or tick.moves)
-            yield from (at for at in ticks if self._judge.follows(key, at) and timeline.next_ms(at - 1) == at)
+        if followed not in self._table.rows.records:
+            return
+        planned = (job.ticks.values() for job in above if "/".join(job.key) == followed)
+        moved = [tick.tick_ms for tick in chain(*planned) if tick.left is None or tick.moves]
+        coming = (at for at in islice(self._finder.to_come(followed), LATER_MAX) if self._selection.has(key, at))
+        again = (at for at in chain(moved, coming) if self._judge.follows_after_all(key, at))
+        ticks = chain((at for at in moved if self._judge.follows(key, at)), again)
+        yield from (at for at in ticks if self._finder.timelines.of(text).next_ms(at - 1) == at)
 
     def _outdated(self, key: JobKey, upstreams: Upstreams, above: Iterable[PlannedJob]) -> dict[int, TickState]:
         """Return the ticks of a job that have data, and may wait for ticks which change or become stale."""

@@ -11,16 +11,17 @@ from msgspec.structs import replace
 
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan
-from agent.runtable.rows.model import Run, RunState
+from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Run, RunState
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.tick_rows import UNDER_WAY, WITHOUT_RUN, TickState
 from agent.runtable.runs.concurrency import is_limited
 from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import tick_before
-from agent.runtable.runs.tick_waits import is_to_come
+from agent.runtable.runs.tick_waits import followed_job, is_to_come
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table
 from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states, stranded
+from agent.runtable.ticks.followers import has_yet_to_follow
 from agent.runtable.ticks.replay_ticks import claimants
 from agent.runtable.ticks.schedule_ticks import mark_ms
 from agent.runtable.ticks.tick_data import last_run
@@ -152,7 +153,17 @@ class Prospects:
     def is_released(self, tick: PlannedTick) -> bool:
         """Return whether a schedule may run a tick that has failed early, or is dismissed. That ends the dismissal."""
         given_up = tick.state in ENDED_AS or self._finder.is_dismissed("/".join(tick.key), tick.tick_ms)
-        return given_up and is_to_come(self._table, *tick.key, tick.tick_ms)
+        to_come = given_up and is_to_come(self._table, *tick.key, tick.tick_ms)
+        return to_come or self.follows_after_all(tick.key, tick.tick_ms)
+
+    def follows_after_all(self, key: JobKey, tick_ms: int) -> bool:
+        """Return whether a tick has failed early, and gets a scheduled run if the one that it runs after succeeds."""
+        table, above = self._table, followed_job(self._table, *key)
+        if not above[1] or ENDED_AS.get(state_of(table, *key, tick_ms)) not in RUN_UNSUCCESSFUL:
+            return False
+        planned = self._plan.find(*above, tick_ms)
+        comes = planned.moves if planned is not None else state_of(table, *above, tick_ms) in UNDER_WAY | _UNDECIDED
+        return comes and has_yet_to_follow(table, "/".join(key), tick_ms)
 
     def note_replayed(self, tick: PlannedTick) -> None:
         """Note that a tick is left to a replay or a repair. Later ticks of its job may build on it then."""

@@ -102,6 +102,7 @@ class TickJudge:
         open: by job, the ticks that the selection can mean.
         read_early: by job, the unfinished ticks that a tick with data awaits.
         withheld: gives the ticks of a job that unfinished repairs keep from getting a run.
+        follows_after_all: as in `Prospects`.
         outdating: what the ticks so far make stale.
     """
 
@@ -121,7 +122,7 @@ class TickJudge:
         self._passed: dict[tuple[JobKey, int], Sequence[GatePlan]] = {}  # ticks that may get no data, with their past
         self._prospects = Prospects(finder, plan, selection.reach)
         self._others = OtherWork(context, catalog, self._prospects)
-        self.withheld = self._prospects.withheld
+        self.withheld, self.follows_after_all = self._prospects.withheld, self._prospects.follows_after_all
         self.outdating = Outdating(finder, plan)
 
     async def add(self, job: PlannedJob, tick: PlannedTick, run: Run | None, gates: Sequence[GatePlan]) -> None:
@@ -232,7 +233,8 @@ class TickJudge:
         """Record the expected result of a tick that the repair does not run."""
         await self._foresee_others(tick, run, case)
         missed = tick.released and will_be_missed(self._table, *tick.key, tick.tick_ms)
-        if tick.left is not LeftOut.IN_REPAIR and (missed or self._prospects.stops_schedule(tick)):
+        unsure = missed or self.follows_after_all(tick.key, tick.tick_ms)
+        if tick.left is not LeftOut.IN_REPAIR and (unsure or self._prospects.stops_schedule(tick)):
             tick.blocked = tick.doubtful = True  # only its schedule can give it a run now
         if tick.left is LeftOut.IN_REPAIR:
             self._prospects.note_replayed(tick)
@@ -242,7 +244,8 @@ class TickJudge:
             self._about_own_start(job, tick, run)
         self.outdating.leaves(tick, run, case.inputs, reached=case.reached)
         going = tick.left is LeftOut.IN_REPAIR or (tick.left is LeftOut.RUNNING and not tick.blocked)
-        tick.moves = case.moved or tick.withheld or going or tick.unfinished  # a run that waits in vain times out
+        going = going or tick.released or tick.unfinished  # a run that waits in vain times out
+        tick.moves = case.moved or tick.withheld or going
         if tick.moves and tick.state in WITHOUT_RUN:
             self._passed[tick.key, tick.tick_ms] = self._own_input(tick)[-1:]
 

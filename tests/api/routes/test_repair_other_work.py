@@ -318,3 +318,30 @@ async def test_a_missed_tick_is_left_out_if_the_next_run_of_a_replay_will_keep_i
         await replay(house, "core", 1, 2)
         _runs, left = await house.plan(ticks=[named("core", 3)], jobs=["core"])
         assert left["core 3"] == "below"
+
+
+@in_loop
+async def test_no_tick_runs_below_a_replay_that_the_failure_of_another_job_may_stop(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load 2", "report 2"}
+        await settle(house, job("load", days=2), job("core", days=2), job("report", days=2), ticks=6)
+        await house.apply(job("core", "load", days=2))
+        house.down, house.slow = {"core"}, {"load 1"}
+        await replay(house, "load", 1, 2, downstream=True, stop_on_failure=True)
+        await house.apply(job("report", "load", days=2))
+        runs, left = await house.plan()
+        assert (runs, left["report 2"]) == ([], "below")
+
+
+@in_loop
+async def test_dismissed_followers_are_listed_if_they_get_scheduled_runs_after_an_early_failure(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down, house.slow = {"core"}, {"load 1"}
+        load = job("load", days=2, behavior={"catch_up": True, "max_active_runs": 1})
+        await house.apply(load, job("core", schedule={"after": "load"}), job("mail", schedule={"after": "core"}))
+        await house.agent.until(lambda: "load 1 v1" in house.written)
+        period = {"start": day(2), "end": day(2), "check_dependencies": False}
+        await house.agent.ok("POST", REPLAYS, {"project": "p", "job": "core", **period})
+        await house.agent.until(lambda: bool(house.agent.replica.table.rows.finished))
+        await dismiss(house, "core", "mail")
+        assert await house.plan() == ([], {"core 2": "named", "mail 2": "named"})
