@@ -31,7 +31,7 @@ KEPT_S: Final = 1.0  # and for so long while nothing changes; deadlines pass wit
 CHEAP_S: Final = 0.02  # a result that costs less than this is computed again after each change
 PATIENCE_S: Final = 1.0  # a list waits no longer for causes
 READS_MAX: Final = 200  # runs that a list waits for
-READS_PARTIAL: Final = 40  # the same if more are unread, so that the list lacks causes anyway
+READS_PARTIAL: Final = 40  # runs that it waits for if more than READS_MAX are unread: it lacks causes anyway
 ACTION_PATIENCE_S: Final = 20.0  # the same for an action on a group, which needs all causes
 ROUNDS_MAX: Final = 3  # the cause of one run can lead to another run
 SURVEYS_MAX: Final = 50  # in memory, one for each reach (P12)
@@ -148,7 +148,7 @@ class Problems:
         self.check(scope, reach)
         survey = await self.survey(await self.newest_index() if min_index else 0, reach=reach)
         _check_ids(survey, () if only is None else (only,))
-        await asyncio.sleep(0)  # freeing the survey before it has taken milliseconds
+        await asyncio.sleep(0)  # freeing the previous survey took milliseconds, so other tasks go first
         return await self.reports.of(survey, scope, only, limit)
 
     async def newest_index(self) -> int:
