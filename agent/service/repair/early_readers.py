@@ -10,8 +10,9 @@ from typing import Final
 
 from agent.errors import Refusal
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.tick_rows import TickRecord
+from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.runs import past
+from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.jobs import job_links
 from agent.service.problems.open_ticks import OpenTickFinder
@@ -34,6 +35,8 @@ class EarlyReaders:
         text, found = "/".join(key), set[int]()
         is_read = job_links.downstreams(self._table, key) or past.is_needed(self._table, text)
         coming = sorted(islice(self._finder.to_come(text), TICKS_MAX)) if is_read else []
+        if not self._table.rows.schedules[text].runs:  # a stopped schedule gives its due ticks no run
+            coming = [at for at in coming if state_of(self._table, *key, at) is not TickState.DUE]
         if not coming:
             return found
 

@@ -39,6 +39,7 @@ TANGLED = {  # seeds and their days, for cases that take too many steps to write
     "an input turns stale as the tick below it is due": (33367, 3),
     "the rerun of a latest tick is skipped": (41195, 14),
     "runs that wait in vain keep their job's places": (41923, 14),
+    "a tick has run before a due tick of a stopped schedule": (76842, 14),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 
