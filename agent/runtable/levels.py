@@ -101,4 +101,7 @@ LATE_RUNS: Final = 11  # gates are judged when a replay or a repair gives an awa
 PLANNED_RERUNS: Final = 11  # `AWAITED_RERUNS` also holds for a later tick that a replay has yet to run
 AWAITED_GAPS: Final = 11  # with `depends_on_past`, a repair waits for the ticks behind a missed or skipped one
 
-NEWEST: Final = 11  # the highest level that this program understands
+# 0.14.0
+FOLLOWED_BEFORE: Final = 12  # FOLLOWED_ONCE also holds after another scheduler has had the job for a time
+
+NEWEST: Final = 12  # the highest level that this program understands

@@ -192,6 +192,8 @@ def enable(table: Table, cmd: c.EnableSchedules) -> str:
             schedule_ticks.move(table, key, now_ms)
             revision = old.revision + 1 if old is not None else 0
             row = Schedule(old.terms if old is not None else terms, revision, since_ms=now_ms)
+            if old is not None and table.rows.level >= levels.FOLLOWED_BEFORE:
+                row = replace(row, followed_ms=old.followed_ms)
             _begin(table, key, _with_new_deadlines(table, row))
         else:
             table.put_schedule(key, replace(_resumed(table, key, old), off=None, revision=old.revision + 1))

@@ -524,6 +524,19 @@ def test_a_replayed_follower_is_not_scheduled_again_when_its_first_run_is_forgot
     assert driver.table.rows.schedules["p/f"].pending == due
 
 
+@pytest.mark.parametrize(("level", "due"), [(levels.FOLLOWED_BEFORE, ()), (levels.FOLLOWED_BEFORE - 1, (at(12),))])
+def test_a_follower_that_was_handed_back_for_a_time_is_not_scheduled_again(level: int, due: tuple[int, ...]) -> None:
+    driver = followed_failure(level)
+    row, record = driver.table.rows.schedules["p/f"], driver.table.rows.records["p/f"]
+    driver.table.put_schedule("p/f", replace(row, followed_ms=at(12)))
+    driver.ran("f", 12)
+    driver.table.put_record("p/f", replace(driver.table.rows.records["p/f"], unfollowed=record.unfollowed))
+    assert driver.say(c.DisableSchedules(driver.now_ms, "p", ("f",), "back to Airflow", external=True)).ok
+    assert driver.say(c.EnableSchedules(driver.now_ms, "p", {"f": row.terms})).ok
+    driver.ran("a", 12, origin=Origin.SCHEDULE)
+    assert driver.table.rows.schedules["p/f"].pending == due
+
+
 @pytest.mark.parametrize(("level", "spared"), [(levels.WHOLE_REPAIRS, True), (levels.WHOLE_REPAIRS - 1, False)])
 def test_a_run_that_cancels_previous_ones_waits_for_that_of_a_repair(level: int, *, spared: bool) -> None:
     driver = Repairing(level=level)
