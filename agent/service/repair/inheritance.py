@@ -10,6 +10,7 @@ from typing import Final
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.jobspec import AlertSpec
+from agent.jobspec.template.reads import paths_read
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.indexes.dependencies import JobKey
@@ -92,9 +93,23 @@ class EarlierRuns:
         if not self._has_files(run, bundle, plans):
             return ()
         try:
+            if not _has_loaded(run) and await self._lacks_outputs(run, bundle):
+                return ()
             return kept_instances(run, await self._bundle(run.bundle), bundle, plans)
         except BlobError:  # nothing shows that its work is still valid
             return ()
+
+    async def _lacks_outputs(self, run: Run, bundle: Bundle) -> bool:
+        """Return whether a job may read the outputs of a hook before its task that was only marked as successful."""
+        done = (one for one in run.instances if one.plan.kind in _BEFORE_TASK and one.state is InstanceState.SUCCESS)
+        marked = {("tasks", one.plan.name) for one in done if one.reason is Reason.MARKED and one.outputs is None}
+        if not marked:
+            return False
+        task, assets = bundle.job.task, [await self._context.load(digest) for digest in bundle.assets.values()]
+        texts = [*task.config.values(), *(text for hook in bundle.job.hooks for text in hook.config.values())]
+        texts += (*(task.for_each.values if task.for_each else ()), *(one.decode(errors="replace") for one in assets))
+        paths = await asyncio.to_thread(lambda: {path[:2] for text in texts for path in paths_read(text)})
+        return not paths.isdisjoint({("tasks",), *marked})
 
     def _has_files(self, run: Run, bundle: Bundle, plans: Sequence[InstancePlan]) -> bool:
         """Return whether a new run would find the files that the instances of an earlier one have shared."""

@@ -273,6 +273,18 @@ async def test_a_repair_keeps_no_instance_whose_missing_output_has_failed_the_ru
         assert house.written[0] == "ads.get 1 v1"
 
 
+@pytest.mark.parametrize(("query", "keeps"), [("{{ .tasks.get.outputs.value }}", []), ("v1", ["get"])])
+@in_loop
+async def test_a_marked_hook_is_kept_unless_the_job_reads_its_outputs(tmp_path: Path, query: str, keeps: Any) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"ads"}
+        await house.begin(job("ads", hooks=[hook("get", "pre"), hook("check", "post", query)]), ticks=1)
+        await house.act("ads", "mark", state="success", reason="done by hand")
+        await house.act("ads", "clear", task=True, downstream=True)
+        (tick,) = (await house.agent.ok("POST", PLANS, {"stale": True}))["plan"]["ticks"]
+        assert tick["keeps"] == keeps
+
+
 @in_loop
 async def test_a_repair_takes_the_applied_files_and_keeps_no_task_that_had_others(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
