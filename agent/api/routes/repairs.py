@@ -70,6 +70,7 @@ def _plan_view(plan: RepairPlan) -> r.RepairPlanView:
                 changed=tick.changed,
                 why=tick.why,
                 ends_stale=tick.ends_stale,
+                relies_on=tick.relies_on and "/".join(tick.relies_on),
             )
             for tick in ticks[: r.LISTED_MAX]
         ],

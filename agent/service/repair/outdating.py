@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import NEVER, Run, RunState
-from agent.runtable.rows.tick_rows import FOR_EVER, MISSED, UNDER_WAY, WROTE, TickRecord, TickState
+from agent.runtable.rows.tick_rows import FOR_EVER, MISSED, UNDER_WAY, WITHOUT_RUN, WROTE, TickRecord, TickState
 from agent.runtable.runs.past import is_needed
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.ticks.awaited_ticks import awaited_tick_states
@@ -85,10 +85,11 @@ class Outdating:
 
     def leaves(self, tick: PlannedTick, run: Run | None, inputs: Sequence[GatePlan], *, reached: bool) -> None:
         """Record whether a left-out tick ends stale, and outdates others. reached: an input changes or goes stale."""
+        follows = tick.moves and tick.state in WITHOUT_RUN  # `schedule.after` may give it a run
         stopped = tick.blocked or tick.ends_run or tick.withheld
         above = [found for each in awaited(inputs) if (found := self._plan.find(*each)) is not None]
         moved = any(each.moves or each.outdates or each.left is None for each in above)  # a skip there can end its wait
-        freeable = tick.doubtful or (tick.unfinished and moved and not tick.withheld)
+        freeable = tick.doubtful or ((tick.unfinished or follows) and moved and not tick.withheld)
         may_run = not stopped or (freeable and not tick.ends_run)
         if tick.left is LeftOut.IN_REPAIR:
             tick.outdates = True
@@ -96,7 +97,7 @@ class Outdating:
             keeps = stopped and tick.state is TickState.STALE  # its old data
             stays = keeps and (reached or is_stale(self._table, *tick.key, tick.tick_ms))
             tick.ends_stale = stays or too_early or self.stale_input(inputs) is not None
-        elif tick.unfinished or (tick.released and may_run):
+        elif tick.unfinished or ((tick.released or follows) and may_run):
             too_early = self.reads_early(tick, run, inputs)
             tick.outdates = may_run
             tick.ends_stale = may_run and (too_early or self.stale_input(inputs) is not None)

@@ -61,6 +61,7 @@ class PlannedTick:
         outdates: it is left out, and changes or becomes stale all the same. So do the ticks below it.
         moves: it is left out, and gets another state all the same. So do the ticks that follow it without a run.
         ends_stale: it will be stale after the repair.
+        relies_on: the job of a left-out tick above it that may still change. If that goes wrong, so may this tick.
         replaced: a later success has closed it. It only passes staleness on, and the plan does not list it.
     """
 
@@ -85,6 +86,7 @@ class PlannedTick:
     outdates: bool = False
     moves: bool = False
     ends_stale: bool = False
+    relies_on: JobKey | None = None
     replaced: bool = False
 
     @property
@@ -96,6 +98,11 @@ class PlannedTick:
     def unfinished(self) -> bool:
         """Whether it has no result yet."""
         return self.state in UNDER_WAY or self.state is TickState.NONE
+
+    @property
+    def in_doubt(self) -> JobKey | None:
+        """The job whose left-out ticks decide how this one ends, perhaps its own; None = the repair alone does."""
+        return self.key if self.left is not None and (self.moves or self.outdates) else self.relies_on
 
     def leave(self, reason: LeftOut, why: str) -> None:
         """Leave it out."""

@@ -277,4 +277,4 @@ class Prospects:
             return f"{what} becomes outdated, and its job needs only its latest tick; repair again afterwards"
         if self._finder.is_superseded(key, tick_ms):
             return f"{what} is older than a success of its job; mark its run as success, or replay it"
-        return f"{what} is not selected; add --tick {key}@{timestamp(tick_ms)}"
+        return f"{what} is not selected; add --tick {key}@{timestamp(tick_ms)}, or take the command of `prime problems`"

@@ -10,8 +10,8 @@ from agent.runtable.commands import KeptInstance
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, WhenDisabled
-from agent.runtable.rows.model import NEVER, InstanceState, Run
-from agent.runtable.rows.tick_rows import WITHOUT_RUN, WROTE, TickState
+from agent.runtable.rows.model import NEVER, InstanceState, Overlap, Run
+from agent.runtable.rows.tick_rows import FOR_EVER, WITHOUT_RUN, WROTE, TickState
 from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import as_input, is_needed
 from agent.runtable.runs.tick_waits import waited_for
@@ -21,6 +21,7 @@ from agent.runtable.ticks.tick_data import awaited, has_newer_data
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.undecided_ticks import stopped
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.repair.inheritance import WHOLE, EarlierRuns, has_new_input, repeats_task
@@ -50,6 +51,8 @@ _WHY: Final = {
     **dict.fromkeys((TickState.SKIPPED, TickState.OVERLAP_SKIPPED), "it was skipped"),
     **dict.fromkeys(_ONLY_NAMED, "it is named"),
 }
+
+_ASIDE: Final = LeftOut.RUNNING, "it gets its result after other work above it"
 
 Reason = tuple[LeftOut, str]
 
@@ -81,6 +84,7 @@ class _Case:
         reached: one of its inputs changes, or becomes stale.
         freed: the plan runs something that its run waits for.
         moved: it has no run, and the tick that it follows gets another state.
+        aside: the plan only lists it, because other work above it may go wrong.
         stuck: its run could not begin.
         obstacle: why its run could not begin, or would not help; "" = there is no reason.
     """
@@ -91,6 +95,7 @@ class _Case:
     reached: bool
     freed: bool = False
     moved: bool = False
+    aside: bool = False
     stuck: bool = False
     obstacle: str = ""
 
@@ -120,6 +125,7 @@ class TickJudge:
         self.open: dict[JobKey, set[int]] = {}
         self.read_early: dict[JobKey, set[int]] = {}
         self._passed: dict[tuple[JobKey, int], Sequence[GatePlan]] = {}  # ticks that may get no data, with their past
+        self._doubted: dict[JobKey, JobKey] = {}  # with `depends_on_past`, the first `in_doubt` of a job's ticks
         self._prospects = Prospects(finder, plan, selection.reach)
         self._others = OtherWork(context, catalog, self._prospects)
         self.withheld, self.follows_after_all = self._prospects.withheld, self._prospects.follows_after_all
@@ -127,6 +133,11 @@ class TickJudge:
 
     async def add(self, job: PlannedJob, tick: PlannedTick, run: Run | None, gates: Sequence[GatePlan]) -> None:
         """Add a tick if it is selected, or below a tick of the plan. run: its present one."""
+        await self._add(job, tick, run, gates)
+        if job.ticks.get(tick.tick_ms) is tick and tick.in_doubt and is_needed(self._table, "/".join(job.key)):
+            self._doubted.setdefault(job.key, tick.in_doubt)
+
+    async def _add(self, job: PlannedJob, tick: PlannedTick, run: Run | None, gates: Sequence[GatePlan]) -> None:
         assert job.prepared is not None
         case = await self._case(job, tick, run, gates)
         if case is None:
@@ -154,7 +165,8 @@ class TickJudge:
         again = tick.state is TickState.STALE or repeats_task(self._table, tick.key, tick.tick_ms, run, kept)
         freed = bool(case.obstacle) or (case.freed and not self._is_in_line(job, tick))
         freed = freed or _awaits_others(run, gates)
-        reason = self._is_taken(tick, run, freed=freed) or self._danger(job, tick, run, again=again)
+        reason = self._is_taken(tick, run, freed=freed) or (_ASIDE if case.aside else None)
+        reason = reason or self._danger(job, tick, run, again=again)
         if reason or case.obstacle:
             tick.leave(*(reason or (LeftOut.BELOW, case.obstacle)))
             if case.obstacle and tick.left in INCLUDED_BY:
@@ -174,6 +186,7 @@ class TickJudge:
             own = (GatePlan(GateKind.TICKS, *tick.key, ticks_ms=(waited.tick_ms,)), *own)  # it fills a gap
         rewritten = any(self.outdating.writing.get(job.key) in gate.ticks_ms for gate in own)
         renewed, cause = rewritten or any(each.left is None for each in above), self.outdating.cause(tick, above)
+        tick.relies_on = next(filter(None, (each.in_doubt for each in above)), self._doubted.get(job.key))
         case = _Case(above, (*gates, *own), renewed, renewed or cause is not None)
         if tick.replaced:
             return case if case.reached or self._is_replayed(tick, above) else None
@@ -184,10 +197,11 @@ class TickJudge:
         tick.released = self._prospects.is_released(tick)
         by_others = tick.released or self._is_replayed(tick, above) or is_notable(self._table, run)
         by_others = by_others or tick.tick_ms in self.read_early[job.key]
+        crowded = self._is_crowded(job, tick)
         if run is not None and not run.final:  # an older spec can wait for other ticks
             by_others = by_others or any(self.outdating.changes(*each) for each in waited_for(self._table, run))
         may_open = self._may_open(tick) and self._selection.has(job.key, tick.tick_ms)
-        if not (selected or may_open or above or earlier or cause or by_others):
+        if not (selected or may_open or above or earlier or cause or by_others or tick.relies_on or crowded):
             return None
         case.freed = renewed or (waited is not None and waited.left is None and tick.state is not TickState.STALE)
         tick.held_up = case.freed or any(each.held_up for each in (*above, waited) if each is not None)
@@ -205,12 +219,22 @@ class TickJudge:
         concerned = selected or case.freed or by_others or undecided or (case.obstacle and listed)
         concerned = concerned or self.outdating.will_read_stale(tick, filter(None, (*above, waited, read)))
         concerned = concerned or (tick.unfinished and self.outdating.reads_early(tick, run, case.inputs))
-        return case if concerned else None
+        case.aside = not concerned and (case.moved or crowded or (tick.unfinished and tick.relies_on is not None))
+        return case if concerned or case.aside else None
+
+    def _is_crowded(self, job: PlannedJob, tick: PlannedTick) -> bool:
+        """Return whether a tick is unfinished, and the run of the next one may cancel its own."""
+        assert job.prepared is not None
+        if job.prepared.overlap is not Overlap.CANCEL_PREVIOUS or not tick.unfinished:
+            return False
+        next_ms = self._finder.timelines.of("/".join(job.key)).next_ms(tick.tick_ms) or FOR_EVER
+        return tick.state is not TickState.RUNNING or next_ms <= self._finder.now_ms
 
     def _is_replayed(self, tick: PlannedTick, above: Sequence[PlannedTick]) -> bool:
         """Return whether a replay or a repair may run a tick. That ends its dismissal, and outdates others."""
         replays = claimants(self._table, *tick.key, tick.tick_ms)
-        follows = any(each.left is LeftOut.IN_REPAIR for each in above)  # a replay passes no tick below its own runs
+        claimed = (each.replaced and any(claimants(self._table, *each.key, each.tick_ms)) for each in above)
+        follows = any(claimed) or any(each.left is LeftOut.IN_REPAIR for each in above)  # it passes none below its runs
         return any(follows or each[0].plan.repair or not may_pass(self._table, *each, tick.tick_ms) for each in replays)
 
     def _may_open(self, tick: PlannedTick) -> bool:
@@ -228,6 +252,8 @@ class TickJudge:
         if self.outdating.stale_input(case.inputs) is not None:
             tick.why += "; it will be stale, as its input is"
             tick.ends_stale = True
+        if tick.relies_on is not None:
+            tick.why += f"; it relies on left-out ticks of {relative_name(tick.key[0], tick.relies_on)}"
 
     async def _leave(self, job: PlannedJob, tick: PlannedTick, run: Run | None, case: _Case) -> None:
         """Record the expected result of a tick that the repair does not run."""
@@ -242,10 +268,10 @@ class TickJudge:
             self._prospects.note_blocked(tick)
         if case.freed and tick.left is not LeftOut.IN_REPAIR:
             self._about_own_start(job, tick, run)
-        self.outdating.leaves(tick, run, case.inputs, reached=case.reached)
         going = tick.left is LeftOut.IN_REPAIR or (tick.left is LeftOut.RUNNING and not tick.blocked)
         going = going or tick.released or tick.unfinished  # a run that waits in vain times out
         tick.moves = case.moved or tick.withheld or going
+        self.outdating.leaves(tick, run, case.inputs, reached=case.reached)
         if tick.moves and tick.state in WITHOUT_RUN:
             self._passed[tick.key, tick.tick_ms] = self._own_input(tick)[-1:]
 
@@ -286,7 +312,7 @@ class TickJudge:
         """Decide about a tick that is left out, if the success of the ticks above it would let it start."""
         decides = self._rules.retried is None and self._may_touch(tick)
         if run is not None and not run.final and run.only_waits and not tick.blocked:
-            tick.ends_run = decides and self._is_older(job, tick)
+            tick.ends_run = decides and self._is_older(job, tick) and any(gate.waits for gate in run.gates)
             goes_on = "goes on by itself, with the spec that it has"
             tick.why += f"; its waiting run {'is ended, as it would start otherwise' if tick.ends_run else goes_on}"
         tick.withheld = decides and self.follows(tick.key, tick.tick_ms)

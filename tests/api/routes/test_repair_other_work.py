@@ -345,3 +345,20 @@ async def test_dismissed_followers_are_listed_if_they_get_scheduled_runs_after_a
         await house.agent.until(lambda: bool(house.agent.replica.table.rows.finished))
         await dismiss(house, "core", "mail")
         assert await house.plan() == ([], {"core 2": "named", "mail 2": "named"})
+
+
+@in_loop
+async def test_a_plan_says_which_ticks_rely_on_other_work(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load", "core", "report", "alone"}
+        await house.begin(job("load"), job("core"), job("report"), job("alone"), ticks=4)
+        await house.apply(job("load"), job("core", "load"), job("report", "core"), job("alone"))
+        house.down, house.slow = set(), {"load"}
+        await replay(house, "load", 1, 1)
+        ticks = (await house.agent.ok("POST", PLANS, {}))["plan"]["ticks"]
+        assert {tick["job"]: tick["relies_on"] for tick in ticks} == {
+            "alone": None,
+            "core": "p/load",
+            "report": "p/load",
+        }
+        assert ticks[-1]["why"] == "it has failed; it relies on left-out ticks of load"

@@ -19,6 +19,7 @@ EVERYTHING: Final = {"stale": True, "older": True, "parallel": 20}
 FAILED: Final = ("failed", "upstream_failed", "marked_failed", "outage", "failures")
 NEVER_OPEN: Final = ("earlier", "followed_skipped")  # a plan also has closed ticks, if they follow one that it runs
 ON_PURPOSE: Final = ("disabled", "overlap_skipped")  # open only with an incremental window
+DONE: Final = ("success", "skipped")
 TIMED_OUT: Final = ("failed", "failed_after_task")
 TIME_LIMITS: Final = ("timeout", "queue_timeout", "late")
 
@@ -60,6 +61,9 @@ async def check(model: Model, api: Api, response: Any) -> None:
     failed += [key for key in unlisted if key[0] in stopping and known[key]["state"] == "failures"]
     reopened = [key for key, tick in left_out.items() if _is_reopened(model, key, tick, shown, began)]
     excused = left_out.keys() | _with_those_below(model, shown, failed + given_up + overtaken + reopened)
+    unmet = [key for key in left_out.keys() & shown.keys() if shown[key]["state"] not in DONE or shown[key]["stale"]]
+    let_down = {key for key in _with_those_below(model, shown, unmet) if key in planned and planned[key]["relies_on"]}
+    excused |= let_down
     for key, now in sorted(shown.items()):
         (table, tick), state = key, now["state"]
         if state in FAILED and model.jobs[table].spec.needs_all and not now["dismissed"] and key not in known:
@@ -79,6 +83,7 @@ async def check(model: Model, api: Api, response: Any) -> None:
         if is_repaired and not is_passed and (newer := outdated_input(model, table, tick, shown)):
             raise _wrong(model, *key, f"was repaired without the newest {newer}")
     model.counts["repaired ticks"] += len(planned)
+    model.counts["let down"] += len(let_down & known.keys())
     model.counts["repairs with a timeout"] += bool(failed)
     model.counts["repairs with an overtaken tick"] += bool(given_up or overtaken)
 
@@ -112,10 +117,14 @@ async def _is_cancelled_since(model: Model, api: Api, key: tuple[str, int], bega
 
 
 def _looks_fresh(model: Model, key: tuple[str, int], began: int) -> bool:
-    """Return whether a tick got no run, and a dismissal or other dependencies may hide that its input is newer."""
+    """Return whether a tick got no run, and a dismissal or other dependencies may hide that its input is newer.
+
+    A job has no dependencies while it is deleted.
+    """
     last, now = model.partition(*key).last, model.jobs[key[0]].spec
     then = last.spec if last is not None and last.spec is not None else now
     changed = (then.needs, then.window, then.past) != (now.needs, now.window, now.past)
+    changed = changed or model.jobs[key[0]].paused(-NEVER, NEVER, "deleted")
     return _is_unrun(model, key, began) and (model.dismissed or changed)
 
 

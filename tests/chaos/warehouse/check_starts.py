@@ -71,7 +71,10 @@ class Start:
     async def _was_skipped(self, table: str, tick: int) -> bool:
         for job in self._model.followed(table, tick):
             runs = await runs_of(self._model, self._api, job.table, tick)
-            if self._model.partition(job.table, tick).skipped or any(run["state"] == "skipped" for run in runs):
+            tasks = (one for run in runs for one in run["instances"] if one["name"] == "container")
+            if self._model.partition(job.table, tick).skipped or any(
+                one["state"] == "skipped" for one in (*runs, *tasks)
+            ):
                 return True
         return False
 

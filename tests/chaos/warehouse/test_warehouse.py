@@ -41,6 +41,16 @@ TANGLED = {  # seeds and their days, for cases that take too many steps to write
     "runs that wait in vain keep their job's places": (41923, 14),
     "a tick has run before a due tick of a stopped schedule": (76842, 14),
 }
+BURSTS = {  # the same, with the number of a burst
+    "much unfinished work": (70281, 4, 1),
+    "other unfinished work": (70360, 4, 1),
+    "a closed tick follows one that a replay runs": (74538, 13, 1),
+    "a follower runs although its input may stay away": (76797, 13, 3),
+    "a run waits at no gate, so the repair cannot end it": (74946, 10, 1),
+    "a replay gives up a dismissed tick": (74388, 7, 1),
+    "the ticks of a backlog cancel each other": (76896, 7, 2),
+    "an earlier repair gives up an input": (76159, 4, 2),
+}
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 
 
@@ -77,8 +87,9 @@ def test_a_plan_holds_in_a_project_with_many_troubles_at_once(seed: int, days: i
 
 
 @pytest.mark.slow
-def test_a_plan_holds_after_a_burst_of_actions() -> None:
-    assert " 0 failures" in warehouse("--seeds", 70281, 70360, "--days", 4, "--burst", 1)
+@pytest.mark.parametrize(("seed", "days", "burst"), BURSTS.values(), ids=BURSTS)
+def test_a_plan_holds_after_a_burst_of_actions(seed: int, days: int, burst: int) -> None:
+    assert " 0 failures" in warehouse("--seeds", seed, "--days", days, "--burst", burst)
 
 
 def test_a_seed_is_the_same_story_each_time() -> None:
