@@ -140,8 +140,8 @@ def decide(row: Schedule, mark_ms: int, now_ms: int, upcoming: Upcoming) -> Deci
         for timetable, after_ms, last_ms in _spans(row, mark_ms, now_ms)
         if (first_ms := upcoming.next_ms(timetable, after_ms)) is not None and first_ms <= last_ms
     ]
-    if not due and row.pending:
-        return Decision(min(row.pending), gives=True, behind=len(row.pending) > 1, follows=True)
+    if row.pending and (not due or min(row.pending) < due[0][3]):  # a later tick may wait for it as its past
+        return Decision(min(row.pending), gives=True, behind=len(row.pending) + len(due) > 1, follows=True)
     if not due:
         return Decision(changed_ms) if changed_ms > mark_ms else None
     timetable, after_ms, last_ms, first_ms = due[0]

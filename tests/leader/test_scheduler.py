@@ -604,3 +604,15 @@ def test_a_former_follower_that_cannot_catch_up_is_not_forgotten_when_its_own_ti
         line.until("03-04 12:00")
     line.until("03-04 19:00")
     assert sorted(line.given("next")) == [*DAYS[:2], "03-03 18:00", "03-04 18:00"]
+
+
+def test_a_former_follower_runs_its_pending_ticks_before_those_of_its_timetable() -> None:
+    line = daily()
+    line.apply("next", "", after="p/j", catch_up=True)
+    line.disable("next")
+    line.until("03-03 12:00")
+    line.apply("next", "0 18 * * *", catch_up=True, start_date="2026-03-01")
+    line.until("03-04 19:00")
+    line.enable("next")
+    line.until("03-04 20:00")
+    assert line.given("next") == [*DAYS[:2], "03-03 18:00", "03-04 18:00"]

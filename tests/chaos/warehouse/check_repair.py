@@ -63,6 +63,7 @@ async def check(model: Model, api: Api, response: Any) -> None:
     excused = left_out.keys() | _with_those_below(model, shown, failed + given_up + overtaken + reopened)
     unmet = [key for key in left_out.keys() & shown.keys() if shown[key]["state"] not in DONE or shown[key]["stale"]]
     let_down = {key for key in _with_those_below(model, shown, unmet) if key in planned and planned[key]["relies_on"]}
+    let_down -= excused
     excused |= let_down
     for key, now in sorted(shown.items()):
         (table, tick), state = key, now["state"]
@@ -72,6 +73,7 @@ async def check(model: Model, api: Api, response: Any) -> None:
         unneeded = state in NEVER_OPEN or (state in ON_PURPOSE and not model.jobs[table].spec.window.incremental)
         is_closed = now["dismissed"] or _is_replaced(model, key, shown) or (unneeded and key not in planned)
         is_wrong = key in known and (now["stale"] if state == "success" else not is_closed)
+        model.counts["let down"] += is_wrong and key in let_down and not is_announced
         if tick <= began and is_wrong and not (key in excused or is_announced):
             run = known[key]["run"]
             gates = (await api("explainRun", run=run))["gates"] if run else []
@@ -83,7 +85,6 @@ async def check(model: Model, api: Api, response: Any) -> None:
         if is_repaired and not is_passed and (newer := outdated_input(model, table, tick, shown)):
             raise _wrong(model, *key, f"was repaired without the newest {newer}")
     model.counts["repaired ticks"] += len(planned)
-    model.counts["let down"] += len(let_down & known.keys())
     model.counts["repairs with a timeout"] += bool(failed)
     model.counts["repairs with an overtaken tick"] += bool(given_up or overtaken)
 

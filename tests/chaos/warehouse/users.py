@@ -345,6 +345,8 @@ class Users:
             self._model.tell(table, f"the repair {verb} {table}[{short(at_ms)}]: {tick['why']}")
             if tick.get("keeps"):
                 await self._keep(tick["run"], tick["keeps"])
+            elif "keeps" in tick:  # an earlier repair may have planned otherwise, and never run it
+                self._model.partition(table, at_ms).kept = None
         return response
 
     async def _keep(self, run_id: str, names: list[str]) -> None:
