@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
 import click
+from click.core import ParameterSource
 
 from agent.cli import formatting
 from agent.cli.common import (
@@ -57,8 +58,7 @@ _HAPPENED: Final = {
 def problems(context: click.Context, /, *, check: bool, **selection: Any) -> None:
     """Show the ticks whose data is missing or stale: their causes, what they block, and what repairs them."""
     if context.invoked_subcommand is not None:
-        given = [name for name in selection if name != "limit" and selection[name] is not None]
-        if given or check:
+        if check or any(context.get_parameter_source(name) is ParameterSource.COMMANDLINE for name in selection):
             fail(f"put the options after `{context.invoked_subcommand}`", USAGE)
     else:
         context.invoke(_list, selection=selection, check=check)
@@ -67,6 +67,7 @@ def problems(context: click.Context, /, *, check: bool, **selection: Any) -> Non
 @online
 def _list(client: Client, selection: dict[str, Any], *, check: bool) -> None:
     if selection["job"] is not None and "/" in selection["job"]:
+        _refuse_other_project([selection["job"]], selection["project"])
         selection["project"], selection["job"] = job_of(selection["job"])
     until_s = time.monotonic() + UNREAD_S
     response = client.get(["problems"], consistent=True, **selection)
@@ -231,14 +232,14 @@ def show_outlook(outlook: Json | None) -> None:
 @problems.command()
 @click.argument("jobs", nargs=-1, metavar="[JOB...]", shell_complete=applied_jobs)
 @click.option("--problem", "ids", multiple=True, help="A problem with what only it holds up. Repeatable.", metavar="ID")
-@click.option("--namespace", help="The jobs of this namespace.")
+@click.option("--namespace", help="Only jobs of this namespace.")
 @click.option("--at", help="Only this tick, or the ticks of this date.", metavar="TIME")
 @click.option("--since", help="Only ticks at or after this time: RFC 3339, a date, or an age (90m).", metavar="TIME")
 @click.option("--until", help="Only ticks up to this time. A date includes that day.", metavar="TIME")
 @click.option("--stale", is_flag=True, help="Dismiss the ticks that are stale because of these ticks.")
 @click.option("--reason", default="", help="Why they need no repair. It is kept in the audit log.", metavar="TEXT")
 @click.option("--dry-run", is_flag=True, help="Only show the ticks.")
-@click.option("-p", "--project", help="Project of the jobs. Default: from optimus.yaml.")
+@click.option("-p", "--project", help="Only jobs of this project. Default: from optimus.yaml; with --problem, all.")
 @format_option
 @online
 def dismiss(client: Client, jobs: Sequence[str], ids: Sequence[str], project: str | None, **options: Any) -> None:
@@ -248,16 +249,24 @@ def dismiss(client: Client, jobs: Sequence[str], ids: Sequence[str], project: st
     """
     if not options["reason"].strip() and not options["dry_run"]:
         fail("expected --reason TEXT, which says why these ticks need no repair", USAGE)
-    period = period_of_ticks(options.pop("since"), options.pop("until", options.pop("at")))
-    by_job = jobs or period or options["namespace"]
-    if bool(ids) == bool(by_job):
-        fail("expected either --problem ID, or jobs, --namespace or a period", USAGE)
-    selection = {"problems": ids} if ids else {**_jobs(jobs, project), **period}
+    period = period_of_ticks(options.pop("since"), options.pop("until"), options.pop("at"))
+    if ids and (jobs or period):
+        fail("expected either --problem ID, or jobs and a period; --project and --namespace narrow both", USAGE)
+    if not (ids or jobs or period or options["namespace"]):
+        fail("expected --problem ID, jobs, --namespace or a period", USAGE)
+    selection = {"problems": ids, "project": project} if ids else {**_jobs(jobs, project), **period}
     response = client.post(["problems", "dismiss"], {**options, **selection}, read_s=READ_S)
     formatting.output(response, lambda _: _show_dismissed(response, dry_run=options["dry_run"]))
 
 
+def _refuse_other_project(jobs: Sequence[str], project: str | None) -> None:
+    for job in jobs if project else ():
+        if job.rpartition("/")[0] not in ("", project):
+            fail(f"expected a job of --project {project}, got {job}", USAGE)
+
+
 def _jobs(jobs: Sequence[str], project: str | None) -> dict[str, object]:
+    _refuse_other_project(jobs, project)
     named = [text.rpartition("/") for text in jobs]
     projects = {owner or project_name(project) for owner, _slash, _name in named} or {project_name(project)}
     if len(projects) > 1:

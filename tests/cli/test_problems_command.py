@@ -44,6 +44,8 @@ def test_a_job_that_waits_for_its_own_past_is_not_said_to_block_itself(applied: 
     assert applied("job", "apply").code == 0
     assert applied("replay", "create", "ledger", "2024-01-04", "2024-01-05", "--wait").code == 1
     assert "blocks    other ticks of ledger" in applied("problems", "--job", "ledger").out
+    for at in ("2024-01-05", TICK):
+        assert applied("problems", "dismiss", "ledger", "--at", at, "--dry-run", "-o", "json").json()["ticks"] == 1
     assert applied("problems", "dismiss", "ledger", "--reason", "tried").code == 0
 
 
@@ -63,3 +65,26 @@ def test_a_root_cause_of_several_ticks_is_not_named_by_its_last(capsys: pytest.C
     root = {"ticks": ticks | {"last": "2024-01-06T02:00:00Z"}, "why": "ask its owner", "output": "", "command": ""}
     show_outlook({"roots": [root], "root_count": 1, "expected_end": None, "if_repaired": False})
     assert "rates (2 ticks since 2024-01-05T02:00Z)" in capsys.readouterr().out
+
+
+def test_only_an_explicit_project_narrows_the_dismissal_of_a_problem(applied: Prime, folder: Path) -> None:
+    own, settings = folder.parent.name, folder / "optimus.yaml"
+    other = f"{own}-other"
+    shell_job(folder, "shared", "echo the vault is sealed >&2; exit 7", DAILY)
+    for project in (own, other):
+        settings.write_text(settings.read_text().replace(own, project))
+        assert [applied(*words).code for words in (("plugin", "apply"), ("job", "apply", "jobs/shared"))] == [0, 0]
+        assert applied("replay", "create", "shared", TICK, "--wait").code == 1
+    (problem,) = applied("problems", "-p", own, "-o", "json").json()["problems"]
+    words = ("problems", "dismiss", "--problem", problem["id"], "--reason", "no data", "-o", "json")
+    assert applied(*words, "--dry-run").json()["jobs"] == 2
+    assert applied(*words, "--dry-run", "--namespace", "sales").json()["jobs"] == 2
+    assert [one["project"] for one in applied(*words, "-p", own).json()["dismissed"]] == [own]
+    assert [applied("problems", "-p", project, "--check").code for project in (own, other)] == [0, 1]
+    for wrong in (
+        (*words, "--at", TICK),
+        ("problems", "dismiss", f"{other}/shared", "-p", own, "--dry-run"),
+        ("problems", "--job", f"{other}/shared", "-p", own),
+        ("problems", "--limit", "1", "dismiss", "shared", "--dry-run"),
+    ):
+        assert applied(*wrong).code == 2

@@ -13,6 +13,7 @@ from agent.errors import Refusal
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import FOR_EVER, TickState
+from agent.runtable.table import Table
 from agent.service.actions.dismissals import Dismissals
 from agent.service.context import Caller
 from agent.service.problems.open_ticks import OpenTickFinder
@@ -37,6 +38,7 @@ class DismissRequest:
     """What to dismiss: groups, or ticks of jobs.
 
     Attributes:
+        project, namespace: of the jobs. Of groups, only the ticks in this place are meant.
         since_ms, until_ms: the first and the last tick of the jobs.
         stale: the jobs are roots, and the ticks that are stale because of them are meant.
         seen: the log index of the list that the operator has seen.
@@ -86,6 +88,8 @@ class Dismissing:
         if request.problems:
             survey = await self._problems.complete(request.problems, readable)
             roots = [root for root in survey.census.stale_by if stale_id(root) in request.problems]
+            if request.stale and any(each in survey.groups for each in request.problems):
+                raise Refusal("invalid", "stale: expected ids of stale ticks, got a problem with open ticks", 422)
             chosen = await paced(_of_groups(survey, request.problems))
         else:
             survey = await self._problems.survey(await self._problems.newest_index(), reach=readable)
@@ -93,6 +97,8 @@ class Dismissing:
             chosen = {} if request.stale else await paced(_of_jobs(survey.census, scopes, request))
         finder, index = survey.census.finder, survey.census.index
         parts = {"": chosen} | {root: await self._stale_from(survey.census, root, request) for root in roots}
+        if request.problems:
+            parts = {root: _within(finder.table, scopes[0], part) for root, part in parts.items()}
         parts = _allowed(survey.graph, parts, caller)
         seen = index if request.seen is None else min(index, request.seen)
         for root, part in parts.items() if not request.dry_run else ():
@@ -111,16 +117,19 @@ class Dismissing:
 
 
 def _check(request: DismissRequest, caller: Caller) -> None:
-    by_job = request.jobs or request.namespace is not None or request.project is not None
     period = request.since_ms is not None or request.until_ms is not None
     if not caller.why.strip() and not request.dry_run:
         raise Refusal("invalid", "reason: expected a text that says why these ticks need no repair", 422)
-    if request.problems and (by_job or period):
-        raise Refusal("invalid", "expected either problems, or a project with jobs and a period, got both", 422)
+    if request.problems and (request.jobs or period):
+        raise Refusal("invalid", "expected either problems, or jobs and a period, got both", 422)
     if not request.problems and (request.project is None or not (request.jobs or request.namespace or period)):
         raise Refusal("invalid", "expected problems, or a project with jobs, a namespace or a period", 422)
     if request.since_ms is not None and request.until_ms is not None and request.since_ms > request.until_ms:
         raise Refusal("invalid", "since: expected a time that is not after `until`", 422)
+
+
+def _within(table: Table, scope: Scope, chosen: Chosen) -> Chosen:
+    return {key: ticks for key, ticks in chosen.items() if scope.has(table, key)}
 
 
 def _allowed(graph: WaitGraph, parts: dict[str, Chosen], caller: Caller) -> dict[str, Chosen]:
