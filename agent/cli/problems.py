@@ -154,7 +154,7 @@ def _problem(problem: Json, names: _Names) -> Iterator[str]:
     if first["run"] and problem["kind"] in ("failed", "overdue", "unfinished"):
         yield _line("look", f"prime run {'logs' if problem['output'] else 'explain'} {first['run']}")
     if problem["command"]:
-        yield _line("repair", problem["command"])
+        yield from _repair(problem)
     yield from (_line("note", formatting.cell(text)) for text in problem["advice"])
     if problem["id"] not in problem["command"]:
         yield _line("id", problem["id"])
@@ -164,9 +164,15 @@ def _stale(stale: Json, names: _Names, problems: Sequence[Json]) -> Iterator[str
     ticks = f"{count(stale['stale_ticks'], 'tick')} {formatting.coloured('stale', 'yellow')}"
     yield f"{ticks}: the data of {names.one(stale)} has changed or was marked as failed after they read it"
     yield _line("jobs", names.some(stale["ticks"], stale["stale_jobs"]))
-    yield _line("repair", stale["command"])
+    yield from _repair(stale)
     if any(names.one(root) == names.one(stale) for problem in problems for root in problem["roots"]):
         yield _line("", f"repair the problem of {names.one(stale)} first, as these ticks may wait for it")
+
+
+def _repair(group: Json) -> Iterator[str]:
+    yield _line("repair", group["command"])
+    if group.get("narrowed"):  # older agents do not send it
+        yield _line("", f"this is for the selected jobs; for all: `prime problems --problem {group['id']}`")
 
 
 def _line(label: str, text: str) -> str:

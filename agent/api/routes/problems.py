@@ -17,7 +17,7 @@ from agent.api.server.routing import Route, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.problems.dismissing import DismissalView, DismissRequest
 from agent.service.problems.problem_views import ProblemReport
-from agent.service.problems.reports import Scope
+from agent.service.problems.scopes import Scope
 from agent.util.timestamps import milliseconds
 
 Names = Annotated[tuple[s.Name, ...], msgspec.Meta(max_length=1000)]

@@ -19,7 +19,8 @@ from agent.service.context import Caller
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problem_views import JobTicksView, ticks_view
 from agent.service.problems.problems import Problems
-from agent.service.problems.reports import Scope, open_below
+from agent.service.problems.reports import open_below
+from agent.service.problems.scopes import Scope
 from agent.service.problems.survey import Census, Survey, stale_id, total
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
 from agent.service.problems.wait_graph import WaitGraph, reach

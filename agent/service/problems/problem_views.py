@@ -69,7 +69,9 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `changed_jobs`: how many of the listed roots have `changed`.
     - `replay`: a repair or replay that is under way for one of the roots.
     - `repairable`: a repair of this `id` has ticks to run, with the options in `repair_options` (`stale`, `older`).
-    - `command`: what to type, "" if only waiting helps. `advice`: what to know before that.
+    - `command`: what to type, "" if only waiting helps. `advice`: what to know before that. Both are for the selected
+      jobs and the ticks that hold them up.
+    - `narrowed`: some roots do not concern the selected jobs, so `command` need not repair them.
     """
 
     id: str
@@ -92,10 +94,15 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     repair_options: list[str]
     command: str
     advice: list[str]
+    narrowed: bool = False
 
 
 class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
-    """The ticks that are stale because one job above them ran again, or was marked as failed. `ticks` is cut."""
+    """The ticks that are stale because one job above them ran again, or was marked as failed. `ticks` is cut.
+
+    - `command`: repairs the ticks of the selected jobs, and the stale ticks above them.
+    - `narrowed`: the group has other jobs too, and `command` need not repair them.
+    """
 
     id: str
     project: str
@@ -105,6 +112,7 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     stale_jobs: int
     stale_ticks: int
     command: str
+    narrowed: bool = False
 
 
 class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):

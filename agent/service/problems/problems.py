@@ -18,7 +18,8 @@ from agent.service.problems.expected_ends import UsualDurations
 from agent.service.problems.job_needs import JobNeeds
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problem_views import ProblemReport
-from agent.service.problems.reports import Reports, Scope, open_below
+from agent.service.problems.reports import Reports, open_below
+from agent.service.problems.scopes import Scope
 from agent.service.problems.survey import Census, Survey, follow, group, part_of, stale_id, take_census
 from agent.service.problems.tick_ranges import Ticks
 from agent.service.problems.wait_graph import WaitGraph

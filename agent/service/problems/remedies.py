@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass, field
 from itertools import starmap
 from typing import Final
@@ -13,6 +13,7 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.views.explain_gates import replay_command
 from agent.service.jobs.undecided_ticks import followed_jobs
 from agent.service.problems.open_ticks import OpenKind, OpenTickFinder
+from agent.service.problems.scopes import ALL_JOBS, Scope, selection
 from agent.service.problems.survey import Group, Survey
 from agent.service.problems.tick_ranges import Ticks, job_of
 from agent.service.problems.wait_graph import Node
@@ -51,27 +52,32 @@ class Remedy:
     replay: str | None = None
 
 
-def repair_command(group_id: str, *options: str) -> str:
-    """Return the command that repairs a group."""
-    return " ".join(("prime repair --problem", group_id, *options))
+def remedy_of(
+    survey: Survey, group: Group, below: Sequence[int], scope: Scope = ALL_JOBS, only: Container[int] | None = None
+) -> Steps[Remedy]:
+    """Return what to do about a group.
 
-
-def remedy_of(survey: Survey, group: Group, below: Sequence[int]) -> Steps[Remedy]:
-    """Return what to do about a group. below: the nodes that its roots hold up."""
+    Args:
+        below: the nodes that its roots hold up.
+        scope: the jobs for which the command is.
+        only: the nodes that count, with at least one of its roots. None = all.
+    """
+    roots, below = ([each for each in some if only is None or each in only] for some in (group.roots, below))
     graph, finder, remedy = survey.graph, survey.census.finder, Remedy()
-    if graph.is_foreign(graph.nodes[group.roots[0]].ticks.key):
+    if graph.is_foreign(graph.nodes[roots[0]].ticks.key):
         return remedy
     if group.closed:
-        return _for_closed(finder, graph.nodes[group.roots[-1]])
+        return _for_closed(finder, graph.nodes[roots[-1]])
     named, stopped, options = list[Ticks](), dict[str, None](), set[str]()
-    for place, number in enumerate((*group.roots, *below)):
+    starts: dict[int, Ticks] = {}
+    for place, number in enumerate((*roots, *below)):
         node = graph.nodes[number]
-        ticks, is_root = node.ticks, place < len(group.roots)
+        ticks, is_root = node.ticks, place < len(roots)
         replay = finder.replay_of(ticks) if is_root or node.kind is OpenKind.UPSTREAM_FAILED else None
         remedy.replay = remedy.replay or replay
         needs_run = is_stuck(ticks) or (ticks.state is TickState.RUNNING and finder.tick(ticks).no_tick is not None)
         if node.kind is not None and needs_run and replay is None and (is_root or remedy.replay is None):
-            remedy.repairable = True
+            remedy.repairable, starts[number] = True, ticks
             named += [ticks] if ticks.state in _NAMED else []
             if node.older and finder.needs(*job_of(ticks.key)).by_window:
                 options.add("older")
@@ -82,13 +88,16 @@ def remedy_of(survey: Survey, group: Group, below: Sequence[int]) -> Steps[Remed
         yield
     remedy.options = sorted(options)
     if remedy.repairable:
-        _complete(remedy, group, finder, named, list(stopped))
+        if all(number in starts for number in roots):  # the ticks below them follow
+            starts = {number: starts[number] for number in roots}
+        begin = selection(finder.table, group.id, scope, list(starts.values()), whole=len(roots) == len(group.roots))
+        _complete(remedy, begin, finder, named, list(stopped))
     elif remedy.replay is not None:
         remedy.advice.append(f"a repair is under way: `prime replay show {remedy.replay}`")
     return remedy
 
 
-def _complete(remedy: Remedy, group: Group, finder: OpenTickFinder, named: list[Ticks], stopped: list[str]) -> None:
+def _complete(remedy: Remedy, begin: str, finder: OpenTickFinder, named: list[Ticks], stopped: list[str]) -> None:
     options = [f"--{option}" for option in remedy.options]
     remedy.advice += map(_RISKS.__getitem__, remedy.options)
     if sum(ticks.count for ticks in named) > NAMED_MAX:
@@ -101,7 +110,7 @@ def _complete(remedy: Remedy, group: Group, finder: OpenTickFinder, named: list[
         project, job = job_of(stopped[0])
         more = f", as have {len(stopped) - 1} more" if len(stopped) > 1 else ""
         remedy.advice.append(f"the schedule of {job} has disabled itself{more}: `prime job enable {job} -p {project}`")
-    remedy.command = repair_command(group.id, *options)
+    remedy.command = " ".join(("prime repair", begin, *options))
 
 
 def _stopped_jobs(finder: OpenTickFinder, ticks: Ticks) -> list[str]:

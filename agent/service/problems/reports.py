@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import heapq
 from bisect import bisect_left
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
-from itertools import islice
+from collections.abc import Container, Iterable, Mapping, Sequence
+from itertools import chain, islice
 from typing import Final
 
 from msgspec.structs import replace
@@ -15,13 +14,15 @@ from agent.runtable.rows.model import Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.runtable.views.explain import explain
+from agent.service.jobs import job_links
 from agent.service.problems import problem_views as v
 from agent.service.problems.changed_jobs import ChangedJobs
 from agent.service.problems.deadlines import Deadline, deadlines_of
 from agent.service.problems.endings import Ending
 from agent.service.problems.expected_ends import End, ExpectedEnds, UsualDurations
 from agent.service.problems.open_ticks import OpenKind
-from agent.service.problems.remedies import CHANGED_TASK, remedy_of, repair_command
+from agent.service.problems.remedies import CHANGED_TASK, remedy_of
+from agent.service.problems.scopes import Scope, selection
 from agent.service.problems.survey import Group, Survey, kind_of, stale_id, total
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
 from agent.service.problems.wait_graph import WaitGraph, reach
@@ -35,21 +36,6 @@ LISTED_OF_ONE: Final = 1000  # the same if one group is asked for
 COMPARED_MAX: Final = 10  # roots of a group whose job is compared with the applied one
 
 
-@dataclass(frozen=True, slots=True)
-class Scope:
-    """The jobs that a request is about. None = any."""
-
-    project: str | None = None
-    namespace: str | None = None
-    job: str | None = None
-
-    def has(self, table: Table, key: str) -> bool:
-        """Return whether a job is one of them."""
-        project, name = job_of(key)
-        named = self.project in (None, project) and self.job in (None, name)
-        return named and (self.namespace is None or self.namespace == namespace_of(table, (project, name)))
-
-
 class Reports:
     """The views of surveys."""
 
@@ -61,7 +47,8 @@ class Reports:
         census, listed = survey.census, LISTED if only is None else LISTED_OF_ONE
         table = census.finder.table
         counts = {key: total(ticks) async for key, ticks in in_slices(census.open.items()) if scope.has(table, key)}
-        groups = [group for group in await paced(groups_above(survey, list(counts))) if only in (None, group.id)]
+        above = await paced(_nodes_above(survey, list(counts)))
+        groups = [group for group in await paced(_groups_of(survey, above)) if only in (None, group.id)]
         stale = [
             (root, by_job)
             for root, by_job in census.stale_by.items()
@@ -73,11 +60,11 @@ class Reports:
             open_jobs=len(counts),
             stale_ticks=sum(total(ticks) for key, ticks in census.stale.items() if scope.has(table, key)),
             problems=[
-                await self._problem(survey, group, listed)
+                await self._problem(survey, group, listed, scope, above)
                 for group in heapq.nsmallest(limit, groups, key=lambda group: group.order)
             ],
             problem_count=len(groups),
-            stale=[await paced(_stale(table, root, by_job, listed)) for root, by_job in most],
+            stale=[await paced(_stale(table, root, by_job, listed, scope)) for root, by_job in most],
             stale_count=len(stale),
             unread=survey.unread,
             index=census.index,
@@ -92,11 +79,15 @@ class Reports:
         await paced(ends.compute(wanted))
         return ends
 
-    async def _problem(self, survey: Survey, group: Group, listed: int) -> v.ProblemGroupView:
+    async def _problem(
+        self, survey: Survey, group: Group, listed: int, scope: Scope, above: Container[int] | None
+    ) -> v.ProblemGroupView:
         graph = survey.graph
         below = await paced(open_below(graph, group.roots))
         roots, blocks = await paced(_by_job(graph, group.roots)), await paced(_by_job(graph, below))
-        remedy = await paced(remedy_of(survey, group, below))
+        remedy = whole = await paced(remedy_of(survey, group, below, scope))
+        if above is not None:
+            remedy = await paced(remedy_of(survey, group, below, scope, above))
         newest = {key: numbers[-1] for key, numbers in (*roots.items(), *blocks.items())}
         deadlines = await paced(deadlines_of(graph, newest))
         first = heapq.nsmallest(listed, roots.values(), key=lambda numbers: _order(graph, numbers))
@@ -130,22 +121,32 @@ class Reports:
             deadlines=[_deadline(graph, deadline, ends) for deadline in urgent],
             deadline_count=len(deadlines),
             changed_jobs=sum(root.changed for root in shown),
-            replay=remedy.replay,
-            repairable=remedy.repairable,
-            repair_options=remedy.options,
+            replay=whole.replay,
+            repairable=whole.repairable,
+            repair_options=whole.options,
             command=remedy.command,
+            narrowed=above is not None and not all(number in above for number in group.roots),
             advice=remedy.advice,
         )
 
 
-def groups_above(survey: Survey, keys: Sequence[str]) -> Steps[list[Group]]:
-    """Return the groups because of which ticks of these jobs are open."""
+def _nodes_above(survey: Survey, keys: Sequence[str]) -> Steps[set[int] | None]:
+    """Return the open nodes of some jobs, and the nodes that hold them up. None = all nodes."""
     if len(keys) == len(survey.nodes):
+        return None
+    return set((yield from reach((number for key in keys for number in survey.nodes[key]), survey.graph.above)))
+
+
+def _groups_of(survey: Survey, numbers: Iterable[int] | None) -> Steps[list[Group]]:
+    """Return the groups that have a root among some nodes. None = all nodes."""
+    if numbers is None:
         return list(survey.groups.values())
-    above = yield from reach((number for key in keys for number in survey.nodes[key]), survey.graph.above)
-    return list(
-        {survey.group_of[number].id: survey.group_of[number] for number in above if number in survey.group_of}.values()
-    )
+    found = {}
+    for number in numbers:
+        if (group := survey.group_of.get(number)) is not None:
+            found[group.id] = group
+        yield
+    return list(found.values())
 
 
 def open_below(graph: WaitGraph, roots: Sequence[int]) -> Steps[list[int]]:
@@ -222,7 +223,24 @@ def _deadline(graph: WaitGraph, deadline: Deadline, ends: ExpectedEnds) -> v.Dea
     )
 
 
-def _stale(table: Table, root: str, by_job: Mapping[str, list[Ticks]], listed: int) -> Steps[v.StaleGroupView]:
+def _stale_above(table: Table, by_job: Mapping[str, list[Ticks]], scope: Scope) -> Steps[list[str]]:
+    """Return the jobs of a stale group that are in a scope or above these. All, if the scope has only the root."""
+    found = [key for key in by_job if scope.has(table, key)] or list(by_job)
+    seen = set(found)
+    for key in found if len(found) < len(by_job) else ():  # grows in the loop
+        for upstream in map("/".join, job_links.upstreams(table, job_of(key))):
+            if upstream not in seen and upstream in by_job:
+                seen.add(upstream)
+                found.append(upstream)
+        yield
+    return found
+
+
+def _stale(
+    table: Table, root: str, by_job: Mapping[str, list[Ticks]], listed: int, scope: Scope
+) -> Steps[v.StaleGroupView]:
+    keys = yield from _stale_above(table, by_job, scope)
+    starts, whole = list(chain.from_iterable(map(by_job.__getitem__, keys))), len(keys) == len(by_job)
     project, job = job_of(root)
     shown = []
     for key in heapq.nsmallest(listed, by_job):
@@ -236,5 +254,6 @@ def _stale(table: Table, root: str, by_job: Mapping[str, list[Ticks]], listed: i
         ticks=shown,
         stale_jobs=len(by_job),
         stale_ticks=sum(map(total, by_job.values())),
-        command=repair_command(stale_id(root), "--stale"),
+        command=f"prime repair {selection(table, stale_id(root), scope, starts, whole=whole)} --stale",
+        narrowed=not whole,
     )

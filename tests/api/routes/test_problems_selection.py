@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -10,9 +11,11 @@ from typing import Any
 
 import pytest
 
+from agent.cli import repair
+from agent.service.problems import scopes
 from tests.api.harness import in_loop
 from tests.api.incidents import problems
-from tests.api.repairing import Warehouse, job, warehouse
+from tests.api.repairing import Warehouse, day, job, warehouse
 
 DISMISS = "/api/v1/problems/dismiss"
 
@@ -39,6 +42,14 @@ async def outage(root: Path, *down: str) -> AsyncIterator[Warehouse]:
 
 
 ROOTS = ("orders", "items", "rates", "clicks")
+
+
+async def typed(house: Warehouse, command: str) -> set[str]:
+    """Repair as a command says. Return the jobs that have run."""
+    options = repair.repair.make_context("repair", shlex.split(command)[2:]).params
+    sent = {name: options[name] for name in ("jobs", "project", "namespace", "since", "until", "stale")}
+    assert (await house.repair(**sent, problems=options["problem"]))["state"] == "success"
+    return {line.split()[0] for line in house.written}
 
 
 def names(entries: list[Any]) -> set[str]:
@@ -84,3 +95,50 @@ async def test_a_project_narrows_the_dismissal_of_stale_ticks(tmp_path: Path) ->
         sent = {"problems": [stale["id"]], "project": "q", "stale": True, "reason": "the same rows"}
         assert names((await house.agent.ok("POST", DISMISS, sent))["dismissed"]) == {"chart"}
         assert names((await problems(house.agent))["stale"][0]["ticks"]) == {"facts"}
+
+
+@pytest.mark.parametrize(
+    ("query", "repaired"),
+    [
+        ("project=p", {"orders", "items", "rates", "facts", "chart"}),
+        ("namespace=m", {"rates"}),
+        ("job=items", {"items"}),
+        ("project=q", {"clicks", "orders", "facts", "chart"}),
+        ("namespace=bi", {"orders", "facts", "chart"}),
+    ],
+)
+@in_loop
+async def test_the_command_of_a_filtered_list_begins_at_the_roots_that_concern_its_jobs(
+    tmp_path: Path, query: str, repaired: set[str]
+) -> None:
+    async with outage(tmp_path, *ROOTS) as house:
+        (problem,) = (await problems(house.agent, query))["problems"]
+        assert problem["narrowed"]
+        assert await typed(house, problem["command"]) == repaired
+        assert (await problems(house.agent, query))["open_ticks"] == 0
+
+
+@in_loop
+async def test_a_command_for_many_roots_outside_the_filter_names_their_place(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(scopes, "JOBS_MAX", 0)
+    async with outage(tmp_path, *ROOTS) as house:
+        (problem,) = (await problems(house.agent, "job=chart"))["problems"]
+        assert await typed(house, problem["command"]) == {"orders", "items", "facts", "chart"}
+
+
+@in_loop
+async def test_the_command_for_stale_ticks_has_those_of_the_filter_and_those_above_them(tmp_path: Path) -> None:
+    async with outage(tmp_path) as house:
+        await house.begin(job("report", "facts"), ticks=7)
+        await house.agent.until(lambda: not house.agent.replica.table.rows.runs)
+        await house.act("orders", "clear")
+        house.written.clear()
+        (root,), (chart,), (report,) = [
+            (await problems(house.agent, query))["stale"] for query in ("job=orders", "project=q", "job=report")
+        ]
+        assert (root["command"], root["narrowed"]) == (f"prime repair --problem {root['id']} --stale", False)
+        assert chart["command"] == f"prime repair --problem {root['id']} --project q --stale"
+        assert day(1) in report["command"]
+        assert await typed(house, report["command"]) == {"facts", "report"}

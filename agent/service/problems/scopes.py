@@ -1,0 +1,62 @@
+"""The jobs that a request is about, and the arguments of `prime repair` for their part of a group."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from agent.runtable.table import Table
+from agent.service.problems.tick_ranges import Ticks, job_of
+from agent.service.reach import namespace_of
+from agent.util.timestamps import timestamp
+
+JOBS_MAX: Final = 10  # in a command
+
+
+@dataclass(frozen=True, slots=True)
+class Scope:
+    """The jobs that a request is about. None = any."""
+
+    project: str | None = None
+    namespace: str | None = None
+    job: str | None = None
+
+    def has(self, table: Table, key: str) -> bool:
+        """Return whether a job is one of them."""
+        project, name = job_of(key)
+        named = self.project in (None, project) and self.job in (None, name)
+        return named and (self.namespace is None or self.namespace == namespace_of(table, (project, name)))
+
+
+ALL_JOBS: Final = Scope()
+
+
+def selection(table: Table, group_id: str, scope: Scope, starts: Sequence[Ticks], *, whole: bool) -> str:
+    """Return the arguments with which a repair begins at some ticks of a group, and at few others.
+
+    Args:
+        scope: the jobs for which the repair is wanted. The ticks can be above them.
+        whole: the group has no other ticks to begin at.
+    """
+    keys = {ticks.key for ticks in starts}
+    if scope.job is None and all(scope.has(table, key) for key in keys):
+        return _of_group(group_id, scope)
+    if whole:
+        return _of_group(group_id, ALL_JOBS)
+    if len(keys) > JOBS_MAX:
+        return _of_group(group_id, _around(table, keys))
+    first_ms, last_ms = min(ticks.first_ms for ticks in starts), max(ticks.last_ms for ticks in starts)
+    return shlex.join((*sorted(keys), "--since", timestamp(first_ms), "--until", timestamp(last_ms)))
+
+
+def _of_group(group_id: str, scope: Scope) -> str:
+    options = {"--problem": group_id, "--project": scope.project, "--namespace": scope.namespace}
+    return " ".join(f"{name} {shlex.quote(value)}" for name, value in options.items() if value)
+
+
+def _around(table: Table, keys: Collection[str]) -> Scope:
+    """Return the project and the namespace of some jobs, as far as they share them."""
+    places = {job_of(key)[0] for key in keys}, {namespace_of(table, job_of(key)) for key in keys}
+    return Scope(*(names.pop() if len(names) == 1 else None for names in places))
