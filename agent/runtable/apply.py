@@ -109,7 +109,8 @@ REFUSALS: Final = {
     "replay_overlap": "an unfinished replay covers some of these ticks",
     "run_in_range": "a run for one of these ticks has not ended",
     "too_many_replays": "the cluster or the namespace has too many unfinished replays; cancel one, or wait for one",
-    "nothing_to_resume": "every tick of the replay has had its run; use `--failed` to repeat the failed ones",
+    "nothing_to_resume": "every tick of the replay has had its run; use `--failed` to repeat the failed ones, "
+    "or `prime repair` for open ticks",
     "invalid": "the command is not valid",
     "idempotency_conflict": "the idempotency key was already used for a different request",
     "table_full": "a limit of the run table is reached; wait until runs have ended, or see `prime cluster limits`",

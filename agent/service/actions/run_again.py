@@ -71,9 +71,8 @@ def _refuse_two_of_a_tick(runs: Sequence[Run]) -> None:
     newest: dict[tuple[str, str, int], str] = {}
     for run in sorted(runs, key=lambda run: run.created_at_ms, reverse=True):
         if (other := newest.setdefault((run.project, run.job, run.scheduled_at_ms), run.id)) != run.id:
-            raise Refusal(
-                "run_replaced", f"run {other} has taken the place of run {run.id}: leave the older one out", 409
-            )
+            text = f"run {other} has taken the place of run {run.id}: leave the older one out"
+            raise Refusal("run_replaced", f"{text}, or run the open ticks with {repair_command(run)}", 409)
 
 
 def as_named_now(context: Context, run: Run) -> Run:
@@ -125,6 +124,8 @@ def refuse_unfinished(run: Run) -> None:
         text = f"run {run.id} has not ended: {run.state}; cancel it first, or wait"
         if run.only_waits and run.origin in TICK_ORIGINS:
             text += f", or give it the applied job with {_tick_command(run)}"
+        else:
+            text += f"; {repair_command(run)} runs the ticks that are open"
         raise Refusal("run_not_final", text, 409)
 
 
@@ -141,7 +142,7 @@ def refuse_unchangeable(context: Context, run: Run) -> None:
     state = state_of(context.replica.table, run.project, run.job, run.scheduled_at_ms)
     if run.origin in TICK_ORIGINS and run.state in RUN_UNSUCCESSFUL and state is TickState.SUCCESS:
         text = f"the tick of run {run.id} has succeeded since, in a run that is no longer known"
-        raise Refusal("run_replaced", f"{text}; `prime replay create` runs it again", 409)
+        raise Refusal("run_replaced", f"{text}; `prime replay create` runs it again, `prime repair` open ticks", 409)
 
 
 def refuse_unproven(run: Run, caller: Caller) -> None:

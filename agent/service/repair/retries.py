@@ -150,7 +150,7 @@ class Repairs:
         if run.final and run.pipeline:
             text = (
                 f"run {run.id} belongs to pipeline {run.pipeline}, whose other runs wait for this very run; start "
-                f"a new pipeline with `prime job run {run.job} --pipeline`"
+                f"a new pipeline with `prime job run {run.job} --pipeline`, or use `prime repair` for open ticks"
             )
             raise Refusal("in_pipeline", text, 409)
         check(self._context, for_retry(self._context, run, only_failed=only_failed))
