@@ -30,6 +30,7 @@ from agent.service.pools import Pools
 from agent.service.problems.dismissing import Dismissing
 from agent.service.problems.outlooks import Outlooks
 from agent.service.problems.problems import Problems
+from agent.service.problems.rerun_notes import RerunNotes
 from agent.service.queries import Page, Queries
 from agent.service.repair.repairs import TickRepairs
 from agent.service.repair.retries import Repairs
@@ -82,6 +83,7 @@ class Service:
         self.schedules = Schedules(context, self.catalog, self.queries)
         self.day_grids = DayGrids(context, self.catalog, self.schedules, self.problems)
         self.outlooks = Outlooks(self.problems)
+        self.rerun_notes = RerunNotes(self.run_specs, self.outlooks)
         self.dismissing = Dismissing(self.problems, self.dismissals, self.stale)
         self.board = JobBoard(context, self.problems)
         self.job_grids = JobGrids(context, self.catalog, self.queries)

@@ -49,13 +49,33 @@ class RunSpecs:
         Raises Refusal("unknown_run", "gone", "spec_invalid").
         """
         run = await self._queries.run(run_id)
+        found = await self._bundles(run, rights)
+        if found is None:
+            return RunSpecAnswer(run.id, None, {})
+        own, applied, applied_ms = found
+        return RunSpecAnswer(run.id, moment(applied_ms), await self._differences(run, own, applied))
+
+    async def differs(self, run: Run, rights: Rights = ALL) -> bool:
+        """Return whether `compare` finds a difference, other than the assets of the run's request."""
+        found = await self._bundles(run, rights)
+        if found is None:
+            return False
+        own, applied, _applied_ms = found
+        paths = {*own.assets, *applied.assets}.difference(own.own_assets)
+        if any(own.assets.get(path) != applied.assets.get(path) for path in paths):
+            return True
+        same_files = (own.files or {}) == (applied.files or {})
+        return not same_files or await asyncio.to_thread(lambda: _texts(own) != _texts(applied))
+
+    async def _bundles(self, run: Run, rights: Rights) -> tuple[Bundle, Bundle, int] | None:
+        """Return the bundle of a run, that of the applied job, and the time of its apply. None: it is not applied."""
         row = self._catalog.applied(run.project, run.job)
         if row is None or not run.bundle or not rights.sees(run.project, row.namespace):
-            return RunSpecAnswer(run.id, None, {})
+            return None
         own = await self._queries.bundle(run)
         blob = await self._catalog.with_ticks(run.project, await self._catalog.job_blob(row))
         applied = self._runs.scope(run.project, row.namespace).bundle(with_config(blob, own.overrides))
-        return RunSpecAnswer(run.id, moment(row.updated_at_ms), await self._differences(run, own, applied))
+        return own, applied, row.updated_at_ms
 
     async def _differences(self, run: Run, own: Bundle, applied: Bundle) -> dict[str, str]:
         before, after = await asyncio.to_thread(lambda: (_texts(own), _texts(applied)))

@@ -34,7 +34,7 @@ from agent.runtable.rows.model import InstanceKind, InstanceState, Run
 from agent.runtable.views.run_progress import progress_of
 from agent.service import RunRequest
 from agent.service.actions.period_clears import PeriodClear
-from agent.service.context import Caller
+from agent.service.context import Accepted, Caller
 from agent.service.run_diff import DiffAnswer
 from agent.service.run_specs import RunSpecAnswer
 from agent.service.submit.runs import check_request
@@ -259,14 +259,19 @@ async def _retry(request: web.Request, sent: r.RetryBody) -> r.AcceptedAnswer:
         )
     if sent.downstream and not run.pipeline:
         repairs = context_of(request).service.repairs
-        return views.accepted(await repairs.retry_downstream(run.id, who, only_failed=sent.only_failed))
+        return await _again(request, await repairs.retry_downstream(run.id, who, only_failed=sent.only_failed))
     if sent.downstream:
         retried = await context_of(request).service.pipelines.retry_downstream(
             run.id, who, only_failed=sent.only_failed
         )
         return r.AcceptedAnswer(run=views.run(await _find(request)), index=retried.index, notes=list(retried.notes))
     done = await context_of(request).service.run_actions.retry(run.id, who, only_failed=sent.only_failed)
-    return views.accepted(done)
+    return await _again(request, done)
+
+
+async def _again(request: web.Request, done: Accepted, *, latest: bool = False) -> r.AcceptedAnswer:
+    notes = context_of(request).service.rerun_notes
+    return views.accepted(await notes.added_to(done, caller(request).rights, latest=latest))
 
 
 async def _repeat(request: web.Request, sent: r.RetryBody, run: Run, who: Caller) -> r.AcceptedAnswer:
@@ -279,7 +284,7 @@ async def _repeat(request: web.Request, sent: r.RetryBody, run: Run, who: Caller
     done = await context_of(request).service.repairs.repeat(
         run.id, submission, who, only_failed=sent.only_failed, downstream=sent.downstream
     )
-    return views.accepted(done)
+    return await _again(request, done, latest=True)
 
 
 async def _retry_several(request: web.Request, sent: r.RetryRunsBody) -> s.AppliedView:
@@ -303,7 +308,7 @@ async def _clear(request: web.Request, sent: r.ClearBody) -> r.AcceptedAnswer:
         downstream=sent.downstream,
         only_failed=sent.only_failed,
     )
-    return views.accepted(done)
+    return await _again(request, done)
 
 
 async def _clear_period(request: web.Request, sent: r.PeriodClearBody) -> r.PeriodClearAnswer:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.api.harness import in_loop
 from tests.api.repairing import day, job, settle, warehouse
 
@@ -32,3 +34,34 @@ async def test_the_refusals_of_other_ways_to_run_again_name_the_repair(tmp_path:
         ):
             _status, refusal = await agent.call("POST", path, sent)
             assert (refusal["code"], "`prime repair" in refusal["detail"]) == (code, True)
+
+
+@pytest.mark.parametrize("sent", [{}, {"downstream": True}])
+@in_loop
+async def test_a_retry_names_latest_only_if_the_applied_job_differs(tmp_path: Path, sent: dict[str, bool]) -> None:
+    async with warehouse(tmp_path) as house:
+        await settle(house, job("load", query="broken"), ticks=1)
+        await house.apply(job("load", query="broken"))
+        assert (await house.act("load", "retry", 1, **sent))["notes"] == []
+        await house.apply(job("load"))
+        for action, body in (("retry", sent), ("clear", {})):
+            (note,) = (await house.act("load", action, 1, **body))["notes"]
+            assert "--latest" in note
+        assert (await house.act("load", "retry", latest=True))["notes"] == []
+
+
+@pytest.mark.parametrize("on_failure", ["wait", "fail"])
+@pytest.mark.parametrize("latest", [False, True])
+@in_loop
+async def test_a_retry_below_a_failed_tick_names_its_repair(tmp_path: Path, on_failure: str, *, latest: bool) -> None:
+    async with warehouse(tmp_path) as house:
+        below = job("report", {"job": "facts", "on_failure": on_failure})
+        await house.begin(
+            job("load", query="broken"), job("facts", {"job": "load", "on_failure": "fail"}), below, ticks=3
+        )
+        rows = house.agent.replica.table.rows
+        await house.agent.until(lambda: len(rows.finished) == (2 if on_failure == "wait" else 3))
+        if on_failure == "wait":
+            await house.act("report", "cancel")
+        (note,) = (await house.act("report", "retry", latest=latest))["notes"]
+        assert "`prime repair p/load`" in note

@@ -1,0 +1,52 @@
+"""Why a run that runs again may not bring what the operator expects: it has an old spec, or it cannot start."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from agent.errors import Refusal
+from agent.runtable.rows.model import Run, RunState
+from agent.service.context import Accepted
+from agent.service.problems.open_ticks import KINDS
+from agent.service.problems.outlooks import Outlooks
+from agent.service.reach import Reach
+from agent.service.rights import Rights
+from agent.service.run_specs import RunSpecs
+from agent.store.errors import BlobError
+from agent.util.timestamps import milliseconds, timestamp
+
+
+class RerunNotes:
+    """The notes. The request has been accepted by then, so a note that cannot be found is left out."""
+
+    def __init__(self, specs: RunSpecs, outlooks: Outlooks) -> None:
+        self._specs, self._outlooks = specs, outlooks
+
+    async def added_to(self, done: Accepted, rights: Rights, *, latest: bool = False) -> Accepted:
+        """Return the result of a retry or clear with its notes. latest: its run has the applied job."""
+        assert done.run is not None
+        notes = ("" if latest else await self._old_spec(done.run, rights), await self._in_vain(done.run, rights))
+        return replace(done, notes=(*done.notes, *filter(None, notes)))
+
+    async def _old_spec(self, run: Run, rights: Rights) -> str:
+        try:
+            if not await self._specs.differs(run, rights):
+                return ""
+        except (Refusal, BlobError):
+            return ""
+        text = "it runs with the spec that it was accepted with, and the applied job differs"
+        if run.pipeline:
+            return f"{text}; `prime job run {run.job} --pipeline` starts a pipeline with the applied jobs"
+        return f"{text}; once it has ended, `prime run retry {run.id} --latest` uses the applied job"
+
+    async def _in_vain(self, run: Run, rights: Rights) -> str:
+        if run.state is not RunState.UPSTREAM_FAILED and not any(gate.waits for gate in run.gates):
+            return ""
+        outlook = await self._outlooks.of(run, Reach.of(rights))
+        roots = (root.ticks for root in (outlook.roots if outlook is not None else ()))
+        root = next((ticks for ticks in roots if ticks.kind in KINDS.values() and ticks.run != run.id), None)
+        if root is None:
+            return ""
+        job, tick = f"{root.project}/{root.job}", timestamp(milliseconds(root.last))
+        selection = f"--tick {job}@{tick}" if root.closed else job
+        return f"it cannot start while {job} {tick} has no success; `prime repair {selection}` runs that tick first"
