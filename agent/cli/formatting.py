@@ -248,7 +248,7 @@ def show_run(
     if window:
         click.echo(f"window {cell(window['start'])} to {cell(window['end'])}")
     if run.get("repeats"):
-        click.echo(f"in place of run {run['repeats']}, with a newer spec")
+        click.echo(f"in place of run {run['repeats']}")
     for gate in run.get("gates", ()):
         if gate["state"] != "open":
             click.echo(f"{'waits for' if gate['state'] == 'waiting' else 'ended by'} {cell(gate['what'])}")

@@ -190,15 +190,25 @@ def _show(response: dict[str, Any]) -> None:
             f"see `prime replay show {started['id']}`, or stop it with `prime replay cancel {started['id']}`"
         )
     else:
-        state = formatting.coloured(started["state"], formatting.COLOURS.get(started["state"]))
-        click.echo(f"repair {started['id']}  {state}  {_progress(started)}")
+        click.echo(_result(started))
         if response["plan"]["left_out_total"] and not response["duplicate"]:
             formatting.note(f"{_left_out(response['plan'])}; see `prime problems`")
 
 
 def _progress(started: dict[str, Any]) -> str:
     ended = sum(started["counts"].values()) + started["passed"]
-    return f"{ended} of {count(started['ticks'], 'tick')} done; {started['why']}"
+    return f"{ended} of {count(started['ticks'], 'tick')} ended; {started['why']}"
+
+
+def _result(ended: dict[str, Any]) -> str:
+    """Return the last line of a repair or replay."""
+    state = formatting.coloured(ended["state"], formatting.COLOURS.get(ended["state"]))
+    ticks = count(ended["ticks"], "tick")
+    if ended["state"] == "success":
+        outcome = f"{sum(ended['counts'].values()) + ended['passed']} of {ticks} done"
+    else:
+        outcome = f"{ended['counts'].get('success', 0)} of {ticks} succeeded"
+    return f"{'repair' if 'replays' in ended else 'replay'} {ended['id']}  {state}  {outcome}; {ended['why']}"
 
 
 def _wait_for_others(client: Client, plan: dict[str, Any] | None) -> None:
@@ -207,7 +217,9 @@ def _wait_for_others(client: Client, plan: dict[str, Any] | None) -> None:
     for other in plan["others"] if plan is not None else ():
         formatting.note(f"waiting for {other}, which has some of these ticks")
         found = client.get(["replays", other])["replay"]
-        results.append((until_ended(client, other) if found["repair"] else replay.until_ended(client, found))["state"])
+        ended = until_ended(client, other) if found["repair"] else replay.until_ended(client, found)
+        click.echo(_result(ended), err=formatting.wants_document())
+        results.append(ended["state"])
     if set(results) - {"success"}:
         raise SystemExit(RUN_FAILED)
 

@@ -172,8 +172,7 @@ def _show_replays(response: dict[str, Any], *, filtered: bool) -> None:
     rows = [
         (
             replay["id"],
-            f"{replay['project']}/{replay['job']}"
-            + (f" and {len(replay['jobs']) - 1} below" if replay["jobs"][1:] else ""),
+            _jobs(replay),
             replay["state"],
             replay["start"],
             replay["end"],
@@ -187,6 +186,12 @@ def _show_replays(response: dict[str, Any], *, filtered: bool) -> None:
     formatting.table(["REPLAY", "JOB", "STATE", "FROM", "TO", "DONE", "FAILED", "CREATED", "BY"], rows)
     if not rows:
         formatting.note("no replays match" if filtered else "there are no replays")
+
+
+def _jobs(replay: dict[str, Any]) -> str:
+    """Return the first job of a replay and the number of others. Those of a repair need not depend on the first."""
+    first, others = f"{replay['project']}/{replay['job']}", len(replay["jobs"]) - 1
+    return f"{first} and {others} {'more' if replay.get('repair') else 'below'}" if others > 0 else first
 
 
 def _ended(progress: dict[str, Any]) -> int:
