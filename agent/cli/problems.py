@@ -135,7 +135,7 @@ def _problem(problem: Json, names: _Names) -> Iterator[str]:
     ticks = when(first["last"])
     if problem["root_ticks"] > 1:
         ticks = f"{problem['root_ticks']} ticks since {when(problem['since'])}"
-    yield headline(f"{subject} ({ticks})", problem["kind"], problem["why"])
+    yield headline(f"{subject} ({ticks})", problem["kind"], _why(problem))
     if problem["output"]:
         yield f"  {formatting.cell(problem['output'])}"
     if not alone:
@@ -167,6 +167,10 @@ def _stale(stale: Json, names: _Names, problems: Sequence[Json]) -> Iterator[str
     yield from _repair(stale)
     if any(names.one(root) == names.one(stale) for problem in problems for root in problem["roots"]):
         yield _line("", f"repair the problem of {names.one(stale)} first, as these ticks may wait for it")
+
+
+def _why(cause: Json) -> str:
+    return f"hook {cause['hook']}: {cause['why']}" if cause.get("hook") else str(cause["why"])
 
 
 def _repair(group: Json) -> Iterator[str]:
@@ -226,7 +230,7 @@ def show_outlook(outlook: Json | None) -> None:
         subject = f"{formatting.cell(ticks['job'])} ({period})"
         output = f": {formatting.cell(root['output'])}" if root["output"] else ""
         closed = "; the tick is closed, but has no success" if ticks["closed"] else ""
-        formatting.sentence(f"root cause: {headline(subject, ticks['kind'], root['why'])}{output}{closed}")
+        formatting.sentence(f"root cause: {headline(subject, ticks['kind'], _why(root))}{output}{closed}")
     if outlook["root_count"] > len(outlook["roots"]):
         click.echo(f"and {count(outlook['root_count'] - len(outlook['roots']), 'more job')}: `prime problems`")
     for command in dict.fromkeys(root["command"] for root in outlook["roots"] if root["command"]):

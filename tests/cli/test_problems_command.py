@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.cli import repair
 from agent.cli.problems import show_outlook
 from tests.cli.project import Prime, shell_job
 
@@ -88,3 +89,32 @@ def test_only_an_explicit_project_narrows_the_dismissal_of_a_problem(applied: Pr
         ("problems", "--limit", "1", "dismiss", "shared", "--dry-run"),
     ):
         assert applied(*wrong).code == 2
+
+
+def test_a_failed_repair_ends_with_its_successes_also_for_one_that_only_waits(applied: Prime, folder: Path) -> None:
+    gate = folder / "gate"
+    for name in ("left", "right"):
+        shell_job(folder, name, f"until [ -e {gate} ]; do sleep 0.1; done; exit 1", DAILY)
+    gate.touch()
+    assert applied("job", "apply").code == 0
+    assert [applied("replay", "create", name, TICK, "--wait").code for name in ("left", "right")] == [1, 1]
+    failed = applied("repair", "--yes", "--wait")
+    assert (failed.code, "0 of 2 ticks succeeded" in failed.out) == (1, True)
+    assert "below" not in applied("replay", "list", "-p", folder.parent.name).out
+
+    gate.unlink()
+    first = applied("repair", "--yes", "-o", "json").json()["repair"]["id"]
+    waits = repair.until_ended
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(repair, "until_ended", lambda *given: gate.touch() or waits(*given))
+        second = applied("repair", "--yes", "--wait")
+    assert (second.code, second.out.splitlines()[-1].split()[:3]) == (1, ["repair", first, "failed"])
+
+
+def test_a_failed_hook_is_named_in_the_cause(applied: Prime, folder: Path) -> None:
+    hook = "hooks: [{name: shell, instance: publish, hooktype: post, config: {SCRIPT: exit 9}}]\n"
+    shell_job(folder, "hooked", "true", DAILY + hook)
+    assert applied("job", "apply").code == 0
+    assert applied("replay", "create", "hooked", TICK, "--wait").code == 1
+    for words in (("problems", "--job", "hooked"), ("run", "explain", "hooked")):
+        assert "hook publish: exit code 9" in applied(*words).out

@@ -25,7 +25,7 @@ _BAD: Final = RUN_UNSUCCESSFUL | {NoRun.MISSED, NoRun.FORGOTTEN}
 _NO_RUN: Final = {
     NoRun.MISSING: "no run yet",
     NoRun.EARLIER: "no run, because its schedule began later here",
-    NoRun.DISABLED: "no run, because its schedule is disabled or was",
+    NoRun.DISABLED: "no run, because its schedule has been disabled",
     NoRun.MISSED: "no run, because it was missed",
     NoRun.FORGOTTEN: "no known result: it is forgotten, because the job's tick record has reached its limit",
     NoRun.SUPERSEDED: "a later success in its place (behavior.needs_ticks: latest)",

@@ -17,7 +17,7 @@ import msgspec
 
 from agent.errors import Refusal
 from agent.runtable.rows.gate_rows import GateKind, GateState
-from agent.runtable.rows.model import Reason, Run, RunState
+from agent.runtable.rows.model import InstanceKind, Reason, Run, RunState
 from agent.runtable.views.explain_gates import gate_sentence
 from agent.service.context import Context
 from agent.service.problems.run_causes import cause, first_failed, how_it_failed
@@ -49,6 +49,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     Attributes:
         why: what has happened, with the value of a failed item.
         how: the same without that value.
+        hook: the failed instance, if that is a hook.
         output: the last line of the failed attempt's stderr, or else of its stdout.
         explains: whether that line says why. It does not if the attempt was stopped.
         awaited: the job and the first and last tick of each gate that was not open.
@@ -70,6 +71,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     made_ms: int = 0
     again_s: float | None = None
     scope: tuple[str, str] | None = None
+    hook: str = ""
 
 
 class Endings:
@@ -201,7 +203,8 @@ def _from_record(run: Run) -> Ending:
         return Ending(why, why, failed.plan.name)
     if failed is not None:
         explains = failed.reason is Reason.EXIT_CODE
-        return Ending(cause(run)[1], how_it_failed(failed), failed.plan.name, explains=explains)
+        hook = "" if failed.plan.kind in {InstanceKind.TASK, InstanceKind.SENSOR} else failed.plan.name
+        return Ending(cause(run)[1], how_it_failed(failed), failed.plan.name, explains=explains, hook=hook)
     if shut_by is None:
         said = next((one for one in run.instances if one.message), None)
         why = f"{said.plan.name}: {said.message}" if said else (run.reason or run.state).replace("_", " ")

@@ -58,7 +58,9 @@ class Outlooks:
             problem, command = await self._problem_of(graph, number)
             ticks = node_view(graph, [number], ends.of_node[number])
             shown.append(
-                RootCauseView(ticks=ticks, why=cause.why, output=cause.output, problem=problem, command=command)
+                RootCauseView(
+                    ticks=ticks, why=cause.why, output=cause.output, problem=problem, command=command, hook=cause.hook
+                )
             )
         return OutlookView(
             roots=shown,

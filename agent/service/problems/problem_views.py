@@ -64,6 +64,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `id`: derived from the cause. Requests that repair or dismiss take it.
     - `kind`: of the roots, as in `JobTicksView`.
     - `why`, `instance`, `output`: of the first root. `output` is the last line of its failed attempt, "" if unknown.
+    - `hook`: `instance` if that is a hook, else "".
     - `since`: the oldest of the root ticks.
     - `deadlines`: those to come, the next first; then those that have passed.
     - `changed_jobs`: how many of the listed roots have `changed`.
@@ -94,6 +95,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     repair_options: list[str]
     command: str
     advice: list[str]
+    hook: str = ""
     narrowed: bool = False
 
 
@@ -137,13 +139,18 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):
-    """A tick at the top of what a run waits for, or has ended for. `problem`: the id of its group, if it has one."""
+    """A tick at the top of what a run waits for, or has ended for.
+
+    - `problem`: the id of its group, if it has one.
+    - `hook`: the hook that has failed, "" if none has.
+    """
 
     ticks: JobTicksView
     why: str
     output: str
     problem: str | None
     command: str
+    hook: str = ""
 
 
 class OutlookView(msgspec.Struct, frozen=True, kw_only=True):

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Container, Sequence
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass, field
-from itertools import starmap
+from itertools import islice, starmap
 from typing import Final
 
 from agent.runtable.rows.schedule_rows import OffReason
@@ -22,6 +22,7 @@ from agent.util.pacing import Steps
 from agent.util.timestamps import timestamp
 
 NAMED_MAX: Final = 3  # ticks in a command
+DISMISSED_MAX: Final = 10  # the same for dismissed ticks
 _NAMED: Final = frozenset(
     {
         TickState.CANCELLED,
@@ -67,7 +68,8 @@ def remedy_of(
     if graph.is_foreign(graph.nodes[roots[0]].ticks.key):
         return remedy
     if group.closed:
-        return _for_closed(finder, graph.nodes[roots[-1]])
+        dismissed = yield from _dismissed(finder, [graph.nodes[number] for number in roots])
+        return _for_dismissed(finder, dismissed) if dismissed else _for_closed(finder, graph.nodes[roots[-1]])
     named, stopped, options = list[Ticks](), dict[str, None](), set[str]()
     starts: dict[int, Ticks] = {}
     for place, number in enumerate((*roots, *below)):
@@ -79,10 +81,7 @@ def remedy_of(
         if node.kind is not None and needs_run and replay is None and (is_root or remedy.replay is None):
             remedy.repairable, starts[number] = True, ticks
             named += [ticks] if ticks.state in _NAMED else []
-            if node.older and finder.needs(*job_of(ticks.key)).by_window:
-                options.add("older")
-            if ticks.state is TickState.MARKED_FAILED:
-                options.add("stale")
+            options.update(_options(finder, node))
             if is_root:
                 stopped |= dict.fromkeys(_stopped_jobs(finder, ticks))
         yield
@@ -95,6 +94,14 @@ def remedy_of(
     elif remedy.replay is not None:
         remedy.advice.append(f"a repair is under way: `prime replay show {remedy.replay}`")
     return remedy
+
+
+def _options(finder: OpenTickFinder, node: Node) -> Iterator[str]:
+    """Yield the options without which a repair leaves out some ticks."""
+    if node.older and finder.needs(*job_of(node.ticks.key)).by_window:
+        yield "older"
+    if node.ticks.state is TickState.MARKED_FAILED:
+        yield "stale"
 
 
 def _complete(remedy: Remedy, begin: str, finder: OpenTickFinder, named: list[Ticks], stopped: list[str]) -> None:
@@ -122,21 +129,54 @@ def _stopped_jobs(finder: OpenTickFinder, ticks: Ticks) -> list[str]:
     ]
 
 
-def _for_closed(finder: OpenTickFinder, node: Node) -> Remedy:
-    """Return what lets runs go on that wait for closed ticks."""
-    ticks, (project, job) = node.ticks, job_of(node.ticks.key)
-    give_up = f"prime run import {job} --project {project} --at {timestamp(ticks.last_ms)} --state success"
+def _dismissed(finder: OpenTickFinder, roots: Sequence[Node]) -> Steps[list[Node]]:
+    """Return the roots that were dismissed, and that a repair runs if they are named. The oldest come first."""
+    found = []
+    for node in roots:
+        key, tick_ms, (project, job) = node.ticks.key, node.ticks.last_ms, job_of(node.ticks.key)
+        is_applied = job in finder.table.rows.jobs.get(project, ())
+        if is_applied and finder.is_dismissed(key, tick_ms) and not finder.is_superseded(key, tick_ms):
+            found.append(node)
+        yield
+    return sorted(found, key=lambda node: (node.ticks.first_ms, node.ticks.key))
+
+
+def _for_dismissed(finder: OpenTickFinder, nodes: Sequence[Node]) -> Remedy:
+    """Return what lets runs go on that wait for dismissed ticks."""
+    first, count = nodes[:DISMISSED_MAX], sum(node.ticks.count for node in nodes)
+    options = sorted({option for node in first for option in _options(finder, node)})
+    times = (
+        (ticks.key, at_ms)
+        for ticks in (node.ticks for node in first)
+        for at_ms in finder.timelines.of(ticks.key).within(ticks.first_ms - 1, ticks.last_ms)
+    )
+    named = starmap(_tick_option, islice(times, DISMISSED_MAX))
+    what = "the tick was dismissed; to go on without its data"
+    if count > 1:
+        what = f"{count} ticks were dismissed; to go on without the data of the last"
+    advice = [f"{what}: `{_give_up(nodes[-1])}`", *map(_RISKS.__getitem__, options)]
+    if count > DISMISSED_MAX:
+        advice.append(f"the command names the oldest {DISMISSED_MAX}; `prime problems` then names the next")
+    return Remedy(" ".join(("prime repair", *(f"--{option}" for option in options), *named)), advice=advice)
+
+
+def _give_up(node: Node) -> str:
+    """Return the command that lets runs go on without the data of a node's last tick."""
     if node.run_id:
-        give_up = f"prime run mark {node.run_id} success --reason 'its data is not needed'"
+        return f"prime run mark {node.run_id} success --reason 'its data is not needed'"
+    project, job = job_of(node.ticks.key)
+    return f"prime run import {job} --project {project} --at {timestamp(node.ticks.last_ms)} --state success"
+
+
+def _for_closed(finder: OpenTickFinder, node: Node) -> Remedy:
+    """Return what lets runs go on that wait for other closed ticks."""
+    ticks, (project, job), give_up = node.ticks, job_of(node.ticks.key), _give_up(node)
     if job not in finder.table.rows.jobs.get(project, ()):
         return Remedy(advice=[f"{job} is not applied: apply it again, or cancel the runs that wait for it"])
     if finder.is_superseded(ticks.key, ticks.last_ms):
         advice = f"a later tick of {job} has succeeded; with `behavior.needs_ticks: latest` in its file, none waits"
         return Remedy(give_up, advice=[advice])
-    dismissed = finder.is_dismissed(ticks.key, ticks.last_ms)
-    advice = f"the tick {'was dismissed' if dismissed else 'is not open'}; to go on without its data: `{give_up}`"
-    if dismissed and ticks.count == 1:
-        return Remedy(f"prime repair {_tick_option(ticks.key, ticks.last_ms)}", advice=[advice])
+    advice = f"the tick is not open; to go on without its data: `{give_up}`"
     return Remedy(replay_command(ticks.key, ticks.first_ms, ticks.last_ms), advice=[advice])
 
 

@@ -111,6 +111,7 @@ class Reports:
             why=cause.why,
             output=cause.output,
             instance=cause.instance,
+            hook=cause.hook,
             since=moment(min(graph.nodes[numbers[0]].ticks.first_ms for numbers in roots.values())),
             roots=shown,
             root_jobs=len(roots),

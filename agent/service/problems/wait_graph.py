@@ -14,8 +14,10 @@ from agent.runtable.rows.model import Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs.past import tick_before
 from agent.runtable.ticks import job_names
+from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS, tick_run
 from agent.runtable.views.run_progress import Progress, progress_of
+from agent.service.jobs.undecided_ticks import followed_jobs
 from agent.service.problems.endings import MOVED, EndedRun, Ending, Endings
 from agent.service.problems.job_needs import ON_PURPOSE
 from agent.service.problems.open_ticks import KINDS, OpenKind, OpenTickFinder, OpenTicks
@@ -27,6 +29,8 @@ from agent.util.pacing import Steps
 
 APART_MAX: Final = 100  # the newest ticks of a range have their own cause; older ones share the last of these (P12)
 UNREAD: Final = "the cause is still being read"
+FREED: Final = "could not start, and nothing holds it up any more"
+NOT_FOLLOWED: Final = "no run, although a job that it runs after has succeeded"
 _GONE: Final = "its run is no longer kept"
 _WITHOUT_RECORD: Final = {
     TickState.EARLIER: "no run: the schedule began later in this cluster",
@@ -38,7 +42,7 @@ _WITHOUT_RECORD: Final = {
     TickState.OVERLAP_SKIPPED: "skipped by behavior.overlap",
     TickState.OVERLAP_CANCELLED: "cancelled by behavior.overlap",
     TickState.OUTAGE: "the cluster could not create the run in time",
-    TickState.DISABLED: "the schedule is disabled or was",
+    TickState.DISABLED: "no run: the schedule was disabled at that time",
     TickState.FAILURES: "the schedule had disabled itself after failures",
     TickState.RESTORED: "the cluster was restored, and may have run it before",
     TickState.INVALID: "no run can be made of the job",
@@ -159,13 +163,19 @@ class WaitGraph:
         elif state in _WITH_RUN and ending is not None and ending.how:
             if not ending.awaited and ending.previous_ms is None:
                 return ending
-            why = "could not start, and nothing holds it up any more"
-            return Ending(ending.why, why)
+            return Ending(f"{FREED} (at that time: {ending.why})", FREED)
         elif state in _WITH_RUN:
             why = UNREAD if ending is None else _GONE
+        elif state is TickState.OUTAGE and self._follows_success(node.ticks):  # also if a repair has left it out
+            why = NOT_FOLLOWED
         else:
             why = _WITHOUT_RECORD.get(state, "the tick that it runs after had failed")
         return Ending(why, why)
+
+    def _follows_success(self, ticks: Ticks) -> bool:
+        table = self.finder.table
+        above = followed_jobs(table, ticks.key)
+        return any(state_of(table, *job_of(key), ticks.last_ms) is TickState.SUCCESS for key in above)
 
     def _doing(self, node: Node) -> str:
         tick = self.finder.tick(node.ticks)

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from agent.service.problems import remedies, wait_graph
 from tests.api.harness import in_loop
-from tests.api.repairing import day, job, settle, warehouse
+from tests.api.incidents import problems
+from tests.api.repairing import day, dismiss, job, named, settle, warehouse
 
 RUNS = "/api/v1/runs"
 
@@ -65,3 +68,65 @@ async def test_a_retry_below_a_failed_tick_names_its_repair(tmp_path: Path, on_f
             await house.act("report", "cancel")
         (note,) = (await house.act("report", "retry", latest=latest))["notes"]
         assert "`prime repair p/load`" in note
+
+
+def follower(name: str, of: str) -> dict[str, Any]:
+    return job(name) | {"schedule": {"start_date": "2024-01-01", "after": of}}
+
+
+@pytest.mark.parametrize("most", [1, 10])
+@in_loop
+async def test_the_command_for_dismissed_roots_names_each_with_the_options_that_it_needs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, most: int
+) -> None:
+    monkeypatch.setattr(remedies, "DISMISSED_MAX", most)
+    async with warehouse(tmp_path) as house:
+        house.down = {"load 1", "load 2"}
+        await house.begin(job("load", days=3), job("report", "load", days=3), ticks=6)
+        await house.agent.until(lambda: len(house.agent.replica.table.rows.finished) == 4)
+        await house.apply(job("load", days=3, behavior={}))  # now only its window says that it needs all ticks
+        await dismiss(house, "load")
+        (problem,) = (await problems(house.agent))["problems"]
+        days = (1, 2)[:most]
+        assert problem["command"] == " ".join(("prime repair --older", *(f"--tick p/load@{day(n)}" for n in days)))
+        house.down.clear()
+        await house.repair(ticks=[named("load", number) for number in days], older=True)
+        assert await house.wrong() == (2 - len(days), 0)
+
+
+@in_loop
+async def test_the_command_for_dismissed_ticks_without_runs_names_them(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load"}
+        await house.begin(job("load", days=2), follower("copy", "load"), ticks=2)
+        house.down.clear()
+        await house.repair(**{"except": ["copy"]})
+        await dismiss(house, "copy")
+        await house.apply(job("report", "copy", days=2, behavior={"max_active_runs": 2}))
+        sent = {"project": "p", "job": "report", "start": day(1), "end": day(2), "parallel": 2}
+        await house.agent.ok("POST", "/api/v1/replays", sent | {"check_dependencies": True})
+        await house.agent.until(lambda: len(house.agent.replica.table.rows.runs) == 2)
+        (problem,) = (await problems(house.agent))["problems"]
+        assert problem["command"] == f"prime repair --tick p/copy@{day(1)} --tick p/copy@{day(2)}"
+
+
+@in_loop
+async def test_a_cause_does_not_blame_a_tick_that_has_succeeded_since_or_the_cluster(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load"}
+        strict = job("strict", {"job": "load", "on_failure": "fail"})
+        await settle(house, job("load"), follower("copy", "load"), follower("last", "copy"), strict, ticks=2)
+        house.down.clear()
+        await house.repair(**{"except": ["copy", "strict"]})
+        missed, ended = (await problems(house.agent))["problems"]
+        assert (missed["root_jobs"], missed["why"]) == (2, wait_graph.NOT_FOLLOWED)
+        assert ended["why"].startswith(wait_graph.FREED)
+
+
+@in_loop
+async def test_staleness_reaches_the_jobs_that_only_run_after_a_job(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await settle(house, job("load", days=2), follower("copy", "load"), follower("last", "copy"), ticks=6)
+        await house.act("load", "clear", 1)
+        assert await house.wrong() == (0, 2)
+        assert await house.plan(stale=True) == (["copy 1", "last 1"], {})
