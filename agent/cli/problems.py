@@ -21,6 +21,7 @@ from agent.cli.common import (
     online,
     period_of_ticks,
     project_name,
+    show_applied,
 )
 from agent.cli.completion import applied_jobs
 from agent.cli.lazy import LazyGroup
@@ -99,6 +100,7 @@ def _show(response: Json, *, whole: bool) -> None:
         formatting.note(f"\n{count(left_out, 'more problem')} not shown; use --limit, --project, --namespace or --job")
     if response["unread"]:
         formatting.note(f"\nthe causes of {count(response['unread'], 'tick')} are still being read; ask again soon")
+    show_applied(response)
 
 
 _JOB_COUNTS: Final = ("root_jobs", "blocked_jobs", "stale_jobs")

@@ -10,14 +10,17 @@ from aiohttp import web
 
 from agent.api import views
 from agent.api.context import ApiContext
+from agent.api.routes.cluster import silent_ms
 from agent.api.routes.logs import last_lines
 from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Route, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
+from agent.service.problems.absent_agents import absence_notes, needs_agents
 from agent.service.problems.dismissing import DismissalView, DismissRequest
 from agent.service.problems.problem_views import ProblemReport
 from agent.service.problems.scopes import Scope
+from agent.util.pacing import paced
 from agent.util.timestamps import milliseconds
 
 Names = Annotated[tuple[s.Name, ...], msgspec.Meta(max_length=1000)]
@@ -82,6 +85,10 @@ async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
     newest = context.service.context.replica.applied_index if sent.consistent else sent.min_index
     scope = Scope(sent.project, sent.namespace, sent.job)
     report = await context.service.problems.report(scope, sent.problem, sent.limit, newest, reach(request))
+    table = context.service.context.replica.table
+    if needs_agents(table):
+        notes = await paced(absence_notes(table, await silent_ms(context), scope, reach(request)))
+        report = msgspec.structs.replace(report, notes=notes)
     return ProblemsAnswer(**msgspec.structs.asdict(report), meta=views.meta(context))
 
 

@@ -125,6 +125,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
       and `stale_count` are their numbers before the limit.
     - `unread`: failed ticks whose cause is still being read. Their groups can change; ask again.
     - `index`: the log index that the report includes.
+    - `notes`: about lost or silent agents for which runs of the selected jobs wait, open or not.
     """
 
     open_ticks: int
@@ -136,6 +137,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     stale_count: int
     unread: int
     index: int
+    notes: list[str] = []
 
 
 class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):

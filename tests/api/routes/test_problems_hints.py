@@ -7,8 +7,13 @@ from typing import Any
 
 import pytest
 
+from agent.runtable import commands as c
 from agent.service.problems import remedies, wait_graph
-from tests.api.harness import in_loop
+from agent.service.problems.absent_agents import absence_notes
+from agent.service.problems.scopes import ALL_JOBS
+from agent.service.reach import UNLIMITED, Reach
+from agent.util.pacing import paced
+from tests.api.harness import AGENT, in_loop
 from tests.api.incidents import problems
 from tests.api.repairing import day, dismiss, job, named, settle, warehouse
 
@@ -130,3 +135,23 @@ async def test_staleness_reaches_the_jobs_that_only_run_after_a_job(tmp_path: Pa
         await house.act("load", "clear", 1)
         assert await house.wrong() == (0, 2)
         assert await house.plan(stale=True) == (["copy 1", "last 1"], {})
+
+
+@in_loop
+async def test_runs_that_wait_for_a_silent_or_lost_agent_are_noted(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        agent, table = house.agent, house.agent.replica.table
+        await settle(house, job("load"), job("other"), ticks=2)
+        house.slow = {"load"}
+        run_id = (await agent.ok("POST", "/api/v1/projects/p/jobs/load/runs", {}))["run"]["id"]
+        await agent.running(run_id)
+        assert (await problems(agent))["notes"] == []
+        (note,) = await paced(absence_notes(table, {AGENT}, ALL_JOBS, UNLIMITED))
+        assert run_id in note
+        assert await paced(absence_notes(table, {AGENT}, ALL_JOBS, Reach(projects=frozenset("q")))) == []
+
+        await agent.replica.propose(c.AgentLost(agent.replica.clock_ms(), AGENT, 1))
+        found = await problems(agent)
+        (note,) = found["notes"]
+        assert (found["open_ticks"], AGENT in note, run_id in note) == (0, True, True)
+        assert (await problems(agent, "job=other"))["notes"] == []
