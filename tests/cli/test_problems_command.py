@@ -8,6 +8,7 @@ import pytest
 
 from agent.cli import repair
 from agent.cli.problems import show_outlook
+from agent.client import Client
 from tests.cli.project import Prime, shell_job
 
 pytestmark = pytest.mark.e2e
@@ -105,8 +106,13 @@ def test_a_failed_repair_ends_with_its_successes_also_for_one_that_only_waits(ap
     gate.unlink()
     first = applied("repair", "--yes", "-o", "json").json()["repair"]["id"]
     waits = repair.until_ended
+
+    def opens_and_waits(client: Client, repair_id: str) -> object:
+        gate.touch()
+        return waits(client, repair_id)
+
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(repair, "until_ended", lambda *given: gate.touch() or waits(*given))
+        patch.setattr(repair, "until_ended", opens_and_waits)
         second = applied("repair", "--yes", "--wait")
     assert (second.code, second.out.splitlines()[-1].split()[:3]) == (1, ["repair", first, "failed"])
 

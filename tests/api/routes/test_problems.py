@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -342,3 +343,26 @@ async def test_the_history_has_the_cause_of_a_tick_whose_run_the_table_has_forgo
         agent.replica.table.forget_finished(run["id"])
         (problem,) = (await problems(agent))["problems"]
         assert (problem["output"], problem["roots"][0]["run"]) == (COLUMN, run["id"])
+
+
+@pytest.mark.parametrize(("reads", "unread"), [(3, 2), (4, 0)])
+@in_loop
+async def test_a_list_that_cannot_wait_for_all_causes_waits_only_for_a_few(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, reads: int, unread: int
+) -> None:
+    monkeypatch.setattr("agent.service.problems.problems.READS_PARTIAL", 2)
+    monkeypatch.setattr("agent.service.problems.endings.AT_ONCE", 1)
+    monkeypatch.setattr("agent.service.problems.endings.PAUSE_S", 0)
+    async with prime(tmp_path) as agent:
+        await apply(agent, "load", MOCK_EXIT_CODE="2")
+        start_schedules(agent)
+        await agent.until(lambda: len(agent.replica.table.rows.finished) == len(TICKS))
+        await agent.replica.history_settled()
+        service = agent.service.problems
+
+        async def slow_from_the_third(*_attempt: object) -> str:
+            await asyncio.sleep(0 if service.endings.count < 2 else 60 if unread else 0.1)
+            return COLUMN
+
+        service.endings.read_output = slow_from_the_third
+        assert (await service.survey(patience_s=30, reads=reads)).unread == unread
