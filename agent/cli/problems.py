@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
 import click
+from click.core import ParameterSource
 
 from agent.cli import formatting
 from agent.cli.common import (
@@ -20,6 +21,7 @@ from agent.cli.common import (
     online,
     period_of_ticks,
     project_name,
+    show_applied,
 )
 from agent.cli.completion import applied_jobs
 from agent.cli.lazy import LazyGroup
@@ -57,8 +59,7 @@ _HAPPENED: Final = {
 def problems(context: click.Context, /, *, check: bool, **selection: Any) -> None:
     """Show the ticks whose data is missing or stale: their causes, what they block, and what repairs them."""
     if context.invoked_subcommand is not None:
-        given = [name for name in selection if name != "limit" and selection[name] is not None]
-        if given or check:
+        if check or any(context.get_parameter_source(name) is ParameterSource.COMMANDLINE for name in selection):
             fail(f"put the options after `{context.invoked_subcommand}`", USAGE)
     else:
         context.invoke(_list, selection=selection, check=check)
@@ -67,6 +68,7 @@ def problems(context: click.Context, /, *, check: bool, **selection: Any) -> Non
 @online
 def _list(client: Client, selection: dict[str, Any], *, check: bool) -> None:
     if selection["job"] is not None and "/" in selection["job"]:
+        _refuse_other_project([selection["job"]], selection["project"])
         selection["project"], selection["job"] = job_of(selection["job"])
     until_s = time.monotonic() + UNREAD_S
     response = client.get(["problems"], consistent=True, **selection)
@@ -98,6 +100,7 @@ def _show(response: Json, *, whole: bool) -> None:
         formatting.note(f"\n{count(left_out, 'more problem')} not shown; use --limit, --project, --namespace or --job")
     if response["unread"]:
         formatting.note(f"\nthe causes of {count(response['unread'], 'tick')} are still being read; ask again soon")
+    show_applied(response)
 
 
 _JOB_COUNTS: Final = ("root_jobs", "blocked_jobs", "stale_jobs")
@@ -134,7 +137,7 @@ def _problem(problem: Json, names: _Names) -> Iterator[str]:
     ticks = when(first["last"])
     if problem["root_ticks"] > 1:
         ticks = f"{problem['root_ticks']} ticks since {when(problem['since'])}"
-    yield headline(f"{subject} ({ticks})", problem["kind"], problem["why"])
+    yield headline(f"{subject} ({ticks})", problem["kind"], _why(problem))
     if problem["output"]:
         yield f"  {formatting.cell(problem['output'])}"
     if not alone:
@@ -153,7 +156,7 @@ def _problem(problem: Json, names: _Names) -> Iterator[str]:
     if first["run"] and problem["kind"] in ("failed", "overdue", "unfinished"):
         yield _line("look", f"prime run {'logs' if problem['output'] else 'explain'} {first['run']}")
     if problem["command"]:
-        yield _line("repair", problem["command"])
+        yield from _repair(problem)
     yield from (_line("note", formatting.cell(text)) for text in problem["advice"])
     if problem["id"] not in problem["command"]:
         yield _line("id", problem["id"])
@@ -163,9 +166,19 @@ def _stale(stale: Json, names: _Names, problems: Sequence[Json]) -> Iterator[str
     ticks = f"{count(stale['stale_ticks'], 'tick')} {formatting.coloured('stale', 'yellow')}"
     yield f"{ticks}: the data of {names.one(stale)} has changed or was marked as failed after they read it"
     yield _line("jobs", names.some(stale["ticks"], stale["stale_jobs"]))
-    yield _line("repair", stale["command"])
+    yield from _repair(stale)
     if any(names.one(root) == names.one(stale) for problem in problems for root in problem["roots"]):
         yield _line("", f"repair the problem of {names.one(stale)} first, as these ticks may wait for it")
+
+
+def _why(cause: Json) -> str:
+    return f"hook {cause['hook']}: {cause['why']}" if cause.get("hook") else str(cause["why"])
+
+
+def _repair(group: Json) -> Iterator[str]:
+    yield _line("repair", group["command"])
+    if group.get("narrowed"):  # older agents do not send it
+        yield _line("", f"this is for the selected jobs; for all: `prime problems --problem {group['id']}`")
 
 
 def _line(label: str, text: str) -> str:
@@ -219,7 +232,7 @@ def show_outlook(outlook: Json | None) -> None:
         subject = f"{formatting.cell(ticks['job'])} ({period})"
         output = f": {formatting.cell(root['output'])}" if root["output"] else ""
         closed = "; the tick is closed, but has no success" if ticks["closed"] else ""
-        formatting.sentence(f"root cause: {headline(subject, ticks['kind'], root['why'])}{output}{closed}")
+        formatting.sentence(f"root cause: {headline(subject, ticks['kind'], _why(root))}{output}{closed}")
     if outlook["root_count"] > len(outlook["roots"]):
         click.echo(f"and {count(outlook['root_count'] - len(outlook['roots']), 'more job')}: `prime problems`")
     for command in dict.fromkeys(root["command"] for root in outlook["roots"] if root["command"]):
@@ -231,14 +244,14 @@ def show_outlook(outlook: Json | None) -> None:
 @problems.command()
 @click.argument("jobs", nargs=-1, metavar="[JOB...]", shell_complete=applied_jobs)
 @click.option("--problem", "ids", multiple=True, help="A problem with what only it holds up. Repeatable.", metavar="ID")
-@click.option("--namespace", help="The jobs of this namespace.")
+@click.option("--namespace", help="Only jobs of this namespace.")
 @click.option("--at", help="Only this tick, or the ticks of this date.", metavar="TIME")
 @click.option("--since", help="Only ticks at or after this time: RFC 3339, a date, or an age (90m).", metavar="TIME")
 @click.option("--until", help="Only ticks up to this time. A date includes that day.", metavar="TIME")
 @click.option("--stale", is_flag=True, help="Dismiss the ticks that are stale because of these ticks.")
 @click.option("--reason", default="", help="Why they need no repair. It is kept in the audit log.", metavar="TEXT")
 @click.option("--dry-run", is_flag=True, help="Only show the ticks.")
-@click.option("-p", "--project", help="Project of the jobs. Default: from optimus.yaml.")
+@click.option("-p", "--project", help="Only jobs of this project. Default: from optimus.yaml; with --problem, all.")
 @format_option
 @online
 def dismiss(client: Client, jobs: Sequence[str], ids: Sequence[str], project: str | None, **options: Any) -> None:
@@ -248,16 +261,24 @@ def dismiss(client: Client, jobs: Sequence[str], ids: Sequence[str], project: st
     """
     if not options["reason"].strip() and not options["dry_run"]:
         fail("expected --reason TEXT, which says why these ticks need no repair", USAGE)
-    period = period_of_ticks(options.pop("since"), options.pop("until", options.pop("at")))
-    by_job = jobs or period or options["namespace"]
-    if bool(ids) == bool(by_job):
-        fail("expected either --problem ID, or jobs, --namespace or a period", USAGE)
-    selection = {"problems": ids} if ids else {**_jobs(jobs, project), **period}
+    period = period_of_ticks(options.pop("since"), options.pop("until"), options.pop("at"))
+    if ids and (jobs or period):
+        fail("expected either --problem ID, or jobs and a period; --project and --namespace narrow both", USAGE)
+    if not (ids or jobs or period or options["namespace"]):
+        fail("expected --problem ID, jobs, --namespace or a period", USAGE)
+    selection = {"problems": ids, "project": project} if ids else {**_jobs(jobs, project), **period}
     response = client.post(["problems", "dismiss"], {**options, **selection}, read_s=READ_S)
     formatting.output(response, lambda _: _show_dismissed(response, dry_run=options["dry_run"]))
 
 
+def _refuse_other_project(jobs: Sequence[str], project: str | None) -> None:
+    for job in jobs if project else ():
+        if job.rpartition("/")[0] not in ("", project):
+            fail(f"expected a job of --project {project}, got {job}", USAGE)
+
+
 def _jobs(jobs: Sequence[str], project: str | None) -> dict[str, object]:
+    _refuse_other_project(jobs, project)
     named = [text.rpartition("/") for text in jobs]
     projects = {owner or project_name(project) for owner, _slash, _name in named} or {project_name(project)}
     if len(projects) > 1:

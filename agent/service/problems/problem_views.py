@@ -64,12 +64,15 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `id`: derived from the cause. Requests that repair or dismiss take it.
     - `kind`: of the roots, as in `JobTicksView`.
     - `why`, `instance`, `output`: of the first root. `output` is the last line of its failed attempt, "" if unknown.
+    - `hook`: `instance` if that is a hook, else "".
     - `since`: the oldest of the root ticks.
     - `deadlines`: those to come, the next first; then those that have passed.
     - `changed_jobs`: how many of the listed roots have `changed`.
     - `replay`: a repair or replay that is under way for one of the roots.
     - `repairable`: a repair of this `id` has ticks to run, with the options in `repair_options` (`stale`, `older`).
-    - `command`: what to type, "" if only waiting helps. `advice`: what to know before that.
+    - `command`: what to type, "" if only waiting helps. `advice`: what to know before that. Both are for the selected
+      jobs and the ticks that hold them up.
+    - `narrowed`: some roots do not concern the selected jobs, so `command` need not repair them.
     """
 
     id: str
@@ -92,10 +95,16 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     repair_options: list[str]
     command: str
     advice: list[str]
+    hook: str = ""
+    narrowed: bool = False
 
 
 class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
-    """The ticks that are stale because one job above them ran again, or was marked as failed. `ticks` is cut."""
+    """The ticks that are stale because one job above them ran again, or was marked as failed. `ticks` is cut.
+
+    - `command`: repairs the ticks of the selected jobs, and the stale ticks above them.
+    - `narrowed`: the group has other jobs too, and `command` need not repair them.
+    """
 
     id: str
     project: str
@@ -105,6 +114,7 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     stale_jobs: int
     stale_ticks: int
     command: str
+    narrowed: bool = False
 
 
 class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -115,6 +125,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
       and `stale_count` are their numbers before the limit.
     - `unread`: failed ticks whose cause is still being read. Their groups can change; ask again.
     - `index`: the log index that the report includes.
+    - `notes`: about lost or silent agents for which runs of the selected jobs wait, open or not.
     """
 
     open_ticks: int
@@ -126,16 +137,22 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     stale_count: int
     unread: int
     index: int
+    notes: list[str] = []
 
 
 class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):
-    """A tick at the top of what a run waits for, or has ended for. `problem`: the id of its group, if it has one."""
+    """A tick at the top of what a run waits for, or has ended for.
+
+    - `problem`: the id of its group, if it has one.
+    - `hook`: the hook that has failed, "" if none has.
+    """
 
     ticks: JobTicksView
     why: str
     output: str
     problem: str | None
     command: str
+    hook: str = ""
 
 
 class OutlookView(msgspec.Struct, frozen=True, kw_only=True):

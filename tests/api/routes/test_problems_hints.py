@@ -1,0 +1,157 @@
+"""What refusals, notes and causes tell an operator who wants the data back."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.runtable import commands as c
+from agent.service.problems import remedies, wait_graph
+from agent.service.problems.absent_agents import absence_notes
+from agent.service.problems.scopes import ALL_JOBS
+from agent.service.reach import UNLIMITED, Reach
+from agent.util.pacing import paced
+from tests.api.harness import AGENT, in_loop
+from tests.api.incidents import problems
+from tests.api.repairing import day, dismiss, job, named, settle, warehouse
+
+RUNS = "/api/v1/runs"
+
+
+@in_loop
+async def test_the_refusals_of_other_ways_to_run_again_name_the_repair(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        agent = house.agent
+        await settle(house, job("load"), job("slow"), ticks=2)
+        done = (await house.run("load"))["id"]
+        house.slow = {"slow"}
+        going = (await agent.ok("POST", "/api/v1/projects/p/jobs/slow/runs", {}))["run"]["id"]
+        replay = (await agent.ok("POST", "/api/v1/replays", {"project": "p", "job": "load", "start": day(1)}))["replay"]
+        await agent.ok("GET", f"/api/v1/replays/{replay['id']}/wait")
+        new = (await house.run("load"))["id"]
+        for path, sent, code in (
+            (f"{RUNS}/{done}/retry", {}, "run_replaced"),
+            (f"{RUNS}/{new}/retry", {}, "nothing_to_retry"),
+            (f"{RUNS}/{new}/retry", {"latest": True}, "nothing_to_retry"),
+            (f"{RUNS}/{new}/clear", {"only_failed": True}, "nothing_to_clear"),
+            (f"{RUNS}/{going}/retry", {}, "run_not_final"),
+            ("/api/v1/projects/p/jobs/load/clear", {"start": day(1), "only_failed": True}, "nothing_to_clear"),
+            (f"/api/v1/replays/{replay['id']}/resume", {}, "nothing_to_resume"),
+        ):
+            _status, refusal = await agent.call("POST", path, sent)
+            assert (refusal["code"], "`prime repair" in refusal["detail"]) == (code, True)
+
+
+@pytest.mark.parametrize("sent", [{}, {"downstream": True}])
+@in_loop
+async def test_a_retry_names_latest_only_if_the_applied_job_differs(tmp_path: Path, sent: dict[str, bool]) -> None:
+    async with warehouse(tmp_path) as house:
+        await settle(house, job("load", query="broken"), ticks=1)
+        await house.apply(job("load", query="broken"))
+        assert (await house.act("load", "retry", 1, **sent))["notes"] == []
+        await house.apply(job("load"))
+        for action, body in (("retry", sent), ("clear", {})):
+            (note,) = (await house.act("load", action, 1, **body))["notes"]
+            assert "--latest" in note
+        assert (await house.act("load", "retry", latest=True))["notes"] == []
+
+
+@pytest.mark.parametrize("on_failure", ["wait", "fail"])
+@pytest.mark.parametrize("latest", [False, True])
+@in_loop
+async def test_a_retry_below_a_failed_tick_names_its_repair(tmp_path: Path, on_failure: str, *, latest: bool) -> None:
+    async with warehouse(tmp_path) as house:
+        below = job("report", {"job": "facts", "on_failure": on_failure})
+        await house.begin(
+            job("load", query="broken"), job("facts", {"job": "load", "on_failure": "fail"}), below, ticks=3
+        )
+        rows = house.agent.replica.table.rows
+        await house.agent.until(lambda: len(rows.finished) == (2 if on_failure == "wait" else 3))
+        if on_failure == "wait":
+            await house.act("report", "cancel")
+        (note,) = (await house.act("report", "retry", latest=latest))["notes"]
+        assert "`prime repair p/load`" in note
+
+
+def follower(name: str, of: str) -> dict[str, Any]:
+    return job(name) | {"schedule": {"start_date": "2024-01-01", "after": of}}
+
+
+@pytest.mark.parametrize("most", [1, 10])
+@in_loop
+async def test_the_command_for_dismissed_roots_names_each_with_the_options_that_it_needs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, most: int
+) -> None:
+    monkeypatch.setattr(remedies, "DISMISSED_MAX", most)
+    async with warehouse(tmp_path) as house:
+        house.down = {"load 1", "load 2"}
+        await house.begin(job("load", days=3), job("report", "load", days=3), ticks=6)
+        await house.agent.until(lambda: len(house.agent.replica.table.rows.finished) == 4)
+        await house.apply(job("load", days=3, behavior={}))  # now only its window says that it needs all ticks
+        await dismiss(house, "load")
+        (problem,) = (await problems(house.agent))["problems"]
+        days = (1, 2)[:most]
+        assert problem["command"] == " ".join(("prime repair --older", *(f"--tick p/load@{day(n)}" for n in days)))
+        house.down.clear()
+        await house.repair(ticks=[named("load", number) for number in days], older=True)
+        assert await house.wrong() == (2 - len(days), 0)
+
+
+@in_loop
+async def test_the_command_for_dismissed_ticks_without_runs_names_them(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load"}
+        await house.begin(job("load", days=2), follower("copy", "load"), ticks=2)
+        house.down.clear()
+        await house.repair(**{"except": ["copy"]})
+        await dismiss(house, "copy")
+        await house.apply(job("report", "copy", days=2, behavior={"max_active_runs": 2}))
+        sent = {"project": "p", "job": "report", "start": day(1), "end": day(2), "parallel": 2}
+        await house.agent.ok("POST", "/api/v1/replays", sent | {"check_dependencies": True})
+        await house.agent.until(lambda: len(house.agent.replica.table.rows.runs) == 2)
+        (problem,) = (await problems(house.agent))["problems"]
+        assert problem["command"] == f"prime repair --tick p/copy@{day(1)} --tick p/copy@{day(2)}"
+
+
+@in_loop
+async def test_a_cause_does_not_blame_a_tick_that_has_succeeded_since_or_the_cluster(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load"}
+        strict = job("strict", {"job": "load", "on_failure": "fail"})
+        await settle(house, job("load"), follower("copy", "load"), follower("last", "copy"), strict, ticks=2)
+        house.down.clear()
+        await house.repair(**{"except": ["copy", "strict"]})
+        missed, ended = (await problems(house.agent))["problems"]
+        assert (missed["root_jobs"], missed["why"]) == (2, wait_graph.NOT_FOLLOWED)
+        assert ended["why"].startswith(wait_graph.FREED)
+
+
+@in_loop
+async def test_staleness_reaches_the_jobs_that_only_run_after_a_job(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await settle(house, job("load", days=2), follower("copy", "load"), follower("last", "copy"), ticks=6)
+        await house.act("load", "clear", 1)
+        assert await house.wrong() == (0, 2)
+        assert await house.plan(stale=True) == (["copy 1", "last 1"], {})
+
+
+@in_loop
+async def test_runs_that_wait_for_a_silent_or_lost_agent_are_noted(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        agent, table = house.agent, house.agent.replica.table
+        await settle(house, job("load"), job("other"), ticks=2)
+        house.slow = {"load"}
+        run_id = (await agent.ok("POST", "/api/v1/projects/p/jobs/load/runs", {}))["run"]["id"]
+        await agent.running(run_id)
+        assert (await problems(agent))["notes"] == []
+        (note,) = await paced(absence_notes(table, {AGENT}, ALL_JOBS, UNLIMITED))
+        assert run_id in note
+        assert await paced(absence_notes(table, {AGENT}, ALL_JOBS, Reach(projects=frozenset("q")))) == []
+
+        await agent.replica.propose(c.AgentLost(agent.replica.clock_ms(), AGENT, 1))
+        found = await problems(agent)
+        (note,) = found["notes"]
+        assert (found["open_ticks"], AGENT in note, run_id in note) == (0, True, True)
+        assert (await problems(agent, "job=other"))["notes"] == []

@@ -1,0 +1,144 @@
+"""A problem that spans projects and namespaces: a filter narrows its dismissal, and the command that repairs it."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.cli import repair
+from agent.service.problems import scopes
+from tests.api.harness import in_loop
+from tests.api.incidents import problems
+from tests.api.repairing import Warehouse, day, job, warehouse
+
+DISMISS = "/api/v1/problems/dismiss"
+
+
+@asynccontextmanager
+async def outage(root: Path, *down: str) -> AsyncIterator[Warehouse]:
+    """Two projects, of which `q/chart` reads `p/orders`."""
+    places = {
+        "p/namespaces/n": [job("orders"), job("items"), job("facts", "orders")],
+        "p/namespaces/m": [job("rates")],
+        "q/namespaces/n": [job("clicks")],
+        "q/namespaces/bi": [job("chart", {"job": "p/orders", "type": "inter"})],
+    }
+    async with warehouse(root) as house:
+        house.down = set(down)
+        for place, jobs in places.items():
+            specs = [{"path": f"{one['name']}/job.yaml", "yaml": json.dumps(one)} for one in jobs]
+            await house.agent.ok("POST", f"/api/v1/projects/{place}/jobs", {"specs": specs})
+        rows = house.agent.replica.table.rows
+        await house.agent.until(lambda: len(rows.finished) == (4 if down else 6) == 6 - len(rows.runs))
+        house.down.clear()
+        house.written.clear()
+        yield house
+
+
+ROOTS = ("orders", "items", "rates", "clicks")
+
+
+async def typed(house: Warehouse, command: str) -> set[str]:
+    """Repair as a command says. Return the jobs that have run."""
+    options = repair.repair.make_context("repair", shlex.split(command)[2:]).params
+    sent = {name: options[name] for name in ("jobs", "project", "namespace", "since", "until", "stale")}
+    assert (await house.repair(**sent, problems=options["problem"]))["state"] == "success"
+    return {line.split()[0] for line in house.written}
+
+
+def names(entries: list[Any]) -> set[str]:
+    return {entry["job"] for entry in entries}
+
+
+@pytest.mark.parametrize(
+    ("narrowed", "dismissed"),
+    [
+        ({"project": "q"}, {"clicks", "chart"}),
+        ({"namespace": "n"}, {"orders", "items", "facts", "clicks"}),
+        ({"project": "p", "namespace": "m"}, {"rates"}),
+    ],
+)
+@in_loop
+async def test_project_and_namespace_narrow_the_dismissal_of_a_problem(
+    tmp_path: Path, narrowed: dict[str, str], dismissed: set[str]
+) -> None:
+    async with outage(tmp_path, *ROOTS) as house:
+        (problem,) = (await problems(house.agent))["problems"]
+        done = await house.agent.ok("POST", DISMISS, {"problems": [problem["id"]], "reason": "no data", **narrowed})
+        assert names(done["dismissed"]) == dismissed
+        assert (await problems(house.agent))["open_ticks"] == 6 - len(dismissed)
+
+
+@in_loop
+async def test_the_dismissal_of_a_problem_refuses_what_it_cannot_respect(tmp_path: Path) -> None:
+    async with outage(tmp_path, *ROOTS) as house:
+        (problem,) = (await problems(house.agent))["problems"]
+        sent = {"problems": [problem["id"]], "reason": "no data"}
+        for more in ({"jobs": ["orders"]}, {"since": problem["since"]}, {"stale": True}):
+            assert await house.agent.refused("POST", DISMISS, sent | more) == (422, "invalid")
+        for name in ("project", "namespace"):
+            assert await house.agent.refused("POST", DISMISS, sent | {name: "typo"}) == (404, f"unknown_{name}")
+        assert (await problems(house.agent))["open_ticks"] == 6
+
+
+@in_loop
+async def test_a_project_narrows_the_dismissal_of_stale_ticks(tmp_path: Path) -> None:
+    async with outage(tmp_path) as house:
+        await house.act("orders", "clear")
+        (stale,) = (await problems(house.agent))["stale"]
+        sent = {"problems": [stale["id"]], "project": "q", "stale": True, "reason": "the same rows"}
+        assert names((await house.agent.ok("POST", DISMISS, sent))["dismissed"]) == {"chart"}
+        assert names((await problems(house.agent))["stale"][0]["ticks"]) == {"facts"}
+
+
+@pytest.mark.parametrize(
+    ("query", "repaired"),
+    [
+        ("project=p", {"orders", "items", "rates", "facts", "chart"}),
+        ("namespace=m", {"rates"}),
+        ("job=items", {"items"}),
+        ("project=q", {"clicks", "orders", "facts", "chart"}),
+        ("namespace=bi", {"orders", "facts", "chart"}),
+    ],
+)
+@in_loop
+async def test_the_command_of_a_filtered_list_begins_at_the_roots_that_concern_its_jobs(
+    tmp_path: Path, query: str, repaired: set[str]
+) -> None:
+    async with outage(tmp_path, *ROOTS) as house:
+        (problem,) = (await problems(house.agent, query))["problems"]
+        assert problem["narrowed"]
+        assert await typed(house, problem["command"]) == repaired
+        assert (await problems(house.agent, query))["open_ticks"] == 0
+
+
+@in_loop
+async def test_a_command_for_many_roots_outside_the_filter_names_their_place(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(scopes, "JOBS_MAX", 0)
+    async with outage(tmp_path, *ROOTS) as house:
+        (problem,) = (await problems(house.agent, "job=chart"))["problems"]
+        assert await typed(house, problem["command"]) == {"orders", "items", "facts", "chart"}
+
+
+@in_loop
+async def test_the_command_for_stale_ticks_has_those_of_the_filter_and_those_above_them(tmp_path: Path) -> None:
+    async with outage(tmp_path) as house:
+        await house.begin(job("report", "facts"), ticks=7)
+        await house.agent.until(lambda: not house.agent.replica.table.rows.runs)
+        await house.act("orders", "clear")
+        house.written.clear()
+        (root,), (chart,), (report,) = [
+            (await problems(house.agent, query))["stale"] for query in ("job=orders", "project=q", "job=report")
+        ]
+        assert (root["command"], root["narrowed"]) == (f"prime repair --problem {root['id']} --stale", False)
+        assert chart["command"] == f"prime repair --problem {root['id']} --project q --stale"
+        assert day(1) in report["command"]
+        assert await typed(house, report["command"]) == {"facts", "report"}
