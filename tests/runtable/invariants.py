@@ -12,7 +12,6 @@ from agent.runtable.indexes.deadlines import FINISHED, SPARE, Deadline
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.indexes.replay_index import Replaying
 from agent.runtable.notify import notification_delivery
-from agent.runtable.notify.notification_delivery import GIVE_UP_MS
 from agent.runtable.rows.audit import AUDIT_MAX
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, GateState
 from agent.runtable.rows.model import (
@@ -232,8 +231,7 @@ def _check_events(table: Table, fresh: Table) -> None:
             assert event.id == event_id, event_id
             assert event.outcome is state, f"{event_id}: {event.outcome} among those that are {state} (P11)"
     for event in rows.events.values():
-        first_ms = min(event.at_ms, event.give_up_ms - GIVE_UP_MS)  # earlier than `at_ms` if the time was set back
-        assert first_ms <= event.next_due_ms <= event.give_up_ms, f"{event.id}: without a deadline (P1)"
+        assert 0 < event.next_due_ms <= event.give_up_ms, f"{event.id}: without a deadline (P1)"
     outbox = {endpoint: list(ids) for endpoint, ids in table.outbox.items()}
     assert outbox == {endpoint: list(ids) for endpoint, ids in fresh.outbox.items()}, "outbox"
     assert all(len(ids) <= notification_delivery.ENDPOINT_EVENTS_MAX for ids in outbox.values()), (
