@@ -2,7 +2,7 @@
 import { Problem, get, post, postOnce } from "./api.js";
 import { ask, check, reasonField } from "./dialogs.js";
 import { el } from "./dom.js";
-import { count, listed, sentence, time, when } from "./format.js";
+import { count, listed, sentence, time, when, withCode, withCommands } from "./format.js";
 import { label, labels, urgentItems } from "./items.js";
 import { guarded, lacks } from "./rights.js";
 import { session } from "./session.js";
@@ -195,7 +195,7 @@ function open(action, run) {
       const answer = await send(run, action, { ...sent(form), ...more });
       if (answer.run.id === run.id) session.refresh();
       else session.go(runPath(answer.run.id));
-      return [`${DONE[action]} ${titleOf(run)}.`, ...answer.notes.map(sentence)].join(" ");
+      return withCode([`${DONE[action]} ${titleOf(run)}.`, ...answer.notes.map(sentence)].join(" "));
     },
   });
 }
@@ -253,7 +253,7 @@ const reasons = (all) =>
   el(
     "ul",
     { class: "choices" },
-    all.map(([run, why]) => el("li", { key: run.id }, el("b", {}, titleOf(run)), `: ${why}`)),
+    all.map(([run, why]) => el("li", { key: run.id }, el("b", {}, titleOf(run)), ": ", withCommands(why))),
   );
 
 /**

@@ -13,7 +13,7 @@ import {
 } from "./api.js";
 import { notice, showKeys } from "./dialogs.js";
 import { at, draw, el } from "./dom.js";
-import { MINUTE, SECOND, ZONE, clock, now, seconds } from "./format.js";
+import { MINUTE, SECOND, ZONE, clock, now, seconds, withCommands } from "./format.js";
 import { hideHint } from "./hints.js";
 import cluster from "./cluster.js";
 import days from "./days.js";
@@ -131,7 +131,7 @@ function drawScreen() {
         "div",
         { class: "sheet" },
         el("h1", {}, error instanceof Problem && error.status === 404 ? "Not found" : "Not available"),
-        el("p", { class: "soft" }, error.message),
+        el("p", { class: "soft" }, withCommands(error.message)),
         el("p", {}, el("a", { href: "/ui/" }, "Overview")),
       ),
     );

@@ -1,5 +1,6 @@
 // Dialogs: confirmations that say what an action does, the list of keys; and messages.
 import { at, draw, el } from "./dom.js";
+import { withCommands } from "./format.js";
 
 /** @typedef {import("./dom.js").Child} Child */
 /** @typedef {Child | {told: Child, possible: boolean}} Effect */
@@ -16,7 +17,7 @@ export function notice(name, text) {
       el(
         "div",
         { class: "notice", key },
-        message,
+        typeof message === "string" ? withCommands(message) : message,
         " ",
         key === "connection" || key === "paused"
           ? null
@@ -67,7 +68,7 @@ export function ask({ title, word, wide, body, effect, act }) {
       const found = await effect(form);
       ({ told: text, possible } = found instanceof Object && "told" in found ? found : { told: found, possible });
     } catch (error) {
-      text = /** @type {Error} */ (error).message;
+      text = withCommands(/** @type {Error} */ (error).message);
       possible = false;
     }
     if (mine !== asked) return;
@@ -84,7 +85,7 @@ export function ask({ title, word, wide, body, effect, act }) {
       box.close();
       if (done) say(done);
     } catch (error) {
-      failure.textContent = /** @type {Error} */ (error).message;
+      draw(failure, withCommands(/** @type {Error} */ (error).message));
       failure.hidden = false;
       yes.disabled = false;
     }

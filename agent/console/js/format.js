@@ -117,3 +117,9 @@ export function listed(names, most = Infinity) {
 export const clipped = (text, most) => (text.length > most ? `${text.slice(0, most - 1)}…` : text);
 /** A message of the agent as a sentence. @param {string} text */
 export const sentence = (text) => `${text.charAt(0).toUpperCase()}${text.slice(1)}${text.endsWith(".") ? "" : "."}`;
+/** @param {string} text @param {RegExp} pattern whose group becomes code */
+const codeIn = (text, pattern) => text.split(pattern).map((part, place) => (place % 2 ? el("code", {}, part) : part));
+/** A text of the agent alone, with the parts in backticks as code. @param {string} text */
+export const withCode = (text) => codeIn(text, /`([^`]+)`/);
+/** A text that can quote a user or a task. Only the agent's commands and options become code. @param {string} text */
+export const withCommands = (text) => codeIn(text, /`((?:prime |job |--)[^`]+)`/);

@@ -1,5 +1,6 @@
 // Tooltips: the text of `data-hint`, visible as long as its element is hovered or focused.
 import { el } from "./dom.js";
+import { withCommands } from "./format.js";
 
 const hint = el("div", { class: "hint", role: "tooltip", hidden: true });
 document.body.append(hint);
@@ -9,7 +10,7 @@ export function showHint(element) {
   const target = element?.closest?.("[data-hint]");
   hint.hidden = !target;
   if (!target) return;
-  hint.textContent = target.dataset.hint;
+  hint.replaceChildren(...withCommands(target.dataset.hint));
   const box = target.getBoundingClientRect();
   const size = hint.getBoundingClientRect();
   const left = Math.min(Math.max(8, box.left + box.width / 2 - size.width / 2), innerWidth - size.width - 8);

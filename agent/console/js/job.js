@@ -20,6 +20,8 @@ import {
   span,
   time,
   when,
+  withCode,
+  withCommands,
 } from "./format.js";
 import { problemLines, readProblems, staleLines } from "./problems.js";
 import { guarded, lacks, may } from "./rights.js";
@@ -247,7 +249,7 @@ function trouble(row, grid, told) {
         {},
         el("b", {}, several ? `${row.failures} failures in a row since ` : "Failed ", time(failed[0].scheduled_at)),
       ),
-      why && el("p", { class: "soft reason" }, why),
+      why && el("p", { class: "soft reason" }, withCommands(why)),
       off,
       el(
         "div",
@@ -301,7 +303,7 @@ function pastTicks(row, record, more) {
       { key: ticks.first },
       badge(state),
       ticks.run ? el("a", { href: runPath(ticks.run) }, period(ticks)) : el("span", {}, period(ticks)),
-      el("span", { class: "quiet" }, notes.filter(Boolean).join(", ")),
+      el("span", { class: "quiet" }, withCode(notes.filter(Boolean).join(", "))),
     );
   };
   return el(
@@ -495,7 +497,7 @@ function failures(grid) {
               "li",
               { key: run.id },
               el("a", { href: runPath(run.id) }, time(run.scheduled_at)),
-              el("span", { class: "soft reason" }, run.why || word(run.state)),
+              el("span", { class: "soft reason" }, withCommands(run.why || word(run.state))),
               el(
                 "span",
                 { class: "quiet nowrap" },
@@ -755,7 +757,7 @@ function runNow(detail, row) {
         check_dependencies: form.wait.checked,
       });
       session.go(runPath(answer.run.id));
-      return answer.notes.join(" ") || null;
+      return answer.notes.length > 0 && withCode(answer.notes.join(" "));
     },
   });
 }
@@ -828,13 +830,13 @@ function replay(row) {
           `${when(Date.parse(runs[0].scheduled_at))} to ` +
           when(Math.max(...runs.map((/** @type {any} */ tick) => Date.parse(tick.scheduled_at)))) +
           `${plan.total > runs.length ? `, and skips ${plan.total - runs.length}` : ""}.${length}`,
-        plan.notes.map((/** @type {string} */ note) => el("p", { class: "small" }, note)),
+        plan.notes.map((/** @type {string} */ note) => el("p", { class: "small" }, withCode(note))),
       ];
     },
     act: async (form) => {
       const answer = await postOnce("/replays", sent(form));
       session.go(`/ui/replays/${answer.replay.id}`);
-      return answer.notes.join(" ") || null;
+      return answer.notes.length > 0 && withCode(answer.notes.join(" "));
     },
   });
 }
@@ -856,7 +858,7 @@ function toggle(row, waiting) {
         ...(off ? {} : { reason: form.reason.value }),
       });
       session.refresh();
-      return [`${off ? "Enabled" : "Disabled"} ${row.name}.`, answer.notes.length ? ` ${answer.notes.join(" ")}` : ""];
+      return [`${off ? "Enabled" : "Disabled"} ${row.name}.`, withCode(["", ...answer.notes].join(" "))];
     },
   });
 }

@@ -2,7 +2,7 @@
 import { get, getNewer, post, postOnce } from "./api.js";
 import { ask, reasonField } from "./dialogs.js";
 import { el } from "./dom.js";
-import { count, period, sentence, time } from "./format.js";
+import { count, period, sentence, time, withCode, withCommands } from "./format.js";
 import { repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
 import { session } from "./session.js";
@@ -43,7 +43,7 @@ export async function readProblems(filters) {
 }
 
 /** Why something failed, with the last line that it wrote. @param {{why: string, output: string}} one */
-export const withOutput = ({ why, output }) => (output && !why.includes(output) ? `${why}: ${output}` : why);
+export const withOutput = ({ why, output }) => [withCommands(why), output && !why.includes(output) && `: ${output}`];
 /** @param {Ticks} ticks */
 const link = (ticks) => named({ ...ticks, name: ticks.job }, ticks.run ? runPath(ticks.run) : undefined);
 /** When something is expected to end. @param {{expected_end: string | null, if_repaired: boolean}} one */
@@ -163,7 +163,7 @@ export const problemLines = (answer) =>
           ),
         one.advice
           .filter((text) => !IN_DIALOG.test(text))
-          .map((text) => el("p", { class: "soft small" }, sentence(text))),
+          .map((text) => el("p", { class: "soft small" }, withCode(sentence(text)))),
         !one.repairable && one.command && el("p", { class: "soft small" }, "Use ", el("code", {}, one.command)),
         under && [
           progress(done, under.ticks),

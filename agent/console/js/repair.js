@@ -2,7 +2,7 @@
 import { postOnce } from "./api.js";
 import { ask, check } from "./dialogs.js";
 import { el } from "./dom.js";
-import { count, listed, period, sentence } from "./format.js";
+import { count, listed, period, sentence, withCode, withCommands } from "./format.js";
 import { session } from "./session.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
@@ -77,7 +77,7 @@ export function repair(title, selection) {
           {},
           `Include ${count(ticks.length, "tick")} ${OPTIONS[name] ?? `(${ticks[0].state.replaceAll("_", " ")})`}`,
         ),
-        [named(ticks), el("br"), sentence(whyOf(ticks[0]))],
+        [named(ticks), el("br"), withCommands(sentence(whyOf(ticks[0])))],
       ),
     );
   }
@@ -148,12 +148,12 @@ export function repair(title, selection) {
             el(
               "ul",
               { class: "left choices" },
-              fixed.slice(0, LISTED).map(([why, ticks]) => el("li", {}, `${named(ticks)}: ${why}.`)),
+              fixed.slice(0, LISTED).map(([why, ticks]) => el("li", {}, `${named(ticks)}: `, withCommands(why), ".")),
             ),
           ),
         ended.length > 0 &&
           el("p", {}, `Ends the waiting runs of ${named(ended)} as upstream failed, so that they do not begin.`),
-        plan.notes.map((note) => el("p", {}, sentence(note))),
+        plan.notes.map((note) => el("p", {}, withCode(sentence(note)))),
       ];
       return { told, possible: plan.total > 0 };
     },

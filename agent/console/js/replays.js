@@ -2,7 +2,7 @@
 import { get, part, post } from "./api.js";
 import { ask, check } from "./dialogs.js";
 import { el } from "./dom.js";
-import { clock, count, date, now, rough, sentence, time, when } from "./format.js";
+import { clock, count, date, now, rough, sentence, time, when, withCommands } from "./format.js";
 import { guarded, lacks } from "./rights.js";
 import { session } from "./session.js";
 import { badge, icon, jobPath, progress, runPath, word } from "./states.js";
@@ -218,7 +218,7 @@ function detail(replay, runs) {
       el(
         "div",
         { class: "why" },
-        el("p", { class: "reason" }, sentence(replay.why)),
+        el("p", { class: "reason" }, withCommands(sentence(replay.why))),
         replay.until && el("p", { class: "soft" }, "Until ", time(replay.until), " at the latest"),
       ),
     el(

@@ -2,7 +2,20 @@
 import { NAMED, buttons, plansOf } from "./actions.js";
 import { get, part } from "./api.js";
 import { el, own } from "./dom.js";
-import { MINUTE, SECOND, clock, count, listed, now, seconds, sentence, span, time, when } from "./format.js";
+import {
+  MINUTE,
+  SECOND,
+  clock,
+  count,
+  listed,
+  now,
+  seconds,
+  sentence,
+  span,
+  time,
+  when,
+  withCommands,
+} from "./format.js";
 import { has, hasLog, labels, urgentItems, withItems } from "./items.js";
 import { asText } from "./json.js";
 import { logView } from "./log.js";
@@ -306,7 +319,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal) {
           gate.until && [". Gives up ", time(gate.until)],
           ".",
         ),
-        el("p", { class: "soft reason" }, sentence(gate.why)),
+        el("p", { class: "soft reason" }, withCommands(sentence(gate.why))),
         gate.awaited.filter((one) => one.run && one.state !== "success").length > 0 &&
           el(
             "ul",
@@ -367,7 +380,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal) {
       "div",
       { class: "why" },
       causes,
-      el("p", { class: "reason" }, sentence(explanations[0]?.why ?? word(run.state))),
+      el("p", { class: "reason" }, withCommands(sentence(explanations[0]?.why ?? word(run.state)))),
       el("div", { class: "row" }, mend, replaced, all),
     );
   const held =
@@ -378,7 +391,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal) {
     ? el(
         "div",
         { class: "why" },
-        el("p", { class: "reason" }, el("b", {}, `${named(held.instance)} `), held.why),
+        el("p", { class: "reason" }, el("b", {}, `${named(held.instance)} `), withCommands(held.why)),
         held.until && !held.stalled && el("p", { class: "soft" }, "Until ", time(held.until), " at the latest"),
       )
     : null;

@@ -2,7 +2,7 @@
 import { openMany } from "./actions.js";
 import { get } from "./api.js";
 import { el } from "./dom.js";
-import { HOUR, SECOND, count, now, span, time, when } from "./format.js";
+import { HOUR, SECOND, count, now, span, time, when, withCode } from "./format.js";
 import { guarded, lacks } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
 import { ORIGINS, badge, named, runPath, word } from "./states.js";
@@ -221,7 +221,7 @@ export default function runs() {
               "div",
               { class: "empty" },
               el("p", {}, filtered ? "No runs match these filters." : "No runs yet."),
-              answer.notes.map((note) => el("p", { class: "small" }, note)),
+              answer.notes.map((note) => el("p", { class: "small" }, withCode(note))),
               filtered &&
                 el(
                   "button",

@@ -1,6 +1,7 @@
 // Signing in: at a provider, by authorization code with PKCE, or with a token. And signing out.
 import { anonymous, hasToken, identify, setToken, signOut } from "./api.js";
 import { el } from "./dom.js";
+import { withCommands } from "./format.js";
 import { PREFIX, pathOf, session } from "./session.js";
 
 /** @typedef {import("prime-api").components["schemas"]} Schemas */
@@ -93,10 +94,10 @@ export function signIn(why) {
 }
 /** @param {string} why @param {Schemas["IssuerView"][]} issuers @returns {Promise<void>} */
 function ask(why, issuers) {
-  const failure = el("p", { class: "failure", role: "alert", hidden: !why }, why);
+  const failure = el("p", { class: "failure", role: "alert", hidden: !why }, withCommands(why));
   /** @param {unknown} error */
   const fail = (error) => {
-    failure.textContent = /** @type {Error} */ (error).message;
+    failure.replaceChildren(...withCommands(/** @type {Error} */ (error).message));
     failure.hidden = false;
   };
   const token = el("input", { type: "password", autocomplete: "off", required: true, spellcheck: "false" });

@@ -2,7 +2,7 @@
 import { Problem, get, post } from "./api.js";
 import { say } from "./dialogs.js";
 import { draw, el, own, roving } from "./dom.js";
-import { clipped, count, sentence, time } from "./format.js";
+import { clipped, count, sentence, time, withCommands } from "./format.js";
 import { labels } from "./items.js";
 import { asText, stringify } from "./json.js";
 import { guarded, lacks, may } from "./rights.js";
@@ -72,7 +72,7 @@ export function tabsView(log) {
     if (!state?.data) return tab === shown && quiet("Reading …");
     if (state.data instanceof Problem && state.data.code === "no_previous_run")
       return quiet("The job had no successful run before this one.");
-    if (state.data instanceof Error) return quiet(sentence(state.data.message));
+    if (state.data instanceof Error) return el("p", { class: "quiet" }, withCommands(sentence(state.data.message)));
     const named = labels(explained.run.instances);
     const first = new Set(visible.map((one) => one.name));
     const rank = (/** @type {string} */ item) => (!item ? 0 : first.has(item) ? 1 : 2);
