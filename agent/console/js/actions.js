@@ -6,7 +6,7 @@ import { count, listed, sentence, time, when, withCode, withCommands } from "./f
 import { label, labels, urgentItems } from "./items.js";
 import { guarded, lacks } from "./rights.js";
 import { session } from "./session.js";
-import { runPath, word } from "./states.js";
+import { fullName, runPath, word } from "./states.js";
 import { diffOf } from "./tabs.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
@@ -22,8 +22,8 @@ const UNFINISHED = new Set(["pending", "scheduled", "running", "up_for_retry", "
 const AT_ONCE = 4; // requests for the plans of several runs
 export const NAMED = 5; // items in a sentence, and failed ones with their reasons
 
-/** @param {{job: string, scheduled_at: string}} run */
-const titleOf = (run) => `${run.job} of ${when(Date.parse(run.scheduled_at))}`;
+/** @param {{project: string, job: string, scheduled_at: string}} run */
+const titleOf = (run) => `${fullName(run)} of ${when(Date.parse(run.scheduled_at))}`;
 /** @param {Run} run @param {Action} action @param {object} [sent] @returns {Promise<Plan>} */
 const planOf = (run, action, sent) => postOnce(`/runs/${run.id}/plans`, { action, ...sent });
 /** The result that a mark gives, unless the user chooses. @param {Run} run */
@@ -294,7 +294,7 @@ export function openMany(action, selected, done) {
       const planned = await plansFor(form);
       const left = runs.filter((run) => planned.get(run)?.refused);
       const possible = runs.filter((run) => !left.includes(run));
-      const jobs = (/** @type {Run[]} */ some) => listed([...new Set(some.map((run) => run.job))], NAMED);
+      const jobs = (/** @type {Run[]} */ some) => listed([...new Set(some.map(fullName))], NAMED);
       const verb = { retry: "Retries", cancel: "Cancels", mark: "Marks" }[action];
       const spec = changed.length
         ? `Uses ${wantsApplied(form) ? "the applied spec" : "the older spec"} of ${jobs(changed)}.`

@@ -5,7 +5,7 @@ import { DAY, ZONE, count } from "./format.js";
 import { repair } from "./repair.js";
 import { guarded, lacksAll } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
-import { jobPath, named } from "./states.js";
+import { fullName, jobPath, named } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas["DaysAnswer"]} Answer */
 /** @typedef {Answer["jobs"][number]} Row */
@@ -182,7 +182,7 @@ export default function days() {
     const wanted = all
       ? { project: session.project, namespace: parameters().get("namespace"), since: first, until: last }
       : { ranges: rows.map(({ project, job }) => ({ project, job, first, last })) };
-    const whose = all ? "all jobs" : rows.length > 1 ? count(rows.length, "job") : rows[0].job;
+    const whose = all ? "all jobs" : rows.length > 1 ? count(rows.length, "job") : fullName(rows[0]);
     const name = `${whose}, ${during(chosen.map((one) => one.day))}`;
     return [
       el(

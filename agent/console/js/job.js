@@ -27,7 +27,20 @@ import { problemLines, readProblems, staleLines } from "./problems.js";
 import { guarded, lacks, may } from "./rights.js";
 import { describeSchedule } from "./schedule.js";
 import { parameters, session } from "./session.js";
-import { badge, hintOf, icon, isForeign, jobName, jobPath, looks, named, otherTeam, runPath, word } from "./states.js";
+import {
+  badge,
+  hintOf,
+  icon,
+  isForeign,
+  jobName,
+  jobPath,
+  looks,
+  named,
+  otherTeam,
+  projectMark,
+  runPath,
+  word,
+} from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["JobStateView"]} Job */
@@ -109,7 +122,12 @@ export default function job(project, name) {
               "ol",
               { class: "crumbs", "aria-label": "Breadcrumb" },
               el("li", {}, el("a", { href: "/ui/jobs" }, "Jobs")),
-              el("li", {}, el("a", { href: `/ui/jobs?namespace=${part(row.namespace)}` }, row.namespace)),
+              el(
+                "li",
+                {},
+                projectMark(row),
+                el("a", { href: `/ui/jobs?namespace=${part(row.namespace)}` }, row.namespace),
+              ),
             ),
             el("div", { class: "title" }, el("h1", {}, jobName(row)), badge(row.state)),
             row.description && el("p", { class: "soft" }, row.description),

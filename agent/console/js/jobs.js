@@ -6,7 +6,7 @@ import { ZONE, count, listed, now, rough, span, time } from "./format.js";
 import { guarded, lacks } from "./rights.js";
 import { describeSchedule } from "./schedule.js";
 import { parameters, remember, session } from "./session.js";
-import { badge, bars, named } from "./states.js";
+import { badge, bars, fullyNamed } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["JobStateView"]} Job */
@@ -313,7 +313,7 @@ function row(job, selected) {
     el(
       "td",
       { class: "what" },
-      el("div", {}, named(job), " ", el("span", { class: "quiet", title: job.description }, job.description)),
+      el("div", {}, fullyNamed(job), " ", el("span", { class: "quiet", title: job.description }, job.description)),
     ),
     el(
       "td",

@@ -6,7 +6,7 @@ import { problemLines, readProblems, staleLines, withOutput } from "./problems.j
 import { repair } from "./repair.js";
 import { guarded, lacks } from "./rights.js";
 import { session } from "./session.js";
-import { badge, icon, jobName, jobPath, named, progress, runPath } from "./states.js";
+import { badge, fullName, fullyNamed, icon, jobName, jobPath, progress, projectMark, runPath } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["TroubleView"]} Trouble */
@@ -197,7 +197,7 @@ function trouble(one) {
     el(
       "div",
       { class: "what" },
-      el("p", {}, named(job)),
+      el("p", {}, fullyNamed(job)),
       el("p", { class: "soft reason" }, one.instance && `${one.instance}: `, withOutput(one)),
       one.blocks.length > 0 && el("p", { class: "quiet small" }, `Blocks ${one.blocks.join(", ")}`),
       until && el("p", { class: "quiet small" }, "Gives up ", time(until)),
@@ -212,8 +212,8 @@ function trouble(one) {
       "div",
       { class: "act" },
       one.run
-        ? el("a", { class: "button", href: runPath(one.run), "aria-label": `Open run of ${one.job}` }, "Open run")
-        : el("a", { class: "button", href: jobPath(job), "aria-label": `Open ${one.job}` }, "Open job"),
+        ? el("a", { class: "button", href: runPath(one.run), "aria-label": `Open run of ${fullName(one)}` }, "Open run")
+        : el("a", { class: "button", href: jobPath(job), "aria-label": `Open ${fullName(one)}` }, "Open job"),
     ),
   );
 }
@@ -397,7 +397,7 @@ function active(data, replays) {
       return el(
         "li",
         { key: run.id },
-        el("span", { class: "clip" }, named({ ...run, name: run.job }, runPath(run.id))),
+        el("span", { class: "clip" }, fullyNamed({ ...run, name: run.job }, runPath(run.id))),
         el("span", { class: "soft nowrap" }, usual ? `${span(length)} of about ${span(usual)}` : span(length)),
         el(
           "div",
@@ -421,6 +421,7 @@ function active(data, replays) {
       el(
         "span",
         { class: "clip" },
+        projectMark(replay),
         el(
           "a",
           { class: "name", href: `/ui/replays/${replay.id}` },
@@ -455,7 +456,7 @@ const next = (data) =>
         "li",
         { key: `${one.project}/${one.job}` },
         time(one.at, brief(Date.parse(one.at))),
-        el("span", { class: "clip" }, named({ ...one, name: one.job })),
+        el("span", { class: "clip" }, fullyNamed({ ...one, name: one.job })),
         el("span", { class: "quiet nowrap" }, `in ${rough(Date.parse(one.at) - now())}`),
       ),
     ),
@@ -471,7 +472,7 @@ const failures = (data) =>
         "li",
         { key: one.run },
         time(one.scheduled_at, brief(Date.parse(one.scheduled_at))),
-        el("span", { class: "clip" }, named({ ...one, name: one.job }, runPath(one.run))),
+        el("span", { class: "clip" }, fullyNamed({ ...one, name: one.job }, runPath(one.run))),
         one.recovered ? badge("success", "Recovered") : badge("failed", `×${one.count}`),
         el("p", { class: "quiet small wide indent reason" }, withOutput(one)),
       ),

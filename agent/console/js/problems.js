@@ -6,7 +6,7 @@ import { count, period, sentence, time, withCode, withCommands } from "./format.
 import { repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
 import { session } from "./session.js";
-import { badge, jobPath, named, progress, runPath, word } from "./states.js";
+import { badge, fullName, fullyNamed, jobPath, progress, projectMark, runPath, word } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["ProblemsAnswer"]} Answer */
@@ -45,7 +45,7 @@ export async function readProblems(filters) {
 /** Why something failed, with the last line that it wrote. @param {{why: string, output: string}} one */
 export const withOutput = ({ why, output }) => [withCommands(why), output && !why.includes(output) && `: ${output}`];
 /** @param {Ticks} ticks */
-const link = (ticks) => named({ ...ticks, name: ticks.job }, ticks.run ? runPath(ticks.run) : undefined);
+const link = (ticks) => fullyNamed({ ...ticks, name: ticks.job }, ticks.run ? runPath(ticks.run) : undefined);
 /** When something is expected to end. @param {{expected_end: string | null, if_repaired: boolean}} one */
 export const expected = (one) =>
   one.expected_end && [one.if_repaired ? "if repaired now, ends about " : "ends about ", time(one.expected_end)];
@@ -75,7 +75,7 @@ function details(id, all, total) {
             "span",
             { class: "row" },
             badge(one.kind),
-            link(one),
+            el("span", {}, link(one)),
             one.closed && el("span", { class: "quiet" }, "closed, but blocks"),
           ),
           el(
@@ -126,7 +126,7 @@ const actions = (id, name, seen, selection, roots, blocked = []) =>
 /** The entries of a list of problems. @param {Problems} answer */
 export const problemLines = (answer) =>
   answer.problems.map((one) => {
-    const name = one.roots[0].job + (one.root_jobs > 1 ? ` and ${count(one.root_jobs - 1, "more job")}` : "");
+    const name = fullName(one.roots[0]) + (one.root_jobs > 1 ? ` and ${count(one.root_jobs - 1, "more job")}` : "");
     const under = one.replay ? answer.repairs.get(one.replay) : null;
     const done = under ? Object.values(under.counts).reduce((sum, number) => sum + number, under.passed) : 0;
     const total = one.root_ticks + one.blocked_ticks;
@@ -147,7 +147,7 @@ export const problemLines = (answer) =>
             el(
               "p",
               { class: "is-late small", key: `${due.project}/${due.job}/${due.tick}` },
-              named({ ...due, namespace: "", name: due.job }),
+              fullyNamed({ ...due, namespace: "", name: due.job }),
               due.passed ? " was due " : " is due ",
               time(due.due),
               due.expected_end && ["; ", expected(due)],
@@ -200,13 +200,14 @@ export const staleLines = (answer) =>
           "p",
           { class: "soft" },
           "Read data of ",
+          projectMark(one),
           may("viewer", one) ? el("a", { href: jobPath({ ...one, name: one.job }) }, one.job) : one.job,
           " that has changed since",
         ),
         details(one.id, one.ticks, one.stale_ticks),
       ),
       el("div", { class: "since" }, el("p", {}, count(one.stale_ticks, "tick"))),
-      actions(one.id, `the ticks below ${one.job}`, answer.index, { problems: [one.id], stale: true }, one.ticks),
+      actions(one.id, `the ticks below ${fullName(one)}`, answer.index, { problems: [one.id], stale: true }, one.ticks),
     ),
   );
 

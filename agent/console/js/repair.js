@@ -4,6 +4,7 @@ import { ask, check } from "./dialogs.js";
 import { el } from "./dom.js";
 import { count, listed, period, sentence, withCode, withCommands } from "./format.js";
 import { session } from "./session.js";
+import { fullName, projectMark } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["RepairPlanAnswer"]["plan"]} Plan */
@@ -30,7 +31,7 @@ function rangeOf(ticks) {
 /** @param {Tick[]} ticks */
 const named = (ticks) =>
   listed(
-    byJob(ticks).map((some) => `${some[0].job} (${period(rangeOf(some))})`),
+    byJob(ticks).map((some) => `${fullName(some[0])} (${period(rangeOf(some))})`),
     NAMED,
   );
 /** Why a tick is left out, without the options of the command line. @param {LeftOut} tick */
@@ -92,7 +93,14 @@ export function repair(title, selection) {
     return el(
       "li",
       { key: `${ticks[0].project}/${ticks[0].job}` },
-      el("span", {}, el("b", {}, ticks[0].job), " ", el("span", { class: "quiet" }, notes.join(", "))),
+      el(
+        "span",
+        {},
+        projectMark(ticks[0]),
+        el("b", {}, ticks[0].job),
+        " ",
+        el("span", { class: "quiet" }, notes.join(", ")),
+      ),
       el("span", {}, ticks.length > 1 && `${count(ticks.length, "tick")}, `, period(rangeOf(ticks))),
     );
   }

@@ -5,7 +5,7 @@ import { el } from "./dom.js";
 import { clock, count, date, now, rough, sentence, time, when, withCommands } from "./format.js";
 import { guarded, lacks } from "./rights.js";
 import { session } from "./session.js";
-import { badge, icon, jobPath, progress, runPath, word } from "./states.js";
+import { badge, icon, jobPath, progress, projectMark, runPath, word } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["ReplayView"] & {blocked?: number}} Replay */
@@ -105,6 +105,7 @@ function list(all) {
                   el(
                     "td",
                     {},
+                    projectMark(replay),
                     el("a", { class: "name", href: `/ui/replays/${replay.id}` }, replay.job),
                     replay.jobs.length > 1 &&
                       el("span", { class: "quiet" }, ` and ${count(replay.jobs.length - 1, "more job")}`),
@@ -237,6 +238,7 @@ function detail(replay, runs) {
               el(
                 "span",
                 { class: "clip" },
+                projectMark(job),
                 el("a", { class: "name", href: jobPath({ project: job.project, name: job.job }) }, job.job),
               ),
               el("span", { class: "soft nowrap" }, `${done(job)} of ${count(job.ticks, "tick")}`),

@@ -23,7 +23,7 @@ import { expected as toldEnd, rootCauses } from "./problems.js";
 import { repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
-import { ORIGINS, badge, jobName, jobPath, runPath, word } from "./states.js";
+import { ORIGINS, badge, fullName, jobName, jobPath, runPath, word } from "./states.js";
 import { PAGE, showMore, tabsView } from "./tabs.js";
 import { drawTimeline } from "./timeline.js";
 
@@ -191,7 +191,7 @@ export default function run(id) {
               "ol",
               { class: "crumbs", "aria-label": "Breadcrumb" },
               el("li", {}, el("a", { href: "/ui/jobs" }, "Jobs")),
-              el("li", {}, el("a", { href: jobPath(name) }, run.job)),
+              el("li", {}, el("a", { href: jobPath(name) }, fullName(run))),
               el("li", {}, el("code", { "data-hint": run.id }, run.id.slice(0, 8))),
             ),
             el(
@@ -300,7 +300,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal) {
   const roots = outlook?.roots.filter((root) => root.problem && may("viewer", root.ticks)) ?? []; // others' are theirs
   const problems = [...new Set(roots.map((root) => root.problem))];
   const missing = lacksAll(roots.map((root) => root.ticks));
-  const click = () => repair(`Repair ${run.job}`, { problems });
+  const click = () => repair(`Repair ${fullName(run)}`, { problems });
   const mend = problems.length > 0 && el("button", guarded(missing, { type: "button", on: { click } }), "Repair");
   const named = labels(run.instances);
   const closed = gates.filter((gate) => gate.state === "waiting");

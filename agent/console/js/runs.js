@@ -5,7 +5,7 @@ import { el } from "./dom.js";
 import { HOUR, SECOND, count, now, span, time, when, withCode } from "./format.js";
 import { guarded, lacks } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
-import { ORIGINS, badge, named, runPath, word } from "./states.js";
+import { ORIGINS, badge, fullyNamed, runPath, word } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["RunView"]} Run */
@@ -93,7 +93,7 @@ export default function runs() {
         el(
           "div",
           {},
-          named({ ...run, name: run.job }, runPath(run.id)),
+          fullyNamed({ ...run, name: run.job }, runPath(run.id)),
           " ",
           newer && el("a", { class: "quiet", href: runPath(newer) }, "replaced by a newer run"),
         ),

@@ -3,6 +3,7 @@ import { el, svg } from "./dom.js";
 import { span, when } from "./format.js";
 import { showHint } from "./hints.js";
 import { lacks, may } from "./rights.js";
+import { session } from "./session.js";
 
 /** @typedef {import("prime-api").components["schemas"]["RecentRunView"]} RecentRun */
 
@@ -123,6 +124,15 @@ export const named = (job, href = jobPath(job)) =>
   may("viewer", job)
     ? el("a", { class: "name", href, title: job.name.length > 40 ? job.name : null }, jobName(job))
     : el("span", { class: "name", "data-hint": lacks("viewer", job) }, jobName(job));
+/** "project/", or "" if the project is the chosen or the only one. @param {{project: string}} job */
+const projectPrefix = ({ project }) =>
+  project !== session.chosen && session.projects.some((other) => other !== project) ? `${project}/` : "";
+/** The name of a job as text, with its project if that is not clear. @param {{project: string, job: string}} job */
+export const fullName = (job) => projectPrefix(job) + job.job;
+/** The same project, dimmed, to stand before a name. @param {{project: string}} job */
+export const projectMark = (job) => projectPrefix(job) && el("span", { class: "prefix" }, projectPrefix(job));
+/** Like `named`, for lists that can have several projects. @param {Parameters<typeof named>} given */
+export const fullyNamed = (...given) => [projectMark(given[0]), named(...given)];
 /** Whether a node of a graph is a job that the user may not read. @param {{owner?: string}} node */
 export const isForeign = (node) => node.owner !== undefined;
 /** @param {{owner?: string}} node */
