@@ -2,7 +2,7 @@
 import { get } from "./api.js";
 import { draw, el, own, svg } from "./dom.js";
 import { DAY, HOUR, MINUTE, SECOND, clock, count, date, now, rough, span, time, when } from "./format.js";
-import { problemLines, readProblems, staleLines, withOutput } from "./problems.js";
+import { closedIds, problemLines, readProblems, staleLines, withOutput } from "./problems.js";
 import { repair } from "./repair.js";
 import { guarded, lacks } from "./rights.js";
 import { session } from "./session.js";
@@ -129,7 +129,7 @@ function verdict(data, problems, all, more, paused) {
   const open = problems?.open_ticks
     ? `${count(problems.problem_count, "problem")}, ${count(problems.open_ticks, "open tick")}`
     : "";
-  const click = () => repair("Repair all problems", { project: session.project });
+  const click = () => repair("Repair all problems", { project: session.project }, closedIds(problems?.problems ?? []));
   return el(
     "section",
     { "aria-labelledby": "verdict" },

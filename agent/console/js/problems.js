@@ -3,7 +3,7 @@ import { get, getNewer, post, postOnce } from "./api.js";
 import { ask, reasonField } from "./dialogs.js";
 import { el } from "./dom.js";
 import { count, period, sentence, time, withCode, withCommands } from "./format.js";
-import { repair } from "./repair.js";
+import { reopens, repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
 import { session } from "./session.js";
 import { badge, fullName, fullyNamed, jobPath, progress, projectMark, runPath, word } from "./states.js";
@@ -93,13 +93,13 @@ function details(id, all, total) {
 }
 /**
  * @param {string} id @param {string} name @param {number} seen
- * @param {object | false} selection of a repair @param {Ticks[]} roots @param {Ticks[]} blocked
+ * @param {((title: string) => void) | false} mend opens its repair @param {Ticks[]} roots @param {Ticks[]} blocked
  */
-const actions = (id, name, seen, selection, roots, blocked = []) =>
+const actions = (id, name, seen, mend, roots, blocked = []) =>
   el(
     "div",
     { class: "act row" },
-    selection &&
+    mend &&
       el(
         "button",
         guarded(lacksAll(roots), {
@@ -107,7 +107,7 @@ const actions = (id, name, seen, selection, roots, blocked = []) =>
           type: "button",
           class: "first",
           "aria-label": `Repair ${name}`,
-          on: { click: () => repair(`Repair ${name}`, selection) },
+          on: { click: () => mend(`Repair ${name}`) },
         }),
         "Repair",
       ),
@@ -123,6 +123,9 @@ const actions = (id, name, seen, selection, roots, blocked = []) =>
     ),
   );
 
+/** The problems whose closed roots a repair can run. @param {Group[]} all */
+export const closedIds = (all) => all.filter(reopens).map((one) => one.id);
+
 /** The entries of a list of problems. @param {Problems} answer */
 export const problemLines = (answer) =>
   answer.problems.map((one) => {
@@ -130,6 +133,8 @@ export const problemLines = (answer) =>
     const under = one.replay ? answer.repairs.get(one.replay) : null;
     const done = under ? Object.values(under.counts).reduce((sum, number) => sum + number, under.passed) : 0;
     const total = one.root_ticks + one.blocked_ticks;
+    const repairable = one.repairable || reopens(one);
+    const mend = (/** @type {string} */ title) => repair(title, { problems: [one.id] }, closedIds([one]));
     return el(
       "li",
       { key: one.id },
@@ -164,7 +169,7 @@ export const problemLines = (answer) =>
         one.advice
           .filter((text) => !IN_DIALOG.test(text))
           .map((text) => el("p", { class: "soft small" }, withCode(sentence(text)))),
-        !one.repairable && one.command && el("p", { class: "soft small" }, "Use ", el("code", {}, one.command)),
+        !repairable && one.command && el("p", { class: "soft small" }, "Use ", el("code", {}, one.command)),
         under && [
           progress(done, under.ticks),
           el(
@@ -181,7 +186,7 @@ export const problemLines = (answer) =>
         el("p", {}, count(total, "tick")),
         el("p", { class: "quiet small" }, "since ", time(one.since)),
       ),
-      actions(one.id, name, answer.index, one.repairable && { problems: [one.id] }, one.roots, one.blocks),
+      actions(one.id, name, answer.index, repairable && mend, one.roots, one.blocks),
     );
   });
 
@@ -207,7 +212,13 @@ export const staleLines = (answer) =>
         details(one.id, one.ticks, one.stale_ticks),
       ),
       el("div", { class: "since" }, el("p", {}, count(one.stale_ticks, "tick"))),
-      actions(one.id, `the ticks below ${fullName(one)}`, answer.index, { problems: [one.id], stale: true }, one.ticks),
+      actions(
+        one.id,
+        `the ticks below ${fullName(one)}`,
+        answer.index,
+        (title) => repair(title, { problems: [one.id], stale: true }),
+        one.ticks,
+      ),
     ),
   );
 

@@ -1,14 +1,15 @@
 // The dialog of a repair: its plan, what it leaves out and why, and how to include that.
-import { postOnce } from "./api.js";
+import { get, postOnce } from "./api.js";
 import { ask, check } from "./dialogs.js";
 import { el } from "./dom.js";
 import { count, listed, period, sentence, withCode, withCommands } from "./format.js";
+import { may } from "./rights.js";
 import { session } from "./session.js";
 import { fullName, projectMark } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["RepairPlanAnswer"]["plan"]} Plan */
-/** @typedef {Plan["left_out"][number]} LeftOut */
+/** @typedef {Tick & {state: string, why: string, include?: string | null}} LeftOut */
 /** @typedef {{project: string, job: string, scheduled_at: string}} Tick */
 
 const LISTED = 200; // jobs in the plan
@@ -40,15 +41,46 @@ const whyOf = (tick) => tick.why.replace(/; [a-z ]+ --.*$/, "");
 const optionOf = (tick) => (tick.include === "name" ? `name ${tick.state}` : (tick.include ?? ""));
 /** @type {Record<string, string>} */
 const OPTIONS = { stale: "whose task has succeeded", older: "from before a success" };
+const CLOSED = "closed"; // the option for closed roots, which a plan has only if they are named
+
+/** Whether a repair can run the closed roots of a problem. @param {{command: string}} one a problem or a root cause */
+export const reopens = ({ command }) => /^prime (repair --tick|replay) /.test(command);
+/** Return the closed roots of a problem that the user may run. @param {string} problem @returns {Promise<LeftOut[]>} */
+async function closedRoots(problem) {
+  /** @type {Schemas["ProblemsAnswer"] | null} */
+  const answer = await get("/problems", { problem }).catch((error) =>
+    error.status === 404 ? null : Promise.reject(error),
+  );
+  const why = "dismissed or otherwise closed without data, but other ticks wait for that data";
+  const roots = answer?.problems[0]?.roots.filter((one) => one.closed && may("operator", one)) ?? [];
+  const found = [];
+  for (const root of roots) {
+    const { project, job } = root;
+    for (const scheduled_at of await timesOf(root)) found.push({ project, job, scheduled_at, state: CLOSED, why });
+  }
+  return found;
+}
+/** Return the ticks of a range that have no success. @param {Schemas["JobTicksView"]} ticks */
+async function timesOf({ project, job, first, last, count }) {
+  if (count <= 2) return [...new Set([first, last])];
+  /** @type {Schemas["PlanAnswer"]} */
+  const plan = await postOnce("/replay-plans", { project, job, start: first, end: last, reprocess: "failed" });
+  return plan.ticks.filter((tick) => tick.run).map((tick) => tick.scheduled_at);
+}
 
 /**
  * Show the plan of a repair, start it, and open its progress.
  * @param {string} title @param {Record<string, any>} selection as the agent takes it
+ * @param {string[]} [closed] problems with closed roots. A repair of only these includes the roots, others offer them.
  */
-export function repair(title, selection) {
+export function repair(title, selection, closed = []) {
   /** What each option includes, as the plans have told it. @type {Map<string, LeftOut[]>} */
   const options = new Map();
   const chosen = new Set(selection.stale ? ["stale"] : []);
+  if (closed.length === selection.problems?.length) chosen.add(CLOSED);
+  const ready = Promise.all(closed.map(closedRoots)).then((found) => {
+    if (found.flat().length) options.set(CLOSED, found.flat());
+  });
   /** Named ticks would narrow a repair of everything, which names these ranges then. @type {object[]} */
   let ranges = [];
   /** @param {HTMLFormElement} form */
@@ -115,11 +147,12 @@ export function repair(title, selection) {
       el("input", { type: "number", name: "parallel", min: 1, max: 100, value: 10, required: true }),
     ),
     effect: async (form) => {
+      await ready;
       const body = sent(form);
       const { plan } = /** @type {{plan: Plan}} */ (await postOnce("/repair-plans", body));
       if (!body.ticks.length) ranges = byJob([...plan.ticks, ...plan.left_out]).map(rangeOf);
       const left = groups(plan.left_out, optionOf);
-      for (const name of options.keys()) if (!chosen.has(name)) options.delete(name);
+      for (const name of options.keys()) if (!chosen.has(name) && name !== CLOSED) options.delete(name);
       for (const [name, ticks] of left) if (name && !chosen.has(name)) options.set(name, ticks);
       const fixed = [...groups(left.get("") ?? [], whyOf)];
       const ended = plan.left_out.filter((tick) => tick.ends_run);

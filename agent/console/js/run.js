@@ -20,7 +20,7 @@ import { has, hasLog, labels, urgentItems, withItems } from "./items.js";
 import { asText } from "./json.js";
 import { logView } from "./log.js";
 import { expected as toldEnd, rootCauses } from "./problems.js";
-import { repair } from "./repair.js";
+import { reopens, repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
 import { ORIGINS, badge, fullName, jobName, jobPath, runPath, word } from "./states.js";
@@ -300,7 +300,8 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal) {
   const roots = outlook?.roots.filter((root) => root.problem && may("viewer", root.ticks)) ?? []; // others' are theirs
   const problems = [...new Set(roots.map((root) => root.problem))];
   const missing = lacksAll(roots.map((root) => root.ticks));
-  const click = () => repair(`Repair ${fullName(run)}`, { problems });
+  const closedRoots = [...new Set(roots.filter(reopens).flatMap((root) => root.problem ?? []))];
+  const click = () => repair(`Repair ${fullName(run)}`, { problems }, closedRoots);
   const mend = problems.length > 0 && el("button", guarded(missing, { type: "button", on: { click } }), "Repair");
   const named = labels(run.instances);
   const closed = gates.filter((gate) => gate.state === "waiting");
