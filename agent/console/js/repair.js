@@ -122,6 +122,7 @@ export function repair(title, selection, closed = []) {
       ticks.some((tick) => tick.action === "take_over") && "takes over a waiting run",
       kept.length > 0 && `keeps ${listed(kept, 3)}`,
     ].filter(Boolean);
+    const reasons = groups(ticks, (tick) => tick.why.replace(/^it is named/, "it is included"));
     return el(
       "li",
       { key: `${ticks[0].project}/${ticks[0].job}` },
@@ -134,6 +135,13 @@ export function repair(title, selection, closed = []) {
         el("span", { class: "quiet" }, notes.join(", ")),
       ),
       el("span", {}, ticks.length > 1 && `${count(ticks.length, "tick")}, `, period(rangeOf(ticks))),
+      [...reasons].map(([why, some]) =>
+        el(
+          "p",
+          { class: `wide small ${some[0].ends_stale ? "is-stale" : "quiet"}` },
+          reasons.size > 1 ? `${count(some.length, "tick")}, ${period(rangeOf(some))}: ${why}.` : sentence(why),
+        ),
+      ),
     );
   }
   ask({
@@ -157,6 +165,7 @@ export function repair(title, selection, closed = []) {
       const fixed = [...groups(left.get("") ?? [], whyOf)];
       const ended = plan.left_out.filter((tick) => tick.ends_run);
       const jobs = byJob(plan.ticks);
+      const stale = plan.ticks.filter((tick) => tick.ends_stale).length;
       const told = [
         el(
           "p",
@@ -168,6 +177,8 @@ export function repair(title, selection, closed = []) {
               ]
             : el("b", {}, plan.left_out_total ? "Runs nothing." : "No tick needs a repair."),
         ),
+        stale > 0 &&
+          el("p", { class: "is-stale" }, `${count(stale, "tick")} will be stale, because an input stays stale.`),
         plan.total > 0 &&
           el("ul", { class: "list pairs choices", tabindex: 0, "aria-label": "Plan" }, jobs.slice(0, LISTED).map(line)),
         plan.jobs > LISTED && el("p", {}, `And ${count(plan.jobs - LISTED, "more job")}.`),
