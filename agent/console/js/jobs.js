@@ -353,7 +353,7 @@ function next(schedule) {
   if (!schedule?.next_tick) return el("td", { class: "next quiet" }, "–");
   return el(
     "td",
-    { class: "next" },
+    { class: "next", "data-label": "Next" },
     time(schedule.next_tick, undefined, schedule.location),
     " ",
     el("span", { class: "quiet" }, `in ${rough(Date.parse(schedule.next_tick) - now())}`),

@@ -98,7 +98,7 @@ export default function runs() {
           newer && el("a", { class: "quiet", href: runPath(newer) }, "replaced by a newer run"),
         ),
       ),
-      el("td", { class: "next" }, time(run.scheduled_at)),
+      el("td", { class: "next", "data-label": "Scheduled for" }, time(run.scheduled_at)),
       el("td", { class: "recent soft" }, ORIGINS[run.origin] ?? run.origin),
       el("td", { class: "plan soft" }, start && time(start)),
       el(
