@@ -2,6 +2,7 @@
 import { get, getNewer, query } from "./api.js";
 import { draw, el, own } from "./dom.js";
 import { DAY, ZONE, count } from "./format.js";
+import { showHint } from "./hints.js";
 import { repair } from "./repair.js";
 import { guarded, lacksAll } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
@@ -120,6 +121,7 @@ export default function days() {
     selected = { jobs: from[0] < 0 ? [] : between(keys, from[0], to[0]), days: between(all, from[1], to[1]) };
     session.redraw();
     cellAt(to)?.focus();
+    showHint(cellAt(to));
   }
   /** @param {PointerEvent} event */
   function pointerdown(event) {

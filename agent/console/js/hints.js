@@ -1,4 +1,5 @@
 // Tooltips: the text of `data-hint`, visible as long as its element is hovered or focused.
+// In a grid they keep clear of the selected cells.
 import { el } from "./dom.js";
 import { withCommands } from "./format.js";
 
@@ -14,8 +15,14 @@ export function showHint(element) {
   const box = target.getBoundingClientRect();
   const size = hint.getBoundingClientRect();
   const left = Math.min(Math.max(8, box.left + box.width / 2 - size.width / 2), innerWidth - size.width - 8);
-  const above = box.top - size.height - 6;
-  hint.style.transform = `translate(${Math.round(left)}px, ${Math.round(above > 4 ? above : box.bottom + 6)}px)`;
+  const cells = [...(target.closest("[role=grid]")?.querySelectorAll("td[aria-selected]") ?? [])];
+  const [from, to] = [cells[0], cells.at(-1)].map((cell) => cell?.getBoundingClientRect());
+  const covers = (/** @type {number} */ top) =>
+    from && to && top < to.bottom && top + size.height > from.top && left < to.right && left + size.width > from.left;
+  const places = [box.top - size.height - 6, box.bottom + 6, ...(to ? [to.bottom + 6] : [])];
+  const top = places.find((one) => one > 4 && !covers(one));
+  if (top === undefined) hideHint();
+  else hint.style.transform = `translate(${Math.round(left)}px, ${Math.round(top)}px)`;
 }
 export const hideHint = () => {
   hint.hidden = true;
