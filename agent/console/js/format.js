@@ -44,6 +44,10 @@ export function when(moment) {
   if (dayOf(moment) === dayOf(now())) return clock(moment);
   if (dayOf(moment) === dayOf(now() - DAY)) return `yesterday ${clock(moment)}`;
   if (dayOf(moment) === dayOf(now() + DAY)) return `tomorrow ${clock(moment)}`;
+  return dateAndClock(moment);
+}
+/** Format a time with its date: "5 Dec 05:10". @param {number} moment */
+export function dateAndClock(moment) {
   const far = Math.abs(moment - now()) > 180 * DAY;
   return `${(far ? YEAR : DATE).format(moment)} ${clock(moment)}`;
 }

@@ -12,6 +12,7 @@ import {
   clockIn,
   count,
   date,
+  dateAndClock,
   day,
   listed,
   now,
@@ -845,8 +846,8 @@ function replay(row) {
           : "";
       return [
         `Runs ${count(runs.length, "tick")}${jobs.size > 1 ? ` of ${jobs.size} jobs` : ""}, from ` +
-          `${when(Date.parse(runs[0].scheduled_at))} to ` +
-          when(Math.max(...runs.map((/** @type {any} */ tick) => Date.parse(tick.scheduled_at)))) +
+          `${dateAndClock(Date.parse(runs[0].scheduled_at))} to ` +
+          dateAndClock(Math.max(...runs.map((/** @type {any} */ tick) => Date.parse(tick.scheduled_at)))) +
           `${plan.total > runs.length ? `, and skips ${plan.total - runs.length}` : ""}.${length}`,
         plan.notes.map((/** @type {string} */ note) => el("p", { class: "small" }, withCode(note))),
       ];

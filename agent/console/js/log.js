@@ -3,7 +3,7 @@ import { LoggedOut, download, follow, get, part, query } from "./api.js";
 import { pieces } from "./ansi.js";
 import { say } from "./dialogs.js";
 import { draw, el, own } from "./dom.js";
-import { SECOND, count, seconds } from "./format.js";
+import { SECOND, clipped, count, seconds } from "./format.js";
 import { hasLog, label } from "./items.js";
 import { session } from "./session.js";
 import { word } from "./states.js";
@@ -485,4 +485,16 @@ function collect(path) {
       (problem) => resolve(problem ?? found),
     );
   });
+}
+
+/** Return the last line of an attempt's stderr, or else of its stdout; "" = none. @param {string} path of its log */
+export async function lastLine(path) {
+  const plain = (/** @type {Line} */ line) => pieces(line.text).reduce((all, piece) => all + piece.text, "");
+  for (const stream of ["stderr", "stdout"]) {
+    const found = await collect(`${path}&stream=${stream}&tail=20`);
+    if (found instanceof Error) break; // the log below reports it
+    const last = found.map((line) => plain(line).trim()).findLast(Boolean);
+    if (last) return clipped(last, 300);
+  }
+  return "";
 }

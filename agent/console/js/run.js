@@ -7,6 +7,7 @@ import {
   SECOND,
   clock,
   count,
+  dateAndClock,
   listed,
   now,
   seconds,
@@ -18,7 +19,7 @@ import {
 } from "./format.js";
 import { has, hasLog, labels, urgentItems, withItems } from "./items.js";
 import { asText } from "./json.js";
-import { logView } from "./log.js";
+import { lastLine, logView } from "./log.js";
 import { expected as toldEnd, rootCauses } from "./problems.js";
 import { reopens, repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
@@ -47,6 +48,8 @@ export default function run(id) {
   let followed = ""; // the attempt that is shown while none is picked
   let wanted = ""; // the text that items must have
   let most = ITEMS;
+  /** The last lines of failed attempts, by the paths of their logs. @type {Map<string, string>} */
+  const lastLines = new Map();
   const timeline = own(el("div", { class: "timeline" }));
   const log = logView(pick);
   const tabs = tabsView(log.node);
@@ -120,6 +123,20 @@ export default function run(id) {
           most += PAGE;
         }),
     );
+  }
+  /** Return the last line of a failed instance, or "" until it is read. @param {string} name */
+  function outputOf(name) {
+    const instance = explained.run.instances.find((one) => one.name === name);
+    if (!instance || !hasLog(instance) || instance.reason === "marked") return "";
+    const path = `/runs/${id}/instances/${part(name)}/logs?attempt=${instance.attempts.at(-1)?.number}`;
+    if (!lastLines.has(path)) {
+      lastLines.set(path, "");
+      lastLine(path).then((line) => {
+        lastLines.set(path, line);
+        if (line && timeline.isConnected) session.redraw();
+      });
+    }
+    return lastLines.get(path) ?? "";
   }
   function showLog() {
     const chosen = current();
@@ -197,14 +214,14 @@ export default function run(id) {
             el(
               "div",
               { class: "title" },
-              el("h1", {}, jobName(name).at(-1), ", ", time(tick, undefined, job?.schedule?.location)),
+              el("h1", {}, jobName(name), ", ", time(tick, undefined, job?.schedule?.location)),
               badge(explained.progress ?? run.state),
             ),
             facts(explained, detail, job),
           ),
           el("div", { class: "row", role: "group", "aria-label": "Actions" }, buttons(run, plans)),
         ),
-        trouble(explained, detail.replaced_by, job, reveal),
+        trouble(explained, detail.replaced_by, job, reveal, outputOf),
         run.instances.length > 0 &&
           el(
             "section",
@@ -246,6 +263,8 @@ export default function run(id) {
 function facts({ run, outlook }, detail, job) {
   const start = run.started_at && Date.parse(run.started_at);
   const end = run.finished_at && Date.parse(run.finished_at);
+  const dated = (/** @type {string} */ moment) =>
+    time(moment, dateAndClock(Date.parse(moment)), job?.schedule?.location);
   const params = Object.entries(detail.params ?? {});
   // A retry forgets the run's start, and can end before its own.
   const ran = run.instances.some(
@@ -277,14 +296,7 @@ function facts({ run, outlook }, detail, job) {
     ),
     detail.window &&
       detail.window.start !== detail.window.end &&
-      el(
-        "span",
-        { "data-hint": `${when(Date.parse(detail.window.start))}\nto ${when(Date.parse(detail.window.end))}` },
-        "Data of ",
-        when(Date.parse(detail.window.start)),
-        " to ",
-        when(Date.parse(detail.window.end)),
-      ),
+      el("span", {}, "Data of ", dated(detail.window.start), " to ", dated(detail.window.end)),
     run.repeats && el("a", { href: runPath(run.repeats) }, "In place of an earlier run"),
     params.length > 0 && el("span", {}, params.map(([name, value]) => `${name} = ${asText(value)}`).join(", ")),
   );
@@ -294,8 +306,9 @@ function facts({ run, outlook }, detail, job) {
  * Why the run waits or has failed.
  * @param {Schemas["ExplainAnswer"]} explained @param {string | null} newer the run in its place
  * @param {Schemas["JobStateView"] | null} job @param {(instance: string) => void} reveal shows a log
+ * @param {(instance: string) => string} outputOf returns the last line of a log
  */
-function trouble({ run, explanations, gates, outlook }, newer, job, reveal) {
+function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outputOf) {
   const causes = outlook && rootCauses(outlook, run.id);
   const roots = outlook?.roots.filter((root) => root.problem && may("viewer", root.ticks)) ?? []; // others' are theirs
   const problems = [...new Set(roots.map((root) => root.problem))];
@@ -369,6 +382,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal) {
             { class: "reason", key: instance },
             items.has(instance) ? link(instance) : el("b", {}, instance),
             ` ${why}`,
+            outputOf(instance) && el("samp", {}, outputOf(instance)),
           ),
         ),
       others.size > 0 && el("p", { class: "soft" }, `${count(others.size, "more item")} failed.`),
