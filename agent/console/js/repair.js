@@ -51,12 +51,12 @@ async function closedRoots(problem) {
   const answer = await get("/problems", { problem }).catch((error) =>
     error.status === 404 ? null : Promise.reject(error),
   );
-  const why = "dismissed or otherwise closed without data, but other ticks wait for that data";
+  const told = { state: "dismissed or closed", why: "other ticks wait for the missing data" };
   const roots = answer?.problems[0]?.roots.filter((one) => one.closed && may("operator", one)) ?? [];
   const found = [];
   for (const root of roots) {
     const { project, job } = root;
-    for (const scheduled_at of await timesOf(root)) found.push({ project, job, scheduled_at, state: CLOSED, why });
+    for (const scheduled_at of await timesOf(root)) found.push({ project, job, scheduled_at, ...told });
   }
   return found;
 }
