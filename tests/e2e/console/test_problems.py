@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
 from tests.e2e.agents import AgentProcess
@@ -18,7 +19,9 @@ MONDAY, TUESDAY, WEDNESDAY = "2024-01-08", "2024-01-09", "2024-01-10"
 DAY = "{{ .DEND | Date }}"
 
 
-def apply(agent: AgentProcess, scripts: Mapping[str, str], last: str = MONDAY, *, chain: bool = False) -> None:
+def apply(
+    agent: AgentProcess, scripts: Mapping[str, str], last: str = MONDAY, *, chain: bool = False, project: str = "p"
+) -> None:
     """Apply daily jobs with ticks from Monday on. In a chain each depends on the one before it."""
     specs, above = [], ""
     for name, script in scripts.items():
@@ -33,7 +36,7 @@ def apply(agent: AgentProcess, scripts: Mapping[str, str], last: str = MONDAY, *
         }
         specs.append({"path": f"{name}/job.yaml", "yaml": json.dumps(job)})
         above = name
-    agent.client().post("/api/v1/projects/p/namespaces/n/jobs", {"specs": specs})
+    agent.client().post(f"/api/v1/projects/{project}/namespaces/n/jobs", {"specs": specs})
 
 
 def wait_for(agent: AgentProcess, *, open_ticks: int = 0, stale_ticks: int = 0) -> None:
@@ -94,7 +97,10 @@ def test_an_outage_of_30_jobs_is_one_problem_with_one_repair(agent: AgentProcess
     expect(problem).to_contain_text("27 more jobs")
     problem.locator("summary").click()
     expect(problem.get_by_role("listitem")).to_have_count(30)
+    page.set_viewport_size({"width": 360, "height": 400})
     problem.get_by_role("button", name="Repair").click()
+    expect(page.get_by_role("list", name="Plan")).to_be_visible()
+    expect(page.get_by_role("dialog").get_by_role("button", name="Repair")).to_be_in_viewport(ratio=1)
     confirm(page)
     wait_for(agent)
     assert sorted((tmp_path / "loaded").read_text().split()) == names
@@ -146,6 +152,10 @@ def test_a_range_of_days_is_selected_and_repaired_and_the_rest_dismissed(
         selected = page.locator("td[aria-selected]")
         cell("shop-a", "8 Jan: missing").drag_to(cell("shop-b", "10 Jan: missing"))
         expect(selected).to_have_count(6)
+        hint, corner = page.get_by_role("tooltip").bounding_box(), selected.last.bounding_box()
+        assert hint is not None
+        assert corner is not None
+        assert hint["y"] >= corner["y"] + corner["height"]
         cell("shop-b", "10 Jan").click()
         for key in ("ArrowLeft", "Shift+ArrowLeft", "Shift+ArrowUp"):
             page.keyboard.press(key)
@@ -184,6 +194,58 @@ def test_a_cancelled_tick_runs_only_if_the_user_includes_it(agent: AgentProcess,
     dialog.get_by_label("slow").check()
     expect(dialog).to_contain_text("2 ticks of 2 jobs")
     confirm(page)
+    wait_for(agent)
+
+
+@pytest.mark.parametrize(
+    ("screen", "last", "ticks"), [("overview", WEDNESDAY, 3), ("run", MONDAY, 1), ("whole", TUESDAY, 2)]
+)
+def test_dismissed_ticks_that_block_runs_are_repaired(
+    agent: AgentProcess, page: Page, tmp_path: Path, screen: str, last: str, ticks: int
+) -> None:
+    root, below, script = f"{screen}-root", f"{screen}-below", f"[ -e {tmp_path}/up ]"
+    apply(agent, {root: script, below: "true"}, last, chain=True)
+    apply(agent, {f"{screen}-other": f"{script} || exit 7"})
+    runs(agent, ticks, job=root, state="failed")
+    wait_for(agent, open_ticks=2 * ticks + 1)
+    agent.client().post("/api/v1/problems/dismiss", {"project": "p", "jobs": [root], "reason": "not needed"})
+    wait_for(agent, open_ticks=ticks + 1)
+    (tmp_path / "up").touch()
+    page.goto(f"{agent.url}/ui/")
+    problem, dialog = page.locator(".attention > li", has_text=root), page.get_by_role("dialog")
+    expect(problem.locator("code")).to_contain_text("prime run mark")
+    expect(problem).not_to_contain_text("`")
+    if screen == "run":
+        problem.get_by_role("link", name=below).click()
+        page.locator(".why").get_by_role("button", name="Repair").click()
+    elif screen == "overview":
+        problem.get_by_role("button", name="Repair").click()
+    else:
+        page.get_by_role("button", name="Repair all").click()
+        expect(dialog).to_contain_text("1 tick of 1 job")
+        dialog.get_by_label(root).check()
+    confirm(page)
+    runs(agent, ticks, job=below, state="success")
+    if screen != "whole":
+        wait_for(agent, open_ticks=1)
+        agent.client().post("/api/v1/repairs", {})
+    wait_for(agent)
+
+
+def test_a_plan_names_the_ticks_that_will_be_stale(agent: AgentProcess, page: Page, tmp_path: Path) -> None:
+    apply(agent, {"rates": "true", "prices": "true", "offers": f"[ -e {tmp_path}/up ]"}, chain=True)
+    runs(agent, 1, job="offers", state="failed")
+    agent.client().post(f"/api/v1/runs/{runs(agent, 1, job='rates')[0]['id']}/clear", {"instances": ["shell"]})
+    wait_for(agent, open_ticks=1, stale_ticks=1)
+    (tmp_path / "up").touch()
+    page.goto(f"{agent.url}/ui/")
+    page.get_by_role("button", name="Repair offers").click()
+    dialog = page.get_by_role("dialog")
+    expect(dialog).to_contain_text("1 tick will be stale")
+    expect(dialog.get_by_role("list", name="Plan").locator(".is-stale")).to_have_count(1)
+    confirm(page)
+    wait_for(agent, stale_ticks=2)
+    agent.client().post("/api/v1/repairs", {"stale": True})
     wait_for(agent)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import Any
 
@@ -100,3 +101,13 @@ def test_a_retry_of_a_selection_uses_the_fixes_and_undoes_no_repair(
     expect(page.locator("#notices")).to_contain_text("2 runs")
     ended(agent)
     assert [(tmp_path / name).read_text() for name in jobs] == ["new\n", "new\n", "old\n"]
+
+
+def test_a_failed_manual_run_shows_its_whole_name_and_its_last_error_as_text(agent: AgentProcess, page: Page) -> None:
+    agent.apply("n.load", r"printf 'first\n\033[31mtry `prime x` <b>\033[0m\n\n' >&2; echo later; exit 1")
+    page.goto(f"{agent.url}/ui/runs/{agent.wait_final(agent.submit('n.load'))['id']}")
+    expect(page.get_by_role("heading", level=1)).to_contain_text("n.load, ")
+    expect(page.locator(".facts")).to_contain_text(re.compile(r"Data of \d+ \w+ [\d:]+ to \d+ \w+ [\d:]+"))
+    expect(page.locator(".why samp")).to_have_text("try `prime x` <b>")
+    page.get_by_role("link", name="Overview").click()
+    expect(page.locator(".attention > li", has_text="n.load")).to_contain_text("try `prime x` <b>")

@@ -1,0 +1,38 @@
+"""The console with two projects that have a job of the same name."""
+
+from __future__ import annotations
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from tests.e2e.agents import AgentProcess
+from tests.e2e.console.browser import cramped
+from tests.e2e.console.test_problems import apply, wait_for
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _failures(agent: AgentProcess) -> None:
+    apply(agent, {"orders": "exit 1"}, project="shop")
+    apply(agent, {"orders": "echo no file; exit 2"}, project="finance")
+    wait_for(agent, open_ticks=2)
+
+
+def test_jobs_have_their_project_unless_it_is_chosen(agent: AgentProcess, page: Page) -> None:
+    for screen in ("runs", "jobs", ""):
+        page.goto(f"{agent.url}/ui/{screen}")
+        for name in ("shop/orders", "finance/orders"):
+            expect(page.locator("main .what", has_text=name)).to_be_visible()
+    page.get_by_role("button", name="Repair all").click()
+    for name in ("shop/orders", "finance/orders"):
+        expect(page.get_by_role("list", name="Plan")).to_contain_text(name)
+    page.goto(f"{agent.url}/ui/?project=shop")
+    expect(page.locator(".attention .what > p").first).to_have_text("orders")
+
+
+def test_the_search_field_has_room_beside_the_choice_of_a_project(agent: AgentProcess, page: Page) -> None:
+    page.goto(f"{agent.url}/ui/runs")
+    expect(page.get_by_label("Project", exact=True)).to_be_visible()
+    for width in (320, 360, 500, 700, 900, 1100):
+        page.set_viewport_size({"width": width, "height": 900})
+        assert page.locator("#find").evaluate("(field) => field.offsetWidth") >= 112, width
+        assert cramped(page) == [], width
