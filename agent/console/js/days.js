@@ -2,10 +2,11 @@
 import { get, getNewer, query } from "./api.js";
 import { draw, el, own } from "./dom.js";
 import { DAY, ZONE, count } from "./format.js";
+import { showHint } from "./hints.js";
 import { repair } from "./repair.js";
 import { guarded, lacksAll } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
-import { jobPath, named } from "./states.js";
+import { fullName, jobPath, named } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas["DaysAnswer"]} Answer */
 /** @typedef {Answer["jobs"][number]} Row */
@@ -120,6 +121,7 @@ export default function days() {
     selected = { jobs: from[0] < 0 ? [] : between(keys, from[0], to[0]), days: between(all, from[1], to[1]) };
     session.redraw();
     cellAt(to)?.focus();
+    showHint(cellAt(to));
   }
   /** @param {PointerEvent} event */
   function pointerdown(event) {
@@ -182,7 +184,7 @@ export default function days() {
     const wanted = all
       ? { project: session.project, namespace: parameters().get("namespace"), since: first, until: last }
       : { ranges: rows.map(({ project, job }) => ({ project, job, first, last })) };
-    const whose = all ? "all jobs" : rows.length > 1 ? count(rows.length, "job") : rows[0].job;
+    const whose = all ? "all jobs" : rows.length > 1 ? count(rows.length, "job") : fullName(rows[0]);
     const name = `${whose}, ${during(chosen.map((one) => one.day))}`;
     return [
       el(

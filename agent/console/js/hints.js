@@ -1,5 +1,7 @@
 // Tooltips: the text of `data-hint`, visible as long as its element is hovered or focused.
+// In a grid they keep clear of the selected cells.
 import { el } from "./dom.js";
+import { withCommands } from "./format.js";
 
 const hint = el("div", { class: "hint", role: "tooltip", hidden: true });
 document.body.append(hint);
@@ -9,12 +11,18 @@ export function showHint(element) {
   const target = element?.closest?.("[data-hint]");
   hint.hidden = !target;
   if (!target) return;
-  hint.textContent = target.dataset.hint;
+  hint.replaceChildren(...withCommands(target.dataset.hint));
   const box = target.getBoundingClientRect();
   const size = hint.getBoundingClientRect();
   const left = Math.min(Math.max(8, box.left + box.width / 2 - size.width / 2), innerWidth - size.width - 8);
-  const above = box.top - size.height - 6;
-  hint.style.transform = `translate(${Math.round(left)}px, ${Math.round(above > 4 ? above : box.bottom + 6)}px)`;
+  const cells = [...(target.closest("[role=grid]")?.querySelectorAll("td[aria-selected]") ?? [])];
+  const [from, to] = [cells[0], cells.at(-1)].map((cell) => cell?.getBoundingClientRect());
+  const covers = (/** @type {number} */ top) =>
+    from && to && top < to.bottom && top + size.height > from.top && left < to.right && left + size.width > from.left;
+  const places = [box.top - size.height - 6, box.bottom + 6, ...(to ? [to.bottom + 6] : [])];
+  const top = places.find((one) => one > 4 && !covers(one));
+  if (top === undefined) hideHint();
+  else hint.style.transform = `translate(${Math.round(left)}px, ${Math.round(top)}px)`;
 }
 export const hideHint = () => {
   hint.hidden = true;

@@ -12,6 +12,7 @@ import {
   clockIn,
   count,
   date,
+  dateAndClock,
   day,
   listed,
   now,
@@ -20,12 +21,27 @@ import {
   span,
   time,
   when,
+  withCode,
+  withCommands,
 } from "./format.js";
 import { problemLines, readProblems, staleLines } from "./problems.js";
 import { guarded, lacks, may } from "./rights.js";
 import { describeSchedule } from "./schedule.js";
 import { parameters, session } from "./session.js";
-import { badge, hintOf, icon, isForeign, jobName, jobPath, looks, named, otherTeam, runPath, word } from "./states.js";
+import {
+  badge,
+  hintOf,
+  icon,
+  isForeign,
+  jobName,
+  jobPath,
+  looks,
+  named,
+  otherTeam,
+  projectMark,
+  runPath,
+  word,
+} from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["JobStateView"]} Job */
@@ -107,7 +123,12 @@ export default function job(project, name) {
               "ol",
               { class: "crumbs", "aria-label": "Breadcrumb" },
               el("li", {}, el("a", { href: "/ui/jobs" }, "Jobs")),
-              el("li", {}, el("a", { href: `/ui/jobs?namespace=${part(row.namespace)}` }, row.namespace)),
+              el(
+                "li",
+                {},
+                projectMark(row),
+                el("a", { href: `/ui/jobs?namespace=${part(row.namespace)}` }, row.namespace),
+              ),
             ),
             el("div", { class: "title" }, el("h1", {}, jobName(row)), badge(row.state)),
             row.description && el("p", { class: "soft" }, row.description),
@@ -247,7 +268,7 @@ function trouble(row, grid, told) {
         {},
         el("b", {}, several ? `${row.failures} failures in a row since ` : "Failed ", time(failed[0].scheduled_at)),
       ),
-      why && el("p", { class: "soft reason" }, why),
+      why && el("p", { class: "soft reason" }, withCommands(why)),
       off,
       el(
         "div",
@@ -301,7 +322,7 @@ function pastTicks(row, record, more) {
       { key: ticks.first },
       badge(state),
       ticks.run ? el("a", { href: runPath(ticks.run) }, period(ticks)) : el("span", {}, period(ticks)),
-      el("span", { class: "quiet" }, notes.filter(Boolean).join(", ")),
+      el("span", { class: "quiet" }, withCode(notes.filter(Boolean).join(", "))),
     );
   };
   return el(
@@ -495,7 +516,7 @@ function failures(grid) {
               "li",
               { key: run.id },
               el("a", { href: runPath(run.id) }, time(run.scheduled_at)),
-              el("span", { class: "soft reason" }, run.why || word(run.state)),
+              el("span", { class: "soft reason" }, withCommands(run.why || word(run.state))),
               el(
                 "span",
                 { class: "quiet nowrap" },
@@ -755,7 +776,7 @@ function runNow(detail, row) {
         check_dependencies: form.wait.checked,
       });
       session.go(runPath(answer.run.id));
-      return answer.notes.join(" ") || null;
+      return answer.notes.length > 0 && withCode(answer.notes.join(" "));
     },
   });
 }
@@ -825,16 +846,16 @@ function replay(row) {
           : "";
       return [
         `Runs ${count(runs.length, "tick")}${jobs.size > 1 ? ` of ${jobs.size} jobs` : ""}, from ` +
-          `${when(Date.parse(runs[0].scheduled_at))} to ` +
-          when(Math.max(...runs.map((/** @type {any} */ tick) => Date.parse(tick.scheduled_at)))) +
+          `${dateAndClock(Date.parse(runs[0].scheduled_at))} to ` +
+          dateAndClock(Math.max(...runs.map((/** @type {any} */ tick) => Date.parse(tick.scheduled_at)))) +
           `${plan.total > runs.length ? `, and skips ${plan.total - runs.length}` : ""}.${length}`,
-        plan.notes.map((/** @type {string} */ note) => el("p", { class: "small" }, note)),
+        plan.notes.map((/** @type {string} */ note) => el("p", { class: "small" }, withCode(note))),
       ];
     },
     act: async (form) => {
       const answer = await postOnce("/replays", sent(form));
       session.go(`/ui/replays/${answer.replay.id}`);
-      return answer.notes.join(" ") || null;
+      return answer.notes.length > 0 && withCode(answer.notes.join(" "));
     },
   });
 }
@@ -856,7 +877,7 @@ function toggle(row, waiting) {
         ...(off ? {} : { reason: form.reason.value }),
       });
       session.refresh();
-      return [`${off ? "Enabled" : "Disabled"} ${row.name}.`, answer.notes.length ? ` ${answer.notes.join(" ")}` : ""];
+      return [`${off ? "Enabled" : "Disabled"} ${row.name}.`, withCode(["", ...answer.notes].join(" "))];
     },
   });
 }

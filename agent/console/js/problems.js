@@ -2,11 +2,11 @@
 import { get, getNewer, post, postOnce } from "./api.js";
 import { ask, reasonField } from "./dialogs.js";
 import { el } from "./dom.js";
-import { count, period, sentence, time } from "./format.js";
-import { repair } from "./repair.js";
+import { count, period, sentence, time, withCode, withCommands } from "./format.js";
+import { reopens, repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
 import { session } from "./session.js";
-import { badge, jobPath, named, progress, runPath, word } from "./states.js";
+import { badge, fullName, fullyNamed, jobPath, progress, projectMark, runPath, word } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["ProblemsAnswer"]} Answer */
@@ -43,9 +43,9 @@ export async function readProblems(filters) {
 }
 
 /** Why something failed, with the last line that it wrote. @param {{why: string, output: string}} one */
-export const withOutput = ({ why, output }) => (output && !why.includes(output) ? `${why}: ${output}` : why);
+export const withOutput = ({ why, output }) => [withCommands(why), output && !why.includes(output) && `: ${output}`];
 /** @param {Ticks} ticks */
-const link = (ticks) => named({ ...ticks, name: ticks.job }, ticks.run ? runPath(ticks.run) : undefined);
+const link = (ticks) => fullyNamed({ ...ticks, name: ticks.job }, ticks.run ? runPath(ticks.run) : undefined);
 /** When something is expected to end. @param {{expected_end: string | null, if_repaired: boolean}} one */
 export const expected = (one) =>
   one.expected_end && [one.if_repaired ? "if repaired now, ends about " : "ends about ", time(one.expected_end)];
@@ -75,7 +75,7 @@ function details(id, all, total) {
             "span",
             { class: "row" },
             badge(one.kind),
-            link(one),
+            el("span", {}, link(one)),
             one.closed && el("span", { class: "quiet" }, "closed, but blocks"),
           ),
           el(
@@ -93,13 +93,13 @@ function details(id, all, total) {
 }
 /**
  * @param {string} id @param {string} name @param {number} seen
- * @param {object | false} selection of a repair @param {Ticks[]} roots @param {Ticks[]} blocked
+ * @param {((title: string) => void) | false} mend opens its repair @param {Ticks[]} roots @param {Ticks[]} blocked
  */
-const actions = (id, name, seen, selection, roots, blocked = []) =>
+const actions = (id, name, seen, mend, roots, blocked = []) =>
   el(
     "div",
     { class: "act row" },
-    selection &&
+    mend &&
       el(
         "button",
         guarded(lacksAll(roots), {
@@ -107,7 +107,7 @@ const actions = (id, name, seen, selection, roots, blocked = []) =>
           type: "button",
           class: "first",
           "aria-label": `Repair ${name}`,
-          on: { click: () => repair(`Repair ${name}`, selection) },
+          on: { click: () => mend(`Repair ${name}`) },
         }),
         "Repair",
       ),
@@ -123,13 +123,18 @@ const actions = (id, name, seen, selection, roots, blocked = []) =>
     ),
   );
 
+/** The problems whose closed roots a repair can run. @param {Group[]} all */
+export const closedIds = (all) => all.filter(reopens).map((one) => one.id);
+
 /** The entries of a list of problems. @param {Problems} answer */
 export const problemLines = (answer) =>
   answer.problems.map((one) => {
-    const name = one.roots[0].job + (one.root_jobs > 1 ? ` and ${count(one.root_jobs - 1, "more job")}` : "");
+    const name = fullName(one.roots[0]) + (one.root_jobs > 1 ? ` and ${count(one.root_jobs - 1, "more job")}` : "");
     const under = one.replay ? answer.repairs.get(one.replay) : null;
     const done = under ? Object.values(under.counts).reduce((sum, number) => sum + number, under.passed) : 0;
     const total = one.root_ticks + one.blocked_ticks;
+    const repairable = one.repairable || reopens(one);
+    const mend = (/** @type {string} */ title) => repair(title, { problems: [one.id] }, closedIds([one]));
     return el(
       "li",
       { key: one.id },
@@ -147,7 +152,7 @@ export const problemLines = (answer) =>
             el(
               "p",
               { class: "is-late small", key: `${due.project}/${due.job}/${due.tick}` },
-              named({ ...due, namespace: "", name: due.job }),
+              fullyNamed({ ...due, namespace: "", name: due.job }),
               due.passed ? " was due " : " is due ",
               time(due.due),
               due.expected_end && ["; ", expected(due)],
@@ -163,8 +168,8 @@ export const problemLines = (answer) =>
           ),
         one.advice
           .filter((text) => !IN_DIALOG.test(text))
-          .map((text) => el("p", { class: "soft small" }, sentence(text))),
-        !one.repairable && one.command && el("p", { class: "soft small" }, "Use ", el("code", {}, one.command)),
+          .map((text) => el("p", { class: "soft small" }, withCode(sentence(text)))),
+        !repairable && one.command && el("p", { class: "soft small" }, "Use ", el("code", {}, one.command)),
         under && [
           progress(done, under.ticks),
           el(
@@ -181,7 +186,7 @@ export const problemLines = (answer) =>
         el("p", {}, count(total, "tick")),
         el("p", { class: "quiet small" }, "since ", time(one.since)),
       ),
-      actions(one.id, name, answer.index, one.repairable && { problems: [one.id] }, one.roots, one.blocks),
+      actions(one.id, name, answer.index, repairable && mend, one.roots, one.blocks),
     );
   });
 
@@ -200,13 +205,20 @@ export const staleLines = (answer) =>
           "p",
           { class: "soft" },
           "Read data of ",
+          projectMark(one),
           may("viewer", one) ? el("a", { href: jobPath({ ...one, name: one.job }) }, one.job) : one.job,
           " that has changed since",
         ),
         details(one.id, one.ticks, one.stale_ticks),
       ),
       el("div", { class: "since" }, el("p", {}, count(one.stale_ticks, "tick"))),
-      actions(one.id, `the ticks below ${one.job}`, answer.index, { problems: [one.id], stale: true }, one.ticks),
+      actions(
+        one.id,
+        `the ticks below ${fullName(one)}`,
+        answer.index,
+        (title) => repair(title, { problems: [one.id], stale: true }),
+        one.ticks,
+      ),
     ),
   );
 

@@ -1,13 +1,15 @@
 // The dialog of a repair: its plan, what it leaves out and why, and how to include that.
-import { postOnce } from "./api.js";
+import { get, postOnce } from "./api.js";
 import { ask, check } from "./dialogs.js";
 import { el } from "./dom.js";
-import { count, listed, period, sentence } from "./format.js";
+import { count, listed, period, sentence, withCode, withCommands } from "./format.js";
+import { may } from "./rights.js";
 import { session } from "./session.js";
+import { fullName, projectMark } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["RepairPlanAnswer"]["plan"]} Plan */
-/** @typedef {Plan["left_out"][number]} LeftOut */
+/** @typedef {Tick & {state: string, why: string, include?: string | null}} LeftOut */
 /** @typedef {{project: string, job: string, scheduled_at: string}} Tick */
 
 const LISTED = 200; // jobs in the plan
@@ -30,7 +32,7 @@ function rangeOf(ticks) {
 /** @param {Tick[]} ticks */
 const named = (ticks) =>
   listed(
-    byJob(ticks).map((some) => `${some[0].job} (${period(rangeOf(some))})`),
+    byJob(ticks).map((some) => `${fullName(some[0])} (${period(rangeOf(some))})`),
     NAMED,
   );
 /** Why a tick is left out, without the options of the command line. @param {LeftOut} tick */
@@ -39,15 +41,46 @@ const whyOf = (tick) => tick.why.replace(/; [a-z ]+ --.*$/, "");
 const optionOf = (tick) => (tick.include === "name" ? `name ${tick.state}` : (tick.include ?? ""));
 /** @type {Record<string, string>} */
 const OPTIONS = { stale: "whose task has succeeded", older: "from before a success" };
+const CLOSED = "closed"; // the option for closed roots, which a plan has only if they are named
+
+/** Whether a repair can run the closed roots of a problem. @param {{command: string}} one a problem or a root cause */
+export const reopens = ({ command }) => /^prime (repair --tick|replay) /.test(command);
+/** Return the closed roots of a problem that the user may run. @param {string} problem @returns {Promise<LeftOut[]>} */
+async function closedRoots(problem) {
+  /** @type {Schemas["ProblemsAnswer"] | null} */
+  const answer = await get("/problems", { problem }).catch((error) =>
+    error.status === 404 ? null : Promise.reject(error),
+  );
+  const told = { state: "dismissed or closed", why: "other ticks wait for the missing data" };
+  const roots = answer?.problems[0]?.roots.filter((one) => one.closed && may("operator", one)) ?? [];
+  const found = [];
+  for (const root of roots) {
+    const { project, job } = root;
+    for (const scheduled_at of await timesOf(root)) found.push({ project, job, scheduled_at, ...told });
+  }
+  return found;
+}
+/** Return the ticks of a range that have no success. @param {Schemas["JobTicksView"]} ticks */
+async function timesOf({ project, job, first, last, count }) {
+  if (count <= 2) return [...new Set([first, last])];
+  /** @type {Schemas["PlanAnswer"]} */
+  const plan = await postOnce("/replay-plans", { project, job, start: first, end: last, reprocess: "failed" });
+  return plan.ticks.filter((tick) => tick.run).map((tick) => tick.scheduled_at);
+}
 
 /**
  * Show the plan of a repair, start it, and open its progress.
  * @param {string} title @param {Record<string, any>} selection as the agent takes it
+ * @param {string[]} [closed] problems with closed roots. A repair of only these includes the roots, others offer them.
  */
-export function repair(title, selection) {
+export function repair(title, selection, closed = []) {
   /** What each option includes, as the plans have told it. @type {Map<string, LeftOut[]>} */
   const options = new Map();
   const chosen = new Set(selection.stale ? ["stale"] : []);
+  if (closed.length === selection.problems?.length) chosen.add(CLOSED);
+  const ready = Promise.all(closed.map(closedRoots)).then((found) => {
+    if (found.flat().length) options.set(CLOSED, found.flat());
+  });
   /** Named ticks would narrow a repair of everything, which names these ranges then. @type {object[]} */
   let ranges = [];
   /** @param {HTMLFormElement} form */
@@ -77,7 +110,7 @@ export function repair(title, selection) {
           {},
           `Include ${count(ticks.length, "tick")} ${OPTIONS[name] ?? `(${ticks[0].state.replaceAll("_", " ")})`}`,
         ),
-        [named(ticks), el("br"), sentence(whyOf(ticks[0]))],
+        [named(ticks), el("br"), withCommands(sentence(whyOf(ticks[0])))],
       ),
     );
   }
@@ -89,11 +122,26 @@ export function repair(title, selection) {
       ticks.some((tick) => tick.action === "take_over") && "takes over a waiting run",
       kept.length > 0 && `keeps ${listed(kept, 3)}`,
     ].filter(Boolean);
+    const reasons = groups(ticks, (tick) => tick.why.replace(/^it is named/, "it is included"));
     return el(
       "li",
       { key: `${ticks[0].project}/${ticks[0].job}` },
-      el("span", {}, el("b", {}, ticks[0].job), " ", el("span", { class: "quiet" }, notes.join(", "))),
+      el(
+        "span",
+        {},
+        projectMark(ticks[0]),
+        el("b", {}, ticks[0].job),
+        " ",
+        el("span", { class: "quiet" }, notes.join(", ")),
+      ),
       el("span", {}, ticks.length > 1 && `${count(ticks.length, "tick")}, `, period(rangeOf(ticks))),
+      [...reasons].map(([why, some]) =>
+        el(
+          "p",
+          { class: `wide small ${some[0].ends_stale ? "is-stale" : "quiet"}` },
+          reasons.size > 1 ? `${count(some.length, "tick")}, ${period(rangeOf(some))}: ${why}.` : sentence(why),
+        ),
+      ),
     );
   }
   ask({
@@ -107,15 +155,17 @@ export function repair(title, selection) {
       el("input", { type: "number", name: "parallel", min: 1, max: 100, value: 10, required: true }),
     ),
     effect: async (form) => {
+      await ready;
       const body = sent(form);
       const { plan } = /** @type {{plan: Plan}} */ (await postOnce("/repair-plans", body));
       if (!body.ticks.length) ranges = byJob([...plan.ticks, ...plan.left_out]).map(rangeOf);
       const left = groups(plan.left_out, optionOf);
-      for (const name of options.keys()) if (!chosen.has(name)) options.delete(name);
+      for (const name of options.keys()) if (!chosen.has(name) && name !== CLOSED) options.delete(name);
       for (const [name, ticks] of left) if (name && !chosen.has(name)) options.set(name, ticks);
       const fixed = [...groups(left.get("") ?? [], whyOf)];
       const ended = plan.left_out.filter((tick) => tick.ends_run);
       const jobs = byJob(plan.ticks);
+      const stale = plan.ticks.filter((tick) => tick.ends_stale).length;
       const told = [
         el(
           "p",
@@ -127,6 +177,8 @@ export function repair(title, selection) {
               ]
             : el("b", {}, plan.left_out_total ? "Runs nothing." : "No tick needs a repair."),
         ),
+        stale > 0 &&
+          el("p", { class: "is-stale" }, `${count(stale, "tick")} will be stale, because an input stays stale.`),
         plan.total > 0 &&
           el("ul", { class: "list pairs choices", tabindex: 0, "aria-label": "Plan" }, jobs.slice(0, LISTED).map(line)),
         plan.jobs > LISTED && el("p", {}, `And ${count(plan.jobs - LISTED, "more job")}.`),
@@ -148,12 +200,12 @@ export function repair(title, selection) {
             el(
               "ul",
               { class: "left choices" },
-              fixed.slice(0, LISTED).map(([why, ticks]) => el("li", {}, `${named(ticks)}: ${why}.`)),
+              fixed.slice(0, LISTED).map(([why, ticks]) => el("li", {}, `${named(ticks)}: `, withCommands(why), ".")),
             ),
           ),
         ended.length > 0 &&
           el("p", {}, `Ends the waiting runs of ${named(ended)} as upstream failed, so that they do not begin.`),
-        plan.notes.map((note) => el("p", {}, sentence(note))),
+        plan.notes.map((note) => el("p", {}, withCode(sentence(note)))),
       ];
       return { told, possible: plan.total > 0 };
     },

@@ -2,15 +2,29 @@
 import { NAMED, buttons, plansOf } from "./actions.js";
 import { get, part } from "./api.js";
 import { el, own } from "./dom.js";
-import { MINUTE, SECOND, clock, count, listed, now, seconds, sentence, span, time, when } from "./format.js";
+import {
+  MINUTE,
+  SECOND,
+  clock,
+  count,
+  dateAndClock,
+  listed,
+  now,
+  seconds,
+  sentence,
+  span,
+  time,
+  when,
+  withCommands,
+} from "./format.js";
 import { has, hasLog, labels, urgentItems, withItems } from "./items.js";
 import { asText } from "./json.js";
-import { logView } from "./log.js";
+import { lastLine, logView } from "./log.js";
 import { expected as toldEnd, rootCauses } from "./problems.js";
-import { repair } from "./repair.js";
+import { reopens, repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
-import { ORIGINS, badge, jobName, jobPath, runPath, word } from "./states.js";
+import { ORIGINS, badge, fullName, jobName, jobPath, runPath, word } from "./states.js";
 import { PAGE, showMore, tabsView } from "./tabs.js";
 import { drawTimeline } from "./timeline.js";
 
@@ -34,6 +48,8 @@ export default function run(id) {
   let followed = ""; // the attempt that is shown while none is picked
   let wanted = ""; // the text that items must have
   let most = ITEMS;
+  /** The last lines of failed attempts, by the paths of their logs. @type {Map<string, string>} */
+  const lastLines = new Map();
   const timeline = own(el("div", { class: "timeline" }));
   const log = logView(pick);
   const tabs = tabsView(log.node);
@@ -108,6 +124,20 @@ export default function run(id) {
         }),
     );
   }
+  /** Return the last line of a failed instance, or "" until it is read. @param {string} name */
+  function outputOf(name) {
+    const instance = explained.run.instances.find((one) => one.name === name);
+    if (!instance || !hasLog(instance) || instance.reason === "marked") return "";
+    const path = `/runs/${id}/instances/${part(name)}/logs?attempt=${instance.attempts.at(-1)?.number}`;
+    if (!lastLines.has(path)) {
+      lastLines.set(path, "");
+      lastLine(path).then((line) => {
+        lastLines.set(path, line);
+        if (line && timeline.isConnected) session.redraw();
+      });
+    }
+    return lastLines.get(path) ?? "";
+  }
   function showLog() {
     const chosen = current();
     if (!chosen) return;
@@ -178,20 +208,20 @@ export default function run(id) {
               "ol",
               { class: "crumbs", "aria-label": "Breadcrumb" },
               el("li", {}, el("a", { href: "/ui/jobs" }, "Jobs")),
-              el("li", {}, el("a", { href: jobPath(name) }, run.job)),
+              el("li", {}, el("a", { href: jobPath(name) }, fullName(run))),
               el("li", {}, el("code", { "data-hint": run.id }, run.id.slice(0, 8))),
             ),
             el(
               "div",
               { class: "title" },
-              el("h1", {}, jobName(name).at(-1), ", ", time(tick, undefined, job?.schedule?.location)),
+              el("h1", {}, jobName(name), ", ", time(tick, undefined, job?.schedule?.location)),
               badge(explained.progress ?? run.state),
             ),
             facts(explained, detail, job),
           ),
           el("div", { class: "row", role: "group", "aria-label": "Actions" }, buttons(run, plans)),
         ),
-        trouble(explained, detail.replaced_by, job, reveal),
+        trouble(explained, detail.replaced_by, job, reveal, outputOf),
         run.instances.length > 0 &&
           el(
             "section",
@@ -233,6 +263,8 @@ export default function run(id) {
 function facts({ run, outlook }, detail, job) {
   const start = run.started_at && Date.parse(run.started_at);
   const end = run.finished_at && Date.parse(run.finished_at);
+  const dated = (/** @type {string} */ moment) =>
+    time(moment, dateAndClock(Date.parse(moment)), job?.schedule?.location);
   const params = Object.entries(detail.params ?? {});
   // A retry forgets the run's start, and can end before its own.
   const ran = run.instances.some(
@@ -264,14 +296,7 @@ function facts({ run, outlook }, detail, job) {
     ),
     detail.window &&
       detail.window.start !== detail.window.end &&
-      el(
-        "span",
-        { "data-hint": `${when(Date.parse(detail.window.start))}\nto ${when(Date.parse(detail.window.end))}` },
-        "Data of ",
-        when(Date.parse(detail.window.start)),
-        " to ",
-        when(Date.parse(detail.window.end)),
-      ),
+      el("span", {}, "Data of ", dated(detail.window.start), " to ", dated(detail.window.end)),
     run.repeats && el("a", { href: runPath(run.repeats) }, "In place of an earlier run"),
     params.length > 0 && el("span", {}, params.map(([name, value]) => `${name} = ${asText(value)}`).join(", ")),
   );
@@ -281,13 +306,15 @@ function facts({ run, outlook }, detail, job) {
  * Why the run waits or has failed.
  * @param {Schemas["ExplainAnswer"]} explained @param {string | null} newer the run in its place
  * @param {Schemas["JobStateView"] | null} job @param {(instance: string) => void} reveal shows a log
+ * @param {(instance: string) => string} outputOf returns the last line of a log
  */
-function trouble({ run, explanations, gates, outlook }, newer, job, reveal) {
+function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outputOf) {
   const causes = outlook && rootCauses(outlook, run.id);
   const roots = outlook?.roots.filter((root) => root.problem && may("viewer", root.ticks)) ?? []; // others' are theirs
   const problems = [...new Set(roots.map((root) => root.problem))];
   const missing = lacksAll(roots.map((root) => root.ticks));
-  const click = () => repair(`Repair ${run.job}`, { problems });
+  const closedRoots = [...new Set(roots.filter(reopens).flatMap((root) => root.problem ?? []))];
+  const click = () => repair(`Repair ${fullName(run)}`, { problems }, closedRoots);
   const mend = problems.length > 0 && el("button", guarded(missing, { type: "button", on: { click } }), "Repair");
   const named = labels(run.instances);
   const closed = gates.filter((gate) => gate.state === "waiting");
@@ -306,7 +333,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal) {
           gate.until && [". Gives up ", time(gate.until)],
           ".",
         ),
-        el("p", { class: "soft reason" }, sentence(gate.why)),
+        el("p", { class: "soft reason" }, withCommands(sentence(gate.why))),
         gate.awaited.filter((one) => one.run && one.state !== "success").length > 0 &&
           el(
             "ul",
@@ -355,6 +382,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal) {
             { class: "reason", key: instance },
             items.has(instance) ? link(instance) : el("b", {}, instance),
             ` ${why}`,
+            outputOf(instance) && el("samp", {}, outputOf(instance)),
           ),
         ),
       others.size > 0 && el("p", { class: "soft" }, `${count(others.size, "more item")} failed.`),
@@ -367,7 +395,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal) {
       "div",
       { class: "why" },
       causes,
-      el("p", { class: "reason" }, sentence(explanations[0]?.why ?? word(run.state))),
+      el("p", { class: "reason" }, withCommands(sentence(explanations[0]?.why ?? word(run.state)))),
       el("div", { class: "row" }, mend, replaced, all),
     );
   const held =
@@ -378,7 +406,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal) {
     ? el(
         "div",
         { class: "why" },
-        el("p", { class: "reason" }, el("b", {}, `${named(held.instance)} `), held.why),
+        el("p", { class: "reason" }, el("b", {}, `${named(held.instance)} `), withCommands(held.why)),
         held.until && !held.stalled && el("p", { class: "soft" }, "Until ", time(held.until), " at the latest"),
       )
     : null;

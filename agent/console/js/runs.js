@@ -2,10 +2,10 @@
 import { openMany } from "./actions.js";
 import { get } from "./api.js";
 import { el } from "./dom.js";
-import { HOUR, SECOND, count, now, span, time, when } from "./format.js";
+import { HOUR, SECOND, count, now, span, time, when, withCode } from "./format.js";
 import { guarded, lacks } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
-import { ORIGINS, badge, named, runPath, word } from "./states.js";
+import { ORIGINS, badge, fullyNamed, runPath, word } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["RunView"]} Run */
@@ -93,12 +93,12 @@ export default function runs() {
         el(
           "div",
           {},
-          named({ ...run, name: run.job }, runPath(run.id)),
+          fullyNamed({ ...run, name: run.job }, runPath(run.id)),
           " ",
           newer && el("a", { class: "quiet", href: runPath(newer) }, "replaced by a newer run"),
         ),
       ),
-      el("td", { class: "next" }, time(run.scheduled_at)),
+      el("td", { class: "next", "data-label": "Scheduled for" }, time(run.scheduled_at)),
       el("td", { class: "recent soft" }, ORIGINS[run.origin] ?? run.origin),
       el("td", { class: "plan soft" }, start && time(start)),
       el(
@@ -221,7 +221,7 @@ export default function runs() {
               "div",
               { class: "empty" },
               el("p", {}, filtered ? "No runs match these filters." : "No runs yet."),
-              answer.notes.map((note) => el("p", { class: "small" }, note)),
+              answer.notes.map((note) => el("p", { class: "small" }, withCode(note))),
               filtered &&
                 el(
                   "button",
