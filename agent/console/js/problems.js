@@ -13,7 +13,7 @@ import { badge, fullName, fullyNamed, jobPath, progress, projectMark, runPath, w
 /** @typedef {Answer["problems"][number]} Group */
 /** @typedef {Group["roots"][number]} Ticks */
 /** @typedef {Schemas["RepairAnswer"]["repair"]} Repair */
-/** @typedef {Answer & {repairs: Map<string, Repair>}} Problems */
+/** @typedef {Answer & {repairs: Map<string, Repair>, project: unknown}} Problems */
 
 const IN_DIALOG = /^(--|a repair )/; // advice about options and repairs, which the console offers itself
 const NAMED = 3; // jobs and deadlines in a line
@@ -39,7 +39,8 @@ export async function readProblems(filters) {
   }
   const ids = [...new Set(answer.problems.flatMap((one) => one.replay ?? []))];
   const found = await Promise.all(ids.map((id) => getNewer(`/repairs/${id}`)));
-  return { ...answer, repairs: new Map(ids.map((id, place) => [id, found[place]?.repair])) };
+  const repairs = new Map(ids.map((id, place) => [id, found[place]?.repair]));
+  return { ...answer, repairs, project: filters.project || undefined };
 }
 
 /** Why something failed, with the last line that it wrote. @param {{why: string, output: string}} one */
@@ -92,10 +93,10 @@ function details(id, all, total) {
   );
 }
 /**
- * @param {string} id @param {string} name @param {number} seen
+ * @param {string} id @param {string} name @param {Problems} list
  * @param {((title: string) => void) | false} mend opens its repair @param {Ticks[]} roots @param {Ticks[]} blocked
  */
-const actions = (id, name, seen, mend, roots, blocked = []) =>
+const actions = (id, name, list, mend, roots, blocked = []) =>
   el(
     "div",
     { class: "act row" },
@@ -117,7 +118,7 @@ const actions = (id, name, seen, mend, roots, blocked = []) =>
         key: "dismiss",
         type: "button",
         "aria-label": `Dismiss ${name}`,
-        on: { click: () => dismiss(id, name, seen) },
+        on: { click: () => dismiss(id, name, list) },
       }),
       "Dismiss",
     ),
@@ -186,7 +187,7 @@ export const problemLines = (answer) =>
         el("p", {}, count(total, "tick")),
         el("p", { class: "quiet small" }, "since ", time(one.since)),
       ),
-      actions(one.id, name, answer.index, repairable && mend, one.roots, one.blocks),
+      actions(one.id, name, answer, repairable && mend, one.roots, one.blocks),
     );
   });
 
@@ -215,7 +216,7 @@ export const staleLines = (answer) =>
       actions(
         one.id,
         `the ticks below ${fullName(one)}`,
-        answer.index,
+        answer,
         (title) => repair(title, { problems: [one.id], stale: true }),
         one.ticks,
       ),
@@ -238,10 +239,10 @@ export const rootCauses = (outlook, run) =>
       ),
     );
 
-/** @param {string} id @param {string} name @param {number} seen the log index of what the user has seen */
-function dismiss(id, name, seen) {
+/** Dismiss a problem in the project of a list. @param {string} id @param {string} name @param {Problems} list */
+function dismiss(id, name, { project, index: seen }) {
   /** @type {Promise<Schemas["DismissalView"]>} */
-  const plan = postOnce("/problems/dismiss", { problems: [id], dry_run: true });
+  const plan = postOnce("/problems/dismiss", { problems: [id], project, dry_run: true });
   ask({
     title: `Dismiss ${name}`,
     word: "Dismiss",
@@ -257,7 +258,7 @@ function dismiss(id, name, seen) {
       ];
     },
     act: async (form) => {
-      const { ticks } = await post("/problems/dismiss", { problems: [id], reason: form.reason.value, seen });
+      const { ticks } = await post("/problems/dismiss", { problems: [id], project, reason: form.reason.value, seen });
       session.refresh();
       return `Dismissed ${count(ticks, "tick")}.`;
     },

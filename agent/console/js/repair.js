@@ -44,7 +44,7 @@ const OPTIONS = { stale: "whose task has succeeded", older: "from before a succe
 const CLOSED = "closed"; // the option for closed roots, which a plan has only if they are named
 
 /** Whether a repair can run the closed roots of a problem. @param {{command: string}} one a problem or a root cause */
-export const reopens = ({ command }) => /^prime (repair --tick|replay) /.test(command);
+export const reopens = ({ command }) => /^prime (repair( --older| --stale)* --tick|replay) /.test(command);
 /** Return the closed roots of a problem that the user may run. @param {string} problem @returns {Promise<LeftOut[]>} */
 async function closedRoots(problem) {
   /** @type {Schemas["ProblemsAnswer"] | null} */
