@@ -83,7 +83,7 @@ def _earlier_ms(table: Table, plan: GatePlan, first_ms: int) -> int:
     if plan.disabled is None or _by_schedule(table, key, first_ms, TickState.NONE) is not NoRun.EARLIER:
         return NEVER
     record = table.rows.records.get(key)  # an unfilled record lacks the states of some runs
-    return table.rows.schedules[key].since_ms if record is not None and record.filled else NEVER
+    return _since_ms(table, key) if record is not None and record.filled else NEVER
 
 
 def awaited_tick(table: Table, plan: GatePlan, tick_ms: int) -> tuple[str, str]:
@@ -186,7 +186,8 @@ def _by_schedule(table: Table, key: str, tick_ms: int, recorded: TickState) -> N
     row = rows.schedules.get(key)
     if row is None or (row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER):
         return NoRun.MISSING  # another scheduler runs the job, and its run can be imported
-    if tick_ms <= row.since_ms and recorded not in {TickState.FOLLOWING, TickState.DUE}:
+    following = FOLLOWED if rows.level >= levels.NEW_FOLLOWERS else {TickState.FOLLOWING, TickState.DUE}
+    if recorded not in following and tick_ms <= (_since_ms(table, key) if recorded is TickState.NONE else row.since_ms):
         return NoRun.EARLIER
     if recorded in MISSED:
         return _MISSED.get(MissedReason(recorded), NoRun.MISSED)
@@ -200,6 +201,25 @@ def _by_schedule(table: Table, key: str, tick_ms: int, recorded: TickState) -> N
     if undecided and row.off is not None and row.off.reason is OffReason.FAILURES:
         return NoRun.MISSED  # the schedule disabled itself, so the tick is still needed
     return NoRun.DISABLED if undecided and (row.off or row.terms.obstacle) else NoRun.MISSING
+
+
+def _since_ms(table: Table, key: str) -> int:
+    return begins_ms(table, key) if table.rows.level >= levels.NEW_FOLLOWERS else table.rows.schedules[key].since_ms
+
+
+def begins_ms(table: Table, key: str) -> int:
+    """Return the time up to which the undecided ticks of a schedule get no run, because it began later.
+
+    A follower gets those that the first job of its chain has yet to catch up, however old they are.
+    """
+    rows = table.rows
+    chain = [each for each in (key, *job_names.followed_jobs(table, key)) if each in rows.schedules]
+    own, first = rows.schedules[key], rows.schedules[chain[-1]]
+    stopped = (rows.schedules[each].off or rows.schedules[each].terms.obstacle for each in chain)
+    if len(chain) == 1 or first.terms.after or not first.catches_up or any(stopped):
+        return own.since_ms
+    decided_ms = schedule_ticks.mark_ms(rows, *chain[-1].split("/", 1))
+    return min(own.since_ms, max(decided_ms, first.since_ms, rows.records[key].begun_ms))
 
 
 def missed_range(missed: Iterable[Missed], tick_ms: int) -> Missed | None:

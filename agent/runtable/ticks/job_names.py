@@ -70,3 +70,13 @@ def followers_of(table: Table, key: str) -> list[str]:
     """Return those of `all_followers` that no other scheduler runs."""
     offs = ((follower, table.rows.schedules[follower].off) for follower in all_followers(table, key))
     return [follower for follower, off in offs if off is None or off.reason is not OffReason.NOT_TAKEN_OVER]
+
+
+def followed_jobs(table: Table, key: str) -> list[str]:
+    """Return the job that a job runs after, the one that this runs after, and so on."""
+    found = [key]
+    while (row := table.rows.schedules.get(found[-1])) is not None and row.terms.after:
+        if (followed := meant(table, row.terms.after)) in found:
+            break
+        found.append(followed)
+    return found[1:]

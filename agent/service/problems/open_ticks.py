@@ -32,8 +32,9 @@ from agent.runtable.runs.tick_waits import stopped_at
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, replay_ticks, schedule_ticks
 from agent.runtable.ticks.awaited_ticks import missed_range
+from agent.runtable.ticks.job_names import followed_jobs
 from agent.runtable.ticks.tick_runs import ENDED_AS
-from agent.service.jobs.undecided_ticks import UNINTENDED, followed_jobs, reasons, stopped
+from agent.service.jobs.undecided_ticks import UNINTENDED, reasons, stopped
 from agent.service.problems.job_needs import ON_PURPOSE, Needs
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, Timelines, job_of, one_tick
 from agent.service.problems.waits import holders_of, is_stuck

@@ -10,8 +10,8 @@ from typing import Final
 
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.ticks.job_names import followed_jobs
 from agent.runtable.views.explain_gates import replay_command
-from agent.service.jobs.undecided_ticks import followed_jobs
 from agent.service.problems.open_ticks import OpenKind, OpenTickFinder
 from agent.service.problems.scopes import ALL_JOBS, Scope, selection
 from agent.service.problems.survey import Group, Survey

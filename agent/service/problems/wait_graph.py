@@ -14,10 +14,10 @@ from agent.runtable.rows.model import Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs.past import tick_before
 from agent.runtable.ticks import job_names
+from agent.runtable.ticks.job_names import followed_jobs
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS, tick_run
 from agent.runtable.views.run_progress import Progress, progress_of
-from agent.service.jobs.undecided_ticks import followed_jobs
 from agent.service.problems.endings import MOVED, EndedRun, Ending, Endings
 from agent.service.problems.job_needs import ON_PURPOSE
 from agent.service.problems.open_ticks import KINDS, OpenKind, OpenTickFinder, OpenTicks

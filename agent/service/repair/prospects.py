@@ -22,13 +22,13 @@ from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table
 from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states, stranded
 from agent.runtable.ticks.followers import has_yet_to_follow
+from agent.runtable.ticks.job_names import followed_jobs
 from agent.runtable.ticks.replay_ticks import claimants
 from agent.runtable.ticks.schedule_ticks import mark_ms
 from agent.runtable.ticks.tick_data import last_run
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.jobs.dependencies import relative_name
-from agent.service.jobs.undecided_ticks import followed_jobs
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.tick_ranges import job_of, one_tick
 from agent.service.reach import Reach, ask_owner

@@ -362,3 +362,21 @@ async def test_a_plan_says_which_ticks_rely_on_other_work(tmp_path: Path) -> Non
             "report": "p/load",
         }
         assert ticks[-1]["why"] == "it has failed; it relies on left-out ticks of load"
+
+
+@in_loop
+async def test_a_run_waits_for_a_new_follower_of_a_catch_up(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load 2"}
+        load = job("load", days=4, behavior={"catch_up": True, "depends_on_past": True, "retry": {"count": 0}})
+        await house.apply(load, job("copy", schedule={"after": "load"}), job("report", "copy", days=4))
+        rows = house.agent.replica.table.rows
+        await house.agent.until(
+            lambda: len(rows.finished) >= 4 and any(run.job == "report" for run in rows.runs.values())
+        )
+        await house.rest()
+        assert house.written == ["load 1 v1", "copy 1 v1", "report 1 v1"]
+        house.down.clear()
+        await house.repair()
+        await house.agent.until(lambda: len(house.written) == 12)
+        assert all(house.written.index(f"copy {n} v1") < house.written.index(f"report {n} v1") for n in (2, 3, 4))

@@ -31,6 +31,7 @@ from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.rows.tick_rows import StaleEdit, TickState
 from agent.runtable.rows.workspace_rows import Workspace
 from agent.runtable.runs.replays import ACTIVE_MAX
+from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states
 from agent.runtable.views.explain_replay import explain_replay
 from tests.runtable import invariants
 from tests.runtable.builders import HOUR_MS, hook, mentions, task
@@ -522,6 +523,19 @@ def test_a_replayed_follower_is_not_scheduled_again_when_its_first_run_is_forgot
     driver.ran("f", 12)
     driver.ran("a", 12, origin=Origin.SCHEDULE)
     assert driver.table.rows.schedules["p/f"].pending == due
+
+
+@pytest.mark.parametrize(("level", "met"), [(levels.NEW_FOLLOWERS, False), (levels.NEW_FOLLOWERS - 1, True)])
+def test_a_follower_has_the_ticks_of_a_catch_up_from_before_its_apply(level: int, *, met: bool) -> None:
+    driver = Repairing(level=level)
+    driver.begin()
+    driver.now_ms = at(13)
+    driver.put("a", timetable=Timetable("0 * * * *", start_date="2020-01-01", catch_up=True))
+    driver.put("f", timetable=Timetable(""), after="p/a")
+    driver.failed("a", 11)
+    gates = (GatePlan(GateKind.TICKS, "p", "f", ticks_ms=(at(hour),), disabled=WhenDisabled.MET) for hour in (11, 12))
+    states = [awaited_tick_states(driver.table, gate) for gate in gates]
+    assert states == ([[], []] if met else [[RunState.UPSTREAM_FAILED], [NoRun.MISSING]])
 
 
 @pytest.mark.parametrize(("level", "due"), [(levels.FOLLOWED_BEFORE, ()), (levels.FOLLOWED_BEFORE - 1, (at(12),))])
