@@ -31,7 +31,7 @@ from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.rows.tick_rows import StaleEdit, TickState
 from agent.runtable.rows.workspace_rows import Workspace
 from agent.runtable.runs.replays import ACTIVE_MAX
-from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states
+from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states, begins_ms
 from agent.runtable.views.explain_replay import explain_replay
 from tests.runtable import invariants
 from tests.runtable.builders import HOUR_MS, hook, mentions, task
@@ -536,6 +536,14 @@ def test_a_follower_has_the_ticks_of_a_catch_up_from_before_its_apply(level: int
     gates = (GatePlan(GateKind.TICKS, "p", "f", ticks_ms=(at(hour),), disabled=WhenDisabled.MET) for hour in (11, 12))
     states = [awaited_tick_states(driver.table, gate) for gate in gates]
     assert states == ([[], []] if met else [[RunState.UPSTREAM_FAILED], [NoRun.MISSING]])
+
+
+def test_jobs_that_follow_each_other_have_no_catch_up() -> None:
+    driver = Repairing()
+    driver.begin()
+    driver.put("a", timetable=Timetable("", catch_up=True), after="p/f")
+    driver.put("f", timetable=Timetable("", catch_up=True), after="p/a")
+    assert begins_ms(driver.table, "p/f") == driver.now_ms
 
 
 @pytest.mark.parametrize(("level", "due"), [(levels.FOLLOWED_BEFORE, ()), (levels.FOLLOWED_BEFORE - 1, (at(12),))])
