@@ -300,8 +300,8 @@ def _show_dismissed(response: Json, *, dry_run: bool) -> None:
     click.echo(f"{'would dismiss' if dry_run else 'dismissed'} {what}{cut}")
     if response["unfinished"]:
         formatting.note(
-            f"note: not ended yet: {count(response['unfinished'], 'tick')}; their runs go on, and a failure or a "
-            "cancel opens a tick again. To end them, cancel the runs first and then dismiss"
+            f"note: not ended yet: {count(response['unfinished'], 'tick')}; they still run, and a failure or a cancel "
+            "opens a tick again. To prevent that, stop a catch-up and cancel the runs, and then dismiss"
         )
     if response["still_blocked"]:
         formatting.note(f"note: still open below: {count(response['still_blocked'], 'tick')}; see `prime problems`")

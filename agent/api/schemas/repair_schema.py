@@ -75,7 +75,7 @@ class RepairedTickView(View, frozen=True):
     - `run`: its present run, null if none is known.
     - `changed`: whether the applied job differs from that of this run, null if unknown.
     - `ends_stale`: it gets its missing data, and will be stale because the repair leaves an input stale.
-    - `relies_on`: the `project/job` of a left-out tick above it that may still change, as by another replay. If that
+    - `relies_on`: the `project/job` of a tick above it that other work, such as a replay, may still change. If that
       tick ends open or stale, this one may too. Null if there is none.
     """
 

@@ -145,7 +145,9 @@ function verdict(data, problems, all, more, paused) {
             ? "No job runs while the cluster is paused"
             : problems?.stale_ticks
               ? "Nothing has failed, but some data is stale"
-              : "All jobs are healthy",
+              : problems?.notes?.length
+                ? "Some runs wait for an agent that is gone"
+                : "All jobs are healthy",
       ),
       el("span", { class: "quiet" }, open || rest.join(", ")),
       (problems?.problem_count ?? 0) > 1 &&

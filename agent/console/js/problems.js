@@ -244,7 +244,7 @@ function dismiss(id, name, { project, index: seen }) {
   /** @type {Promise<Schemas["DismissalView"]>} */
   const plan = postOnce("/problems/dismiss", { problems: [id], project, dry_run: true });
   ask({
-    title: `Dismiss ${name}`,
+    title: project ? `Dismiss this problem in ${project}` : `Dismiss ${name}`,
     word: "Dismiss",
     body: reasonField(true),
     effect: async () => {
@@ -253,7 +253,7 @@ function dismiss(id, name, { project, index: seen }) {
       return [
         el("b", {}, `Closes ${count(ticks, "tick")} of ${count(jobs, "job")} without a run.`),
         " Their data stays missing or stale, and a missing tick meets no dependency.",
-        unfinished > 0 && el("p", {}, `Unfinished ticks (${unfinished}) are open again if they end without a success.`),
+        unfinished > 0 && el("p", {}, `Unfinished ticks (${unfinished}) still run, and are open again if they fail.`),
         still_blocked > 0 && el("p", {}, `Ticks below them that stay open: ${still_blocked}.`),
       ];
     },

@@ -32,6 +32,7 @@ LISTED_MAX: Final = 100  # jobs (P12)
 
 Chosen = dict[str, list[tuple[Ticks, str]]]
 """By job: ticks, each with its kind."""
+_NOT_ENDED: Final = UNFINISHED | {TickState.NONE}  # a schedule that is behind has yet to come to them
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -223,7 +224,7 @@ def _view(survey: Survey, parts: Iterable[Chosen], index: int) -> Steps[Dismissa
         dismissed=[ticks_view(table, kinds, kinds[max(kinds, key=lambda one: one.last_ms)]) for _key, kinds in listed],
         jobs=len(by_job),
         ticks=sum(map(total, by_job.values())),
-        unfinished=total(ticks for kinds in by_job.values() for ticks in kinds if ticks.state in UNFINISHED),
+        unfinished=total(ticks for kinds in by_job.values() for ticks in kinds if ticks.state in _NOT_ENDED),
         still_blocked=total(graph.nodes[number].ticks for number in below),
         index=index,
     )

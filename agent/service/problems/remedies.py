@@ -11,6 +11,7 @@ from typing import Final
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.ticks.job_names import followed_jobs
+from agent.runtable.ticks.tick_data import has_newer_data
 from agent.runtable.views.explain_gates import replay_command
 from agent.service.problems.open_ticks import OpenKind, OpenTickFinder
 from agent.service.problems.scopes import ALL_JOBS, Scope, selection
@@ -38,6 +39,7 @@ _NAMED: Final = frozenset(
 CHANGED_TASK: Final = "only a hook has failed; if the task has changed too, the repair needs --stale and runs it again"
 _RISKS: Final = {
     "older": "--older runs ticks after a later one; leave it out if each run replaces all data",
+    "tick": "--tick runs work that may have been done or stopped on purpose; if its data is there, mark it instead",
     "stale": "--stale runs tasks again that have succeeded; a load that appends doubles its rows",
 }
 
@@ -98,7 +100,8 @@ def remedy_of(
 
 def _options(finder: OpenTickFinder, node: Node) -> Iterator[str]:
     """Yield the options without which a repair leaves out some ticks."""
-    if node.older and finder.needs(*job_of(node.ticks.key)).by_window:
+    job = job_of(node.ticks.key)
+    if finder.needs(*job).by_window and (node.older or has_newer_data(finder.table, *job, node.ticks.first_ms)):
         yield "older"
     if node.ticks.state is TickState.MARKED_FAILED:
         yield "stale"
@@ -112,7 +115,7 @@ def _complete(remedy: Remedy, begin: str, finder: OpenTickFinder, named: list[Ti
     elif named:
         times = ((ticks.key, at_ms) for ticks in named for at_ms in finder.timelines.newest(ticks, NAMED_MAX)[::-1])
         options += starmap(_tick_option, times)
-        remedy.advice.append("--tick confirms that it is safe to run this tick")
+        remedy.advice.append(_RISKS["tick"])
     if stopped:
         project, job = job_of(stopped[0])
         more = f", as have {len(stopped) - 1} more" if len(stopped) > 1 else ""

@@ -61,7 +61,7 @@ class PlannedTick:
         outdates: it is left out, and changes or becomes stale all the same. So do the ticks below it.
         moves: it is left out, and gets another state all the same. So do the ticks that follow it without a run.
         ends_stale: it will be stale after the repair.
-        relies_on: the job of a left-out tick above it that may still change. If that goes wrong, so may this tick.
+        relies_on: the job of a tick above it that other work may still change. If that goes wrong, so may this tick.
         replaced: a later success has closed it. It only passes staleness on, and the plan does not list it.
     """
 

@@ -29,6 +29,7 @@ from agent.runtable.ticks.tick_data import last_run
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.jobs.dependencies import relative_name
+from agent.service.jobs.undecided_ticks import UNINTENDED, stopped
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.tick_ranges import job_of, one_tick
 from agent.service.reach import Reach, ask_owner
@@ -144,7 +145,9 @@ class Prospects:
         return run.catching_up or any((gate.due_ms or 0) > limit_ms for gate in run.gates)
 
     def stops_schedule(self, tick: PlannedTick) -> str:
-        """Return why a schedule that catches up may not come to a tick; "" = there is no reason."""
+        """Return why a schedule may not come to a tick; "" = there is no reason."""
+        if tick.state is TickState.FOLLOWING and stopped(self._table.rows.schedules["/".join(tick.key)]) in UNINTENDED:
+            return "its schedule has stopped; repair again when the tick that it follows has ended"
         if self._is_missed(*tick.key, tick.tick_ms):
             return "its schedule is behind, and will miss it, as catch_up was removed; repair again afterwards"
         stuck_ms = self._stuck_before(*tick.key, tick.tick_ms)

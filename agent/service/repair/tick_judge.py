@@ -14,10 +14,11 @@ from agent.runtable.rows.model import NEVER, InstanceState, Overlap, Run
 from agent.runtable.rows.tick_rows import FOR_EVER, WITHOUT_RUN, WROTE, TickState
 from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import as_input, is_needed
-from agent.runtable.runs.tick_waits import waited_for
+from agent.runtable.runs.tick_waits import is_to_come, waited_for
 from agent.runtable.ticks.awaited_ticks import NoRun, is_under_way, no_run
 from agent.runtable.ticks.replay_ticks import claimants, may_pass
 from agent.runtable.ticks.tick_data import awaited, has_newer_data
+from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
@@ -49,7 +50,7 @@ _WHY: Final = {
     TickState.UPSTREAM_FAILED: "it could not start",
     **dict.fromkeys((TickState.FAILED, TickState.FAILED_AFTER_TASK), "it has failed"),
     **dict.fromkeys((TickState.SKIPPED, TickState.OVERLAP_SKIPPED), "it was skipped"),
-    **dict.fromkeys(_ONLY_NAMED, "it is named"),
+    **{state: f"it is named, although {doubt}" for state, doubt in _ONLY_NAMED.items()},
 }
 
 _ASIDE: Final = LeftOut.RUNNING, "it gets its result after other work above it"
@@ -252,8 +253,18 @@ class TickJudge:
         if self.outdating.stale_input(case.inputs) is not None:
             tick.why += "; it will be stale, as its input is"
             tick.ends_stale = True
+        tick.relies_on = tick.relies_on or next(
+            (each[:2] for each in awaited(case.inputs) if self._is_elsewhere(*each)), None
+        )
         if tick.relies_on is not None:
-            tick.why += f"; it relies on left-out ticks of {relative_name(tick.key[0], tick.relies_on)}"
+            tick.why += f"; its result depends on other work on {relative_name(tick.key[0], tick.relies_on)}"
+
+    def _is_elsewhere(self, project: str, job: str, tick_ms: int) -> bool:
+        """Return whether the plan does not have a tick, and a run or a replay does."""
+        if self._plan.find(project, job, tick_ms) is not None:
+            return False
+        runs = state_of(self._table, project, job, tick_ms) is TickState.RUNNING
+        return runs or any(claimants(self._table, project, job, tick_ms))
 
     async def _leave(self, job: PlannedJob, tick: PlannedTick, run: Run | None, case: _Case) -> None:
         """Record the expected result of a tick that the repair does not run."""
@@ -268,6 +279,9 @@ class TickJudge:
             self._prospects.note_blocked(tick)
         if case.freed and tick.left is not LeftOut.IN_REPAIR:
             self._about_own_start(job, tick, run)
+        unwanted = tick.left in {LeftOut.EXCEPTED, *INCLUDED_BY} and not tick.withheld
+        if unwanted and is_to_come(self._table, *tick.key, tick.tick_ms):
+            tick.why = f"its schedule will still run it; {tick.why}"
         going = tick.left is LeftOut.IN_REPAIR or (tick.left is LeftOut.RUNNING and not tick.blocked)
         going = going or tick.released or tick.unfinished  # a run that waits in vain times out
         tick.moves = case.moved or tick.withheld or going

@@ -361,7 +361,22 @@ async def test_a_plan_says_which_ticks_rely_on_other_work(tmp_path: Path) -> Non
             "core": "p/load",
             "report": "p/load",
         }
-        assert ticks[-1]["why"] == "it has failed; it relies on left-out ticks of load"
+        assert ticks[-1]["why"] == "it has failed; its result depends on other work on load"
+        ticks = (await house.agent.ok("POST", PLANS, {"jobs": ["core"]}))["plan"]["ticks"]
+        assert {tick["job"]: tick["relies_on"] for tick in ticks} == {"core": "p/load", "report": "p/load"}
+
+
+@in_loop
+async def test_a_plan_and_a_dismissal_say_that_a_catch_up_still_runs_their_ticks(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load"}
+        mail = job("mail", "report", days=3, behavior={"catch_up": True, "max_active_runs": 1})
+        await house.begin(job("load", days=3), job("report", "load", days=3), mail, ticks=7)
+        left_out = (await house.agent.ok("POST", PLANS, {"except": ["mail"]}))["plan"]["left_out"]
+        still = "its schedule will still run it; its job is excepted"
+        assert [short(tick) for tick in left_out if tick["why"] == still] == ["mail 2", "mail 3"]
+        sent = {"project": "p", "jobs": ["mail"], "since": day(2), "dry_run": True}
+        assert (await house.agent.ok("POST", "/api/v1/problems/dismiss", sent))["unfinished"] == 2
 
 
 @in_loop

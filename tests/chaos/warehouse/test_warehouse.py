@@ -49,6 +49,7 @@ BURSTS = {  # the same, with the number of a burst
     "a run waits at no gate, so the repair cannot end it": (74946, 10, 1),
     "a replay gives up a dismissed tick": (74388, 7, 1),
     "the ticks of a backlog cancel each other": (76896, 7, 2),
+    "a tick follows while its schedule has disabled itself": (80879, 7, 3),
     "an earlier repair gives up an input": (76159, 4, 2),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}

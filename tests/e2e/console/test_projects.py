@@ -36,3 +36,20 @@ def test_the_search_field_has_room_beside_the_choice_of_a_project(agent: AgentPr
         page.set_viewport_size({"width": width, "height": 900})
         assert page.locator("#find").evaluate("(field) => field.offsetWidth") >= 112, width
         assert cramped(page) == [], width
+
+
+def test_dismiss_keeps_to_the_chosen_project(agent: AgentProcess, page: Page) -> None:
+    page.goto(f"{agent.url}/ui/?project=shop")
+    with page.expect_request("**/problems/dismiss") as asked:
+        page.get_by_role("button", name="Dismiss orders").click()
+    assert '"project":"shop"' in (asked.value.post_data or "")
+    expect(page.get_by_role("dialog")).to_contain_text("Dismiss this problem in shop")
+
+
+def test_the_overview_is_not_healthy_while_runs_wait_for_an_absent_agent(agent: AgentProcess, page: Page) -> None:
+    apply(agent, {"fine": "true"}, project="calm")
+    note = {"notes": ["agent a2 is lost, and 1 run waits for it"]}
+    page.route("**/api/v1/problems?*", lambda route: route.fulfill(json=route.fetch().json() | note))
+    page.goto(f"{agent.url}/ui/?project=calm")
+    expect(page.get_by_role("heading", level=1)).to_have_text("Some runs wait for an agent that is gone")
+    page.unroute_all(behavior="wait")
