@@ -331,6 +331,8 @@ class _Outlook:
         if not isinstance(run, Run):
             return
         self._found.add(Step.WAIT)
+        if run.claimed and table.rows.level >= levels.REPLACED_WAITS and self._comes_first(project, job, tick_ms):
+            return  # the run in its place may wait for other ticks
         if run.behind:
             self._at_past(past.past_of(table, run), run)
         for gate in run.gates[run.behind :]:

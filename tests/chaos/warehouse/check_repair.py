@@ -61,9 +61,7 @@ async def check(model: Model, api: Api, response: Any) -> None:
     failed += [key for key in unlisted if key[0] in stopping and known[key]["state"] == "failures"]
     reopened = [key for key, tick in left_out.items() if _is_reopened(model, key, tick, shown, began)]
     excused = left_out.keys() | _with_those_below(model, shown, failed + given_up + overtaken + reopened)
-    unmet = [key for key in left_out.keys() & shown.keys() if shown[key]["state"] not in DONE or shown[key]["stale"]]
-    let_down = {key for key in _with_those_below(model, shown, unmet) if key in planned and planned[key]["relies_on"]}
-    let_down -= excused
+    let_down = _let_down(model, shown, planned, left_out) - excused
     excused |= let_down
     for key, now in sorted(shown.items()):
         (table, tick), state = key, now["state"]
@@ -87,6 +85,17 @@ async def check(model: Model, api: Api, response: Any) -> None:
     model.counts["repaired ticks"] += len(planned)
     model.counts["repairs with a timeout"] += bool(failed)
     model.counts["repairs with an overtaken tick"] += bool(given_up or overtaken)
+
+
+def _let_down(model: Model, shown: Shown, planned: Shown, left_out: Shown) -> set[tuple[str, int]]:
+    """Return the planned ticks that have said they rely on other work, if no fresh success lies between it and them."""
+    unmet: set[tuple[str, int]] = set()
+    for key, now in shown.items():  # jobs come after those that they name, and ticks in their order
+        is_bad = now["state"] not in DONE or now["stale"]
+        passes_on = (is_bad and key in planned and planned[key]["relies_on"]) or _is_replaced(model, key, shown)
+        if (is_bad and key in left_out) or (passes_on and not unmet.isdisjoint(_above(model, *key))):
+            unmet.add(key)
+    return unmet & planned.keys()
 
 
 def _is_replaced(model: Model, key: tuple[str, int], shown: Shown) -> bool:

@@ -238,6 +238,17 @@ def test_a_repair_does_not_wait_behind_a_run_whose_input_is_disabled(
     assert (driver.lead(), driver.replay().blocked) == ([], blocked)
 
 
+@pytest.mark.parametrize(("level", "blocked"), [(levels.REPLACED_WAITS, 0), (levels.REPLACED_WAITS - 1, 1)])
+def test_a_repair_gives_up_no_tick_for_the_waits_of_a_run_that_it_will_replace(level: int, blocked: int) -> None:
+    driver = Repairing(level=level, awaits={"c": ["b"]})
+    driver.begin("old", "a", "b", "c")
+    driver.failed("old", 5)
+    driver.accept("a", 5, on("old", 5))
+    driver.accept("b", 5, on("a", 5))
+    driver.repair(repaired("a", 4, 5, at_once=1), repaired("c", 5))
+    assert (driver.lead(), driver.replay().blocked) == (["a4"], blocked)
+
+
 def catching_up(level: int, **timetable: Any) -> Repairing:
     """a has yet to catch up all its ticks, and f runs after it."""
     driver = Repairing(level=level, awaits={"b": ["a"], "c": ["f"]})
