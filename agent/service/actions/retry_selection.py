@@ -17,6 +17,7 @@ from agent.runtable.rows.model import (
     Past,
     Run,
 )
+from agent.runtable.rows.workspace_rows import KEEP_MS
 from agent.runtable.runs import sensors, workspaces
 from agent.runtable.table import Table
 from agent.runtable.ticks.tick_runs import counting_run
@@ -61,7 +62,18 @@ def for_clear(context: Context, run: Run, names: Collection[str], *, downstream:
 
 def lacks_workspace(context: Context, run: Run) -> bool:
     """Return whether the files that the instances of a run have shared are gone."""
-    return workspaces.is_missing(context.replica.table, run, context.now_ms())
+    table, now_ms = context.replica.table, context.now_ms()
+    return workspaces.is_missing(table, run, now_ms) or (run.final and _has_expired_unused(table, run, now_ms))
+
+
+def _has_expired_unused(table: Table, run: Run, now_ms: int) -> bool:
+    """Return whether a run has never opened an inherited folder, whose time therefore counts from an earlier run."""
+    kept = {one.kept.run_id for one in run.instances if one.kept is not None}
+    attempts = (attempt for one in run.instances if one.plan.needs_files for attempt in one.attempts)
+    if run.workspace is None or not (run.workspace.agent and kept) or any(one.started_at_ms for one in attempts):
+        return False
+    ends = (row.finished_at_ms for row in map(table.rows.finished.get, kept) if row is not None)
+    return now_ms >= max(ends, default=0) + KEEP_MS
 
 
 def _without_workspace(run: Run, selected: Collection[str]) -> Chosen:

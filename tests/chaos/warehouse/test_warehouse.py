@@ -50,6 +50,7 @@ BURSTS = {  # the same, with the number of a burst
     "a replay gives up a dismissed tick": (74388, 7, 1),
     "the ticks of a backlog cancel each other": (76896, 7, 2),
     "a tick follows while its schedule has disabled itself": (80879, 7, 3),
+    "the run of a repair has never opened its workspace": (82271, 4, 5),
     "an earlier repair gives up an input": (76159, 4, 2),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
