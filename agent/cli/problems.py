@@ -8,7 +8,6 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
 import click
-from click.core import ParameterSource
 
 from agent.cli import formatting
 from agent.cli.common import (
@@ -59,7 +58,8 @@ _HAPPENED: Final = {
 def problems(context: click.Context, /, *, check: bool, **selection: Any) -> None:
     """Show the ticks whose data is missing or stale: their causes, what they block, and what repairs them."""
     if context.invoked_subcommand is not None:
-        if check or any(context.get_parameter_source(name) is ParameterSource.COMMANDLINE for name in selection):
+        given = [name for name in selection if name != "limit" and selection[name] is not None]
+        if given or check:
             fail(f"put the options after `{context.invoked_subcommand}`", USAGE)
     else:
         context.invoke(_list, selection=selection, check=check)
@@ -68,7 +68,6 @@ def problems(context: click.Context, /, *, check: bool, **selection: Any) -> Non
 @online
 def _list(client: Client, selection: dict[str, Any], *, check: bool) -> None:
     if selection["job"] is not None and "/" in selection["job"]:
-        _refuse_other_project([selection["job"]], selection["project"])
         selection["project"], selection["job"] = job_of(selection["job"])
     until_s = time.monotonic() + UNREAD_S
     response = client.get(["problems"], consistent=True, **selection)
@@ -271,14 +270,7 @@ def dismiss(client: Client, jobs: Sequence[str], ids: Sequence[str], project: st
     formatting.output(response, lambda _: _show_dismissed(response, dry_run=options["dry_run"]))
 
 
-def _refuse_other_project(jobs: Sequence[str], project: str | None) -> None:
-    for job in jobs if project else ():
-        if job.rpartition("/")[0] not in ("", project):
-            fail(f"expected a job of --project {project}, got {job}", USAGE)
-
-
 def _jobs(jobs: Sequence[str], project: str | None) -> dict[str, object]:
-    _refuse_other_project(jobs, project)
     named = [text.rpartition("/") for text in jobs]
     projects = {owner or project_name(project) for owner, _slash, _name in named} or {project_name(project)}
     if len(projects) > 1:

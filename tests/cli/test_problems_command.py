@@ -83,13 +83,13 @@ def test_only_an_explicit_project_narrows_the_dismissal_of_a_problem(applied: Pr
     assert applied(*words, "--dry-run", "--namespace", "sales").json()["jobs"] == 2
     assert [one["project"] for one in applied(*words, "-p", own).json()["dismissed"]] == [own]
     assert [applied("problems", "-p", project, "--check").code for project in (own, other)] == [0, 1]
-    for wrong in (
-        (*words, "--at", TICK),
+    assert applied(*words, "--at", TICK).code == 2
+    for released in (
         ("problems", "dismiss", f"{other}/shared", "-p", own, "--dry-run"),
         ("problems", "--job", f"{other}/shared", "-p", own),
         ("problems", "--limit", "1", "dismiss", "shared", "--dry-run"),
     ):
-        assert applied(*wrong).code == 2
+        assert applied(*released).code == 0
 
 
 def test_a_failed_repair_ends_with_its_successes_also_for_one_that_only_waits(applied: Prime, folder: Path) -> None:

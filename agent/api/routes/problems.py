@@ -50,7 +50,7 @@ class DismissBody(s.Request, frozen=True):
     """Which ticks need no repair, and why. Either `problems`, or `project` with any of the keys after it.
 
     - `problems`: ids of groups. It means their roots and the ticks that nothing else holds up, or their stale ticks.
-      `project` and `namespace` narrow these ticks. `jobs` and a period are refused, and `stale` with open ticks.
+      `project` and `namespace` narrow these ticks. `jobs` and a period are refused, and `stale` without stale ticks.
     - `namespace`, `jobs`: their open ticks.
     - `since`, `until`: only ticks in this period, both included.
     - `stale`: the ticks that are stale because of these ticks, in place of open ones.

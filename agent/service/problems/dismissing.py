@@ -90,7 +90,7 @@ class Dismissing:
         if request.problems:
             survey = await self._problems.complete(request.problems, readable)
             roots = [root for root in survey.census.stale_by if stale_id(root) in request.problems]
-            if request.stale and any(each in survey.groups for each in request.problems):
+            if request.stale and not roots and any(each in survey.groups for each in request.problems):
                 raise Refusal("invalid", "stale: expected ids of stale ticks, got a problem with open ticks", 422)
             chosen = await paced(_of_groups(survey, request.problems))
         else:

@@ -17,7 +17,7 @@ from agent.util.timestamps import milliseconds, timestamp
 
 
 class RerunNotes:
-    """The notes. The request has been accepted by then, so a note that cannot be found is left out."""
+    """The notes. The request has been accepted by then, so no error here refuses it."""
 
     def __init__(self, specs: RunSpecs, outlooks: Outlooks) -> None:
         self._specs, self._outlooks = specs, outlooks
@@ -32,8 +32,8 @@ class RerunNotes:
         try:
             if not await self._specs.differs(run, rights):
                 return ""
-        except (Refusal, BlobError):
-            return ""
+        except (Refusal, BlobError) as error:
+            return f"it runs with the spec that it was accepted with; the applied job cannot be compared: {error}"
         text = "it runs with the spec that it was accepted with, and the applied job differs"
         if run.pipeline:
             return f"{text}; `prime job run {run.job} --pipeline` starts a pipeline with the applied jobs"

@@ -101,7 +101,7 @@ class PlannedTick:
 
     @property
     def in_doubt(self) -> JobKey | None:
-        """The job whose left-out ticks decide how this one ends, perhaps its own; None = the repair alone does."""
+        """The job on which other work decides how this one ends, perhaps its own; None = the repair alone does."""
         return self.key if self.left is not None and (self.moves or self.outdates) else self.relies_on
 
     def leave(self, reason: LeftOut, why: str) -> None:

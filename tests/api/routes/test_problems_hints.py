@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
+from agent.errors import Refusal
 from agent.runtable import commands as c
 from agent.service.problems import remedies, wait_graph
 from agent.service.problems.absent_agents import absence_notes
@@ -55,6 +57,11 @@ async def test_a_retry_names_latest_only_if_the_applied_job_differs(tmp_path: Pa
         for action, body in (("retry", sent), ("clear", {})):
             (note,) = (await house.act("load", action, 1, **body))["notes"]
             assert "--latest" in note
+        with mock.patch.object(
+            house.agent.service.run_specs, "differs", side_effect=Refusal("gone", "it is gone", 410)
+        ):
+            (note,) = (await house.act("load", "retry"))["notes"]
+        assert note.endswith("the applied job cannot be compared: it is gone")
         assert (await house.act("load", "retry", latest=True))["notes"] == []
 
 
