@@ -238,6 +238,15 @@ def test_a_repair_does_not_wait_behind_a_run_whose_input_is_disabled(
     assert (driver.lead(), driver.replay().blocked) == ([], blocked)
 
 
+def test_a_repair_waits_behind_a_scheduled_run_whose_input_is_at_work() -> None:
+    driver = Repairing(awaits={"c": ["b"]})
+    driver.begin("a", "b", "c")
+    driver.accept("a", 5)
+    driver.accept("b", 5, replace(on("a", 5), disabled=WhenDisabled.WAIT))
+    driver.repair(repaired("c", 5))
+    assert (driver.lead(), driver.replay().blocked, driver.replay().final) == ([], 0, False)
+
+
 @pytest.mark.parametrize(("level", "blocked"), [(levels.REPLACED_WAITS, 0), (levels.REPLACED_WAITS - 1, 1)])
 def test_a_repair_gives_up_no_tick_for_the_waits_of_a_run_that_it_will_replace(level: int, blocked: int) -> None:
     driver = Repairing(level=level, awaits={"c": ["b"]})
