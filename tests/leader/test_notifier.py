@@ -361,7 +361,7 @@ async def test_a_run_and_its_explanation_say_who_was_told_who_waits_and_who_neve
         left = datetime.fromisoformat(told["waiting"]["next"]) - datetime.fromisoformat(told["waiting"]["at"])
         assert timedelta(seconds=600) <= left < timedelta(seconds=660)
         second = await run(agent, "job")
-        await agent.until(lambda: len(rows.delivered) == 2)
+        await agent.until(lambda: (len(rows.delivered), len(rows.given_up)) == (2, 2))
         (behind,) = [
             one for one in (await agent.ok("GET", f"/api/v1/runs/{second}"))["events"] if one["state"] == "waiting"
         ]
