@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from tests.bench_runs.system import Missing, System
-from tests.e2e.cluster import free_ports
+from tests.e2e.ports import free_ports
 from tests.packages import install
 
 ROOT: Final = Path(__file__).parents[2]

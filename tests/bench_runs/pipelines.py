@@ -16,7 +16,7 @@ from tests.bench_runs.drivers.order import PARALLEL, ROW, WARM_UP, Order, second
 from tests.bench_runs.orchestrators import ORCHESTRATORS
 from tests.bench_runs.prime import Prime, apply
 from tests.bench_runs.system import Missing
-from tests.e2e.cluster import free_ports
+from tests.e2e.ports import free_ports
 
 AT_ONCE: Final = 4 * (os.cpu_count() or 1)  # the default slots of one agent
 Measure = Callable[[Order], dict[str, float]]

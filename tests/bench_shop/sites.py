@@ -6,9 +6,7 @@ import contextlib
 import http.client
 import json
 import os
-import random
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -22,6 +20,7 @@ from typing import Any, Final, Self
 
 from tests.bench_shop.bench import Bench, Release, note
 from tests.bench_shop.usage import cpu_s, memory_mib, tree_cpu_s
+from tests.e2e.ports import free_ports
 
 PRIME: Final = (sys.executable, "-P", str(Path(__file__).with_name("probe.py")))
 DAY_S: Final = 86_400
@@ -38,14 +37,6 @@ def until(condition: Callable[[], object], what: str, timeout_s: float = 600, pa
         if time.monotonic() > end_s:
             raise TimeoutError(f"waited {timeout_s:.0f} s for {what}")
         time.sleep(pause_s)
-
-
-def _free_port() -> int:
-    """Return a port below the range of outgoing connections, so that it stays free during a restart."""
-    while True:
-        with socket.socket() as probe, contextlib.suppress(OSError):
-            probe.bind(("127.0.0.1", random.SystemRandom().randrange(20000, 32000)))
-            return int(probe.getsockname()[1])
 
 
 @dataclass(slots=True)
@@ -69,7 +60,7 @@ class Agent:
         self.site, self.options = site, list(options)
         self.data = site.folder / f"agent{len(site.agents)}"
         self.log = self.data.with_suffix(".log")
-        self.port, self.bind = _free_port(), f"127.0.0.1:{_free_port()}"
+        self.port, self.bind = free_ports(1)[0], f"127.0.0.1:{free_ports(1)[0]}"
         site.agents.append(self)
 
     @property

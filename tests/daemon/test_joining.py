@@ -19,7 +19,7 @@ from agent.errors import Refusal
 from agent.runtable import commands as c
 from agent.runtable import levels
 from tests.api.harness import in_loop
-from tests.e2e.cluster import free_ports
+from tests.e2e.ports import free_ports
 
 
 @in_loop

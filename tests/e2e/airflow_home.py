@@ -12,8 +12,8 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from tests.e2e.cluster import free_ports
 from tests.e2e.documents.reader import Shell, follow
+from tests.e2e.ports import free_ports
 from tests.waiting import until
 
 START_S: Final = 600.0  # for what takes Airflow ten seconds of a core, which a busy machine gives late

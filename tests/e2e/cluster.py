@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import os
-import secrets
 import signal
-import socket
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
@@ -17,24 +15,10 @@ import urllib3
 from agent.client import Client, path
 from agent.security.cluster_keys import Keys, create, new_key
 from tests.e2e.agents import AgentProcess
+from tests.e2e.ports import free_ports
 from tests.waiting import WAIT_S, until
 
 ASK_S: Final = 5.0
-PORTS: Final = range(12_000, 32_000)  # below those that Linux gives to connections
-
-
-def free_ports(count: int) -> list[int]:
-    """Ports of the loopback address that nobody listens on. They are let go together, so that they differ.
-
-    None of those that the system gives to connections: one of these could take the port of an agent that is away.
-    """
-    with ExitStack() as held:
-        sockets: list[socket.socket] = []
-        while len(sockets) < count:
-            with suppress(OSError):  # somebody listens there
-                port = PORTS.start + secrets.randbelow(len(PORTS))
-                sockets.append(held.enter_context(socket.create_server(("127.0.0.1", port))))
-        return [one.getsockname()[1] for one in sockets]
 
 
 class Member(AgentProcess):

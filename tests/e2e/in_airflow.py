@@ -19,8 +19,9 @@ from agent.security import token_file
 from agent.service.tokens import new_token
 from tests.e2e.agents import JOB
 from tests.e2e.airflow_home import START_S, AirflowHome
-from tests.e2e.cluster import Member, free_ports
+from tests.e2e.cluster import Member
 from tests.e2e.documents.reader import document
+from tests.e2e.ports import free_ports
 from tests.times import time_at
 from tests.waiting import until
 

@@ -15,7 +15,7 @@ import pytest
 import urllib3
 import yaml
 
-from tests.e2e.cluster import free_ports
+from tests.e2e.ports import free_ports
 from tests.waiting import until
 
 ROOT: Final = Path(__file__).parent.parent.parent

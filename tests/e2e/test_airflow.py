@@ -16,7 +16,7 @@ import pytest
 
 from agent.client import Client, path
 from tests.e2e.agents import JOB, AgentProcess
-from tests.e2e.cluster import free_ports
+from tests.e2e.ports import free_ports
 from tests.times import time_at
 from tests.waiting import until
 

@@ -18,7 +18,8 @@ from agent.security import token_file
 from agent.service.tokens import new_token
 from tests.e2e.agents import JOB, PROGRAM
 from tests.e2e.balancer import NoBalancer, balancer, without_balancer
-from tests.e2e.cluster import Cluster, Member, free_ports, wait_final
+from tests.e2e.cluster import Cluster, Member, wait_final
+from tests.e2e.ports import free_ports
 from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(240)

@@ -9,7 +9,8 @@ import pytest
 
 from agent.client import path
 from tests.e2e.agents import JOB, PROGRAM
-from tests.e2e.cluster import Cluster, Member, free_ports
+from tests.e2e.cluster import Cluster, Member
+from tests.e2e.ports import free_ports
 from tests.s3 import s3
 from tests.waiting import until
 

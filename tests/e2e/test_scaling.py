@@ -67,6 +67,7 @@ def test_from_three_agents_to_nine_and_back_no_task_begins_twice_and_every_log_i
         load = Load(first, starts)
         load.top_up()
         added = [ephemeral(cluster, f"e{number}") for number in range(6)]
+        until(lambda: load.top_up() and all(member.is_ready() for member in added), "they start", every_s=LOOK_S)
         until(lambda: load.top_up() and roles(first) == VOTERS + Counter(ephemeral=6), "nine agents", every_s=LOOK_S)
         ids = {member.id for member in added}
 

@@ -18,9 +18,9 @@ import pytest
 
 from agent.client import Client
 from tests.e2e.agents import PROGRAM
-from tests.e2e.cluster import free_ports
 from tests.e2e.documents.machine import Machine, impossible, without_machines
 from tests.e2e.documents.reader import Shell
+from tests.e2e.ports import free_range
 from tests.kubernetes_cluster import NoCluster, own_cluster, without_cluster
 from tests.waiting import until
 
@@ -61,8 +61,8 @@ def agents(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Agents]:
     """One cluster for all documents."""
     folder = tmp_path_factory.mktemp("dev") / "examples"
     shutil.copytree(ROOT / "examples", folder)
-    port = next(one for one in iter(lambda: free_ports(1)[0], None) if one + APART * AGENTS < 32_000)
-    ports = [port + APART * number for number in range(AGENTS)]
+    ports = free_range(APART * AGENTS)[::APART]
+    port = ports[0]
     urls = [f"http://127.0.0.1:{each}" for each in ports]
     paths = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     environment = {**os.environ, "PATH": paths, "PRIME_HOST": ",".join(urls), "NO_COLOR": "1", "COLUMNS": "200"}

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import free_ports
 from tests.e2e.documents.conftest import Agents
 from tests.e2e.documents.reader import IN_CLONE, Shell, document, follow, section
+from tests.e2e.ports import free_ports
 
 pytestmark = [pytest.mark.timeout(600)]
 

@@ -1,0 +1,46 @@
+"""Loopback ports for servers that tests start later, or stop and start again."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import cache
+from itertools import cycle, islice
+from typing import Final
+
+PORTS: Final = range(12_000, 32_000)  # below those that Linux gives to connections, which could take one in a pause
+BLOCK: Final = 500
+
+
+def free_ports(count: int) -> list[int]:
+    """Return ports that nobody listens on, and that no other test has been given lately.
+
+    A port looks free until its server has started. So each process goes round a block of its own.
+    """
+    return list(islice(filter(_is_free, _own_block()[1]), count))
+
+
+def free_range(count: int) -> range:
+    """Return ports as `free_ports` does, but without a gap."""
+    while True:
+        ports = free_ports(count)
+        if ports == list(found := range(ports[0], ports[0] + count)):
+            return found
+
+
+@cache
+def _own_block() -> tuple[socket.socket, Iterator[int]]:
+    """Claim a block by listening on its first port until the process ends."""
+    for first in PORTS[::BLOCK]:
+        with suppress(OSError):
+            return socket.create_server(("127.0.0.1", first)), cycle(range(first + 1, first + BLOCK))
+    raise AssertionError("all blocks of ports are taken")
+
+
+def _is_free(port: int) -> bool:
+    try:
+        socket.create_server(("127.0.0.1", port)).close()
+    except OSError:
+        return False
+    return True
