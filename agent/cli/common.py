@@ -31,7 +31,7 @@ FOLDER: Final = "prime.folder"  # key in the context that all commands share
 START: Final = "prime.start"
 TARGET: Final = "prime.target"
 UNAUTHORIZED: Final = 401
-AGO: Final = re.compile(r"([0-9.]+(h|m|s|ms))+")
+AGO: Final = re.compile(r"(?=.)(?:(?P<days>[0-9]+)d)?(?P<rest>(?:[0-9.]+(?:h|m|s|ms))*)")
 F = TypeVar("F", bound=Callable[..., Any])
 
 
@@ -293,7 +293,7 @@ def project_name(name: str | None) -> str:
 
 
 def moment(text: str, flag: str) -> str:
-    """Return a time from the command line as RFC 3339. It may be `2026-03-08T07:30:00Z`, a date, or an age (`90m`)."""
+    """Return a time from the command line as RFC 3339. It may be `2026-03-08T07:30:00Z`, a date, or an age (`2d`)."""
     return read_moment(text, flag).isoformat().replace("+00:00", "Z")
 
 
@@ -326,16 +326,16 @@ def read_moment(text: str, flag: str) -> datetime:
 
 def read_clock(text: str, flag: str) -> datetime:
     """Parse a time as `read_moment`, but leave one without an offset as it is."""
-    from datetime import UTC, datetime
+    from datetime import UTC, datetime, timedelta
 
     from agent.jobspec.timing import duration
 
     try:
-        if AGO.fullmatch(text):
-            return datetime.now(UTC) - duration.parse(text)
+        if age := AGO.fullmatch(text):
+            return datetime.now(UTC) - timedelta(days=int(age["days"] or 0)) - duration.parse(age["rest"] or "0")
         return datetime.fromisoformat(text)
     except (ValueError, OverflowError):
-        such = "such as 2026-03-08T07:30:00Z, 2026-03-08, or 90m for 90 minutes ago"
+        such = "such as 2026-03-08T07:30:00Z, 2026-03-08, or an age such as 90m or 2d"
         fail(f"{flag} {text!r}: expected a time, {such}", USAGE)
 
 

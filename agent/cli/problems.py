@@ -245,7 +245,7 @@ def show_outlook(outlook: Json | None) -> None:
 @click.option("--problem", "ids", multiple=True, help="A problem with what only it holds up. Repeatable.", metavar="ID")
 @click.option("--namespace", help="Only jobs of this namespace.")
 @click.option("--at", help="Only this tick, or the ticks of this date.", metavar="TIME")
-@click.option("--since", help="Only ticks at or after this time: RFC 3339, a date, or an age (90m).", metavar="TIME")
+@click.option("--since", help="Only ticks from this time on: RFC 3339, a date, or an age (90m, 2d).", metavar="TIME")
 @click.option("--until", help="Only ticks up to this time. A date includes that day.", metavar="TIME")
 @click.option("--stale", is_flag=True, help="Dismiss the ticks that are stale because of these ticks.")
 @click.option("--reason", default="", help="Why they need no repair. It is kept in the audit log.", metavar="TEXT")

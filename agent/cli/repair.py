@@ -39,7 +39,7 @@ ROWS_MAX: Final = 100  # of each table of a plan
 
 @click.command(cls=Command)
 @click.argument("jobs", nargs=-1, metavar="[JOB]...", shell_complete=applied_jobs)
-@click.option("--since", help="Only ticks at or after this time: RFC 3339, a date, or an age (3h).", metavar="TIME")
+@click.option("--since", help="Only ticks from this time on: RFC 3339, a date, or an age (90m, 2d).", metavar="TIME")
 @click.option("--until", help="Only ticks up to this time. A date includes that day.", metavar="TIME")
 @click.option("-p", "--project", help="Only jobs of this project. Default: from optimus.yaml, else all.")
 @click.option("--namespace", help="Only jobs of this namespace.")

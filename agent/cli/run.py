@@ -63,7 +63,7 @@ run.add_command(import_run)
 @click.option("--state", type=click.Choice(STATES), help="Only runs in this state.")
 @click.option("--origin", type=click.Choice(ORIGINS), help="Only runs of this origin.")
 @click.option("--replay", help="Only runs of this replay.", metavar="ID")
-@click.option("--since", help="Created at or after this time: RFC 3339, or an age (90m).", metavar="TIME")
+@click.option("--since", help="Created at or after this time: RFC 3339, or an age (90m, 2d).", metavar="TIME")
 @click.option("--until", help="Created before this time.", metavar="TIME")
 @click.option(
     "-L", "--limit", default=20, show_default=True, type=click.IntRange(1, 1000), help="Number of runs, at most."
@@ -161,7 +161,7 @@ def _show_run(response: dict[str, Any]) -> None:
 @click.option("--attempt", type=click.IntRange(1), help="Number of the attempt. Default: the last one.")
 @click.option("-f", "--follow", is_flag=True, help="Show new output until the end.")
 @click.option("--tail", type=click.IntRange(0), help="Only the last N lines of each instance.", metavar="N")
-@click.option("--since", help="Only lines since this time: RFC 3339, or an age (90m).", metavar="TIME")
+@click.option("--since", help="Only lines since this time: RFC 3339, or an age (90m, 2d).", metavar="TIME")
 @click.option("--stream", type=click.Choice(["stdout", "stderr"]), help="Only lines of this stream.")
 @click.option("--timestamps", is_flag=True, help="Show the time and stream of each line.")
 @on_a_run

@@ -139,7 +139,7 @@ def nearest(word: str, known: Iterable[str]) -> str:
     """
     import difflib  # only needed for problems
 
-    names = sorted(known)
+    names = sorted(set(known))
     close = closest(word, names)
     listed = ", ".join(names[:_WORDS_MAX]) + (", ..." if len(names) > _WORDS_MAX else "") or "none"
     if len(names) > _WORDS_MAX:

@@ -194,6 +194,7 @@ def test_a_refused_document_reads_as_its_errors_and_carries_every_problem() -> N
 
 def test_the_nearest_known_word_is_suggested() -> None:
     assert nearest("onwer", ["owner", "name"]) == "; did you mean 'owner'? Known: name, owner"
+    assert nearest("x", ["load", "load"]) == "; known: load"  # several projects have that job
     assert nearest("SCHEDULE", ["schedule"]) == "; did you mean 'schedule'? Known: schedule"
     assert nearest("desc", ["description", "window"]) == "; did you mean 'description'? Known: description, window"
     assert nearest("", ["owner"]) == "; known: owner"

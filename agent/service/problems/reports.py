@@ -90,7 +90,7 @@ class Reports:
             remedy = await paced(remedy_of(survey, group, below, scope, above))
         newest = {key: numbers[-1] for key, numbers in (*roots.items(), *blocks.items())}
         deadlines = await paced(deadlines_of(graph, newest))
-        first = heapq.nsmallest(listed, roots.values(), key=lambda numbers: _order(graph, numbers))
+        first = heapq.nsmallest(listed, roots.values(), key=lambda numbers: _order(graph, numbers, above))
         nearest, urgent = list(islice(blocks.values(), listed)), deadlines[:listed]
         ends = await self.ends(
             graph,
@@ -203,9 +203,10 @@ def _by_job(graph: WaitGraph, numbers: Iterable[int]) -> Steps[dict[str, tuple[i
     return found
 
 
-def _order(graph: WaitGraph, numbers: Sequence[int]) -> tuple[bool, str]:
-    """Return the place of a job among the roots of a group: those that hold up others first."""
-    return not any(map(graph.under, numbers)), graph.nodes[numbers[0]].ticks.key
+def _order(graph: WaitGraph, numbers: Sequence[int], wanted: Container[int] | None) -> tuple[bool, bool, str]:
+    """Return the place of a job among the roots of a group: first the wanted ones, then those that hold up others."""
+    is_other = wanted is not None and not any(number in wanted for number in numbers)
+    return is_other, not any(map(graph.under, numbers)), graph.nodes[numbers[0]].ticks.key
 
 
 def _deadline(graph: WaitGraph, deadline: Deadline, ends: ExpectedEnds) -> v.DeadlineView:

@@ -114,6 +114,7 @@ async def test_the_command_of_a_filtered_list_begins_at_the_roots_that_concern_i
     async with outage(tmp_path, *ROOTS) as house:
         (problem,) = (await problems(house.agent, query))["problems"]
         assert problem["narrowed"]
+        assert problem["roots"][0]["job"] in repaired, "its log is the one to look at"
         assert await typed(house, problem["command"]) == repaired
         assert (await problems(house.agent, query))["open_ticks"] == 0
 

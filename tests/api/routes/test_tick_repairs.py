@@ -139,6 +139,19 @@ async def test_a_tick_older_than_a_success_needs_consent_and_its_waiting_run_doe
 
 
 @in_loop
+async def test_the_command_of_a_problem_has_older_while_a_later_tick_writes(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down, house.slow = {"load 1"}, {"load 2"}
+        await house.apply(job("load", days=2))
+        rows = house.agent.replica.table.rows
+        await house.agent.until(lambda: rows.finished and house.written)
+        await house.apply(job("load", days=2, **BY_WINDOW))
+        (problem,) = (await house.agent.ok("GET", "/api/v1/problems"))["problems"]
+        assert problem["command"] == f"prime repair --problem {problem['id']} --older"
+        assert await house.plan() == ([], {"load 1": "older"})
+
+
+@in_loop
 async def test_a_job_that_runs_after_a_repaired_one_gets_no_tick_older_than_its_success(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
         house.down = {"load 1"}
