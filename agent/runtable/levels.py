@@ -105,5 +105,6 @@ AWAITED_GAPS: Final = 11  # with `depends_on_past`, a repair waits for the ticks
 FOLLOWED_BEFORE: Final = 12  # FOLLOWED_ONCE also holds after another scheduler has had the job for a time
 NEW_FOLLOWERS: Final = 12  # a follower's tick from before its apply counts as the tick that it follows
 REPLACED_WAITS: Final = 12  # a repair gives up no tick for the waits of a run that it has yet to replace
+OLD_WAITS: Final = 12  # an upgrade also dismisses the old ticks whose runs have not ended
 
 NEWEST: Final = 12  # the highest level that this program understands

@@ -15,6 +15,7 @@ from agent.jobspec.timeline import Part, Timeline
 from agent.leader.due_ticks import spec_of
 from agent.leader.earlier_ticks import EarlierRuns, Known, Result, earlier_spans
 from agent.runtable import commands as c
+from agent.runtable import levels
 from agent.runtable.handlers.record_fills import SPANS_MAX
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, WhenDisabled
 from agent.runtable.rows.model import Overlap, RunState
@@ -122,6 +123,16 @@ def test_an_upgrade_opens_no_tick_older_than_seven_days(line: Upgrading) -> None
         ("03-04 02", 1, "failed, dismissed"),
         ("03-05 02", 1, "failed"),
     ]
+
+
+@pytest.mark.parametrize(("level", "shown"), [(levels.OLD_WAITS - 1, "running"), (levels.NEWEST, "running, dismissed")])
+def test_nor_does_it_open_an_old_tick_whose_run_still_waits(line: Upgrading, level: int, shown: str) -> None:
+    line.apply("j", DAILY, depends_on_past=True)
+    line.days(FAILED, *[SUCCESS] * 9)
+    line.driver.level = level
+    assert line.driver.up().ok
+    assert line.fill()
+    assert [line.shown()[place][2] for place in (1, -1)] == [shown, "running"]
 
 
 def test_a_new_schedule_gets_the_earlier_runs_of_its_job_and_none_is_dismissed(line: Upgrading) -> None:

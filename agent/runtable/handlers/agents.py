@@ -103,7 +103,7 @@ def raise_level(table: Table, at_least: int = 0, *, founding: bool = False) -> N
     if rows.level < levels.SCHEDULES <= level and rows.limits.runs_max == Limits().runs_max:
         rows.limits = replace(rows.limits, runs_max=schedules.RUNS_MAX)
     if rows.level < levels.TICK_RECORDS <= level:
-        tick_record.create_all(table)
+        tick_record.create_all(table, level)
     if rows.level < levels.SPARED_RUNS <= level and (rows.finished or rows.records):
         rows.forgotten_index = rows.index  # the rows so far do not say whether they are needed
     if founding and rows.level < levels.MASKED_LOGS <= level:

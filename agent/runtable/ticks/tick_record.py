@@ -172,13 +172,15 @@ def create(table: Table, key: str) -> None:
         table.put_record(key, TickRecord(filled=(project, job) not in table.past.ticks))
 
 
-def create_all(table: Table) -> None:
-    """Give all schedules a record, when the cluster reaches the level. The leader then enters the earlier runs."""
+def create_all(table: Table, level: int) -> None:
+    """Give all schedules a record, when the cluster rises to a level. The leader then enters the earlier runs."""
     dismissed = Ranges((max(0, table.rows.time_ms - OPENED_BY_UPGRADE_MS),), (TickState.DISMISSED,))
     for key, row in table.rows.schedules.items():
         table.put_record(key, TickRecord(periods=_earlier_periods(row), filled=False, dismissed=dismissed))
     for run in table.rows.runs.values():
         of_run(table, run, TickState.RUNNING)
+    for key, record in list(table.rows.records.items()) if level >= levels.OLD_WAITS else ():
+        table.put_record(key, replace(record, dismissed=dismissed))
 
 
 def _earlier_periods(row: Schedule) -> tuple[Period, ...]:
