@@ -73,13 +73,16 @@ export default function days() {
   );
   const release = () => (dragging = false);
   addEventListener("pointerup", release);
+  const fitting = () => (innerWidth < 700 ? 7 : innerWidth < 1100 ? 14 : 28);
+  const resized = () => answer && answer.days.length !== fitting() && session.refresh();
+  addEventListener("resize", resized);
 
   async function read() {
     const mine = (asked += 1);
     const given = Object.fromEntries(
       ["namespace", "search", "until", "only_problems", "cursor"].map((name) => [name, parameters().get(name)]),
     );
-    const [{ project }, days] = [session, innerWidth < 700 ? 7 : innerWidth < 1100 ? 14 : 28];
+    const [{ project }, days] = [session, fitting()];
     const found = await Promise.all([
       getNewer("/days", { ...given, project, days, zone: ZONE, limit: PAGE }),
       get("/jobs", { project, limit: 1 }),
@@ -382,6 +385,7 @@ export default function days() {
     close() {
       clearTimeout(typing);
       removeEventListener("pointerup", release);
+      removeEventListener("resize", resized);
     },
   };
 }

@@ -49,7 +49,12 @@ export const withOutput = ({ why, output }) => [withCommands(why), output && !wh
 const link = (ticks) => fullyNamed({ ...ticks, name: ticks.job }, ticks.run ? runPath(ticks.run) : undefined);
 /** When something is expected to end. @param {{expected_end: string | null, if_repaired: boolean}} one */
 export const expected = (one) =>
-  one.expected_end && [one.if_repaired ? "if repaired now, ends about " : "ends about ", time(one.expected_end)];
+  one.expected_end && [
+    one.if_repaired ? "if repaired now, ends about " : "ends about ",
+    time(nextMinute(one.expected_end)),
+  ];
+/** Rounding up hides no missed deadline. @param {string} at */
+const nextMinute = (at) => Math.ceil(Date.parse(at) / 60_000) * 60_000;
 /** The first jobs of some ticks. @param {Ticks[]} all @param {number} jobs how many there are */
 function firstJobs(all, jobs) {
   const some = [...new Map(all.map((one) => [`${one.project}/${one.job}`, one])).values()].slice(0, NAMED);
@@ -133,6 +138,7 @@ export const problemLines = (answer) =>
     const name = fullName(one.roots[0]) + (one.root_jobs > 1 ? ` and ${count(one.root_jobs - 1, "more job")}` : "");
     const under = one.replay ? answer.repairs.get(one.replay) : null;
     const done = under ? Object.values(under.counts).reduce((sum, number) => sum + number, under.passed) : 0;
+    const foreign = !may("viewer", one.roots[0]);
     const total = one.root_ticks + one.blocked_ticks;
     const repairable = one.repairable || reopens(one);
     const mend = (/** @type {string} */ title) => repair(title, { problems: [one.id] }, closedIds([one]));
@@ -184,10 +190,10 @@ export const problemLines = (answer) =>
       el(
         "div",
         { class: "since" },
-        el("p", {}, count(total, "tick")),
+        el("p", {}, count(foreign ? one.blocked_ticks : total, "tick")),
         el("p", { class: "quiet small" }, "since ", time(one.since)),
       ),
-      actions(one.id, name, answer, repairable && mend, one.roots, one.blocks),
+      actions(one.id, foreign ? `the ticks below ${name}` : name, answer, repairable && mend, one.roots, one.blocks),
     );
   });
 
@@ -253,7 +259,7 @@ function dismiss(id, name, { project, index: seen }) {
       return [
         el("b", {}, `Closes ${count(ticks, "tick")} of ${count(jobs, "job")} without a run.`),
         " Their data stays missing or stale, and a missing tick meets no dependency.",
-        unfinished > 0 && el("p", {}, `Unfinished ticks (${unfinished}) still run, and are open again if they fail.`),
+        unfinished > 0 && el("p", {}, `Unfinished ticks (${unfinished}) may still run. A failure opens them again.`),
         still_blocked > 0 && el("p", {}, `Ticks below them that stay open: ${still_blocked}.`),
       ];
     },

@@ -131,7 +131,7 @@ def test_a_range_of_days_is_selected_and_repaired_and_the_rest_dismissed(
         expect(selected).to_have_count(4)
         expect(cell("shop-a", " 8 Jan")).to_be_focused()
         page.set_viewport_size({"width": 360, "height": 900})
-        reread(page)
+        expect(page.locator("tr", has_text="shop-a").locator("td")).to_have_count(7)
         assert cramped(page) == []
         page.get_by_role("button", name="Repair").click()
         confirm(page)
