@@ -176,7 +176,7 @@ def _schedules(replica: Replica, schedules: ScheduleStatistics) -> Iterator[Meas
     now_ms, missed = replica.clock.now_ms(), replica.table.rows.ticks_missed
     next_ms = schedules.next_ms(now_ms)
     yield "prime_schedules", _by_label(schedules.counts)
-    yield "prime_schedule_lag_seconds", schedules.lag_ms(now_ms) / 1000
+    yield "prime_schedule_lag_seconds", schedules.lag_ms(replica.table, now_ms) / 1000
     yield "prime_schedule_next_tick_timestamp_seconds", {(): next_ms / 1000} if next_ms is not None else {}
     yield "prime_ticks_missed_total", _by_label({reason: missed.get(reason, 0) for reason in MissedReason})
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -214,10 +214,10 @@ def when(text: str) -> str:
 
 
 def expected(entry: Json) -> str:
-    """Return the expected end of a tick in words, "" if it has none."""
+    """Return the expected end of a tick in words, "" if it has none. Rounding up hides no missed deadline."""
     if entry["expected_end"] is None:
         return ""
-    at = datetime.fromisoformat(entry["expected_end"]).replace(second=0, microsecond=0)
+    at = (datetime.fromisoformat(entry["expected_end"]) + timedelta(seconds=59.999)).replace(second=0, microsecond=0)
     return f"ends about {when(at.isoformat())}" + (" if repaired now" if entry["if_repaired"] else "")
 
 
@@ -292,8 +292,8 @@ def _show_dismissed(response: Json, *, dry_run: bool) -> None:
     click.echo(f"{'would dismiss' if dry_run else 'dismissed'} {what}{cut}")
     if response["unfinished"]:
         formatting.note(
-            f"note: not ended yet: {count(response['unfinished'], 'tick')}; they still run, and a failure or a cancel "
-            "opens a tick again. To prevent that, stop a catch-up and cancel the runs, and then dismiss"
+            f"note: not ended yet: {count(response['unfinished'], 'tick')}; they may still run, and a failure or a "
+            "cancel opens a tick again. To prevent that, stop a catch-up and cancel the runs, and then dismiss"
         )
     if response["still_blocked"]:
         formatting.note(f"note: still open below: {count(response['still_blocked'], 'tick')}; see `prime problems`")

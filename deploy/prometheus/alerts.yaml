@@ -202,7 +202,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} ticks lack their data"
+          summary: "Ticks lack their data ({{ $value }})"
           description: >-
             They have failed, were cancelled or missed, are overdue, or wait for such a tick. `prime problems` shows the
             causes and the commands that repair them. The alert ends when each tick has succeeded or was dismissed.

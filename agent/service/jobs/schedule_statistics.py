@@ -93,9 +93,10 @@ class ScheduleStatistics:
                 return Group.CATCHING_UP, None
         return Group.ENABLED, tick_ms
 
-    def lag_ms(self, now_ms: int) -> int:
+    def lag_ms(self, table: Table, now_ms: int) -> int:
         """Return for how long the oldest due tick has waited, 0 if none waits. Schedules that catch up do not count."""
-        return max(0, now_ms - min(self._ticks.values(), default=now_ms))
+        behind = table.schedule_changes.catching_up  # its last tick waits for the runs of the earlier ones
+        return max(0, now_ms - min((at_ms for key, at_ms in self._ticks.items() if key not in behind), default=now_ms))
 
     def next_ms(self, now_ms: int) -> int | None:
         """Return the next tick of any schedule, or None."""

@@ -68,8 +68,5 @@ def _below(finder: OpenTickFinder, key: str) -> list[str]:
 def _next_awaiting(finder: OpenTickFinder, key: str, upstream_ms: int) -> int | None:
     """Return the first tick of a job at or after a tick above it, if that is soon but not due yet."""
     row = finder.table.rows.schedules.get(key)
-    try:
-        tick_ms = finder.timelines.of(key).next_ms(upstream_ms - 1) if row is not None and row.runs else None
-    except ValueError:  # this host does not know the time zone
-        return None
+    tick_ms = finder.timelines.next_ms(key, upstream_ms - 1) if row is not None and row.runs else None
     return tick_ms if tick_ms is not None and finder.now_ms < tick_ms <= finder.now_ms + AHEAD_MS else None

@@ -13,7 +13,7 @@ from agent.jobspec.timeline import Timeline
 from agent.leader.due_ticks import spec_of
 from agent.leader.timelines import timeline_of
 from agent.runtable.rows.schedule_rows import Timetable
-from agent.runtable.rows.tick_rows import UNDER_WAY, TickState
+from agent.runtable.rows.tick_rows import FOR_EVER, UNDER_WAY, TickState
 from agent.runtable.table import Table
 from agent.util.timestamps import milliseconds, moment
 
@@ -85,6 +85,13 @@ class Timelines:
         except ValueError:  # this host does not know the time zone
             found = None
         return tick_ms - 1 if found is None else found
+
+    def next_ms(self, key: str, after_ms: int) -> int:
+        """Return the first tick of a job after a time, or FOR_EVER."""
+        try:
+            return self.of(key).next_ms(after_ms) or FOR_EVER
+        except ValueError:  # this host does not know the time zone
+            return FOR_EVER
 
     def deadline_ms(self, key: str, tick_ms: int) -> int | None:
         """Return the earliest deadline that the job has for a tick, or None."""

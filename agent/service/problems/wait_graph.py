@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import Final
@@ -23,11 +23,12 @@ from agent.service.problems.job_needs import ON_PURPOSE
 from agent.service.problems.open_ticks import KINDS, OpenKind, OpenTickFinder, OpenTicks
 from agent.service.problems.run_causes import cause, first_failed
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of, one_tick
-from agent.service.problems.waits import is_stuck
+from agent.service.problems.waits import is_stuck, strict_gates
 from agent.service.reach import UNLIMITED, Reach, ask_owner
 from agent.util.pacing import Steps
 
 APART_MAX: Final = 100  # the newest ticks of a range have their own cause; older ones share the last of these (P12)
+AHEAD_MAX: Final = 10  # nodes of an upstream, the newest, that ticks without a run can wait for (P12)
 UNREAD: Final = "the cause is still being read"
 FREED: Final = "could not start, and nothing holds it up any more"
 NOT_FOLLOWED: Final = "no run, although a job that it runs after has succeeded"
@@ -89,22 +90,25 @@ class WaitGraph:
         self.below: dict[int, list[int]] = {}
         self.unread: dict[EndedRun, int] = {}
         self._ended: dict[str, tuple[int, ...]] = {}  # by job: its open nodes that wait for nothing
+        self._open: dict[str, tuple[int, ...]] = {}  # by job: all its open nodes
         self._others: dict[Ticks, tuple[int, ...]] = {}
 
     def is_foreign(self, key: str) -> bool:
         """Return whether a job is beyond the reach."""
         return not self.reach.has_job(self.finder.table, key)
 
-    def of_job(self, key: str, open_ticks: Iterable[OpenTicks]) -> tuple[int, ...]:
-        """Return the nodes of all open ticks of a job, oldest first."""
+    def of_job(self, key: str, open_ticks: Iterable[OpenTicks] | None = None) -> tuple[int, ...]:
+        """Return the nodes of all open ticks of a job, oldest first. open_ticks: these, if the caller has them."""
+        if key in self._open:
+            return self._open[key]
         going: list[int] = []
-        for ticks in open_ticks:
+        for ticks in self.finder.open_ticks(*job_of(key)) if open_ticks is None else open_ticks:
             if ticks.state in UNFINISHED:
                 going += self.of_ticks(one_tick(key, ticks.last_ms, ticks.state))
             elif ticks.kind is OpenKind.BLOCKED:  # the backlog of its schedule
                 going.append(self._add(Node(ticks, ticks.kind)))
         ended = self._open_ended(key)
-        return tuple(sorted([*ended, *going], key=self._last_ms) if ended else going)
+        return self._open.setdefault(key, tuple(sorted([*ended, *going], key=self._last_ms) if ended else going))
 
     def prepare(self, ticks: Ticks) -> Steps[None]:
         """Do in steps what `of_ticks` might do at once for a long chain of waits."""
@@ -282,13 +286,35 @@ class WaitGraph:
             return self.of_waits(tick.holders, tick.run)
         before = self.finder.catches_up_with(node.ticks.key) if state is TickState.NONE else None
         if before := before or self.finder.stopped_before(node.ticks):
-            return self.of_waits([before], None)
+            awaited, faulty = self.of_waits([before], None)
+            ahead = [*self._ahead(node.ticks, before)]
+            return tuple(dict.fromkeys((*awaited, *ahead))), tuple(dict.fromkeys((*faulty, *ahead)))
         if state is TickState.FOLLOWED_FAILED:
             return self.of_waits(self.finder.followed(node.ticks), None)
         if state is not TickState.UPSTREAM_FAILED or node.ending is None:
             return (), ()
         awaited, _above = self.of_waits(self._ended_for(node, node.ending), None)
         return awaited, tuple(number for number in awaited if self._is_faulty(self.nodes[number]))
+
+    def _ahead(self, ticks: Ticks, before: Ticks) -> Iterator[int]:
+        """Yield the open nodes for which ticks behind a stopped catch-up will wait. before: where it has stopped."""
+        table, run = self.finder.table, self.finder.tick(before).run
+        if before.key != ticks.key:
+            yield from self._awaited_later(ticks, followed_jobs(table, ticks.key)[0], 0)
+        elif run is not None:  # later runs have the same dependencies, and a window of about the same length
+            for plan in strict_gates(run):
+                key = job_names.meant(table, f"{plan.project}/{plan.job}")
+                yield from self._awaited_later(ticks, key, max(plan.ticks_ms) - min(plan.ticks_ms))
+
+    def _awaited_later(self, ticks: Ticks, key: str, back_ms: int) -> Iterator[int]:
+        """Yield open nodes of a job of which each of some ticks awaits the latest tick, and those of a time before."""
+        numbers = () if self.is_foreign(key) else self.of_job(key)
+        end = bisect_right(numbers, ticks.last_ms, key=lambda number: self.nodes[number].ticks.first_ms)
+        for number in numbers[max(0, end - AHEAD_MAX) : end]:
+            at_ms, timelines = min(self._last_ms(number), ticks.last_ms), self.finder.timelines
+            reader_ms = max(ticks.first_ms, timelines.next_ms(ticks.key, at_ms - 1))
+            if reader_ms < timelines.next_ms(key, at_ms + back_ms):
+                yield number
 
     @staticmethod
     def _is_faulty(node: Node) -> bool:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, TriggerRule
-from agent.runtable.rows.model import RUN_FINAL, RUN_SUCCESSFUL, RUN_UNSUCCESSFUL, Run
+from agent.runtable.rows.model import RUN_FINAL, RUN_SUCCESSFUL, RUN_UNSUCCESSFUL, Run, RunState
 from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.runs.past import past_of
 from agent.runtable.runs.trigger_rules import Decision, decide
@@ -54,6 +54,12 @@ def holders_of(table: Table, run: Run) -> list[Ticks]:
         if any(run_id in table.rows.runs for run_id in earlier):
             found.append(one_tick(key, run.previous_ms, TickState.RUNNING))
     return found
+
+
+def strict_gates(run: Run) -> Iterator[GatePlan]:
+    """Yield the dependencies of a run that one failed tick keeps shut."""
+    plans = (gate.plan for gate in run.gates if gate.plan.kind is GateKind.TICKS and gate.plan.ticks_ms)
+    return (plan for plan in plans if decide(plan.rule, [RunState.FAILED]) is Decision.UPSTREAM_FAILED)
 
 
 def _at_gate(table: Table, plan: GatePlan) -> Iterator[Ticks]:

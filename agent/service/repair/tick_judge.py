@@ -366,7 +366,7 @@ class TickJudge:
         if going and not (freed or tick.changed):
             return LeftOut.RUNNING, "its run has the applied spec, and waits for nothing that a repair could run"
         if self._is_left_to_schedule(tick) and not (freed or self._is_named(tick)):
-            return LeftOut.RUNNING, "its schedule has yet to give it a run"
+            return LeftOut.RUNNING, "its schedule will run it"
         excepted = tick.key in self._selection.excepted or not self._may_touch(tick)
         return (LeftOut.EXCEPTED, "its job is excepted") if excepted else None
 

@@ -12,7 +12,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from agent.runtable import levels
 from agent.service.problems import reports
-from tests.api.harness import Prime, in_loop, prime
+from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.api.incidents import TICKS, after, apply, fails_on, problems, run_of, settled, start_schedules
 
 DISMISS = "/api/v1/problems/dismiss"
@@ -284,6 +284,39 @@ async def test_ticks_that_a_schedule_cannot_catch_up_with_are_blocked_too(tmp_pa
         assert (found["open_ticks"], jobs_of(problem["blocks"])) == (5, {"facts": ("blocked", 4)})
         await apply(agent, "facts", after("load"), "behavior: {catch_up: false, depends_on_past: true}\n")
         assert (await problems(agent))["open_ticks"] == 5  # the schedule still has to catch up with its old ticks
+
+
+@pytest.mark.parametrize(("rule", "blocked"), [("all_success", {"model", "report", "copy"}), ("all_done", {"model"})])
+@in_loop
+async def test_ticks_behind_a_stopped_catch_up_are_below_the_later_failures_too(
+    tmp_path: Path, rule: str, blocked: set[str]
+) -> None:
+    async with prime(tmp_path) as agent:
+        codes = fails_on(2, code=1).replace("}}0{{", "}}" + fails_on(4) + "{{")
+        await apply(agent, "load", MOCK_EXIT_CODE=codes)
+        await apply(agent, "model", after("load"))
+        await apply(agent, "report", after("model", more=f", trigger_rule: {rule}"), DUE)
+        text = job_yaml("copy") + "schedule: {after: report}\nbehavior: {needs_ticks: all}\n"
+        await agent.ok("POST", "/api/v1/projects/p/namespaces/n/jobs", {"specs": [{"path": "job.yaml", "yaml": text}]})
+        start_schedules(agent)
+        rows = agent.replica.table.rows
+        await agent.until(lambda: len(rows.finished) == 6 and len(rows.runs) == 3)
+        (later,) = [one for one in (await problems(agent))["problems"] if one["since"] == TICKS[2]]
+        assert jobs_of(later["blocks"]).keys() == blocked
+        assert [one["job"] for one in later["deadlines"]] == ["report"] * ("report" in blocked)
+        assert (await problems(agent, "job=report"))["problem_count"] == 1 + ("report" in blocked)
+
+
+@in_loop
+async def test_the_last_tick_of_a_blocked_catch_up_is_no_lag_of_the_schedules(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, "load", MOCK_EXIT_CODE=fails_on(4))
+        await apply(agent, "facts", after("load"), "behavior: {catch_up: true, depends_on_past: true}\n")
+        start_schedules(agent)
+        rows = agent.replica.table.rows
+        await agent.until(lambda: len(rows.finished) == 6 and len(rows.runs) == 1)
+        async with agent.client.get("/metrics") as response:
+            assert "prime_schedule_lag_seconds 0.0\n" in await response.text()
 
 
 async def repaired(agent: Prime, problem: Any) -> Any:
