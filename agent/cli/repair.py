@@ -154,7 +154,7 @@ def _show_plan(plan: dict[str, Any]) -> None:
 
 
 def _left_out(plan: dict[str, Any]) -> str:
-    return f"this command does not repair the {count(plan['left_out_total'], 'tick')} that the plan leaves out"
+    return f"the plan leaves out {count(plan['left_out_total'], 'tick')}"
 
 
 def _what(tick: dict[str, Any]) -> str:
@@ -192,7 +192,7 @@ def _show(response: dict[str, Any]) -> None:
     else:
         click.echo(_result(started))
         if response["plan"]["left_out_total"] and not response["duplicate"]:
-            formatting.note(f"{_left_out(response['plan'])}; see `prime problems`")
+            formatting.note(f"{_left_out(response['plan'])}; `prime problems` shows what is still open")
 
 
 def _progress(started: dict[str, Any]) -> str:

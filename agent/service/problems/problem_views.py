@@ -59,7 +59,7 @@ class DeadlineView(msgspec.Struct, frozen=True, kw_only=True):
 class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     """The ticks that have one cause (`roots`), and the open ticks that they hold up (`blocks`).
 
-    The lists have one entry for each job, and are cut. The numbers are of the whole.
+    The lists have one entry for each job, the selected jobs first, and are cut. The numbers are of the whole.
 
     - `id`: derived from the cause. Requests that repair or dismiss take it.
     - `kind`: of the roots, as in `JobTicksView`.

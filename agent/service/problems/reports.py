@@ -5,7 +5,8 @@ from __future__ import annotations
 import heapq
 from bisect import bisect_left
 from collections.abc import Container, Iterable, Mapping, Sequence
-from itertools import chain, islice
+from functools import partial
+from itertools import chain
 from typing import Final
 
 from msgspec.structs import replace
@@ -91,7 +92,9 @@ class Reports:
         newest = {key: numbers[-1] for key, numbers in (*roots.items(), *blocks.items())}
         deadlines = await paced(deadlines_of(graph, newest))
         first = heapq.nsmallest(listed, roots.values(), key=lambda numbers: _order(graph, numbers, above))
-        nearest, urgent = list(islice(blocks.values(), listed)), deadlines[:listed]
+        is_other = partial(_is_other, graph, scope)
+        nearest = [blocks[key] for key in heapq.nsmallest(listed, blocks, key=is_other)]
+        urgent = heapq.nsmallest(listed, deadlines, key=lambda deadline: is_other(deadline.key))
         ends = await self.ends(
             graph,
             [*(numbers[-1] for numbers in (*first, *nearest)), *(deadline.node for deadline in urgent)],
@@ -201,6 +204,10 @@ def _by_job(graph: WaitGraph, numbers: Iterable[int]) -> Steps[dict[str, tuple[i
         found[ticks.key] = (*others[:place], number, *others[place:])
         yield
     return found
+
+
+def _is_other(graph: WaitGraph, scope: Scope, key: str) -> bool:
+    return not scope.has(graph.finder.table, key)
 
 
 def _order(graph: WaitGraph, numbers: Sequence[int], wanted: Container[int] | None) -> tuple[bool, bool, str]:

@@ -280,4 +280,6 @@ class Prospects:
             return f"{what} becomes outdated, and its job needs only its latest tick; repair again afterwards"
         if self._finder.is_superseded(key, tick_ms):
             return f"{what} is older than a success of its job; mark its run as success, or replay it"
+        if state_of(self._table, project, job, tick_ms) in {*UNDER_WAY, TickState.UPSTREAM_FAILED}:
+            return f"{what} is not selected; `prime problems --job {key}` shows what holds it up"
         return f"{what} is not selected; add --tick {key}@{timestamp(tick_ms)}, or take the command of `prime problems`"

@@ -15,7 +15,7 @@ from agent.cli import repair
 from agent.service.problems import scopes
 from tests.api.harness import in_loop
 from tests.api.incidents import problems
-from tests.api.repairing import Warehouse, day, job, warehouse
+from tests.api.repairing import PLANS, Warehouse, day, job, warehouse
 
 DISMISS = "/api/v1/problems/dismiss"
 
@@ -117,6 +117,23 @@ async def test_the_command_of_a_filtered_list_begins_at_the_roots_that_concern_i
         assert problem["roots"][0]["job"] in repaired, "its log is the one to look at"
         assert await typed(house, problem["command"]) == repaired
         assert (await problems(house.agent, query))["open_ticks"] == 0
+
+
+@pytest.mark.parametrize("name", ["facts", "chart"])
+@in_loop
+async def test_a_filtered_list_names_its_own_blocked_jobs_first(tmp_path: Path, name: str) -> None:
+    async with outage(tmp_path, *ROOTS) as house:
+        (problem,) = (await problems(house.agent, f"job={name}"))["problems"]
+        assert (problem["blocks"][0]["job"], problem["blocked_jobs"]) == (name, 2)
+
+
+@in_loop
+async def test_a_plan_does_not_suggest_a_tick_that_only_waits_itself(tmp_path: Path) -> None:
+    async with outage(tmp_path, *ROOTS) as house:
+        await house.begin(job("report", "facts"), ticks=7)
+        plans = [(await house.agent.ok("POST", PLANS, {"jobs": [f"p/{name}"]}))["plan"] for name in ("facts", "report")]
+        assert "--tick p/orders@" in plans[0]["left_out"][0]["why"]
+        assert "`prime problems --job p/facts`" in plans[1]["left_out"][0]["why"]
 
 
 @in_loop
