@@ -106,5 +106,6 @@ FOLLOWED_BEFORE: Final = 12  # FOLLOWED_ONCE also holds after another scheduler 
 NEW_FOLLOWERS: Final = 12  # a follower's tick from before its apply counts as the tick that it follows
 REPLACED_WAITS: Final = 12  # a repair gives up no tick for the waits of a run that it has yet to replace
 OLD_WAITS: Final = 12  # an upgrade also dismisses the old ticks whose runs have not ended
+OVERTAKING_RUNS: Final = 12  # `AWAITED_RERUNS` also holds for a first run at work whose tick was due at the plan
 
 NEWEST: Final = 12  # the highest level that this program understands

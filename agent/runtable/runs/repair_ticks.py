@@ -12,6 +12,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from agent.runtable import codec, levels
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import NEVER, RUN_UNSUCCESSFUL, Run, RunState
 from agent.runtable.rows.replay_rows import RepairTerms, Replay
@@ -283,14 +284,22 @@ class _Outlook:
         return self._has_rerun_after(project, job, tick_ms) or any(unexamined)
 
     def _has_rerun_after(self, project: str, job: str, tick_ms: int) -> bool:
-        """Return whether a later tick runs again, or is about to, in work that does not wait for this repair."""
+        """Return whether a later tick runs, or is about to run again, in work that does not wait for this repair."""
         rows, others = self._table.rows, self._table.replaying.of_jobs.get((project, job), {})
         ends = (rows.replays[replay_id].plan.jobs[position].stretches[-1][1] for replay_id, position in others.items())
         planned = (self._comes_first(project, job, last_ms) for last_ms in ends if last_ms > tick_ms)
         if rows.level >= levels.PLANNED_RERUNS and any(planned):
             return True
+        if rows.level >= levels.OVERTAKING_RUNS and self._is_overtaken(project, job, tick_ms):
+            return True
         later = reruns_after(self._table, project, job, tick_ms)
         return any(not run.claimed or self._comes_first(project, job, run.scheduled_at_ms) for run in later)
+
+    def _is_overtaken(self, project: str, job: str, tick_ms: int) -> bool:
+        """Return whether a later tick is at work that was due at the plan. Newer ones might never cease (P1)."""
+        runs = (self._table.rows.runs[run_id] for run_id in self._table.concurrency.active((project, job)))
+        working = (run.scheduled_at_ms for run in runs if run.begun and run.origin in TICK_ORIGINS)
+        return any(tick_ms < at_ms <= self._replay.created_at_ms for at_ms in working)
 
     def _at_past(self, before: past.Before | None, run: Run | None = None) -> None:
         if before is None or before.done:

@@ -52,6 +52,7 @@ BURSTS = {  # the same, with the number of a burst
     "a tick follows while its schedule has disabled itself": (80879, 7, 3),
     "the run of a repair has never opened its workspace": (82271, 4, 5),
     "an earlier repair gives up an input": (76159, 4, 2),
+    "a waiting later run overtakes an input": (84182, 4, 1),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 

@@ -683,6 +683,21 @@ def test_a_tick_waits_while_the_success_that_stands_for_its_input_runs_again(
     assert (driver.work(failing), driver.replay().blocked) == (["a1", *ran], 1 - len(ran))
 
 
+@pytest.mark.parametrize(
+    ("level", "hour", "ran"),
+    [(levels.OVERTAKING_RUNS, 1, ["b0"]), (levels.OVERTAKING_RUNS, 100, []), (levels.OVERTAKING_RUNS - 1, 1, [])],
+)
+def test_a_tick_waits_for_a_first_run_that_may_stand_for_its_input_unless_that_is_newer_than_the_plan(
+    level: int, hour: int, ran: list[str]
+) -> None:
+    driver = failed_input(level)
+    later = driver.accept("a", hour)
+    driver.repair(repaired("b", 0))
+    assert (driver.lead(), driver.replay().blocked) == ([], 1 - len(ran))
+    driver.go("bq2bq", None, later)
+    assert driver.work() == ran
+
+
 @pytest.mark.parametrize(("level", "going"), [(levels.FRESH_INPUTS, ["a1"]), (levels.FRESH_INPUTS - 1, ["a1", "b0"])])
 def test_a_failed_tick_waits_for_the_rerun_that_may_replace_its_stale_input(level: int, going: list[str]) -> None:
     driver = Repairing(level=level, awaits={"b": ["a"]})
