@@ -685,14 +685,16 @@ def test_a_tick_waits_while_the_success_that_stands_for_its_input_runs_again(
 
 @pytest.mark.parametrize(
     ("level", "hour", "ran"),
-    [(levels.OVERTAKING_RUNS, 1, ["b0"]), (levels.OVERTAKING_RUNS, 100, []), (levels.OVERTAKING_RUNS - 1, 1, [])],
+    [(levels.OVERTAKING_RUNS, 11, ["b0"]), (levels.OVERTAKING_RUNS, 13, []), (levels.OVERTAKING_RUNS - 1, 11, [])],
 )
 def test_a_tick_waits_for_a_first_run_that_may_stand_for_its_input_unless_that_is_newer_than_the_plan(
     level: int, hour: int, ran: list[str]
 ) -> None:
     driver = failed_input(level)
-    later = driver.accept("a", hour)
+    driver.now_ms = at(12)
     driver.repair(repaired("b", 0))
+    driver.now_ms = at(14)
+    later = driver.accept("a", hour, origin=Origin.SCHEDULE)
     assert (driver.lead(), driver.replay().blocked) == ([], 1 - len(ran))
     driver.go("bq2bq", None, later)
     assert driver.work() == ran
@@ -813,14 +815,6 @@ def test_the_run_of_a_replay_does_not_fail_with_a_past_that_a_repair_has(level: 
     assert driver.stop().ok if cancelled else driver.work()
     succeeds = level >= levels.AWAITED_REPAIRS and not cancelled
     assert driver.state("a", 1) is (TickState.SUCCESS if succeeds else TickState.UPSTREAM_FAILED)
-
-
-def test_a_tick_does_not_wait_for_the_first_run_of_a_later_tick_of_its_input() -> None:
-    driver = failed_input()
-    driver.now_ms = at(12)
-    driver.accept("a", 11, origin=Origin.SCHEDULE)
-    driver.repair(repaired("b", 0))
-    assert (driver.lead(), driver.replay().blocked) == ([], 1)
 
 
 # -- no tick runs twice ------------------------------------------------------------------------------------------------
