@@ -247,6 +247,21 @@ def test_a_run_whose_past_allowed_it_says_which_run_that_was(driver: Scheduling)
     assert mentions(second.why, "s1")
 
 
+@pytest.mark.parametrize("state", [InstanceState.SUCCESS, InstanceState.FAILED])
+def test_a_run_that_was_partly_marked_while_it_waited_is_queued_and_not_skipped_p4(
+    driver: Scheduling, state: InstanceState
+) -> None:
+    driver.give(1)
+    plans = (task(), hook("tidy", InstanceKind.TEARDOWN))
+    driver.give(2, *plans, past=True, max_active=1, overlap=Overlap.SKIP)
+    driver.submit(run_id="r1")
+    assert driver.mark("bq2bq", state, "s2").ok
+    end(driver, "s1")
+    assert (driver.run("s2").held, driver.instance("bq2bq", "s2").state) == (True, state)
+    end(driver, "r1")
+    assert begun(driver, "s2") == [True]
+
+
 def test_only_the_table_makes_such_gates(driver: Scheduling) -> None:
     gate = GatePlan(GateKind.PAST, "p", "j")
     assert driver.submit(gates=(gate,)).code == "invalid"
