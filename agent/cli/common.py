@@ -335,7 +335,7 @@ def read_clock(text: str, flag: str) -> datetime:
             return datetime.now(UTC) - timedelta(days=int(age["days"] or 0)) - duration.parse(age["rest"] or "0")
         return datetime.fromisoformat(text)
     except (ValueError, OverflowError):
-        such = "such as 2026-03-08T07:30:00Z, 2026-03-08, or an age such as 90m or 2d"
+        such = "such as 2026-03-08T07:30:00Z, 2026-03-08, or an age (90m or 2d)"
         fail(f"{flag} {text!r}: expected a time, {such}", USAGE)
 
 

@@ -214,7 +214,7 @@ def when(text: str) -> str:
 
 
 def expected(entry: Json) -> str:
-    """Return the expected end of a tick in words, "" if it has none. Rounding up hides no missed deadline."""
+    """Return the expected end of a tick in words, "" if it has none. It is rounded up, so that a late end shows."""
     if entry["expected_end"] is None:
         return ""
     at = (datetime.fromisoformat(entry["expected_end"]) + timedelta(seconds=59.999)).replace(second=0, microsecond=0)

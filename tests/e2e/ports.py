@@ -14,9 +14,9 @@ BLOCK: Final = 500
 
 
 def free_ports(count: int) -> list[int]:
-    """Return ports that nobody listens on, and that no other test has been given lately.
+    """Return the next unused ports of this process's block.
 
-    A port looks free until its server has started. So each process goes round a block of its own.
+    A port looks free until its server has started, so each process has its own block and takes the ports in turn.
     """
     return list(islice(filter(_is_free, _own_block()[1]), count))
 

@@ -53,7 +53,7 @@ export const expected = (one) =>
     one.if_repaired ? "if repaired now, ends about " : "ends about ",
     time(nextMinute(one.expected_end)),
   ];
-/** Rounding up hides no missed deadline. @param {string} at */
+/** Round up, so that a late end shows. @param {string} at */
 const nextMinute = (at) => Math.ceil(Date.parse(at) / 60_000) * 60_000;
 /** The first jobs of some ticks. @param {Ticks[]} all @param {number} jobs how many there are */
 function firstJobs(all, jobs) {

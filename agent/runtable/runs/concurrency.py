@@ -83,7 +83,7 @@ def accept(table: Table, run: Run) -> list[str]:
     if not starts and table.rows.level >= levels.QUEUED_CLAIMS and _is_in_plan(table, run):
         run.overlap = Overlap.QUEUE
     if not starts and run.overlap is Overlap.SKIP and any(instance.final for instance in run.instances):
-        run.overlap = Overlap.QUEUE  # it was marked or retried while it waited for its past, and final is final (P4)
+        run.overlap = Overlap.QUEUE  # it was marked or retried while it waited; a result cannot be skipped (P4)
     if starts or run.overlap is Overlap.SKIP:
         table.add_run(run)
         if not starts:

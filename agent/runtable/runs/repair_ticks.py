@@ -296,7 +296,7 @@ class _Outlook:
         return any(not run.claimed or self._comes_first(project, job, run.scheduled_at_ms) for run in later)
 
     def _is_overtaken(self, project: str, job: str, tick_ms: int) -> bool:
-        """Return whether a later tick is at work that was due at the plan. Newer ones might never cease (P1)."""
+        """Return whether a later tick is at work. Ticks after the plan do not count, so the wait ends (P1)."""
         runs = (self._table.rows.runs[run_id] for run_id in self._table.concurrency.active((project, job)))
         working = (run.scheduled_at_ms for run in runs if run.begun and run.origin in TICK_ORIGINS)
         return any(tick_ms < at_ms <= self._replay.created_at_ms for at_ms in working)

@@ -307,7 +307,7 @@ class WaitGraph:
                 yield from self._awaited_later(ticks, key, max(plan.ticks_ms) - min(plan.ticks_ms))
 
     def _awaited_later(self, ticks: Ticks, key: str, back_ms: int) -> Iterator[int]:
-        """Yield open nodes of a job of which each of some ticks awaits the latest tick, and those of a time before."""
+        """Yield the open nodes of a job that some ticks will await. back_ms: how far their window reaches back."""
         numbers = () if self.is_foreign(key) else self.of_job(key)
         end = bisect_right(numbers, ticks.last_ms, key=lambda number: self.nodes[number].ticks.first_ms)
         for number in numbers[max(0, end - AHEAD_MAX) : end]:
