@@ -186,10 +186,9 @@ class Start:
         model, created = self._model, ms_of(run["created_at"])
         if need.rule != "all_success" and await self._was_skipped(need.table, tick):
             return True
-        if any(spec.needs_ticks == "latest" for _since, spec in model.jobs[need.table].versions):
-            later = model.between(need.table, tick, self._load.began)
-            if any(model.partition(need.table, one).since <= self._load.began for one in later):
-                return True
+        replaces = any(spec.needs_ticks == "latest" for _since, spec in model.jobs[need.table].versions)
+        if replaces and model.written_after(need.table, tick) <= self._load.began:
+            return True
         if model.jobs[need.table].paused(min(tick, created), created, "deleted"):
             return True  # a job that is not applied has no timetable
         as_scheduled = run["origin"] == "schedule" or model.replays.get(run["replay"], {}).get("repair")

@@ -217,6 +217,11 @@ class Model:
         """Return the data of a tick, which is empty at first."""
         return self._partitions.setdefault((table, tick), Partition())
 
+    def written_after(self, table: str, tick: int) -> float:
+        """Return when a later time first got data, also one that is no tick, as an import can have it."""
+        later = (one.since for (of, at), one in self._partitions.items() if of == table and at > tick)
+        return min(later, default=NEVER)
+
     def load(self, run: str, table: str, tick: int) -> Load:
         """Return the work of a run. At first it has none, or what a repair has kept."""
         if run not in self.loads:
