@@ -74,9 +74,9 @@ class RepairedTickView(View, frozen=True):
     - `action`: `run` all instances, `take_over` a waiting run, or `continue` after the instances in `keeps`.
     - `run`: its present run, null if none is known.
     - `changed`: whether the applied job differs from that of this run, null if unknown.
-    - `ends_stale`: it gets its missing data, and will be stale because the repair leaves an input stale.
-    - `relies_on`: the `project/job` of a tick above it that other work, such as a replay, may still change. If that
-      tick ends open or stale, this one may too. Null if there is none.
+    - `ends_stale`: it gets its missing data, and is expected to be stale because an input stays or becomes so.
+    - `relies_on`: the `project/job` of a tick above it that other work, such as a replay, may still change. The
+      plan expects that work to succeed. If it fails, this tick stays as it is. Null if there is none.
     """
 
     project: str

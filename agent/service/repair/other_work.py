@@ -20,6 +20,7 @@ from agent.runtable.runs.past import past_of
 from agent.runtable.runs.repair_ticks import is_ruled_out
 from agent.runtable.table import Table
 from agent.runtable.ticks.replay_ticks import claimants, may_pass
+from agent.runtable.ticks.tick_data import last_run
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.repair.plan import PlannedTick
@@ -46,6 +47,31 @@ def is_passed(table: Table, tick: PlannedTick) -> bool:
     """Return whether a replay or a repair that has a tick may leave it as it is."""
     claims = claimants(table, *tick.key, tick.tick_ms)
     return any((is_ruled_out if claim[0].plan.repair else may_pass)(table, *claim, tick.tick_ms) for claim in claims)
+
+
+def replays_with(table: Table, project: str, job: str, tick_ms: int) -> list[Replay]:
+    """Return the unfinished replays and repairs that have yet to consider a tick, or have its unfinished run."""
+    found = [replay for replay, _position in claimants(table, project, job, tick_ms)]
+    run = last_run(table, project, job, tick_ms)[1]
+    own = table.rows.replays.get(run.replay) if isinstance(run, Run) else None
+    return found if own is None or own.final else [*found, own]
+
+
+def may_be_ahead(table: Table, tick: PlannedTick, run: Run | None, above: tuple[str, str, int]) -> bool:
+    """Return whether a replay may run a tick before other work has changed an input, for which no gate waits.
+
+    A replay keeps only the order of its own runs. A repair also waits for schedules and for earlier replays.
+    """
+    if run is not None and not run.final and not run.claimed:
+        return True
+    theirs = replays_with(table, *above)
+    for own in replays_with(table, *tick.key, tick.tick_ms):
+        others = [other for other in theirs if other.parts != own.parts]
+        if own.plan.repair is None and (others or not theirs or (own.plan.reverse and above[:2] == tick.key)):
+            return True
+        if any(other.created_at_ms >= own.created_at_ms for other in others):
+            return True
+    return False
 
 
 class OtherWork:

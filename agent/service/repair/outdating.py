@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec.structs import replace
 
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.gate_rows import GatePlan
+from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import NEVER, Run, RunState
 from agent.runtable.rows.tick_rows import FOR_EVER, MISSED, UNDER_WAY, WITHOUT_RUN, WROTE, TickRecord, TickState
 from agent.runtable.runs.past import is_needed
@@ -21,6 +21,7 @@ from agent.runtable.ticks.tick_data import awaited, is_stale
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.problems.open_ticks import OpenTickFinder
+from agent.service.repair.other_work import may_be_ahead
 from agent.service.repair.plan import COMING, LeftOut, PlannedTick, RepairPlan, stretches
 from agent.service.stale.changes import can_be_stale, has_data
 from agent.service.submit.gates import Upstreams
@@ -32,12 +33,14 @@ class Outdating:
     Attributes:
         writing: for jobs with `depends_on_past`, the last tick so far whose task the plan runs.
         first: for the same jobs, the first tick that outdates the later ones.
+        tainted: for the same jobs, the first left-out tick that becomes stale, and makes all later ones so.
     """
 
     def __init__(self, finder: OpenTickFinder, plan: RepairPlan) -> None:
         self._finder, self._table, self._plan = finder, finder.table, plan
         self.writing: dict[JobKey, int] = {}
         self.first: dict[JobKey, PlannedTick] = {}
+        self.tainted: dict[JobKey, int] = {}
 
     # -- the ticks that it reaches -------------------------------------------------------------------------------------
 
@@ -93,12 +96,13 @@ class Outdating:
         may_run = not stopped or (freeable and not tick.ends_run)
         if tick.left is LeftOut.IN_REPAIR:
             tick.outdates = True
-            too_early = any(each.left is None for each in above)  # no replay waits for a later repair
+            too_early = any(may_be_ahead(self._table, tick, run, each) for each in self._unawaited(tick, run, inputs))
+            too_early = too_early or any(each.left is None for each in above)  # no replay waits for a later repair
             keeps = stopped and tick.state is TickState.STALE  # its old data
             stays = keeps and (reached or is_stale(self._table, *tick.key, tick.tick_ms))
             tick.ends_stale = stays or too_early or self.stale_input(inputs) is not None
         elif tick.unfinished or ((tick.released or follows) and may_run):
-            too_early = self.reads_early(tick, run, inputs)
+            too_early = stopped or self.reads_early(tick, run, inputs)  # a skip can let it begin at any time
             tick.outdates = may_run
             tick.ends_stale = may_run and (too_early or self.stale_input(inputs) is not None)
         else:
@@ -107,15 +111,26 @@ class Outdating:
             tick.ends_stale = stored and (tick.outdates or tick.state is TickState.STALE)
         if tick.outdates and is_needed(self._table, "/".join(tick.key)):
             self.first.setdefault(tick.key, tick)
+            if tick.ends_stale:
+                self.tainted.setdefault(tick.key, tick.tick_ms)
+
+    def passes_on(self, tick: PlannedTick, above: Sequence[PlannedTick]) -> None:
+        """Record what a replaced tick does to those below. They wait for its inputs to run, not to become stale."""
+        self.leaves(tick, None, (), reached=True)
+        tick.ends_stale = any(each.ends_stale and (each.outdates or each.left is None) for each in above)
 
     def reads_early(self, tick: PlannedTick, run: Run | None, inputs: Sequence[GatePlan]) -> bool:
         """Return whether the unfinished run of a tick, or the next one, may begin before an input has changed."""
+        return bool(self._unawaited(tick, run, inputs))
+
+    def _unawaited(self, tick: PlannedTick, run: Run | None, inputs: Sequence[GatePlan]) -> list[tuple[str, str, int]]:
+        """Return the inputs of a tick that change, and for which no gate of its run waits."""
         shut = inputs
         if run is not None and not run.final:
             own = [gate for gate in inputs if (gate.project, gate.job) == tick.key and run.behind]
             shut = [*own, *(gate.plan for gate in run.gates if gate.waits)] if run.only_waits else ()
         held = {above for gate in shut for above in awaited([gate]) if self._holds(tick, gate, *above)}
-        return any(above not in held for above in awaited(inputs) if self.changes(*above))
+        return [above for above in awaited(inputs) if self.changes(*above) and above not in held]
 
     def changes(self, project: str, job: str, tick_ms: int) -> bool:
         """Return whether the plan runs a tick, or expects it to change or to become stale."""
@@ -130,6 +145,11 @@ class Outdating:
             return False
         states = awaited_tick_states(self._table, replace(gate, ticks_ms=(tick_ms,)))
         return decide(gate.rule, [*states, RunState.SUCCESS]) in {Decision.WAIT, Decision.UPSTREAM_FAILED}
+
+    def stale_past(self, tick: PlannedTick) -> tuple[GatePlan, ...]:
+        """Return the earlier tick of its job that makes all later ones stale, in the form of a dependency."""
+        first_ms = self.tainted.get(tick.key, tick.tick_ms)
+        return (GatePlan(GateKind.TICKS, *tick.key, ticks_ms=(first_ms,)),) if first_ms < tick.tick_ms else ()
 
     def stale_input(self, inputs: Sequence[GatePlan]) -> tuple[str, str, int] | None:
         """Return an awaited tick that will be stale after the repair, or None."""

@@ -61,7 +61,7 @@ class PlannedTick:
         outdates: it is left out, and changes or becomes stale all the same. So do the ticks below it.
         moves: it is left out, and gets another state all the same. So do the ticks that follow it without a run.
         ends_stale: it will be stale after the repair.
-        relies_on: the job of a tick above it that other work may still change. If that goes wrong, so may this tick.
+        relies_on: the job of a tick above it that other work may still change. If its task fails, so may this tick.
         replaced: a later success has closed it. It only passes staleness on, and the plan does not list it.
     """
 
@@ -98,6 +98,11 @@ class PlannedTick:
     def unfinished(self) -> bool:
         """Whether it has no result yet."""
         return self.state in UNDER_WAY or self.state is TickState.NONE
+
+    @property
+    def is_unsure(self) -> bool:
+        """Whether it is left to a run or a replay, which may succeed or not."""
+        return self.left in {LeftOut.RUNNING, LeftOut.IN_REPAIR} and self.doubtful
 
     @property
     def in_doubt(self) -> JobKey | None:

@@ -106,7 +106,7 @@ class Prospects:
                 return previous.tick_ms, False
         before = tick_before(self._table, *job.key, tick_ms, previous_ms)
         replayed_ms = self._last_replayed.get(job.key, tick_ms)
-        if replayed_ms < tick_ms and (before is None or before.tick_ms < replayed_ms):  # it is passed over until then
+        if replayed_ms < tick_ms and (before is None or before.tick_ms <= replayed_ms):  # it is passed over until then
             return replayed_ms, False
         return None if before is None else (before.tick_ms, before.done)
 
@@ -202,6 +202,8 @@ class Prospects:
         if planned is not None and (planned.left in COMING or planned.released):
             fails = planned.spoiled if planned.state is TickState.STALE else planned.blocked
             return RunState.FAILED if fails else RunState.SUCCESS
+        if planned is not None and planned.replaced and planned.spoiled:
+            return RunState.FAILED
         if planned is None and any(claimants(self._table, project, job, tick_ms)):
             return RunState.SUCCESS
         return RunState.FAILED if self._never_ends(project, job, tick_ms, planned) else None
@@ -263,7 +265,9 @@ class Prospects:
         return NoRun.DISABLED in states or decide(GatePlan(GateKind.TICKS).rule, states) is Decision.UPSTREAM_FAILED
 
     def _waits_for(self, tick: PlannedTick, project: str, job: str, tick_ms: int) -> str:
-        return f"it would wait in vain: {self.missing(tick, project, job, tick_ms)}"
+        planned = self._plan.find(project, job, tick_ms)
+        verb = "might" if planned is not None and planned.is_unsure else "would"
+        return f"it {verb} wait in vain: {self.missing(tick, project, job, tick_ms)}"
 
     def missing(self, tick: PlannedTick, project: str, job: str, tick_ms: int) -> str:
         """Return why an awaited tick does not run, and what to do."""
@@ -274,6 +278,8 @@ class Prospects:
         planned = self._plan.find(project, job, tick_ms)
         if planned is not None and planned.left is None:
             return f"{what} {'will be stale' if planned.ends_stale else 'runs again'}"
+        if planned is not None and planned.is_unsure:
+            return f"{what} is left to other work; repair again when that has ended"
         if planned is not None and not planned.replaced:
             return f"{what} is left out"
         if planned is not None and planned.state is TickState.STALE:

@@ -26,7 +26,7 @@ from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.undecided_ticks import stopped
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.repair.inheritance import WHOLE, EarlierRuns, has_new_input, repeats_task
-from agent.service.repair.other_work import OtherWork, is_notable, is_passed
+from agent.service.repair.other_work import OtherWork, is_notable, is_passed, replays_with
 from agent.service.repair.outdating import Outdating
 from agent.service.repair.plan import INCLUDED_BY, LeftOut, PlannedJob, PlannedTick, RepairAction, RepairPlan
 from agent.service.repair.prospects import Prospects, will_be_missed
@@ -149,7 +149,8 @@ class TickJudge:
         if tick.replaced:
             job.ticks[tick.tick_ms], tick.needs = tick, [each for each in case.above if each.replaced]
             tick.leave(LeftOut.SUPERSEDED, "a later tick has succeeded")
-            self.outdating.leaves(tick, None, (), reached=True)
+            self.outdating.passes_on(tick, case.above)
+            tick.spoiled = await self._others.may_fail(tick, None)
             return
         tick.blocked = bool(case.obstacle) and (run is None or run.final or run.only_waits)
         tick.changed = None if run is None or not run.bundle else run.bundle != job.prepared.digest
@@ -188,7 +189,7 @@ class TickJudge:
         rewritten = any(self.outdating.writing.get(job.key) in gate.ticks_ms for gate in own)
         renewed, cause = rewritten or any(each.left is None for each in above), self.outdating.cause(tick, above)
         tick.relies_on = next(filter(None, (each.in_doubt for each in above)), self._doubted.get(job.key))
-        case = _Case(above, (*gates, *own), renewed, renewed or cause is not None)
+        case = _Case(above, (*gates, *own, *self.outdating.stale_past(tick)), renewed, renewed or cause is not None)
         if tick.replaced:
             return case if case.reached or self._is_replayed(tick, above) else None
         read = next((job.ticks.get(gate.ticks_ms[0]) for gate in own), None)  # `waited` may get no data
@@ -231,6 +232,13 @@ class TickJudge:
         next_ms = self._finder.timelines.of("/".join(job.key)).next_ms(tick.tick_ms) or FOR_EVER
         return tick.state is not TickState.RUNNING or next_ms <= self._finder.now_ms
 
+    def _may_be_cancelled(self, job: PlannedJob, tick: PlannedTick) -> bool:
+        """Return whether a left-out tick has or gets a run that a later one can cancel. That of a repair is spared."""
+        assert job.prepared is not None
+        replays = replays_with(self._table, *tick.key, tick.tick_ms)
+        exposed = any(replay.plan.repair is None for replay in replays) if replays else tick.unfinished or tick.released
+        return exposed and job.prepared.overlap is Overlap.CANCEL_PREVIOUS
+
     def _is_replayed(self, tick: PlannedTick, above: Sequence[PlannedTick]) -> bool:
         """Return whether a replay or a repair may run a tick. That ends its dismissal, and outdates others."""
         replays = claimants(self._table, *tick.key, tick.tick_ms)
@@ -269,6 +277,8 @@ class TickJudge:
     async def _leave(self, job: PlannedJob, tick: PlannedTick, run: Run | None, case: _Case) -> None:
         """Record the expected result of a tick that the repair does not run."""
         await self._foresee_others(tick, run, case)
+        if self._may_be_cancelled(job, tick):
+            tick.blocked = tick.spoiled = tick.doubtful = True
         missed = tick.released and will_be_missed(self._table, *tick.key, tick.tick_ms)
         unsure = missed or self.follows_after_all(tick.key, tick.tick_ms)
         if tick.left is not LeftOut.IN_REPAIR and (unsure or self._prospects.stops_schedule(tick)):
@@ -300,7 +310,8 @@ class TickJudge:
         tick.doubtful = tick.left is LeftOut.IN_REPAIR or bool(tick.changed) or not (run and run.only_waits)
         ended = tick.state in ENDED_AS or tick.state is TickState.STALE
         passed = ended and is_passed(self._table, tick)
-        tick.blocked = tick.spoiled or passed or (tick.blocked and tick.left in {LeftOut.IN_REPAIR, LeftOut.BELOW})
+        held = case.stuck if tick.left is LeftOut.IN_REPAIR else tick.left is LeftOut.BELOW
+        tick.blocked = tick.spoiled or passed or (tick.blocked and held)
         tick.doubtful |= not tick.spoiled
 
     def _is_in_line(self, job: PlannedJob, tick: PlannedTick) -> bool:
@@ -350,11 +361,9 @@ class TickJudge:
 
     def _is_taken(self, tick: PlannedTick, run: Run | None, *, freed: bool) -> Reason | None:
         """Return why a tick is left to other work. freed: the plan has something that its run waits for."""
-        others = [replay for replay, _position in claimants(self._table, *tick.key, tick.tick_ms)]
+        others = replays_with(self._table, *tick.key, tick.tick_ms)
         others += filter(None, [self.withheld(tick.key).get(tick.tick_ms)])
         going = run is not None and not run.final
-        if run is not None and going and (own := self._table.rows.replays.get(run.replay)) and not own.final:
-            others.append(own)
         if others:
             if self._may_touch(tick) and (freed or tick.tick_ms in self.open[tick.key]):  # not for a whole backfill
                 self._plan.others[others[0].parts[0]] = None

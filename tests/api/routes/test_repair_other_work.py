@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from tests.api.harness import in_loop
 from tests.api.incidents import problems
 from tests.api.repairing import (
@@ -395,3 +397,34 @@ async def test_a_run_waits_for_a_new_follower_of_a_catch_up(tmp_path: Path) -> N
         await house.repair()
         await house.agent.until(lambda: len(house.written) == 12)
         assert all(house.written.index(f"copy {n} v1") < house.written.index(f"report {n} v1") for n in (2, 3, 4))
+
+
+@pytest.mark.parametrize(("periods", "ends_stale"), [([(2, 2), (1, 1)], True), ([(1, 2)], False)])
+@in_loop
+async def test_a_plan_expects_stale_data_if_replays_rewrite_the_past_out_of_order(
+    tmp_path: Path, periods: list[tuple[int, int]], ends_stale: bool
+) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"sums 3"}
+        await settle(house, job("sums", days=3, behavior={"catch_up": True, "depends_on_past": True}), ticks=3)
+        house.down, house.slow = set(), {"sums"}
+        for first, last in periods:
+            await replay(house, "sums", first, last)
+            await house.agent.until(lambda first=first: f"sums {first} v1" in house.written)
+        ticks = (await house.agent.ok("POST", PLANS, {}))["plan"]["ticks"]
+        assert {short(tick): tick["ends_stale"] for tick in ticks} == {"sums 3": ends_stale}
+
+
+@pytest.mark.parametrize("overlap", ["queue", "cancel_previous"])
+@in_loop
+async def test_no_tick_relies_on_a_replayed_run_that_a_new_tick_can_cancel(tmp_path: Path, overlap: str) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"report"}
+        await settle(house, job("load"), job("report", "load"), ticks=2)
+        await house.apply(job("load", behavior={"max_active_runs": 1, "overlap": overlap}), job("report", "load"))
+        house.down, house.slow = set(), {"load"}
+        await replay(house, "load", 1, 1)
+        plan = (await house.agent.ok("POST", PLANS, {}))["plan"]
+        (why,) = (tick["why"] for tick in plan["ticks"] + plan["left_out"] if tick["job"] == "report")
+        doubt = f"it might wait in vain: load {day(1)} is left to other work; repair again when that has ended"
+        assert why == ("it has failed; its result depends on other work on load" if overlap == "queue" else doubt)

@@ -61,8 +61,6 @@ async def check(model: Model, api: Api, response: Any) -> None:
     failed += [key for key in unlisted if key[0] in stopping and known[key]["state"] == "failures"]
     reopened = [key for key, tick in left_out.items() if _is_reopened(model, key, tick, shown, began)]
     excused = left_out.keys() | _with_those_below(model, shown, failed + given_up + overtaken + reopened)
-    let_down = _let_down(model, shown, planned, left_out) - excused
-    excused |= let_down
     for key, now in sorted(shown.items()):
         (table, tick), state = key, now["state"]
         if state in FAILED and model.jobs[table].spec.needs_all and not now["dismissed"] and key not in known:
@@ -71,7 +69,6 @@ async def check(model: Model, api: Api, response: Any) -> None:
         unneeded = state in NEVER_OPEN or (state in ON_PURPOSE and not model.jobs[table].spec.window.incremental)
         is_closed = now["dismissed"] or _is_replaced(model, key, shown) or (unneeded and key not in planned)
         is_wrong = key in known and (now["stale"] if state == "success" else not is_closed)
-        model.counts["let down"] += is_wrong and key in let_down and not is_announced
         if tick <= began and is_wrong and not (key in excused or is_announced):
             run = known[key]["run"]
             gates = (await api("explainRun", run=run))["gates"] if run else []
@@ -85,17 +82,6 @@ async def check(model: Model, api: Api, response: Any) -> None:
     model.counts["repaired ticks"] += len(planned)
     model.counts["repairs with a timeout"] += bool(failed)
     model.counts["repairs with an overtaken tick"] += bool(given_up or overtaken)
-
-
-def _let_down(model: Model, shown: Shown, planned: Shown, left_out: Shown) -> set[tuple[str, int]]:
-    """Return the planned ticks that have said they rely on other work, if no fresh success lies between it and them."""
-    unmet: set[tuple[str, int]] = set()
-    for key, now in shown.items():  # jobs come after those that they name, and ticks in their order
-        is_bad = now["state"] not in DONE or now["stale"]
-        passes_on = (is_bad and key in planned and planned[key]["relies_on"]) or _is_replaced(model, key, shown)
-        if (is_bad and key in left_out) or (passes_on and not unmet.isdisjoint(_above(model, *key))):
-            unmet.add(key)
-    return unmet & planned.keys()
 
 
 def _is_replaced(model: Model, key: tuple[str, int], shown: Shown) -> bool:
@@ -148,7 +134,8 @@ def _is_given_up(model: Model, key: tuple[str, int], left_out: Any, shown: Shown
     (table, tick), spec = key, model.jobs[key[0]].spec
     by_window = spec.needs_all and not (spec.catch_up or spec.past or spec.needs_ticks)
     in_repair = left_out["reason"] == "in_repair" and left_out["why"].startswith("the repair")
-    if not (by_window and in_repair and key in shown and shown[key]["state"] == left_out["state"]):
+    state = "success" if left_out["state"] == "stale" else left_out["state"]
+    if not (by_window and in_repair and key in shown and shown[key]["state"] == state):
         return False
     return any(model.partition(table, at).tried < NEVER for at in model.between(table, tick, model.now()))
 

@@ -53,6 +53,11 @@ BURSTS = {  # the same, with the number of a burst
     "the run of a repair has never opened its workspace": (82271, 4, 5),
     "an earlier repair gives up an input": (76159, 4, 2),
     "a waiting later run overtakes an input": (84182, 4, 1),
+    "a skip lets a waiting run begin before its past is repaired": (74535, 4, 3),
+    "a catch-up builds on a tick that has yet to run again": (85163, 7, 5),
+    "a replaced tick passes staleness on after the tick below has run": (84071, 7, 2),
+    "a replay takes the success of a past behind missed ticks": (76123, 4, 3),
+    "a replay fails on a tick that a later success has replaced": (85096, 10, 1),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 
