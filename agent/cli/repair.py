@@ -220,6 +220,8 @@ def _wait_for_others(client: Client, plan: dict[str, Any] | None) -> None:
         ended = until_ended(client, other) if found["repair"] else replay.until_ended(client, found)
         click.echo(_result(ended), err=formatting.wants_document())
         results.append(ended["state"])
+    if plan is not None and results and any(tick["reason"] == "below" for tick in plan["left_out"]):
+        formatting.note("the plan has left out ticks that wait for others; repair again to see if they can run now")
     if set(results) - {"success"}:
         raise SystemExit(RUN_FAILED)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -59,6 +60,26 @@ def test_the_stale_ticks_below_bad_data_point_to_its_problem(applied: Prime, fol
     run = applied("run", "list", "--job", "source", "-o", "json").json()["runs"][0]["id"]
     assert applied("run", "mark", run, "failed", "--reason", "bad data").code == 0
     assert "repair the problem of source first" in applied("problems", "--job", "source").out
+
+
+def test_stale_ticks_do_not_point_to_a_later_failure(applied: Prime, folder: Path) -> None:
+    shell_job(folder, "sums", 'test "$SCHEDULED_AT" != ' + TICK, f"{DAILY}behavior: {{depends_on_past: true}}\n")
+    assert applied("job", "apply").code == 0
+    assert applied("replay", "create", "sums", "2024-01-03", TICK, "--wait").code == 1
+    assert applied("replay", "create", "sums", "2024-01-03", "--wait").code == 0
+    shown = applied("problems", "--job", "sums").out
+    assert ("1 tick stale" in shown, "first, as" in shown) == (True, False)
+
+
+def test_a_repair_that_has_waited_for_a_replay_says_to_repair_again(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    ended = {"id": "r-1", "state": "success", "ticks": 1, "counts": {"success": 1}, "passed": 0, "why": "done"}
+    monkeypatch.setattr(repair, "until_ended", lambda *_: ended)
+    client = SimpleNamespace(get=lambda _path: {"replay": {"repair": True}})
+    for reason in ("in_repair", "below"):
+        repair._wait_for_others(client, {"others": ["r-1"], "left_out": [{"reason": reason}]})
+        assert ("repair again" in capsys.readouterr().err) == (reason == "below")
 
 
 def test_a_root_cause_of_several_ticks_is_not_named_by_its_last(capsys: pytest.CaptureFixture[str]) -> None:

@@ -76,7 +76,7 @@ class RepairedTickView(View, frozen=True):
     - `changed`: whether the applied job differs from that of this run, null if unknown.
     - `ends_stale`: it gets its missing data, and is expected to be stale because an input stays or becomes so.
     - `relies_on`: the `project/job` of a tick above it that other work, such as a replay, may still change. The
-      plan expects that work to succeed. If it fails, this tick stays as it is. Null if there is none.
+      plan expects that work to succeed. If it fails, this tick may get no run. Null if there is none.
     """
 
     project: str

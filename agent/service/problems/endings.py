@@ -217,6 +217,6 @@ def _from_record(run: Run) -> Ending:
 
 
 def _reason(run: Run, action: str) -> str:
-    """Return the reason that an operator gave for the last such action, with a colon in front; "" = none."""
+    """Return the reason that an operator or prime gave for the last such action, with a colon in front; "" = none."""
     entry = next((entry.what for entry in reversed(run.audit) if entry.what.startswith(action)), "")
-    return "".join(entry.partition(": ")[1:])[:LENGTH_MAX]
+    return "".join(re.sub(r"^cancel, as ", "cancel: ", entry).partition(": ")[1:])[:LENGTH_MAX]

@@ -89,6 +89,7 @@ class OtherWork:
             before = past_of(table, run) if run.behind else None
             gates = [gate.plan for gate in run.gates[run.behind :] if gate.waits]
             fails = _is_doomed(table, run) or self._prospects.awaits_no_tick(tick)
+            fails = fails or (run.held and len(self._prospects.keepers(tick)) >= run.max_active)
             fails = fails or await self._is_shut(tick, gates, before and (before.tick_ms, before.done))
         for replay, position in list(claimants(table, *tick.key, tick.tick_ms)):
             gives_up = replay.plan.repair is not None and tick.held_up  # no repair waits for a later one

@@ -23,7 +23,7 @@ from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.repair.other_work import may_be_ahead
 from agent.service.repair.plan import COMING, LeftOut, PlannedTick, RepairPlan, stretches
-from agent.service.stale.changes import can_be_stale, has_data
+from agent.service.stale.changes import can_be_stale, changed_at, has_data
 from agent.service.submit.gates import Upstreams
 
 
@@ -98,6 +98,7 @@ class Outdating:
             tick.outdates = True
             too_early = any(may_be_ahead(self._table, tick, run, each) for each in self._unawaited(tick, run, inputs))
             too_early = too_early or any(each.left is None for each in above)  # no replay waits for a later repair
+            too_early = too_early or self._has_old_input(run, inputs)
             keeps = stopped and tick.state is TickState.STALE  # its old data
             stays = keeps and (reached or is_stale(self._table, *tick.key, tick.tick_ms))
             tick.ends_stale = stays or too_early or self.stale_input(inputs) is not None
@@ -121,7 +122,13 @@ class Outdating:
 
     def reads_early(self, tick: PlannedTick, run: Run | None, inputs: Sequence[GatePlan]) -> bool:
         """Return whether the unfinished run of a tick, or the next one, may begin before an input has changed."""
-        return bool(self._unawaited(tick, run, inputs))
+        return self._has_old_input(run, inputs) or bool(self._unawaited(tick, run, inputs))
+
+    def _has_old_input(self, run: Run | None, inputs: Sequence[GatePlan]) -> bool:
+        """Return whether an input of an unfinished run has changed since its work began."""
+        read = [each.read_index for each in run.instances if each.read_index] if run and not run.final else ()
+        changes = (changed_at(self._table, (gate.project, gate.job), gate.ticks_ms) for gate in inputs)
+        return bool(read) and max(changes, default=0) > min(read)
 
     def _unawaited(self, tick: PlannedTick, run: Run | None, inputs: Sequence[GatePlan]) -> list[tuple[str, str, int]]:
         """Return the inputs of a tick that change, and for which no gate of its run waits."""

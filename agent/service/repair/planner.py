@@ -178,7 +178,8 @@ class Planner:
         for run_id in (*index.active(key), *index.held(key), *index.behind(key)):
             run = table.rows.runs[run_id]
             waits = everything and run.origin in TICK_ORIGINS and run.only_waits
-            notable = is_notable(table, run) and (everything or selection.has(key, run.scheduled_at_ms))
+            works = run.begun and run.origin in TICK_ORIGINS  # perhaps on input that has changed since
+            notable = (works or is_notable(table, run)) and (everything or selection.has(key, run.scheduled_at_ms))
             if (waits or notable) and timeline.previous_ms(run.scheduled_at_ms) is not None:
                 found[run.scheduled_at_ms] = TickState.RUNNING
         coming = (at for at in finder.to_come("/".join(key)) if at not in found) if everything else ()

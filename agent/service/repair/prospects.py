@@ -126,11 +126,7 @@ class Prospects:
 
     def crowded_out(self, job: PlannedJob, tick: PlannedTick) -> str:
         """Return why a new run would get no place of its job within its queue time-out; "" = there is no reason."""
-        table = self._table
-        active = (table.rows.runs[run_id] for run_id in table.concurrency.active(tick.key))
-        earlier = (run for run in active if run.lends and is_limited(run) and run.scheduled_at_ms < tick.tick_ms)
-        keeping = (run for run in earlier if (not tick.run_id or run.retried or run.repeats) and self._outlasts(run))
-        stuck = [run for run in keeping if self._outcome(*tick.key, run.scheduled_at_ms) is RunState.FAILED]
+        stuck = [run for run in self.keepers(tick) if not tick.run_id or run.retried or run.repeats]
         assert job.prepared is not None
         limit = stuck[0].max_active if stuck else job.prepared.max_active
         coming = () if tick.run_id else chain(*self._next_stuck.get(tick.key, {}).values())
@@ -138,6 +134,13 @@ class Prospects:
         if not 0 < limit <= len(ticks):
             return ""
         return f"waiting runs keep its job's places: {self.missing(tick, *tick.key, ticks[0])}"
+
+    def keepers(self, tick: PlannedTick) -> list[Run]:
+        """Return the earlier runs of a tick's job that have a place, and wait in vain for a long time."""
+        active = (self._table.rows.runs[run_id] for run_id in self._table.concurrency.active(tick.key))
+        earlier = (run for run in active if run.lends and is_limited(run) and run.scheduled_at_ms < tick.tick_ms)
+        lasting = filter(self._outlasts, earlier)
+        return [run for run in lasting if self._outcome(*tick.key, run.scheduled_at_ms) is RunState.FAILED]
 
     def _outlasts(self, run: Run) -> bool:
         """Return whether a run may wait at a gate for longer than another run of its job waits for a place."""

@@ -296,6 +296,8 @@ class TickJudge:
         going = going or tick.released or tick.unfinished  # a run that waits in vain times out
         tick.moves = case.moved or tick.withheld or going
         self.outdating.leaves(tick, run, case.inputs, reached=case.reached)
+        if going and tick.ends_stale and not tick.blocked:
+            tick.why += "; it may end stale, so repair again afterwards"
         if tick.moves and tick.state in WITHOUT_RUN:
             self._passed[tick.key, tick.tick_ms] = self._own_input(tick)[-1:]
 

@@ -428,3 +428,36 @@ async def test_no_tick_relies_on_a_replayed_run_that_a_new_tick_can_cancel(tmp_p
         (why,) = (tick["why"] for tick in plan["ticks"] + plan["left_out"] if tick["job"] == "report")
         doubt = f"it might wait in vain: load {day(1)} is left to other work; repair again when that has ended"
         assert why == ("it has failed; its result depends on other work on load" if overlap == "queue" else doubt)
+
+
+@pytest.mark.parametrize("replayed", [True, False])
+@in_loop
+async def test_a_plan_knows_that_a_run_at_work_has_read_replaced_input(tmp_path: Path, replayed: bool) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"report"}
+        await settle(house, job("load"), job("report"), *([job("core", "load")] * replayed), ticks=2 + replayed)
+        house.down, house.slow = set(), {"core"}
+        await house.apply(job("core", "load"), job("report", "core"))
+        if replayed:
+            await replay(house, "core", 1, 1)
+        await house.agent.until(lambda: "core 1 v1" in house.written)
+        await replay(house, "load", 1, 1)
+        rows = house.agent.replica.table.rows
+        await house.agent.until(lambda: sum(each.final for each in rows.replays.values()) == 1)
+        plan = (await house.agent.ok("POST", PLANS, {}))["plan"]
+        assert {short(tick): tick["ends_stale"] for tick in plan["ticks"]} == {"report 1": True}
+        (left,) = plan["left_out"]
+        assert left["why"].endswith("; it may end stale, so repair again afterwards")
+
+
+@in_loop
+async def test_a_problem_says_that_overlap_has_cancelled_a_replayed_run(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await settle(house, job("load", behavior={"catch_up": True, "max_active_runs": 1}), ticks=1)
+        await house.apply(job("load", behavior={"max_active_runs": 1, "overlap": "cancel_previous"}))
+        house.slow = {"load 1"}
+        await replay(house, "load", 1, 1)
+        manual = (await house.agent.ok("POST", "/api/v1/projects/p/jobs/load/runs", {"scheduled_at": day(2)}))["run"]
+        await house.agent.until(lambda: not house.agent.replica.table.rows.runs)
+        (problem,) = (await problems(house.agent))["problems"]
+        assert problem["why"].endswith(f": run {manual['id']} of the job was accepted (overlap: cancel_previous)")

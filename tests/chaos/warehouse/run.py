@@ -45,12 +45,14 @@ class Focus:
     Attributes:
         followers: the share of jobs with `schedule.after`.
         burst: users do many things just before the last repair; each number gives other ones. 0 = they do not.
+        busy: tasks are at work when the last repair is planned.
     """
 
     days: int = 14
     finished_max: int | None = None
     followers: float | None = None
     burst: int = 0
+    busy: bool = False
 
 
 ANY: Final = Focus()
@@ -148,6 +150,9 @@ class Simulation:
         await self._sleep(8, 10 * MINUTE)  # for agents to return, and commands to be tried again
         await asyncio.sleep(30)  # runs time out at full minutes; none may do so between the plan and its start
         await check_repair.until_idle(self.model)
+        if self._focus.busy:
+            await users.stir(partial(self._sleep, offset_ms=10 * MINUTE))
+            await asyncio.sleep(90)
         response = await users.start_repair(check_repair.EVERYTHING)
         with self._judging():
             await check_repair.check(self.model, self._api, response)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import random
 from collections.abc import Awaitable, Callable
@@ -57,6 +58,15 @@ class Users:
         for _ in range(rng.randint(4, 12)):
             await pause(rng.randint(1, 6))
             await rng.choice(HECTIC)(self)
+            self.repeated.clear()
+
+    async def stir(self, pause: Callable[[int], Awaitable[None]]) -> None:
+        """Start some work and change some data, but stop no schedule. pause: as for `burst`."""
+        for _ in range(self._rng.randint(1, 4)):
+            await pause(1)
+            for action in self._rng.choices([self.replay, self.replay, self.repair, self.mark, self.clear], k=2):
+                await action()
+                await asyncio.sleep(5)
             self.repeated.clear()
 
     async def resume_all(self) -> None:
