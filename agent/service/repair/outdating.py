@@ -147,7 +147,9 @@ class Outdating:
     def _holds(self, tick: PlannedTick, gate: GatePlan, project: str, job: str, tick_ms: int) -> bool:
         """Return whether a gate must wait for the new result of this tick, even if its other ticks succeed."""
         state = state_of(self._table, project, job, tick_ms)
-        passed_over = tick.key == (project, job) and state in MISSED  # by `depends_on_past`
+        out_of_turn = tick.state is TickState.RUNNING or tick.left is LeftOut.IN_REPAIR  # a catch-up leaves no gaps
+        is_gap = state in MISSED or (state is TickState.NONE and out_of_turn)
+        passed_over = tick.key == (project, job) and is_gap  # by `depends_on_past`
         if passed_over or state in WROTE or not self.changes(project, job, tick_ms):
             return False
         states = awaited_tick_states(self._table, replace(gate, ticks_ms=(tick_ms,)))
