@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
-from agent.runtable.rows.model import NEVER, Run, RunState
+from agent.runtable.rows.model import NEVER, InstanceKind, Run, RunState
 from agent.runtable.rows.tick_rows import FOR_EVER, MISSED, UNDER_WAY, WITHOUT_RUN, WROTE, TickRecord, TickState
 from agent.runtable.runs.past import is_needed
 from agent.runtable.runs.trigger_rules import Decision, decide
@@ -21,7 +21,7 @@ from agent.runtable.ticks.tick_data import awaited, is_stale
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.problems.open_ticks import OpenTickFinder
-from agent.service.repair.other_work import may_be_ahead
+from agent.service.repair.other_work import may_be_ahead, replays_with
 from agent.service.repair.plan import COMING, LeftOut, PlannedTick, RepairPlan, stretches
 from agent.service.stale.changes import can_be_stale, changed_at, has_data
 from agent.service.submit.gates import Upstreams
@@ -33,14 +33,14 @@ class Outdating:
     Attributes:
         writing: for jobs with `depends_on_past`, the last tick so far whose task the plan runs.
         first: for the same jobs, the first tick that outdates the later ones.
-        tainted: for the same jobs, the first left-out tick that becomes stale, and makes all later ones so.
     """
 
     def __init__(self, finder: OpenTickFinder, plan: RepairPlan) -> None:
         self._finder, self._table, self._plan = finder, finder.table, plan
         self.writing: dict[JobKey, int] = {}
         self.first: dict[JobKey, PlannedTick] = {}
-        self.tainted: dict[JobKey, int] = {}
+        self._tainted: dict[JobKey, int] = {}  # for the same jobs, the first left-out tick that leaves the rest stale
+        self._last: dict[JobKey, PlannedTick] = {}  # for the same jobs, the last tick so far that any work writes
 
     # -- the ticks that it reaches -------------------------------------------------------------------------------------
 
@@ -83,7 +83,7 @@ class Outdating:
     def will_write(self, tick: PlannedTick) -> None:
         """Note that the task of a tick runs, which outdates the later ticks of a job with `depends_on_past`."""
         if is_needed(self._table, "/".join(tick.key)):
-            self.writing[tick.key] = tick.tick_ms
+            self.writing[tick.key], self._last[tick.key] = tick.tick_ms, tick
             self.first.setdefault(tick.key, tick)
 
     def leaves(self, tick: PlannedTick, run: Run | None, inputs: Sequence[GatePlan], *, reached: bool) -> None:
@@ -94,6 +94,7 @@ class Outdating:
         moved = any(each.moves or each.outdates or each.left is None for each in above)  # a skip there can end its wait
         freeable = tick.doubtful or ((tick.unfinished or follows) and moved and not tick.withheld)
         may_run = not stopped or (freeable and not tick.ends_run)
+        writes = tick.left is LeftOut.IN_REPAIR or tick.unfinished or ((tick.released or follows) and may_run)
         if tick.left is LeftOut.IN_REPAIR:
             tick.outdates = True
             too_early = any(may_be_ahead(self._table, tick, run, each) for each in self._unawaited(tick, run, inputs))
@@ -102,7 +103,7 @@ class Outdating:
             keeps = stopped and tick.state is TickState.STALE  # its old data
             stays = keeps and (reached or is_stale(self._table, *tick.key, tick.tick_ms))
             tick.ends_stale = stays or too_early or self.stale_input(inputs) is not None
-        elif tick.unfinished or ((tick.released or follows) and may_run):
+        elif writes:
             too_early = stopped or self.reads_early(tick, run, inputs)  # a skip can let it begin at any time
             tick.outdates = may_run
             tick.ends_stale = may_run and (too_early or self.stale_input(inputs) is not None)
@@ -111,13 +112,12 @@ class Outdating:
             stored = not self._finder.is_superseded("/".join(tick.key), tick.tick_ms)
             tick.ends_stale = stored and (tick.outdates or tick.state is TickState.STALE)
         if tick.outdates and is_needed(self._table, "/".join(tick.key)):
-            self.first.setdefault(tick.key, tick)
-            if tick.ends_stale:
-                self.tainted.setdefault(tick.key, tick.tick_ms)
+            self._changes_past(tick, run, inputs, writes=writes)
 
     def passes_on(self, tick: PlannedTick, above: Sequence[PlannedTick]) -> None:
         """Record what a replaced tick does to those below. They wait for its inputs to run, not to become stale."""
         self.leaves(tick, None, (), reached=True)
+        tick.outdates |= any(each.plan.repair is None for each in replays_with(self._table, *tick.key, tick.tick_ms))
         tick.ends_stale = any(each.ends_stale and (each.outdates or each.left is None) for each in above)
 
     def reads_early(self, tick: PlannedTick, run: Run | None, inputs: Sequence[GatePlan]) -> bool:
@@ -125,8 +125,12 @@ class Outdating:
         return self._has_old_input(run, inputs) or bool(self._unawaited(tick, run, inputs))
 
     def _has_old_input(self, run: Run | None, inputs: Sequence[GatePlan]) -> bool:
-        """Return whether an input of an unfinished run has changed since its work began."""
-        read = [each.read_index for each in run.instances if each.read_index] if run and not run.final else ()
+        """Return whether an input of an unfinished run has changed since its work began, or a mark left it stale."""
+        if run is None or run.final:
+            return False
+        read = [each.read_index for each in run.instances if each.read_index]
+        if not read and all(each.final for each in run.instances if each.plan.kind is InstanceKind.TASK):
+            return self._is_flagged(run.project, run.job, run.scheduled_at_ms)
         changes = (changed_at(self._table, (gate.project, gate.job), gate.ticks_ms) for gate in inputs)
         return bool(read) and max(changes, default=0) > min(read)
 
@@ -155,21 +159,53 @@ class Outdating:
         states = awaited_tick_states(self._table, replace(gate, ticks_ms=(tick_ms,)))
         return decide(gate.rule, [*states, RunState.SUCCESS]) in {Decision.WAIT, Decision.UPSTREAM_FAILED}
 
-    def stale_past(self, tick: PlannedTick) -> tuple[GatePlan, ...]:
-        """Return the earlier tick of its job that makes all later ones stale, in the form of a dependency."""
-        first_ms = self.tainted.get(tick.key, tick.tick_ms)
-        return (GatePlan(GateKind.TICKS, *tick.key, ticks_ms=(first_ms,)),) if first_ms < tick.tick_ms else ()
-
     def stale_input(self, inputs: Sequence[GatePlan]) -> tuple[str, str, int] | None:
         """Return an awaited tick that will be stale after the repair, or None."""
         return next((each for each in awaited(inputs) if self._ends_stale(*each)), None)
 
+    def _is_flagged(self, project: str, job: str, tick_ms: int) -> bool:
+        return self._table.rows.records.get(f"{project}/{job}", TickRecord()).stale.at(tick_ms) is not TickState.NONE
+
     def _ends_stale(self, project: str, job: str, tick_ms: int) -> bool:
-        planned = self._plan.find(project, job, tick_ms)
-        record = self._table.rows.records.get(f"{project}/{job}", TickRecord())
-        flagged = record.stale.at(tick_ms) is not TickState.NONE
+        planned, flagged = self._plan.find(project, job, tick_ms), self._is_flagged(project, job, tick_ms)
         if flagged and planned is not None and planned.left is not None and planned.blocked:
             return True  # only a task that runs ends its staleness
         if planned is not None and (planned.ends_stale or planned.left in COMING):
             return planned.ends_stale
-        return flagged and record.states.at(tick_ms) not in UNDER_WAY
+        return flagged and state_of(self._table, project, job, tick_ms) not in UNDER_WAY
+
+    # -- jobs with `depends_on_past` -----------------------------------------------------------------------------------
+
+    def enter(self, tick: PlannedTick, own: Sequence[GatePlan]) -> tuple[GatePlan, ...]:
+        """Begin to judge a tick. Return the earlier one of its job that may leave it stale, as a dependency.
+
+        own: the past on which it builds. A repair waits for no other work before that, so such work counts as stale.
+        """
+        last = self._bypassed(tick, own)
+        if last is not None and last.left is not None and not replays_with(self._table, *tick.key, tick.tick_ms):
+            last.ends_stale = True
+            self._tainted.setdefault(tick.key, last.tick_ms)
+        first_ms = self._tainted.get(tick.key, tick.tick_ms)
+        return (GatePlan(GateKind.TICKS, *tick.key, ticks_ms=(first_ms,)),) if first_ms < tick.tick_ms else ()
+
+    def _changes_past(self, tick: PlannedTick, run: Run | None, inputs: Sequence[GatePlan], *, writes: bool) -> None:
+        """Note a left-out tick that outdates the later ones. writes: it gets a run; else it only becomes stale."""
+        self.first.setdefault(tick.key, tick)
+        if writes:
+            if (last := self._bypassed(tick, inputs)) is not None:
+                replayed = last.left is not None and tick.left is LeftOut.IN_REPAIR
+                tick.ends_stale |= not replayed or may_be_ahead(self._table, tick, run, (*last.key, last.tick_ms))
+            self._last[tick.key] = tick
+        if tick.ends_stale:
+            self._tainted.setdefault(tick.key, tick.tick_ms)
+
+    def _bypassed(self, tick: PlannedTick, inputs: Sequence[GatePlan]) -> PlannedTick | None:
+        """Return the last earlier tick of the job that is written, if this one would not wait for it.
+
+        A change outdates all later ticks, but a run waits only for the one before, which may have been skipped.
+        """
+        last = self._last.get(tick.key)
+        if last is None or (*last.key, last.tick_ms) in awaited(inputs):
+            return None
+        in_line = tick.state is TickState.NONE and last.unfinished and tick.left is not LeftOut.IN_REPAIR
+        return None if in_line else last  # a catch-up keeps its order

@@ -189,7 +189,7 @@ class TickJudge:
         rewritten = any(self.outdating.writing.get(job.key) in gate.ticks_ms for gate in own)
         renewed, cause = rewritten or any(each.left is None for each in above), self.outdating.cause(tick, above)
         tick.relies_on = next(filter(None, (each.in_doubt for each in above)), self._doubted.get(job.key))
-        case = _Case(above, (*gates, *own, *self.outdating.stale_past(tick)), renewed, renewed or cause is not None)
+        case = _Case(above, (*gates, *own, *self.outdating.enter(tick, own)), renewed, renewed or cause is not None)
         if tick.replaced:
             return case if case.reached or self._is_replayed(tick, above) else None
         read = next((job.ticks.get(gate.ticks_ms[0]) for gate in own), None)  # `waited` may get no data

@@ -58,6 +58,7 @@ BURSTS = {  # the same, with the number of a burst
     "a replaced tick passes staleness on after the tick below has run": (84071, 7, 2),
     "a replay takes the success of a past behind missed ticks": (76123, 4, 3),
     "a replay fails on a tick that a later success has replaced": (85096, 10, 1),
+    "other work rewrites the past behind a skipped tick": (86486, 7, 22, "--busy"),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 
@@ -95,9 +96,10 @@ def test_a_plan_holds_in_a_project_with_many_troubles_at_once(seed: int, days: i
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("seed", "days", "burst"), BURSTS.values(), ids=BURSTS)
-def test_a_plan_holds_after_a_burst_of_actions(seed: int, days: int, burst: int) -> None:
-    assert " 0 failures" in warehouse("--seeds", seed, "--days", days, "--burst", burst)
+@pytest.mark.parametrize("case", BURSTS.values(), ids=BURSTS)
+def test_a_plan_holds_after_a_burst_of_actions(case: tuple[object, ...]) -> None:
+    seed, days, *burst = case
+    assert " 0 failures" in warehouse("--seeds", seed, "--days", days, "--burst", *burst)
 
 
 def test_a_seed_is_the_same_story_each_time() -> None:
