@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from enum import StrEnum
-from itertools import filterfalse, takewhile
+from itertools import chain, filterfalse, takewhile
 from typing import Final
 
 import msgspec
@@ -209,13 +209,25 @@ class OpenTickFinder:
             self._succeeded[key] = next((ticks.last_ms for ticks in found if ticks is not None), NEVER)
         return self._succeeded[key]
 
-    def closed_by_repeated(self, key: str, runs_again: Callable[[int], bool]) -> Iterator[tuple[int, TickState]]:
-        """Yield the ended ticks that would be open or stale without the successes that run again, the newest first."""
+    def replaced_ms(self, key: str) -> int:
+        """Return the successful tick of a job before its latest one, or NEVER."""
+        latest_ms, timeline = self.succeeded_ms(key), self.timelines.of(key)
+        spans = self.table.rows.records[key].states.back_from(latest_ms)
+        successes = (timeline.within(*span[:2], reverse=True) for span in spans if span[2] is TickState.SUCCESS)
+        return next((at for at in chain.from_iterable(successes) if at < latest_ms), NEVER)
+
+    def closed_by_repeated(
+        self, key: str, runs_again: Callable[[int], bool], is_outdated: Callable[[int], bool]
+    ) -> Iterator[tuple[int, TickState]]:
+        """Yield the ended ticks that would be open or stale without the successes that run again, the newest first.
+
+        is_outdated: whether a tick is about to become stale.
+        """
         record, timeline = self.table.rows.records[key], self.timelines.of(key)
         for after_ms, through_ms, state in record.states.back_from(self.succeeded_ms(key)):
             successes = timeline.within(after_ms, through_ms, reverse=True) if state is TickState.SUCCESS else ()
             for tick_ms in filterfalse(runs_again, successes):
-                if record.stale.at(tick_ms) is not _NONE and self.is_superseded(key, tick_ms):
+                if (record.stale.at(tick_ms) is not _NONE or is_outdated(tick_ms)) and self.is_superseded(key, tick_ms):
                     yield tick_ms, TickState.STALE
                 return
             needed = state in KINDS and (state not in ON_PURPOSE or self._needs.get(key, _ALL).incremental)

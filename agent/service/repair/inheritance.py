@@ -93,18 +93,22 @@ class EarlierRuns:
         if not self._has_files(run, bundle, plans):
             return ()
         try:
-            if not _has_loaded(run) and await self._lacks_outputs(run, bundle):
+            if await self.lacks_outputs(run, bundle):
                 return ()
             return kept_instances(run, await self._bundle(run.bundle), bundle, plans)
         except BlobError:  # nothing shows that its work is still valid
             return ()
 
-    async def _lacks_outputs(self, run: Run, bundle: Bundle) -> bool:
-        """Return whether a job may read the outputs of a hook before its task that was only marked as successful."""
+    async def lacks_outputs(self, run: Run, bundle: Bundle | None = None) -> bool:
+        """Return whether a task has yet to succeed, and may read the outputs of a hook that was only marked so.
+
+        bundle: None = that of the run. Raises BlobError.
+        """
         done = (one for one in run.instances if one.plan.kind in _BEFORE_TASK and one.state is InstanceState.SUCCESS)
         marked = {("tasks", one.plan.name) for one in done if one.reason is Reason.MARKED and one.outputs is None}
-        if not marked:
+        if not marked or _has_loaded(run):
             return False
+        bundle = bundle or await self._bundle(run.bundle)
         task, assets = bundle.job.task, [await self._context.load(digest) for digest in bundle.assets.values()]
         texts = [*task.config.values(), *(text for hook in bundle.job.hooks for text in hook.config.values())]
         texts += (*(task.for_each.values if task.for_each else ()), *(one.decode(errors="replace") for one in assets))

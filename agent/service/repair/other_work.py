@@ -23,6 +23,7 @@ from agent.runtable.ticks.replay_ticks import claimants, may_pass
 from agent.runtable.ticks.tick_data import last_run
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
+from agent.service.repair.inheritance import EarlierRuns
 from agent.service.repair.plan import PlannedTick
 from agent.service.repair.prospects import Prospects
 from agent.service.submit.gates import Replayed, Upstreams, upstreams_of
@@ -43,10 +44,15 @@ def _is_doomed(table: Table, run: Run) -> bool:
     return has_failed(table, run) or (run.only_waits and run.overlap is Overlap.CANCEL_PREVIOUS)
 
 
-def is_passed(table: Table, tick: PlannedTick) -> bool:
-    """Return whether a replay or a repair that has a tick may leave it as it is."""
-    claims = claimants(table, *tick.key, tick.tick_ms)
-    return any((is_ruled_out if claim[0].plan.repair else may_pass)(table, *claim, tick.tick_ms) for claim in claims)
+def is_passed(table: Table, tick: PlannedTick, *, again: bool) -> bool:
+    """Return whether a replay or a repair that has a tick may leave it as it is. again: its task would run again."""
+    for replay, position in claimants(table, *tick.key, tick.tick_ms):
+        terms = replay.plan.repair
+        if (is_ruled_out if terms else may_pass)(table, replay, position, tick.tick_ms):
+            return True
+        if terms is not None and again and not terms.stale:
+            return True
+    return False
 
 
 def replays_with(table: Table, project: str, job: str, tick_ms: int) -> list[Replay]:
@@ -79,7 +85,7 @@ class OtherWork:
 
     def __init__(self, context: Context, catalog: Catalog, prospects: Prospects) -> None:
         self._context, self._catalog, self._prospects = context, catalog, prospects
-        self._table = context.replica.table
+        self._table, self._earlier = context.replica.table, EarlierRuns(context, catalog)
         self._upstreams: dict[tuple[str, int], Upstreams] = {}
 
     async def may_fail(self, tick: PlannedTick, run: Run | None) -> bool:
@@ -88,7 +94,7 @@ class OtherWork:
         if run is not None and not run.final and not run.claimed:
             before = past_of(table, run) if run.behind else None
             gates = [gate.plan for gate in run.gates[run.behind :] if gate.waits]
-            fails = _is_doomed(table, run) or self._prospects.awaits_no_tick(tick)
+            fails = _is_doomed(table, run) or self._prospects.awaits_no_tick(tick) or await self._lacks_outputs(run)
             fails = fails or (run.held and len(self._prospects.keepers(tick)) >= run.max_active)
             fails = fails or await self._is_shut(tick, gates, before and (before.tick_ms, before.done))
         for replay, position in list(claimants(table, *tick.key, tick.tick_ms)):
@@ -99,6 +105,12 @@ class OtherWork:
             except (Refusal, BlobError):  # the replay stands still, and `prime replay show` says why
                 fails = True
         return fails
+
+    async def _lacks_outputs(self, run: Run) -> bool:
+        try:
+            return await self._earlier.lacks_outputs(run)
+        except BlobError:  # its task cannot start without them
+            return True
 
     async def _is_shut(self, tick: PlannedTick, gates: Sequence[GatePlan], before: tuple[int, bool] | None) -> bool:
         """Return whether a run may wait in vain. A replay's run can also fail before a repair has come to its input."""

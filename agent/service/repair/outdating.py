@@ -105,7 +105,7 @@ class Outdating:
             tick.ends_stale = stays or too_early or self.stale_input(inputs) is not None
         elif writes:
             too_early = stopped or self.reads_early(tick, run, inputs)  # a skip can let it begin at any time
-            tick.outdates = may_run
+            tick.outdates = may_run or (run is not None and run.changes_data)  # as after a mark of its task
             tick.ends_stale = may_run and (too_early or self.stale_input(inputs) is not None)
         else:
             tick.outdates = reached and self._has_data(tick.key, tick.tick_ms, tick.state)
@@ -117,7 +117,8 @@ class Outdating:
     def passes_on(self, tick: PlannedTick, above: Sequence[PlannedTick]) -> None:
         """Record what a replaced tick does to those below. They wait for its inputs to run, not to become stale."""
         self.leaves(tick, None, (), reached=True)
-        tick.outdates |= any(each.plan.repair is None for each in replays_with(self._table, *tick.key, tick.tick_ms))
+        tick.moves = any(each.plan.repair is None for each in replays_with(self._table, *tick.key, tick.tick_ms))
+        tick.outdates |= tick.moves
         tick.ends_stale = any(each.ends_stale and (each.outdates or each.left is None) for each in above)
 
     def reads_early(self, tick: PlannedTick, run: Run | None, inputs: Sequence[GatePlan]) -> bool:

@@ -62,7 +62,7 @@ class PlannedTick:
         moves: it is left out, and gets another state all the same. So do the ticks that follow it without a run.
         ends_stale: it will be stale after the repair.
         relies_on: the job of a tick above it that other work may still change. If its task fails, so may this tick.
-        replaced: a later success has closed it. It only passes staleness on, and the plan does not list it.
+        replaced: a later success has closed it. It passes staleness on, and is listed only if it `moves`.
     """
 
     key: JobKey
@@ -122,6 +122,7 @@ class PlannedJob:
         prepared: None = no run can be made of it.
         latest: it needs only its latest tick.
         ordered: none of its ticks may run after a later one.
+        affected: it has selected ticks that are open or stale, or the plan has a job above it.
         ticks: oldest first.
     """
 
@@ -129,6 +130,7 @@ class PlannedJob:
     prepared: Prepared | None = None
     latest: bool = False
     ordered: bool = False
+    affected: bool = False
     ticks: dict[int, PlannedTick] = field(default_factory=dict)
 
 
@@ -162,7 +164,7 @@ class RepairPlan:
     @property
     def left_out(self) -> list[PlannedTick]:
         """The ticks that it leaves out."""
-        return [tick for tick in self._all() if tick.left is not None and not tick.replaced]
+        return [tick for tick in self._all() if tick.left is not None and (tick.moves or not tick.replaced)]
 
     def _all(self) -> Iterator[PlannedTick]:
         return (tick for job in self.jobs.values() for tick in job.ticks.values())

@@ -30,14 +30,14 @@ from agent.service.reach import stopped_at
 from agent.service.repair.early_readers import EarlyReaders
 from agent.service.repair.inheritance import EarlierRuns
 from agent.service.repair.other_work import is_notable
-from agent.service.repair.plan import LeftOut, PlannedJob, PlannedTick, RepairPlan
+from agent.service.repair.plan import COMING, LeftOut, PlannedJob, PlannedTick, RepairPlan
 from agent.service.repair.request import Selection
 from agent.service.repair.tick_judge import Rules, TickJudge
 from agent.service.submit.gates import Upstreams, upstreams_of, upstreams_of_job
 from agent.service.submit.runs import Runs
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
-from agent.util.timestamps import moment
+from agent.util.timestamps import moment, timestamp
 
 AT_ONCE: Final = 100  # ticks or jobs that are processed before other tasks get their turn
 LATER_MAX: Final = 1000  # ticks of one job that a plan lists as left out, because an earlier one will outdate them
@@ -80,6 +80,8 @@ class Planner:
         _spare_older_ticks(table, self._plan, self._judge.follows)
         for job in (job for job in self._plan.jobs.values() if job.latest):
             self._add_reopened(job)
+        for job in (job for job in self._plan.jobs.values() if job.ordered):
+            _warn_of_overtaking(job)
         self._leave_to_owners(above)
         return self._plan
 
@@ -126,6 +128,7 @@ class Planner:
             return
         job, needs = plan.jobs.pop(key, None) or PlannedJob(key), self._finder.needs(*key)
         job.latest, job.ordered = not needs.all, not needs.all or (needs.by_window and not self._rules.older)
+        job.affected = bool(above or self._judge.open[key])
         plan.jobs[key] = job
         try:
             blob = await self._catalog.job_blob(row)
@@ -149,10 +152,13 @@ class Planner:
             planned = job.ticks.get(tick_ms)
             return (planned is not None and planned.runs) or any(claimants(self._table, *job.key, tick_ms))
 
+        def is_outdated(tick_ms: int) -> bool:
+            return tick_ms in job.ticks and job.ticks[tick_ms].outdates
+
         why = "the job needs only its latest tick, which runs again; this one counts again unless that succeeds"
         if self._table.rows.schedules["/".join(job.key)].terms.supersedes:
             why += ", and then blocks the ticks that wait for it"
-        for tick_ms, state in self._finder.closed_by_repeated("/".join(job.key), runs_again):
+        for tick_ms, state in self._finder.closed_by_repeated("/".join(job.key), runs_again, is_outdated):
             if not self._has_room():
                 break
             if tick_ms not in job.ticks or job.ticks[tick_ms].replaced:
@@ -182,7 +188,9 @@ class Planner:
             notable = (works or is_notable(table, run)) and (everything or selection.has(key, run.scheduled_at_ms))
             if (waits or notable) and timeline.previous_ms(run.scheduled_at_ms) is not None:
                 found[run.scheduled_at_ms] = TickState.RUNNING
-        coming = (at for at in finder.to_come("/".join(key)) if at not in found) if everything else ()
+        coming = (at for at in finder.to_come("/".join(key)) if at not in found)
+        if not everything:
+            coming = (at for at in islice(coming, LATER_MAX) if selection.has(key, at))
         found |= {at: state_of(table, *key, at) for at in list(self._limited(coming))}
         for tick_ms in islice(self._replayed(key), LATER_MAX) if everything else ():
             state = state_of(table, *key, tick_ms)
@@ -214,13 +222,13 @@ class Planner:
     def _outdated(self, key: JobKey, upstreams: Upstreams, above: Iterable[PlannedJob]) -> dict[int, TickState]:
         """Return the ticks of a job that have data, and may wait for ticks which change or become stale."""
         text, found = "/".join(key), dict[int, TickState]()
-        passes_on = bool(job_links.downstreams(self._table, key))
+        passes_on, spare_ms = bool(job_links.downstreams(self._table, key)), self._finder.replaced_ms(text)
         for job in above if self._rules.retried is None or self._rules.stale else ():
             for runs in (True, False):
                 ticks = [tick for tick in job.ticks.values() if (tick.left is None if runs else tick.outdates)]
                 for tick_ms, state in self._outdating.below(key, upstreams, ticks):
                     replaced = self._finder.is_superseded(text, tick_ms)
-                    if tick_ms in found or (replaced and not passes_on):
+                    if tick_ms in found or (replaced and not passes_on and tick_ms != spare_ms):
                         continue
                     if runs and not replaced:
                         found |= dict.fromkeys(self._limited([tick_ms]), state)
@@ -296,6 +304,16 @@ def _gates(upstreams: Upstreams, ticks: Iterable[int]) -> dict[int, tuple[GatePl
     return {tick_ms: upstreams.gates(moment(tick_ms), strict=False, scheduled=True) for tick_ms in ticks}
 
 
+def _warn_of_overtaking(job: PlannedJob) -> None:
+    """Name the later tick that other work may begin first. A repair never runs an older tick of this job after it."""
+    later: PlannedTick | None = None
+    for tick in reversed(job.ticks.values()):
+        if tick.runs and later is not None:
+            tick.why += f"; it gets no run if {timestamp(later.tick_ms)} begins first"
+        elif tick.left is not None and tick.moves and tick.outdates:
+            later = tick
+
+
 def _spare_older_ticks(table: Table, plan: RepairPlan, follows: Callable[[JobKey, int], bool]) -> None:
     """Of a job that needs only its latest tick, run that one, those with a waiting run, and those that are awaited.
 
@@ -313,4 +331,5 @@ def _spare_older_ticks(table: Table, plan: RepairPlan, follows: Callable[[JobKey
         for tick in job.ticks.values():
             if tick.replaced and (job.key, tick.tick_ms) in needed:  # those below wait for another replay that has it
                 tick.withheld = not any(claimants(table, *job.key, tick.tick_ms))
-            needed.update((above.key, above.tick_ms) for above in tick.needs if tick.runs or tick.withheld)
+            needs = tick.needs if tick.left in COMING or tick.withheld else ()
+            needed.update((above.key, above.tick_ms) for above in needs)

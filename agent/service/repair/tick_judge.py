@@ -11,7 +11,7 @@ from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, WhenDisabled
 from agent.runtable.rows.model import NEVER, InstanceState, Overlap, Run
-from agent.runtable.rows.tick_rows import FOR_EVER, WITHOUT_RUN, WROTE, TickState
+from agent.runtable.rows.tick_rows import FOR_EVER, UNDER_WAY, WITHOUT_RUN, WROTE, TickState
 from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import as_input, is_needed
 from agent.runtable.runs.tick_waits import is_to_come, waited_for
@@ -28,7 +28,7 @@ from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.repair.inheritance import WHOLE, EarlierRuns, has_new_input, repeats_task
 from agent.service.repair.other_work import OtherWork, is_notable, is_passed, replays_with
 from agent.service.repair.outdating import Outdating
-from agent.service.repair.plan import INCLUDED_BY, LeftOut, PlannedJob, PlannedTick, RepairAction, RepairPlan
+from agent.service.repair.plan import COMING, INCLUDED_BY, LeftOut, PlannedJob, PlannedTick, RepairAction, RepairPlan
 from agent.service.repair.prospects import Prospects, will_be_missed
 from agent.service.repair.request import NamedTick, Selection
 from agent.util.timestamps import timestamp
@@ -53,7 +53,7 @@ _WHY: Final = {
     **{state: f"it is named, although {doubt}" for state, doubt in _ONLY_NAMED.items()},
 }
 
-_ASIDE: Final = LeftOut.RUNNING, "it gets its result after other work above it"
+_ASIDE: Final = LeftOut.RUNNING, "it gets its result without the repair"
 
 Reason = tuple[LeftOut, str]
 
@@ -83,9 +83,10 @@ class _Case:
         inputs: its gates, and its past in the same form.
         renewed: the plan runs one of its inputs.
         reached: one of its inputs changes, or becomes stale.
+        again: a task that has succeeded would run again.
         freed: the plan runs something that its run waits for.
         moved: it has no run, and the tick that it follows gets another state.
-        aside: the plan only lists it, because other work above it may go wrong.
+        aside: the plan only lists it, because it has no result yet or gets another one.
         stuck: its run could not begin.
         obstacle: why its run could not begin, or would not help; "" = there is no reason.
     """
@@ -94,6 +95,7 @@ class _Case:
     inputs: Sequence[GatePlan]
     renewed: bool
     reached: bool
+    again: bool = False
     freed: bool = False
     moved: bool = False
     aside: bool = False
@@ -148,8 +150,8 @@ class TickJudge:
             return
         if tick.replaced:
             job.ticks[tick.tick_ms], tick.needs = tick, [each for each in case.above if each.replaced]
-            tick.leave(LeftOut.SUPERSEDED, "a later tick has succeeded")
             self.outdating.passes_on(tick, case.above)
+            tick.leave(LeftOut.SUPERSEDED, "a later tick has succeeded, and a replay has this one")  # if it is listed
             tick.spoiled = await self._others.may_fail(tick, None)
             return
         tick.blocked = bool(case.obstacle) and (run is None or run.final or run.only_waits)
@@ -164,11 +166,11 @@ class TickJudge:
             run and tick.state not in WHOLE and not has_new_input(self._table, run, case.inputs, renewed=case.renewed)
         )
         kept = await self._earlier.kept(run, job.prepared.bundle, job.prepared.plans) if run and fresh else ()
-        again = tick.state is TickState.STALE or repeats_task(self._table, tick.key, tick.tick_ms, run, kept)
+        case.again = tick.state is TickState.STALE or repeats_task(self._table, tick.key, tick.tick_ms, run, kept)
         freed = bool(case.obstacle) or (case.freed and not self._is_in_line(job, tick))
         freed = freed or _awaits_others(run, gates)
         reason = self._is_taken(tick, run, freed=freed) or (_ASIDE if case.aside else None)
-        reason = reason or self._danger(job, tick, run, again=again)
+        reason = reason or self._danger(job, tick, run, again=case.again)
         if reason or case.obstacle:
             tick.leave(*(reason or (LeftOut.BELOW, case.obstacle)))
             if case.obstacle and tick.left in INCLUDED_BY:
@@ -221,15 +223,22 @@ class TickJudge:
         concerned = selected or case.freed or by_others or undecided or (case.obstacle and listed)
         concerned = concerned or self.outdating.will_read_stale(tick, filter(None, (*above, waited, read)))
         concerned = concerned or (tick.unfinished and self.outdating.reads_early(tick, run, case.inputs))
-        case.aside = not concerned and (case.moved or crowded or (tick.unfinished and tick.relies_on is not None))
+        pending = (may_open and job.affected) or (tick.unfinished and tick.relies_on is not None)
+        case.aside = not concerned and (case.moved or crowded or pending)
         return case if concerned or case.aside else None
 
     def _is_crowded(self, job: PlannedJob, tick: PlannedTick) -> bool:
-        """Return whether a tick is unfinished, and the run of the next one may cancel its own."""
+        """Return whether a tick is unfinished, and another run of its job may cancel or skip its own (`overlap`)."""
         assert job.prepared is not None
+        timeline = self._finder.timelines.of("/".join(job.key))
+        if job.prepared.overlap is Overlap.SKIP and tick.unfinished and tick.state is not TickState.RUNNING:
+            previous = state_of(self._table, *job.key, timeline.previous_ms(tick.tick_ms) or NEVER)
+            return (
+                previous in UNDER_WAY or tick.state is TickState.NONE or bool(self._table.concurrency.active(job.key))
+            )
         if job.prepared.overlap is not Overlap.CANCEL_PREVIOUS or not tick.unfinished:
             return False
-        next_ms = self._finder.timelines.of("/".join(job.key)).next_ms(tick.tick_ms) or FOR_EVER
+        next_ms = timeline.next_ms(tick.tick_ms) or FOR_EVER
         return tick.state is not TickState.RUNNING or next_ms <= self._finder.now_ms
 
     def _may_be_cancelled(self, job: PlannedJob, tick: PlannedTick) -> bool:
@@ -255,7 +264,7 @@ class TickJudge:
         waits = tick.state is TickState.RUNNING
         tick.action = RepairAction.TAKE_OVER if waits else RepairAction.CONTINUE if kept else RepairAction.RUN
         tick.why = _WHY.get(tick.state, "it got no run")
-        tick.needs = [each for each in case.above if self._plan.jobs[each.key].latest]
+        tick.needs = self._needs(case)
         if not (tick.state in WROTE and tick.keeps):  # else only hooks run
             self.outdating.will_write(tick)
         if self.outdating.stale_input(case.inputs) is not None:
@@ -266,6 +275,9 @@ class TickJudge:
         )
         if tick.relies_on is not None:
             tick.why += f"; its result depends on other work on {relative_name(tick.key[0], tick.relies_on)}"
+
+    def _needs(self, case: _Case) -> list[PlannedTick]:
+        return [each for each in case.above if self._plan.jobs[each.key].latest]
 
     def _is_elsewhere(self, project: str, job: str, tick_ms: int) -> bool:
         """Return whether the plan does not have a tick, and a run or a replay does."""
@@ -281,6 +293,7 @@ class TickJudge:
             tick.blocked = tick.spoiled = tick.doubtful = True
         missed = tick.released and will_be_missed(self._table, *tick.key, tick.tick_ms)
         unsure = missed or self.follows_after_all(tick.key, tick.tick_ms)
+        unsure = unsure or (case.aside and tick.state is TickState.FOLLOWED_FAILED)  # no repair waits for it
         if tick.left is not LeftOut.IN_REPAIR and (unsure or self._prospects.stops_schedule(tick)):
             tick.blocked = tick.doubtful = True  # only its schedule can give it a run now
         if tick.left is LeftOut.IN_REPAIR:
@@ -295,6 +308,8 @@ class TickJudge:
         going = tick.left is LeftOut.IN_REPAIR or (tick.left is LeftOut.RUNNING and not tick.blocked)
         going = going or tick.released or tick.unfinished  # a run that waits in vain times out
         tick.moves = case.moved or tick.withheld or going
+        if tick.left in COMING and not tick.blocked:
+            tick.needs = self._needs(case)
         self.outdating.leaves(tick, run, case.inputs, reached=case.reached)
         if going and tick.ends_stale and not tick.blocked:
             tick.why += "; it may end stale, so repair again afterwards"
@@ -311,7 +326,8 @@ class TickJudge:
         tick.spoiled |= await self._others.may_fail(tick, run)
         tick.doubtful = tick.left is LeftOut.IN_REPAIR or bool(tick.changed) or not (run and run.only_waits)
         ended = tick.state in ENDED_AS or tick.state is TickState.STALE
-        passed = ended and is_passed(self._table, tick)
+        again = case.again or (case.reached and repeats_task(self._table, tick.key, tick.tick_ms, run, ()))
+        passed = ended and is_passed(self._table, tick, again=again)
         held = case.stuck if tick.left is LeftOut.IN_REPAIR else tick.left is LeftOut.BELOW
         tick.blocked = tick.spoiled or passed or (tick.blocked and held)
         tick.doubtful |= not tick.spoiled

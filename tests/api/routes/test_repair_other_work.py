@@ -346,7 +346,7 @@ async def test_dismissed_followers_are_listed_if_they_get_scheduled_runs_after_a
         await house.agent.ok("POST", REPLAYS, {"project": "p", "job": "core", **period})
         await house.agent.until(lambda: bool(house.agent.replica.table.rows.finished))
         await dismiss(house, "core", "mail")
-        assert await house.plan() == ([], {"core 2": "named", "mail 2": "named"})
+        assert await house.plan() == ([], {"core 2": "named", "mail 1": "running", "mail 2": "named"})
 
 
 @in_loop

@@ -88,7 +88,7 @@ async def test_no_tick_is_planned_that_would_wait_for_a_dismissed_run_which_wait
         await house.begin(job("load"), job("core", "load"), ticks=2)
         await dismiss(house, "load", "core")
         await house.begin(job("report", {"job": "core", "trigger_rule": "all_done"}), ticks=3)
-        assert (await house.plan(), await house.wrong()) == (([], {"report 1": "below"}), (1, 0))
+        assert (await house.plan(), await house.wrong()) == (([], {"core 1": "named", "report 1": "below"}), (1, 0))
 
 
 @in_loop
@@ -177,7 +177,8 @@ async def test_a_tick_that_a_catch_up_has_yet_to_reach_is_listed_if_it_will_wait
         await house.begin(job("load", days=3), ticks=3)
         await house.apply(job("core", "load", days=3, behavior={"catch_up": True, "max_active_runs": 1}))
         await house.agent.until(lambda: house.written == ["core 1 v1"])
-        assert await house.plan(**{"except": ["load"]}) == ([], {"load 3": "excepted", "core 3": "below"})
+        left_out = {"load 3": "excepted", "core 1": "running", "core 2": "running", "core 3": "below"}
+        assert await house.plan(**{"except": ["load"]}) == ([], left_out)
 
 
 @in_loop

@@ -148,7 +148,7 @@ async def test_the_command_of_a_problem_has_older_while_a_later_tick_writes(tmp_
         await house.apply(job("load", days=2, **BY_WINDOW))
         (problem,) = (await house.agent.ok("GET", "/api/v1/problems"))["problems"]
         assert problem["command"] == f"prime repair --problem {problem['id']} --older"
-        assert await house.plan() == ([], {"load 1": "older"})
+        assert await house.plan() == ([], {"load 1": "older", "load 2": "running"})
 
 
 @in_loop

@@ -47,8 +47,8 @@ async def check(model: Model, api: Api, response: Any) -> None:
     again = (await api("planRepair", EVERYTHING))["plan"]
     known = _by_tick(model, again["ticks"] + again["left_out"])
     failed = [key for key in planned if shown[key]["state"] in TIMED_OUT and await _has_timed_out(model, api, *key)]
-    given_up = [key for key, tick in left_out.items() if _is_given_up(model, key, tick, shown)]
-    overtaken = [key for key in planned if await _is_overtaken(model, api, key, shown[key]["state"], began)]
+    given_up = [key for key, tick in left_out.items() if await _is_given_up(model, api, key, tick, shown)]
+    overtaken = [key for key, tick in planned.items() if await _is_overtaken(model, api, key, tick, shown, began)]
     cancelled = (key for key, tick in shown.items() if tick["state"] == "overlap_cancelled" and key not in known)
     overtaken += [key for key in cancelled if await _is_cancelled_since(model, api, key, began)]
     unlisted = [key for key in sorted(known.keys() - planned.keys() - left_out.keys()) if key in shown]
@@ -98,11 +98,18 @@ def _is_reopened(model: Model, key: tuple[str, int], left_out: Any, shown: Shown
     return "skipped" in later and "success" not in later
 
 
-async def _is_overtaken(model: Model, api: Api, key: tuple[str, int], state: str, began: int) -> bool:
-    """Return whether a planned tick was given up, because its job needs only its latest tick and a new one began."""
-    if model.jobs[key[0]].spec.needs_all or not (state == "cancelled" or _is_unrun(model, key, began)):
+async def _is_overtaken(model: Model, api: Api, key: tuple[str, int], planned: Any, shown: Shown, began: int) -> bool:
+    """Return whether a planned tick was given up, because its job needs only its latest tick and a later one began.
+
+    If that one was due at the time of the plan, the plan must have said so.
+    """
+    if model.jobs[key[0]].spec.needs_all or not (shown[key]["state"] == "cancelled" or _is_unrun(model, key, began)):
         return False
-    later = [run for at in model.between(key[0], began, model.now()) for run in await runs_of(model, api, key[0], at)]
+    return await _has_begun_after(model, api, key[0], key[1] if "begins first" in planned["why"] else began)
+
+
+async def _has_begun_after(model: Model, api: Api, table: str, after: int) -> bool:
+    later = [run for at in model.between(table, after, model.now()) for run in await runs_of(model, api, table, at)]
     return any(instance["attempts"] for run in later for instance in run["instances"])
 
 
@@ -129,15 +136,16 @@ def _is_unrun(model: Model, key: tuple[str, int], began: int) -> bool:
     return last is None or not began <= last.began < NEVER  # a run that was marked has never begun
 
 
-def _is_given_up(model: Model, key: tuple[str, int], left_out: Any, shown: Shown) -> bool:
+async def _is_given_up(model: Model, api: Api, key: tuple[str, int], left_out: Any, shown: Shown) -> bool:
     """Return whether the plan has left a tick to an earlier repair, which then may not run it after a later tick."""
     (table, tick), spec = key, model.jobs[key[0]].spec
-    by_window = spec.needs_all and not (spec.catch_up or spec.past or spec.needs_ticks)
+    ordered = not (spec.needs_all and (spec.catch_up or spec.past or spec.needs_ticks))
     in_repair = left_out["reason"] == "in_repair" and left_out["why"].startswith("the repair")
-    state = "success" if left_out["state"] == "stale" else left_out["state"]
-    if not (by_window and in_repair and key in shown and shown[key]["state"] == state):
+    unrun = "outage", "success" if left_out["state"] == "stale" else left_out["state"]
+    if not (ordered and in_repair and key in shown and shown[key]["state"] in unrun):
         return False
-    return any(model.partition(table, at).tried < NEVER for at in model.between(table, tick, model.now()))
+    tried = any(model.partition(table, at).tried < NEVER for at in model.between(table, tick, model.now()))
+    return tried or await _has_begun_after(model, api, table, tick)
 
 
 async def _has_timed_out(model: Model, api: Api, table: str, tick: int) -> bool:
