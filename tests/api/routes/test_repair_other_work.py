@@ -461,3 +461,16 @@ async def test_a_problem_says_that_overlap_has_cancelled_a_replayed_run(tmp_path
         await house.agent.until(lambda: not house.agent.replica.table.rows.runs)
         (problem,) = (await problems(house.agent))["problems"]
         assert problem["why"].endswith(f": run {manual['id']} of the job was accepted (overlap: cancel_previous)")
+
+
+@in_loop
+async def test_a_plan_warns_that_a_replay_may_begin_a_later_tick_first(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load"}
+        await settle(house, job("load", days=3), ticks=3)
+        house.slow = {"source"}
+        await house.apply(job("source", days=3), job("load", {"job": "source"}, days=3, behavior=LATEST))
+        await replay(house, "load", 3, 3)
+        (tick,) = (await house.agent.ok("POST", PLANS, {}))["plan"]["ticks"]
+        assert short(tick) == "load 2"
+        assert tick["why"].endswith(f"; it gets no run if {day(3)} begins first")

@@ -59,6 +59,12 @@ BURSTS = {  # the same, with the number of a burst
     "a replay takes the success of a past behind missed ticks": (76123, 4, 3),
     "a replay fails on a tick that a later success has replaced": (85096, 10, 1),
     "other work rewrites the past behind a skipped tick": (86486, 7, 22, "--busy"),
+    "an unfinished tick of an affected job ends open": (88175, 4, 20, "--busy"),
+    "a replay has a replaced tick that others follow": (86716, 4, 24, "--busy"),
+    "the success before a rerun becomes stale": (88467, 7, 23, "--busy"),
+    "a task needs the outputs of a marked hook": (89344, 4, 21, "--busy"),
+    "a follower of a failed tick gets a run after all": (89712, 4, 22, "--busy"),
+    "waiting work needs an older tick of a job that needs only its latest": (89041, 7, 24, "--busy"),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 
