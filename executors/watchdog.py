@@ -479,7 +479,8 @@ def main(directory: Path) -> int:
     with contextlib.suppress(OSError):  # needs privileges
         Path("/proc/self/oom_score_adj").write_text("-1000", encoding="ascii")
     watchdog = Watchdog(directory, _listen())
-    os.write(1, READY)
+    with contextlib.suppress(BrokenPipeError):  # the agent has died meanwhile, so only this process can end its work
+        os.write(1, READY)
     null = os.open(os.devnull, os.O_RDWR)
     os.dup2(null, 1)
     gc.freeze()

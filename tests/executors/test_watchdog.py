@@ -35,6 +35,7 @@ from tests.executors.watchdogs import (
     Client,
     StandIn,
     end_of,
+    start_unread,
     start_watchdog,
     wait_gone,
     wait_until,
@@ -273,6 +274,17 @@ def test_a_killed_watchdog_is_followed_by_one_that_knows_as_much(bench: Bench) -
     assert left_of(spec)
     wait_until(lambda: not left_of(spec))
     assert until_s <= boottime_s() < until_s + STOP_S + KILL_S
+
+
+def test_a_watchdog_whose_agent_dies_during_its_start_ends_the_work(bench: Bench) -> None:
+    first = bench.watchdog()
+    spec, end, _ = bench.task("{evidence}")
+    agent = bench.stand_in(lease(2.0)[0], guard(spec.name, end))
+    os.kill(first, signal.SIGKILL)
+    wait_gone(first)
+    agent.kill()
+    bench.pids.append(start_unread(bench.data))
+    wait_until(lambda: not left_of(spec))
 
 
 def test_what_a_killed_watchdog_had_fenced_is_ended_by_the_next(bench: Bench) -> None:

@@ -36,6 +36,15 @@ def start_watchdog(directory: Path) -> int | None:
     return int((directory / watchdog.LOCK).read_text().split()[0])
 
 
+def start_unread(directory: Path) -> int:
+    """The number of a new watchdog whose output has no reader, as if its agent had died."""
+    reader, writer = os.pipe()
+    os.close(reader)
+    with os.fdopen(writer, "wb") as output:
+        subprocess.run([sys.executable, "-I", "-S", str(PROGRAM), str(directory)], stdout=output, check=True)
+    return until(lambda: watchdog.holder(directory), "it has the lock", WAIT_S, every_s=0.01)[0]
+
+
 def wait_gone(pid: int) -> None:
     """Return when that process has ended."""
     wait_until(lambda: procfs.start_ticks(pid) is None)

@@ -19,7 +19,7 @@ async def be_the_victim() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (FILES, FILES))
     victim = Victim()
     await victim.is_well()
-    print(victim.transport.address, flush=True)  # noqa: T201
+    await asyncio.to_thread(print, victim.transport.address, flush=True)  # the first thread opens files, to import
     while await asyncio.to_thread(sys.stdin.readline):
         await victim.is_well()
         print("well", flush=True)  # noqa: T201
@@ -43,9 +43,11 @@ def test_more_connections_than_there_are_descriptors_stop_nothing_that_runs() ->
         address = (await child.stdout.readline()).decode().strip()
         host, _, port = address.rpartition(":")
         strangers = [await asyncio.open_connection(host, int(port)) for _ in range(FILES + 50)]
-        await well()
-        for _reader, writer in strangers:
-            writer.close()
+        try:
+            await well()
+        finally:
+            for _reader, writer in strangers:
+                writer.close()
         await well()
         newcomer = Transport(envelope(3), KEY, lambda _frames: None)
         newcomer.connect(1, address)
