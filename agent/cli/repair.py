@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Iterator, Sequence
 from itertools import groupby
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
 
 WAIT_S: Final = 10  # then the command shows the progress
 ROWS_MAX: Final = 100  # of each table of a plan
+_TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
 
 
 @click.command(cls=Command)
@@ -144,17 +146,29 @@ def _confirmed(plan: dict[str, Any]) -> dict[str, Any]:
 
 def _show_plan(plan: dict[str, Any]) -> None:
     _table(["JOB", "TICKS", "FROM", "TO", "WHAT"], plan["ticks"], list(map(_what, plan["ticks"])))
-    _table(["LEFT OUT", "TICKS", "FROM", "TO", "WHY"], plan["left_out"], [tick["why"] for tick in plan["left_out"]])
-    left = f"; {plan['left_out_total']} left out" if plan["left_out_total"] else ""
+    ticks = [tick for tick in plan["left_out"] if not tick.get("under_way")]
+    if plan["ticks"] and ticks:
+        click.echo()
+    _table(["LEFT OUT", "TICKS", "FROM", "TO", "WHY"], ticks, [tick["why"] for tick in ticks])
+    left = f"; {_excluded(plan)} left out" if _excluded(plan) else ""
     if plan["total"]:
         formatting.note(f"{count(plan['total'], 'tick')} of {count(plan['jobs'], 'job')} to run{left}")
+    elif plan.get("open_total", plan["left_out_total"]):
+        formatting.note(f"nothing to run: {_left_out(plan)}")
     else:
-        formatting.note(f"nothing to run: {_left_out(plan)}" if left else "nothing to repair: no selected tick is open")
+        formatting.note("nothing to repair: no selected tick is open")
+    if plan.get("under_way_total"):
+        formatting.note(f"under way without a repair: {count(plan['under_way_total'], 'tick')}; -o json lists them")
     show_applied(plan)
 
 
+def _excluded(plan: dict[str, Any]) -> int:
+    """Return how many left-out ticks need attention. Agents before 0.16.0 do not tell them apart."""
+    return int(plan["left_out_total"] - plan.get("under_way_total", 0))
+
+
 def _left_out(plan: dict[str, Any]) -> str:
-    return f"the plan leaves out {count(plan['left_out_total'], 'tick')}"
+    return f"the plan leaves out {count(_excluded(plan), 'tick')}"
 
 
 def _what(tick: dict[str, Any]) -> str:
@@ -173,11 +187,14 @@ def _table(head: list[str], ticks: Sequence[dict[str, Any]], texts: Sequence[str
 
 
 def _rows(ticks: Sequence[dict[str, Any]], texts: Sequence[str]) -> Iterator[tuple[object, ...]]:
-    """Yield one row for successive ticks of a job with the same text."""
-    pairs = zip(ticks, texts, strict=True)
-    for (job, text), group in groupby(pairs, key=lambda pair: (f"{pair[0]['project']}/{pair[0]['job']}", pair[1])):
-        times = [tick["scheduled_at"] for tick, _text in group]
-        yield job, len(times), times[0], times[-1], text
+    """Yield one row for successive ticks of a job whose texts differ only in times. It has the first text."""
+    rows = (
+        (f"{tick['project']}/{tick['job']}", tick["scheduled_at"], text)
+        for tick, text in zip(ticks, texts, strict=True)
+    )
+    for _alike, group in groupby(rows, key=lambda row: (row[0], _TIME.sub("", row[2]))):
+        jobs, times, whys = zip(*group, strict=True)
+        yield jobs[0], len(times), times[0], times[-1], whys[0] + ("; likewise the others" if len({*whys}) > 1 else "")
 
 
 def _show(response: dict[str, Any]) -> None:
@@ -191,7 +208,7 @@ def _show(response: dict[str, Any]) -> None:
         )
     else:
         click.echo(_result(started))
-        if response["plan"]["left_out_total"] and not response["duplicate"]:
+        if _excluded(response["plan"]) and not response["duplicate"]:
             formatting.note(f"{_left_out(response['plan'])}; `prime problems` shows what is still open")
 
 

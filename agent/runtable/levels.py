@@ -108,4 +108,7 @@ REPLACED_WAITS: Final = 12  # a repair gives up no tick for the waits of a run t
 OLD_WAITS: Final = 12  # an upgrade also dismisses the old ticks whose runs have not ended
 OVERTAKING_RUNS: Final = 12  # `AWAITED_RERUNS` also holds for a first run at work whose tick was due at the plan
 
-NEWEST: Final = 12  # the highest level that this program understands
+# 0.16.0
+ORDERED_QUEUES: Final = 13  # without `--older`, a repair's run passes held later ticks, and ends if one overtakes it
+
+NEWEST: Final = 13  # the highest level that this program understands

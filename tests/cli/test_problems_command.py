@@ -82,6 +82,23 @@ def test_a_repair_that_has_waited_for_a_replay_says_to_repair_again(
         assert ("repair again" in capsys.readouterr().err) == (reason == "below")
 
 
+def test_a_plan_counts_ticks_under_way_apart_and_has_one_row_for_like_reasons(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    days = [f"2024-01-0{day}T02:00:00Z" for day in (1, 2, 3)]
+    left = [{"project": "p", "job": "b", "scheduled_at": at, "why": f"a {at} is left out"} for at in days]
+    busy = {"project": "p", "job": "c", "scheduled_at": TICK, "why": "its run is at work", "under_way": True}
+    plan = {"total": 0, "ticks": [], "notes": [], "under_way_total": 1}
+    repair._show_plan(plan | {"left_out": [*left, busy], "left_out_total": 4, "open_total": 3})
+    out, err = capsys.readouterr()
+    (row,) = out.splitlines()[1:]
+    assert row.split(maxsplit=4) == ["p/b", "3", days[0], days[2], f"a {days[0]} is left out; likewise the others"]
+    assert "leaves out 3 ticks" in err
+    repair._show_plan(plan | {"left_out": [busy], "left_out_total": 1, "open_total": 0})
+    out, err = capsys.readouterr()
+    assert (out, err.splitlines()[0]) == ("", "nothing to repair: no selected tick is open")
+
+
 def test_a_root_cause_of_several_ticks_is_not_named_by_its_last(capsys: pytest.CaptureFixture[str]) -> None:
     """The failed ticks of another team's job are one root, also those after the explained run."""
     ticks = {"job": "rates", "kind": "failed", "closed": False, "count": 2, "first": TICK}

@@ -57,6 +57,8 @@ def _plan_view(plan: RepairPlan) -> r.RepairPlanView:
     return r.RepairPlanView(
         total=len(ticks),
         left_out_total=len(left_out),
+        open_total=sum(tick.is_open for tick in left_out),
+        under_way_total=sum(tick.under_way for tick in left_out),
         jobs=len({tick.key for tick in ticks}),
         ticks=[
             r.RepairedTickView(
@@ -85,6 +87,7 @@ def _plan_view(plan: RepairPlan) -> r.RepairPlanView:
                 include=INCLUDED_BY.get(tick.left),
                 run=tick.run_id or None,
                 ends_run=tick.ends_run,
+                under_way=tick.under_way,
             )
             for tick in left_out[: r.LISTED_MAX]
             if tick.left is not None

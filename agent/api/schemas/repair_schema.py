@@ -97,6 +97,7 @@ class LeftOutTickView(View, frozen=True):
 
     - `include`: what includes it: `stale`, `older`, or `name` for an entry in `ticks`. Null if nothing does.
     - `ends_run`: its waiting run is ended as `upstream_failed`, because the repair would let it begin.
+    - `under_way`: it is neither open nor stale, and other work runs it. It is listed because that work may fail.
     """
 
     project: str
@@ -108,17 +109,21 @@ class LeftOutTickView(View, frozen=True):
     include: str | None
     run: str | None
     ends_run: bool
+    under_way: bool
 
 
 class RepairPlanView(View, frozen=True):
     """What a repair does. Each list has at most the first 10,000 ticks, with the jobs in the order of dependencies.
 
     - `total`, `jobs`: the number of ticks that it runs, and of their jobs.
+    - `open_total`, `under_way_total`: how many of `left_out_total` are open or stale now, and `under_way`.
     - `others`: the ids of unfinished repairs and replays that have some of the selected ticks.
     """
 
     total: int
     left_out_total: int
+    open_total: int
+    under_way_total: int
     jobs: int
     ticks: list[RepairedTickView]
     left_out: list[LeftOutTickView]

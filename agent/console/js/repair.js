@@ -2,7 +2,7 @@
 import { get, postOnce } from "./api.js";
 import { ask, check } from "./dialogs.js";
 import { el } from "./dom.js";
-import { count, listed, period, sentence, withCode, withCommands } from "./format.js";
+import { count, listed, period, sentence, when, withCode, withCommands } from "./format.js";
 import { may } from "./rights.js";
 import { session } from "./session.js";
 import { fullName, projectMark } from "./states.js";
@@ -35,12 +35,18 @@ const named = (ticks) =>
     byJob(ticks).map((some) => `${fullName(some[0])} (${period(rangeOf(some))})`),
     NAMED,
   );
+const TIME = /\d{4}-\d\d-\d\dT[\d:.]+Z/g;
+/** A reason with its times as the console shows them. @param {string} why */
+const local = (why) => why.replace(TIME, (at) => when(Date.parse(at)));
 /** Why a tick is left out, without the options of the command line. @param {LeftOut} tick */
 const whyOf = (tick) => tick.why.replace(/; [a-z ]+ --.*$/, "");
+/** Why the first of some ticks is left out. @param {LeftOut[]} ticks */
+const whyOfFirst = (ticks) =>
+  local(whyOf(ticks[0])) + (ticks.some((tick) => whyOf(tick) !== whyOf(ticks[0])) ? "; likewise the others" : "");
 /** The option that includes a tick. Named ticks have one for each state. @param {LeftOut} tick */
 const optionOf = (tick) => (tick.include === "name" ? `name ${tick.state}` : (tick.include ?? ""));
 /** @type {Record<string, string>} */
-const OPTIONS = { stale: "whose task has succeeded", older: "from before a success" };
+const OPTIONS = { stale: "whose task has succeeded", older: "from before a later run" };
 const CLOSED = "closed"; // the option for closed roots, which a plan has only if they are named
 
 /** Whether a repair can run the closed roots of a problem. @param {{command: string}} one a problem or a root cause */
@@ -122,7 +128,7 @@ export function repair(title, selection, closed = []) {
       ticks.some((tick) => tick.action === "take_over") && "takes over a waiting run",
       kept.length > 0 && `keeps ${listed(kept, 3)}`,
     ].filter(Boolean);
-    const reasons = groups(ticks, (tick) => tick.why.replace(/^it is named/, "it is included"));
+    const reasons = groups(ticks, (tick) => local(tick.why).replace(/^it is named/, "it is included"));
     return el(
       "li",
       { key: `${ticks[0].project}/${ticks[0].job}` },
@@ -162,7 +168,9 @@ export function repair(title, selection, closed = []) {
       const left = groups(plan.left_out, optionOf);
       for (const name of options.keys()) if (!chosen.has(name) && name !== CLOSED) options.delete(name);
       for (const [name, ticks] of left) if (name && !chosen.has(name)) options.set(name, ticks);
-      const fixed = [...groups(left.get("") ?? [], whyOf)];
+      const excluded = plan.left_out_total - plan.under_way_total;
+      const unwell = (left.get("") ?? []).filter((tick) => !tick.under_way);
+      const fixed = [...groups(unwell, (tick) => whyOf(tick).replace(TIME, "")).values()];
       const ended = plan.left_out.filter((tick) => tick.ends_run);
       const jobs = byJob(plan.ticks);
       const stale = plan.ticks.filter((tick) => tick.ends_stale).length;
@@ -175,7 +183,7 @@ export function repair(title, selection, closed = []) {
                 el("b", {}, `Runs ${count(plan.total, "tick")} of ${count(plan.jobs, "job")}`),
                 " as applied now, in the order of their dependencies.",
               ]
-            : el("b", {}, plan.left_out_total ? "Runs nothing." : "No tick needs a repair."),
+            : el("b", {}, plan.open_total ? "Runs nothing." : "No tick needs a repair."),
         ),
         stale > 0 &&
           el("p", { class: "is-stale" }, `${count(stale, "tick")} will be stale, because an input stays stale.`),
@@ -185,8 +193,7 @@ export function repair(title, selection, closed = []) {
         selection.stale &&
           plan.total > 0 &&
           el("p", {}, "Their tasks have succeeded before. A load that appends would double its rows."),
-        plan.left_out_total > 0 &&
-          el("p", { key: "left" }, el("b", {}, `Leaves out ${count(plan.left_out_total, "tick")}.`)),
+        excluded > 0 && el("p", { key: "left" }, el("b", {}, `Leaves out ${count(excluded, "tick")}.`)),
         el(
           "ul",
           { class: "left", "aria-label": "Left out" },
@@ -200,9 +207,13 @@ export function repair(title, selection, closed = []) {
             el(
               "ul",
               { class: "left choices" },
-              fixed.slice(0, LISTED).map(([why, ticks]) => el("li", {}, `${named(ticks)}: `, withCommands(why), ".")),
+              fixed
+                .slice(0, LISTED)
+                .map((ticks) => el("li", {}, `${named(ticks)}: `, withCommands(whyOfFirst(ticks)), ".")),
             ),
           ),
+        plan.under_way_total > 0 &&
+          el("p", { class: "quiet" }, `Under way without a repair: ${count(plan.under_way_total, "tick")}.`),
         ended.length > 0 &&
           el("p", {}, `Ends the waiting runs of ${named(ended)} as upstream failed, so that they do not begin.`),
         plan.notes.map((note) => el("p", {}, withCode(sentence(note)))),

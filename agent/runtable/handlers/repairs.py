@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from agent.runtable import codec
+from agent.runtable import codec, levels
 from agent.runtable import commands as c
 from agent.runtable.handlers import operator_commands, submission
 from agent.runtable.handlers.effect import Effect
@@ -172,7 +172,10 @@ def _make_run(table: Table, replay: Replay, cmd: c.RepairTick, earlier: c.Inheri
     if waiting is not None:
         _take_deadlines(run, waiting)
     table.rows.ticks[key_of(replay, cmd.job, tick_ms)] = run.id
-    touched = concurrency.accept(table, run)
+    touched, terms = concurrency.accept(table, run), replay.plan.repair
+    assert terms is not None
+    if run.held and cmd.job in terms.ordered and cmd.job not in terms.latest and _keeps_order(table):
+        touched += concurrency.pass_later_ticks(table, run)
     return Effect("ok", (earlier.run_id, *touched, *gates.close_again(table, [run]), *past.close_again(table, [run])))
 
 
@@ -211,16 +214,20 @@ def _inherit(run: Run, kept: Sequence[c.KeptInstance]) -> bool:
 def end_if_overtaken(table: Table, run: Run) -> None:
     """Cancel the run of a repair whose task has yet to start, or to start again, if a later tick has replaced its data.
 
-    This applies to jobs that need only their latest tick.
+    This applies to jobs of which no tick may run after a later one.
     """
     replay = table.rows.replays.get(run.replay)
     terms = replay.plan.repair if replay is not None and not replay.final else None
     if replay is None or terms is None or run.ending or any(instance.open_attempt for instance in run.instances):
         return
     to_come = any(instance.plan.kind is InstanceKind.TASK and not instance.final for instance in run.instances)
-    latest = to_come and replay.plan.position(run.project, run.job) in terms.latest
-    if latest and has_newer_data(table, run.project, run.job, run.scheduled_at_ms):
+    ordered = replay.plan.position(run.project, run.job) in (terms.ordered if _keeps_order(table) else terms.latest)
+    if to_come and ordered and has_newer_data(table, run.project, run.job, run.scheduled_at_ms):
         _give_way(table, run, replay, _OVERTAKEN)
+
+
+def _keeps_order(table: Table) -> bool:
+    return table.rows.level >= levels.ORDERED_QUEUES
 
 
 def wake_older(table: Table, run: Run) -> None:

@@ -16,6 +16,7 @@ exactly that run. So is the run of a tick that was due when a repair of its job 
 
 A held run waits for its queue time-out at most (P1). Its own time begins when it becomes active, or once its gates are
 open if it has any. The first in the queue starts as soon as its own limit allows; later ones never overtake it.
+Only the run of a repair that keeps the order of its job's ticks goes before those of later ticks.
 
 An active run that only waits for its dependencies *lends* its place (`Run.lends`), because it may wait for the result
 of another run of its job. It does not count against a run of an earlier tick, nor against a retried one, and these pass
@@ -26,11 +27,12 @@ again, as the first in the queue. So the limit holds for hooks and tasks.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from itertools import takewhile
+from itertools import dropwhile, takewhile
 from typing import Final
 
 from agent.runtable import levels
 from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import Audit, InstanceState, Origin, Overlap, Reason, Run, RunState
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs import gates, lifecycle, sensors
@@ -92,6 +94,17 @@ def accept(table: Table, run: Run) -> list[str]:
     _hold(table, run)
     older = _cancel_older(table, run) if run.overlap is Overlap.CANCEL_PREVIOUS else []
     return [*older, run.id]
+
+
+def pass_later_ticks(table: Table, run: Run) -> list[str]:
+    """Put the last held run of a job before the runs of its later ticks. Return the ids of runs that start."""
+    queue = (table.rows.runs[run_id] for run_id in table.concurrency.held(job_of(run)) if run_id != run.id)
+    ahead = dropwhile(lambda one: one.origin not in TICK_ORIGINS or one.scheduled_at_ms <= run.scheduled_at_ms, queue)
+    for other in list(ahead):
+        table.rows.runs[other.id] = table.rows.runs.pop(other.id)  # as in `_hold`
+        table.concurrency.remove(other)
+        table.concurrency.add(other)
+    return start_held(table, job_of(run))
 
 
 def bring_back(table: Table, run: Run) -> None:

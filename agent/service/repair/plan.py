@@ -62,6 +62,7 @@ class PlannedTick:
         moves: it is left out, and gets another state all the same. So do the ticks that follow it without a run.
         ends_stale: it will be stale after the repair.
         relies_on: the job of a tick above it that other work may still change. If its task fails, so may this tick.
+        is_open: it is open or stale now.
         replaced: a later success has closed it. It passes staleness on, and is listed only if it `moves`.
     """
 
@@ -87,6 +88,7 @@ class PlannedTick:
     moves: bool = False
     ends_stale: bool = False
     relies_on: JobKey | None = None
+    is_open: bool = False
     replaced: bool = False
 
     @property
@@ -103,6 +105,12 @@ class PlannedTick:
     def is_unsure(self) -> bool:
         """Whether it is left to a run or a replay, which may succeed or not."""
         return self.left in {LeftOut.RUNNING, LeftOut.IN_REPAIR} and self.doubtful
+
+    @property
+    def under_way(self) -> bool:
+        """Whether it is left to other work, and nothing is wrong with it so far."""
+        is_wrong = self.is_open or (self.ends_stale and not self.blocked)
+        return self.left in {LeftOut.RUNNING, LeftOut.IN_REPAIR} and not is_wrong
 
     @property
     def in_doubt(self) -> JobKey | None:

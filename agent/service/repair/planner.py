@@ -13,6 +13,7 @@ from agent.leader.replay_scheduler import ticks_after
 from agent.runtable.indexes.dependencies import JobKey, in_order
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GatePlan
+from agent.runtable.rows.model import Overlap
 from agent.runtable.rows.replay_rows import TICKS_MAX
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs import past
@@ -37,6 +38,7 @@ from agent.service.submit.gates import Upstreams, upstreams_of, upstreams_of_job
 from agent.service.submit.runs import Runs
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
+from agent.util.text import listed
 from agent.util.timestamps import moment, timestamp
 
 AT_ONCE: Final = 100  # ticks or jobs that are processed before other tasks get their turn
@@ -83,7 +85,15 @@ class Planner:
         for job in (job for job in self._plan.jobs.values() if job.ordered):
             _warn_of_overtaking(job)
         self._leave_to_owners(above)
+        self._note_skips()
         return self._plan
+
+    def _note_skips(self) -> None:
+        """Name the jobs whose new ticks `overlap` may skip while the repair has their places."""
+        skipping = (job for job in self._plan.jobs.values() if job.prepared and job.prepared.overlap is Overlap.SKIP)
+        keys = ["/".join(job.key) for job in skipping if any(tick.runs for tick in job.ticks.values())]
+        if names := [key for key in keys if self._finder.timelines.of(key).next_ms(self._finder.now_ms) is not None]:
+            self._plan.notes.append(f"`overlap: skip` may skip new ticks of {listed(names)} during the repair")
 
     def _is_own(self, key: JobKey) -> bool:
         return self._selection.reach.has_job(self._table, key)
@@ -309,7 +319,7 @@ def _warn_of_overtaking(job: PlannedJob) -> None:
     later: PlannedTick | None = None
     for tick in reversed(job.ticks.values()):
         if tick.runs and later is not None:
-            tick.why += f"; it gets no run if {timestamp(later.tick_ms)} begins first"
+            tick.why += f"; it does not run if the later tick {timestamp(later.tick_ms)} begins first"
         elif tick.left is not None and tick.moves and tick.outdates:
             later = tick
 

@@ -196,7 +196,7 @@ class TickJudge:
             return case if case.reached or self._is_replayed(tick, above) else None
         read = next((job.ticks.get(gate.ticks_ms[0]) for gate in own), None)  # `waited` may get no data
         earlier = waited or read
-        is_open = tick.tick_ms in self.open[job.key]
+        is_open = tick.is_open = tick.tick_ms in self.open[job.key]
         selected = is_open and self._selection.has(job.key, tick.tick_ms)
         tick.released = self._prospects.is_released(tick)
         by_others = tick.released or self._is_replayed(tick, above) or is_notable(self._table, run)
@@ -391,7 +391,7 @@ class TickJudge:
             failing = f"its run {run.id} cannot succeed any more; repair again when it has ended"
             return LeftOut.RUNNING, failing if has_failed(self._table, run) else "its run is at work"
         if going and not (freed or tick.changed):
-            return LeftOut.RUNNING, "its run has the applied spec, and waits for nothing that a repair could run"
+            return LeftOut.RUNNING, "its run waits, and a repair would not help it"
         if self._is_left_to_schedule(tick) and not (freed or self._is_named(tick)):
             return LeftOut.RUNNING, "its schedule will run it"
         excepted = tick.key in self._selection.excepted or not self._may_touch(tick)
@@ -414,7 +414,7 @@ class TickJudge:
         """Return how a run could damage data, with all that the operator must add to run it anyway."""
         older = self._is_older(job, tick)
         if older and job.latest:
-            return LeftOut.SUPERSEDED, "a later tick has run, and the job needs only its latest one"
+            return LeftOut.SUPERSEDED, "a later tick has run or is next, and the job needs only its latest one"
         found: list[tuple[LeftOut, str, str]] = []
         unproven = run is not None and any(instance.unproven for instance in run.instances)
         doubt = _ONLY_NAMED.get(TickState.LOST if unproven else tick.state)
@@ -426,7 +426,9 @@ class TickJudge:
             why = "its task has succeeded and would run again, so a load that appends would double its rows"
             found.append((LeftOut.STALE, why, "--stale"))
         if older:
-            found.append((LeftOut.OLDER, "a later tick has run, so old data might replace new data", "--older"))
+            found.append(
+                (LeftOut.OLDER, "a later tick has run or begun, so old data might replace new data", "--older")
+            )
         if not found:
             return None
         reasons, whys, options = zip(*found, strict=True)

@@ -473,4 +473,4 @@ async def test_a_plan_warns_that_a_replay_may_begin_a_later_tick_first(tmp_path:
         await replay(house, "load", 3, 3)
         (tick,) = (await house.agent.ok("POST", PLANS, {}))["plan"]["ticks"]
         assert short(tick) == "load 2"
-        assert tick["why"].endswith(f"; it gets no run if {day(3)} begins first")
+        assert tick["why"].endswith(f"; it does not run if the later tick {day(3)} begins first")

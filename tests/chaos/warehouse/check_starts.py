@@ -166,7 +166,7 @@ class Start:
         missing = [
             (need, tick)
             for need in spec.needs
-            for tick in model.inputs(spec, load.tick, need.table)
+            for tick in self._inputs(need.table)
             if need.rule != "all_done" and model.partition(need.table, tick).since > load.began
         ]
         outside = (spec.command and not load.ready) or (spec.door and (load.table, load.tick) not in model.opened)
@@ -180,6 +180,13 @@ class Start:
         for need, tick in missing:
             if not await self._may_lack(need, tick, run):
                 raise self._wrong(INPUTS, f"starts without {need.table}[{short(tick)}]", need.table)
+
+    def _inputs(self, table: str) -> list[int]:
+        """Return the ticks that the task reads. The incremental window of a time that is no tick meets no other."""
+        load, ticks = self._load, self._model.inputs(self._spec, self._load.tick, table)
+        if self._spec.window.incremental and not self._model.is_tick(load.table, load.tick):
+            return [tick for tick in ticks if tick > load.window[0] or tick == ticks[-1]]
+        return ticks
 
     async def _may_lack(self, need: Need, tick: int, run: Any) -> bool:
         """Return whether a run may start without the data of a tick (docs/dependencies.md)."""

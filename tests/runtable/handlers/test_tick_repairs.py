@@ -31,6 +31,7 @@ from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.rows.tick_rows import StaleEdit, TickState
 from agent.runtable.rows.workspace_rows import Workspace
 from agent.runtable.runs.replays import ACTIVE_MAX
+from agent.runtable.table import Table
 from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states, begins_ms
 from agent.runtable.views.explain_replay import explain_replay
 from tests.runtable import invariants
@@ -896,11 +897,14 @@ def test_a_later_tick_counts_once_its_run_has_begun() -> None:
     assert driver.work() == ["a0"]
 
 
+@pytest.mark.parametrize("latest", [(), (0,)])
 @pytest.mark.parametrize("tried", [False, True])
-def test_a_run_that_waits_for_its_attempt_ends_when_a_later_tick_replaces_its_data(tried: bool) -> None:
+def test_a_run_that_waits_for_its_attempt_ends_when_a_later_tick_replaces_its_data(
+    tried: bool, latest: tuple[int, ...]
+) -> None:
     driver = cluster()
     first_try = task(retry=RetryPolicy(count=1)) if tried else replace(task(), constraints=(("gpu", "yes"),))
-    driver.repair(repaired("a", 0, run=template(first_try, job="a")), ordered=(0,), latest=(0,))
+    driver.repair(repaired("a", 0, run=template(first_try, job="a")), ordered=(0,), latest=latest)
     driver.lead()
     (run,) = driver.going()
     driver.plan()
@@ -910,6 +914,25 @@ def test_a_run_that_waits_for_its_attempt_ends_when_a_later_tick_replaces_its_da
     if tried:
         driver.finish("a0", Reason.EXIT_CODE)
     assert (driver.run(run.id).state, driver.instance("bq2bq", run.id).number) == (RunState.CANCELLED, int(tried))
+
+
+@pytest.mark.parametrize(
+    ("level", "ordered", "hours"),
+    [(levels.ORDERED_QUEUES, (0,), [0, 1, 2, 3]), (levels.ORDERED_QUEUES, (), [0, 2, 3, 1]), (12, (0,), [0, 2, 3, 1])],
+)
+def test_the_run_of_an_ordered_job_goes_before_the_held_runs_of_later_ticks(
+    level: int, ordered: tuple[int, ...], hours: list[int]
+) -> None:
+    driver, limit = Repairing(level=level), {"max_active": 1, "overlap": Overlap.QUEUE}
+    driver.begin("a")
+    driver.accept("a", 9, origin=Origin.MANUAL, **limit)
+    for hour in (0, 2, 3):
+        driver.accept("a", hour, **limit)
+    driver.repair(repaired("a", 1, run=replace(template(job="a"), **limit)), ordered=ordered)
+    driver.lead()
+    for table in (driver.table, Table(driver.table.rows)):
+        held = table.concurrency.held(("p", "a"))
+        assert [table.rows.runs[run_id].scheduled_at_ms for run_id in held] == list(map(at, hours))
 
 
 def test_a_restore_releases_the_waiting_runs_of_a_repair_that_it_cancels() -> None:
