@@ -110,5 +110,7 @@ OVERTAKING_RUNS: Final = 12  # `AWAITED_RERUNS` also holds for a first run at wo
 
 # 0.16.0
 ORDERED_QUEUES: Final = 13  # without `--older`, a repair's run passes held later ticks, and ends if one overtakes it
+TRIED_OVERTAKERS: Final = 13  # a later run cancels that of a repair once it has an attempt, not when it begins
+KEPT_SKIPS: Final = 13  # a follower's skipped tick stays skipped for gates when its schedule disables itself
 
 NEWEST: Final = 13  # the highest level that this program understands

@@ -222,7 +222,8 @@ def end_if_overtaken(table: Table, run: Run) -> None:
         return
     to_come = any(instance.plan.kind is InstanceKind.TASK and not instance.final for instance in run.instances)
     ordered = replay.plan.position(run.project, run.job) in (terms.ordered if _keeps_order(table) else terms.latest)
-    if to_come and ordered and has_newer_data(table, run.project, run.job, run.scheduled_at_ms):
+    tried = table.rows.level >= levels.TRIED_OVERTAKERS  # without an attempt, the later run may fail at once
+    if to_come and ordered and has_newer_data(table, run.project, run.job, run.scheduled_at_ms, tried=tried):
         _give_way(table, run, replay, _OVERTAKEN)
 
 

@@ -199,7 +199,8 @@ def _by_schedule(table: Table, key: str, tick_ms: int, recorded: TickState) -> N
     if over and record is not None and record.filled and tick_ms <= record.begun_ms:
         return NoRun.MISSED  # it was added to a period that had ended, as by an earlier start_date
     if undecided and row.off is not None and row.off.reason is OffReason.FAILURES:
-        return NoRun.MISSED  # the schedule disabled itself, so the tick is still needed
+        skipped = recorded is TickState.FOLLOWED_SKIPPED and rows.level >= levels.KEPT_SKIPS
+        return NoRun.MISSING if skipped else NoRun.MISSED  # the schedule disabled itself, so other ticks are needed
     return NoRun.DISABLED if undecided and (row.off or row.terms.obstacle) else NoRun.MISSING
 
 

@@ -39,15 +39,18 @@ def has_changed(table: Table, gates: Sequence[GatePlan], index: int) -> bool:
     return any(row is not None and row.changed_index > index for row in rows)
 
 
-def has_newer_data(table: Table, project: str, job: str, tick_ms: int) -> bool:
-    """Return whether the task of a later tick has written its data, or may be writing it."""
+def has_newer_data(table: Table, project: str, job: str, tick_ms: int, *, tried: bool = False) -> bool:
+    """Return whether the task of a later tick has written its data, or may be writing it.
+
+    tried: a run counts only once it has had an attempt.
+    """
     for after_ms, through_ms, state in table.rows.records.get(f"{project}/{job}", TickRecord()).states.within(tick_ms):
         if state in WROTE:
             return True
         later_ms = table.past.after((project, job), after_ms) if state is TickState.RUNNING else None
         while later_ms is not None and later_ms <= through_ms:
             _run_id, row = last_run(table, project, job, later_ms)
-            if isinstance(row, Run) and row.begun:
+            if isinstance(row, Run) and row.begun and (not tried or any(each.attempts for each in row.instances)):
                 return True
             later_ms = table.past.after((project, job), later_ms)
     return False

@@ -81,7 +81,7 @@ class Prospects:
         self._is_stranded = cache(self._has_stranded_run)
         self._before: dict[tuple[JobKey, int], tuple[int, bool] | None] = {}
         self._first_blocked: dict[JobKey, int] = {}
-        self._last_replayed: dict[JobKey, int] = {}
+        self._last_gap: dict[JobKey, int] = {}
         self._next_stuck: dict[JobKey, dict[str, list[int]]] = {}  # by replay, the ticks whose runs may wait in vain
 
     def before(self, job: PlannedJob, tick_ms: int) -> tuple[int, bool] | None:
@@ -105,9 +105,9 @@ class Prospects:
             if scheduled or previous.left in {None, LeftOut.IN_REPAIR}:
                 return previous.tick_ms, False
         before = tick_before(self._table, *job.key, tick_ms, previous_ms)
-        replayed_ms = self._last_replayed.get(job.key, tick_ms)
-        if replayed_ms < tick_ms and (before is None or before.tick_ms <= replayed_ms):  # it is passed over until then
-            return replayed_ms, False
+        gap_ms = self._last_gap.get(job.key, tick_ms)
+        if gap_ms < tick_ms and (before is None or before.tick_ms <= gap_ms):  # it is passed over until then
+            return gap_ms, False
         return None if before is None else (before.tick_ms, before.done)
 
     async def obstacle(self, tick: PlannedTick, gates: Sequence[GatePlan], before: tuple[int, bool] | None) -> str:
@@ -149,7 +149,8 @@ class Prospects:
 
     def stops_schedule(self, tick: PlannedTick) -> str:
         """Return why a schedule may not come to a tick; "" = there is no reason."""
-        if tick.state is TickState.FOLLOWING and stopped(self._table.rows.schedules["/".join(tick.key)]) in UNINTENDED:
+        row = self._table.rows.schedules["/".join(tick.key)]
+        if tick.state in {TickState.FOLLOWING, TickState.NONE} and row.terms.after and stopped(row) in UNINTENDED:
             return "its schedule has stopped; repair again when the tick that it follows has ended"
         if self._is_missed(*tick.key, tick.tick_ms):
             return "its schedule is behind, and will miss it, as catch_up was removed; repair again afterwards"
@@ -171,9 +172,13 @@ class Prospects:
         comes = planned.moves if planned is not None else state_of(table, *above, tick_ms) in UNDER_WAY | _UNDECIDED
         return comes and has_yet_to_follow(table, "/".join(key), tick_ms)
 
+    def note_gap(self, tick: PlannedTick) -> None:
+        """Note that other work gives a tick a new state. Later ticks of its job may no longer pass over it then."""
+        self._last_gap[tick.key] = tick.tick_ms
+
     def note_replayed(self, tick: PlannedTick) -> None:
-        """Note that a tick is left to a replay or a repair. Later ticks of its job may build on it then."""
-        self._last_replayed[tick.key] = tick.tick_ms
+        """Note that a tick is left to a replay or a repair, whose next runs may keep its job's places."""
+        self.note_gap(tick)
         for replay, _position in claimants(self._table, *tick.key, tick.tick_ms) if tick.spoiled else ():
             ticks = self._next_stuck.setdefault(tick.key, {}).setdefault(replay.id, [])
             if replay.plan.repair is None and replay.goes_on and len(ticks) < replay.plan.parallel:

@@ -152,7 +152,7 @@ class TickJudge:
             job.ticks[tick.tick_ms], tick.needs = tick, [each for each in case.above if each.replaced]
             self.outdating.passes_on(tick, case.above)
             tick.leave(LeftOut.SUPERSEDED, "a later tick has succeeded, and a replay has this one")  # if it is listed
-            tick.spoiled = await self._others.may_fail(tick, None)
+            tick.spoiled = self._may_be_cancelled(job, tick) or await self._others.may_fail(tick, None)
             return
         tick.blocked = bool(case.obstacle) and (run is None or run.final or run.only_waits)
         tick.changed = None if run is None or not run.bundle else run.bundle != job.prepared.digest
@@ -315,6 +315,8 @@ class TickJudge:
             tick.why += "; it may end stale, so repair again afterwards"
         if tick.moves and tick.state in WITHOUT_RUN:
             self._passed[tick.key, tick.tick_ms] = self._own_input(tick)[-1:]
+            if case.moved and tick.blocked and not tick.withheld:
+                self._prospects.note_gap(tick)
 
     async def _foresee_others(self, tick: PlannedTick, run: Run | None, case: _Case) -> None:
         """Record what the unfinished run of a left-out tick will do, or the replays that have it."""

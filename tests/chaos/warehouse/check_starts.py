@@ -198,7 +198,8 @@ class Start:
             return True
         if model.jobs[need.table].paused(min(tick, created), created, "deleted"):
             return True  # a job that is not applied has no timetable
-        as_scheduled = run["origin"] == "schedule" or model.replays.get(run["replay"], {}).get("repair")
+        forgotten = {"repair": run["replay"] and run["repeats"]}  # a replay's own runs repeat none
+        as_scheduled = run["origin"] == "schedule" or model.replays.get(run["replay"], forgotten).get("repair")
         if not as_scheduled or model.partition(need.table, tick).tried < created:
             return False
         for job in model.followed(need.table, tick):

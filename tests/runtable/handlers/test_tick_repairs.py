@@ -559,6 +559,19 @@ def test_a_follower_has_the_ticks_of_a_catch_up_from_before_its_apply(level: int
     assert states == ([[], []] if met else [[RunState.UPSTREAM_FAILED], [NoRun.MISSING]])
 
 
+@pytest.mark.parametrize(("level", "state"), [(levels.KEPT_SKIPS, RunState.SKIPPED), (12, RunState.FAILED)])
+def test_a_skipped_tick_of_a_follower_stays_skipped_when_its_schedule_disables_itself(level: int, state: str) -> None:
+    driver = Repairing(level=level)
+    driver.begin("a", "b")
+    driver.put("f", timetable=Timetable(""), after="p/a", disable_after=1)
+    driver.now_ms = at(13)
+    driver.failed("b", 11)
+    driver.accept("a", 11, replace(on("b", 11), on_failure=OnFailure.SKIP), origin=Origin.SCHEDULE)
+    driver.ran("f", 12, reason=Reason.EXIT_CODE, origin=Origin.SCHEDULE)
+    assert driver.table.rows.schedules["p/f"].off is not None
+    assert awaited_tick_states(driver.table, replace(on("f", 11), disabled=WhenDisabled.MET)) == [state]
+
+
 def test_jobs_that_follow_each_other_have_no_catch_up() -> None:
     driver = Repairing()
     driver.begin()
@@ -914,6 +927,18 @@ def test_a_run_that_waits_for_its_attempt_ends_when_a_later_tick_replaces_its_da
     if tried:
         driver.finish("a0", Reason.EXIT_CODE)
     assert (driver.run(run.id).state, driver.instance("bq2bq", run.id).number) == (RunState.CANCELLED, int(tried))
+
+
+@pytest.mark.parametrize(("level", "ended"), [(levels.TRIED_OVERTAKERS, False), (levels.TRIED_OVERTAKERS - 1, True)])
+def test_a_later_run_without_an_attempt_cancels_no_run_of_a_repair(level: int, ended: bool) -> None:
+    driver = Repairing(level=level)
+    driver.begin("a")
+    driver.repair(repaired("a", 0, run=template(task(retry=RetryPolicy(count=1)), job="a")), ordered=(0,), latest=(0,))
+    driver.lead()
+    (run,) = driver.going()
+    driver.accept("a", 1, plans=(replace(task(), constraints=(("gpu", "yes"),)),))
+    driver.finish("a0", Reason.EXIT_CODE)
+    assert driver.run(run.id).final is ended
 
 
 @pytest.mark.parametrize(
