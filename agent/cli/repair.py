@@ -158,7 +158,7 @@ def _show_plan(plan: dict[str, Any]) -> None:
     else:
         formatting.note("nothing to repair: no selected tick is open")
     if plan.get("under_way_total"):
-        formatting.note(f"under way without a repair: {count(plan['under_way_total'], 'tick')}; -o json lists them")
+        formatting.note(f"not open, and under way without a repair: {count(plan['under_way_total'], 'tick')}")
     show_applied(plan)
 
 

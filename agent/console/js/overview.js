@@ -400,7 +400,11 @@ function active(data, replays) {
         "li",
         { key: run.id },
         el("span", { class: "clip" }, fullyNamed({ ...run, name: run.job }, runPath(run.id))),
-        el("span", { class: "soft nowrap" }, usual ? `${span(length)} of about ${span(usual)}` : span(length)),
+        el(
+          "span",
+          { class: "soft nowrap" },
+          usual && usual >= 1 ? `${span(length)} of about ${span(usual)}` : span(length),
+        ),
         el(
           "div",
           { class: "wide" },

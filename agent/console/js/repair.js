@@ -203,7 +203,7 @@ export function repair(title, selection, closed = []) {
           el(
             "details",
             { open: fixed.length <= NAMED },
-            el("summary", {}, "Why other ticks are left out"),
+            el("summary", {}, options.size ? "Why other ticks are left out" : "Why they are left out"),
             el(
               "ul",
               { class: "left choices" },
@@ -213,7 +213,11 @@ export function repair(title, selection, closed = []) {
             ),
           ),
         plan.under_way_total > 0 &&
-          el("p", { class: "quiet" }, `Under way without a repair: ${count(plan.under_way_total, "tick")}.`),
+          el(
+            "p",
+            { class: "quiet" },
+            `Not open, and under way without a repair: ${count(plan.under_way_total, "tick")}.`,
+          ),
         ended.length > 0 &&
           el("p", {}, `Ends the waiting runs of ${named(ended)} as upstream failed, so that they do not begin.`),
         plan.notes.map((note) => el("p", {}, withCode(sentence(note)))),

@@ -63,7 +63,8 @@ def explain_repair(table: Table, parts: Sequence[Replay]) -> ReplayExplanation:
             why = f"cancelled by {cancelled_by}; `prime replay resume {repair_id}` continues it"
             return ReplayExplanation(why, ended_ms)
         failed, blocked = sum(part.count(*RUN_UNSUCCESSFUL) for part in parts), sum(part.blocked for part in parts)
-        told = (failed, "of its runs did not succeed"), (blocked, "of its ticks could not run")
+        unrun = "of its ticks could not run, as an input is missing or a later tick ran first"
+        told = (failed, "of its runs did not succeed"), (blocked, unrun)
         why = f"{', and '.join(f'{number} {what}' for number, what in told if number)}; see `prime problems`"
         return ReplayExplanation(why if failed or blocked else "none of its ticks needs a run any more", ended_ms)
     runs = [run for part in parts for run in unfinished(table, part)]

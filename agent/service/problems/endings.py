@@ -197,6 +197,7 @@ def _from_record(run: Run) -> Ending:
     failed, shut_by = first_failed(run), run.shut_by
     if run.state is RunState.CANCELLED:
         why = f"cancelled by {run.cancelled_by or 'an operator'}{_reason(run, 'cancel')}"
+        why = why.removesuffix(f" ({run.cancelled_by})")  # a repair names itself in its reason too
         return Ending(why, why)
     if failed is not None and failed.reason is Reason.MARKED:
         why = f"marked as failed{_reason(run, 'mark')}"

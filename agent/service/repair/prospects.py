@@ -150,8 +150,9 @@ class Prospects:
     def stops_schedule(self, tick: PlannedTick) -> str:
         """Return why a schedule may not come to a tick; "" = there is no reason."""
         row = self._table.rows.schedules["/".join(tick.key)]
-        if tick.state in {TickState.FOLLOWING, TickState.NONE} and row.terms.after and stopped(row) in UNINTENDED:
-            return "its schedule has stopped; repair again when the tick that it follows has ended"
+        if tick.state in _UNDECIDED and row.terms.after and stopped(row) in UNINTENDED:
+            advice = "" if tick.state is TickState.DUE else "; repair again when the tick that it follows has ended"
+            return f"its schedule has stopped{advice}"
         if self._is_missed(*tick.key, tick.tick_ms):
             return "its schedule is behind, and will miss it, as catch_up was removed; repair again afterwards"
         stuck_ms = self._stuck_before(*tick.key, tick.tick_ms)

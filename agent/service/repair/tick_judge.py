@@ -23,7 +23,7 @@ from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import relative_name
-from agent.service.jobs.undecided_ticks import stopped
+from agent.service.jobs.undecided_ticks import UNINTENDED, stopped
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.repair.inheritance import WHOLE, EarlierRuns, has_new_input, repeats_task
 from agent.service.repair.other_work import OtherWork, is_notable, is_passed, replays_with
@@ -401,8 +401,10 @@ class TickJudge:
 
     def _is_left_to_schedule(self, tick: PlannedTick) -> bool:
         """Return whether a tick has had no run, and its schedule has not left it behind with a former timetable."""
+        if tick.state is TickState.DUE:
+            return stopped(self._table.rows.schedules["/".join(tick.key)]) not in UNINTENDED
         if tick.state is not TickState.NONE:
-            return tick.state in {TickState.FOLLOWING, TickState.DUE}
+            return tick.state is TickState.FOLLOWING
         gate = GatePlan(GateKind.TICKS, *tick.key, disabled=WhenDisabled.WAIT)
         return no_run(self._table, gate, tick.tick_ms) is not NoRun.MISSED
 

@@ -52,6 +52,7 @@ BURSTS = {  # the same, with the number of a burst
     "a stopped follower is behind a catch-up": (91878, 4, 24, "--busy"),
     "a replay cancels its own run of a replaced tick": (92420, 13, 20, "--busy"),
     "a disabled tick of the past follows a failure": (92558, 10, 22, "--busy"),
+    "a dismissed tick is due, and its schedule has stopped": (93280, 14, 1),
     "a replay gives up a dismissed tick": (74388, 7, 1),
     "the ticks of a backlog cancel each other": (76896, 7, 2),
     "a tick follows while its schedule has disabled itself": (80879, 7, 3),
