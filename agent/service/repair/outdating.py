@@ -130,7 +130,7 @@ class Outdating:
         if run is None or run.final:
             return False
         read = [each.read_index for each in run.instances if each.read_index]
-        if not read and all(each.final for each in run.instances if each.plan.kind is InstanceKind.TASK):
+        if not read and _has_result(run):
             return self._is_flagged(run.project, run.job, run.scheduled_at_ms)
         changes = (changed_at(self._table, (gate.project, gate.job), gate.ticks_ms) for gate in inputs)
         return bool(read) and max(changes, default=0) > min(read)
@@ -141,6 +141,7 @@ class Outdating:
         if run is not None and not run.final:
             own = [gate for gate in inputs if (gate.project, gate.job) == tick.key and run.behind]
             shut = [*own, *(gate.plan for gate in run.gates if gate.waits)] if run.only_waits else ()
+            shut = () if _has_result(run) else shut
         held = {above for gate in shut for above in awaited([gate]) if self._holds(tick, gate, *above)}
         return [above for above in awaited(inputs) if self.changes(*above) and above not in held]
 
@@ -210,3 +211,8 @@ class Outdating:
             return None
         in_line = tick.state is TickState.NONE and last.unfinished and tick.left is not LeftOut.IN_REPAIR
         return None if in_line else last  # a catch-up keeps its order
+
+
+def _has_result(run: Run) -> bool:
+    """Return whether the task of an unfinished run has ended, as by a mark. It reads nothing when its gates open."""
+    return all(each.final for each in run.instances if each.plan.kind is InstanceKind.TASK)

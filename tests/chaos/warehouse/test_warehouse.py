@@ -53,6 +53,8 @@ BURSTS = {  # the same, with the number of a burst
     "a replay cancels its own run of a replaced tick": (92420, 13, 20, "--busy"),
     "a disabled tick of the past follows a failure": (92558, 10, 22, "--busy"),
     "a dismissed tick is due, and its schedule has stopped": (93280, 14, 1),
+    "a marked task waits for its past": (93534, 4, 21, "--busy"),
+    "a replay reruns a skipped tick after its past": (93969, 7, 24, "--busy"),
     "a replay gives up a dismissed tick": (74388, 7, 1),
     "the ticks of a backlog cancel each other": (76896, 7, 2),
     "a tick follows while its schedule has disabled itself": (80879, 7, 3),
