@@ -219,7 +219,7 @@ class OpenTickFinder:
     def closed_by_repeated(
         self, key: str, runs_again: Callable[[int], bool], is_outdated: Callable[[int], bool]
     ) -> Iterator[tuple[int, TickState]]:
-        """Yield the ended ticks that would be open or stale without the successes that run again, the newest first.
+        """Yield the ticks that may be open or stale without the successes that run again, the newest first.
 
         is_outdated: whether a tick is about to become stale.
         """
@@ -231,6 +231,7 @@ class OpenTickFinder:
                     yield tick_ms, TickState.STALE
                 return
             needed = state in KINDS and (state not in ON_PURPOSE or self._needs.get(key, _ALL).incremental)
+            needed = needed or state is TickState.RUNNING  # its run may wait in vain
             for times in reversed(_undismissed(record, after_ms, through_ms)) if needed else ():
                 yield from ((tick_ms, state) for tick_ms in timeline.within(*times, reverse=True))
 

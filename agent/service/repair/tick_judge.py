@@ -254,6 +254,7 @@ class TickJudge:
         replays = claimants(self._table, *tick.key, tick.tick_ms)
         claimed = (each.replaced and any(claimants(self._table, *each.key, each.tick_ms)) for each in above)
         follows = any(claimed) or any(each.left is LeftOut.IN_REPAIR for each in above)  # it passes none below its runs
+        follows = follows or not (tick.state is TickState.STALE or tick.replaced)  # its inputs may have run already
         return any(follows or each[0].plan.repair or not may_pass(self._table, *each, tick.tick_ms) for each in replays)
 
     def _may_open(self, tick: PlannedTick) -> bool:

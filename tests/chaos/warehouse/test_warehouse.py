@@ -55,6 +55,8 @@ BURSTS = {  # the same, with the number of a burst
     "a dismissed tick is due, and its schedule has stopped": (93280, 14, 1),
     "a marked task waits for its past": (93534, 4, 21, "--busy"),
     "a replay reruns a skipped tick after its past": (93969, 7, 24, "--busy"),
+    "a replay has rerun the input of a skipped tick": (94382, 7, 24, "--busy"),
+    "a replaced tick waits in vain": (94530, 14, 20, "--busy"),
     "a replay gives up a dismissed tick": (74388, 7, 1),
     "the ticks of a backlog cancel each other": (76896, 7, 2),
     "a tick follows while its schedule has disabled itself": (80879, 7, 3),
