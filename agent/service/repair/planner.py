@@ -152,6 +152,8 @@ class Planner:
             job.ticks = {at: PlannedTick(key, at, state) for at, state in sorted(candidates.items())}
             for tick in job.ticks.values():
                 tick.leave(LeftOut.INVALID, f"no run can be made of the job: {error}")
+        for tick in job.ticks.values():
+            tick.is_open = tick.tick_ms in self._judge.open[key]
         if not job.ticks:
             del plan.jobs[key]
 

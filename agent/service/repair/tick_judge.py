@@ -196,11 +196,10 @@ class TickJudge:
             return case if case.reached or self._is_replayed(tick, above) else None
         read = next((job.ticks.get(gate.ticks_ms[0]) for gate in own), None)  # `waited` may get no data
         earlier = waited or read
-        is_open = tick.is_open = tick.tick_ms in self.open[job.key]
+        is_open = tick.tick_ms in self.open[job.key]
         selected = is_open and self._selection.has(job.key, tick.tick_ms)
         tick.released = self._prospects.is_released(tick)
-        replayed = self._is_replayed(tick, [*above, *filter(None, [earlier])])
-        by_others = tick.released or replayed or is_notable(self._table, run)
+        by_others = tick.released or self._is_replayed(tick, above) or is_notable(self._table, run)
         by_others = by_others or tick.tick_ms in self.read_early[job.key]
         crowded = self._is_crowded(job, tick)
         if run is not None and not run.final:  # an older spec can wait for other ticks

@@ -224,7 +224,9 @@ async def test_a_job_that_was_applied_before_the_policy_gets_a_run_in_no_way(tmp
         }
         refusals = {path: await agent.refused("POST", path, sent) for path, sent in ways.items()}
         assert refusals == dict.fromkeys(ways, (422, "not_in_policy"))
-        assert "does not allow" in json.dumps(await agent.ok("POST", "/api/v1/repair-plans", {}))
+        plan = (await agent.ok("POST", "/api/v1/repair-plans", {}))["plan"]
+        assert "does not allow" in json.dumps(plan)
+        assert (plan["total"], plan["open_total"]) == (0, plan["left_out_total"])
         (missed,) = await maker.make([tick])
         assert isinstance(missed, Unrunnable)
         assert (missed.code, bool(missed.rules.wants)) == ("not_in_policy", True)
