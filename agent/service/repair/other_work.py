@@ -10,9 +10,10 @@ import asyncio
 from collections.abc import Sequence
 
 from agent.errors import Refusal
+from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import Gate, GatePlan, GateState
-from agent.runtable.rows.model import Overlap, Run
+from agent.runtable.rows.model import NEVER, Overlap, Run
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.runs.gates import verdict
 from agent.runtable.runs.lifecycle import has_failed
@@ -42,6 +43,14 @@ def is_notable(table: Table, run: Run | None) -> bool:
 def _is_doomed(table: Table, run: Run) -> bool:
     """Return whether an unfinished run has failed already, or waits while the next tick of its job would cancel it."""
     return has_failed(table, run) or (run.only_waits and run.overlap is Overlap.CANCEL_PREVIOUS)
+
+
+def last_marked_ms(table: Table, key: JobKey) -> int:
+    """Return the latest tick of a job whose run still waits, although its task is marked as a success; else NEVER."""
+    index = table.concurrency
+    runs = (table.rows.runs[run_id] for run_id in (*index.active(key), *index.held(key), *index.behind(key)))
+    marked = (run for run in runs if run.origin in TICK_ORIGINS and not run.begun and run.changes_data)
+    return max((run.scheduled_at_ms for run in marked), default=NEVER)
 
 
 def is_passed(table: Table, tick: PlannedTick, *, again: bool) -> bool:

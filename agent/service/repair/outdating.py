@@ -14,7 +14,7 @@ from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import NEVER, InstanceKind, Run, RunState
 from agent.runtable.rows.tick_rows import FOR_EVER, MISSED, UNDER_WAY, WITHOUT_RUN, WROTE, TickRecord, TickState
-from agent.runtable.runs.past import is_needed
+from agent.runtable.runs.past import is_needed, tick_before
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.ticks.awaited_ticks import awaited_tick_states
 from agent.runtable.ticks.tick_data import awaited, is_stale
@@ -155,11 +155,17 @@ class Outdating:
         state = state_of(self._table, project, job, tick_ms)
         out_of_turn = tick.state is TickState.RUNNING or tick.left is LeftOut.IN_REPAIR  # a catch-up leaves no gaps
         is_gap = state in MISSED or (state is TickState.NONE and out_of_turn)
-        passed_over = tick.key == (project, job) and is_gap  # by `depends_on_past`
+        passed_over = tick.key == (project, job) and (is_gap or self._is_behind_skip(tick, tick_ms))
         if passed_over or state in WROTE or not self.changes(project, job, tick_ms):
             return False
         states = awaited_tick_states(self._table, replace(gate, ticks_ms=(tick_ms,)))
         return decide(gate.rule, [*states, RunState.SUCCESS]) in {Decision.WAIT, Decision.UPSTREAM_FAILED}
+
+    def _is_behind_skip(self, tick: PlannedTick, earlier_ms: int) -> bool:
+        """Return whether `depends_on_past` lets a tick begin because one after this earlier tick was skipped."""
+        previous_ms = self._finder.timelines.of("/".join(tick.key)).previous_ms(tick.tick_ms)
+        before = tick_before(self._table, *tick.key, tick.tick_ms, previous_ms)
+        return before is not None and before.done and before.tick_ms > earlier_ms
 
     def stale_input(self, inputs: Sequence[GatePlan]) -> tuple[str, str, int] | None:
         """Return an awaited tick that will be stale after the repair, or None."""

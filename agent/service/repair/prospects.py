@@ -38,6 +38,7 @@ from agent.util.pacing import in_slices
 from agent.util.timestamps import timestamp
 
 _UNDECIDED: Final = frozenset({TickState.NONE, TickState.DUE, TickState.FOLLOWING})
+_HAS_BEGUN: Final = frozenset({TickState.RUNNING, TickState.SUCCESS})
 
 
 def _withheld(table: Table, key: JobKey) -> dict[int, Replay]:
@@ -126,7 +127,8 @@ class Prospects:
 
     def crowded_out(self, job: PlannedJob, tick: PlannedTick) -> str:
         """Return why a new run would get no place of its job within its queue time-out; "" = there is no reason."""
-        stuck = [run for run in self.keepers(tick) if not tick.run_id or run.retried or run.repeats]
+        lasting = filter(self._outlasts, self.keepers(tick))
+        stuck = [run for run in lasting if not tick.run_id or run.retried or run.repeats]
         assert job.prepared is not None
         limit = stuck[0].max_active if stuck else job.prepared.max_active
         coming = () if tick.run_id else chain(*self._next_stuck.get(tick.key, {}).values())
@@ -136,11 +138,10 @@ class Prospects:
         return f"waiting runs keep its job's places: {self.missing(tick, *tick.key, ticks[0])}"
 
     def keepers(self, tick: PlannedTick) -> list[Run]:
-        """Return the earlier runs of a tick's job that have a place, and wait in vain for a long time."""
+        """Return the earlier runs of a tick's job that have a place, and wait in vain."""
         active = (self._table.rows.runs[run_id] for run_id in self._table.concurrency.active(tick.key))
         earlier = (run for run in active if run.lends and is_limited(run) and run.scheduled_at_ms < tick.tick_ms)
-        lasting = filter(self._outlasts, earlier)
-        return [run for run in lasting if self._outcome(*tick.key, run.scheduled_at_ms) is RunState.FAILED]
+        return [run for run in earlier if self._outcome(*tick.key, run.scheduled_at_ms) is RunState.FAILED]
 
     def _outlasts(self, run: Run) -> bool:
         """Return whether a run may wait at a gate for longer than another run of its job waits for a place."""
@@ -157,6 +158,18 @@ class Prospects:
             return "its schedule is behind, and will miss it, as catch_up was removed; repair again afterwards"
         stuck_ms = self._stuck_before(*tick.key, tick.tick_ms)
         return "" if stuck_ms is None else f"its catch-up is held up: {self.missing(tick, *tick.key, stuck_ms)}"
+
+    def is_too_late(self, project: str, job: str, tick_ms: int) -> bool:
+        """Return whether `start_within` may end the run that a schedule gives a tick, or the tick that it follows."""
+        key = f"{project}/{job}"
+        for above in map(job_of, [key, *followed_jobs(self._table, key)]):
+            planned, row = self._plan.find(*above, tick_ms), self._table.rows.schedules.get("/".join(above))
+            left = planned is None or planned.left not in {None, LeftOut.IN_REPAIR}
+            if row is None or not left or state_of(self._table, *above, tick_ms) in _HAS_BEGUN:
+                break
+            if row.terms.start_within_ms is not None and tick_ms + row.terms.start_within_ms < self._finder.now_ms:
+                return True
+        return False
 
     def is_released(self, tick: PlannedTick) -> bool:
         """Return whether a schedule may run a tick that has failed early, or is dismissed. That ends the dismissal."""
@@ -221,6 +234,8 @@ class Prospects:
         """Return whether a tick that no repair or replay runs is kept from getting a run, or waits in vain."""
         state, key = state_of(self._table, project, job, tick_ms), f"{project}/{job}"
         if planned is not None and (planned.withheld or (planned.moves and planned.blocked)):
+            return True
+        if state in {TickState.FOLLOWING, TickState.DUE} and self.is_too_late(project, job, tick_ms):
             return True
         followed = followed_jobs(self._table, key) if state is TickState.NONE else []
         for above in map(job_of, [key, *followed]):

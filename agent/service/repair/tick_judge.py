@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import cache, partial
 from typing import Final
 
 from agent.runtable.commands import KeptInstance
@@ -26,7 +27,7 @@ from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.undecided_ticks import UNINTENDED, stopped
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.repair.inheritance import WHOLE, EarlierRuns, has_new_input, repeats_task
-from agent.service.repair.other_work import OtherWork, is_notable, is_passed, replays_with
+from agent.service.repair.other_work import OtherWork, is_notable, is_passed, last_marked_ms, replays_with
 from agent.service.repair.outdating import Outdating
 from agent.service.repair.plan import COMING, INCLUDED_BY, LeftOut, PlannedJob, PlannedTick, RepairAction, RepairPlan
 from agent.service.repair.prospects import Prospects, will_be_missed
@@ -133,6 +134,7 @@ class TickJudge:
         self._others = OtherWork(context, catalog, self._prospects)
         self.withheld, self.follows_after_all = self._prospects.withheld, self._prospects.follows_after_all
         self.outdating = Outdating(finder, plan)
+        self._marked_ms = cache(partial(last_marked_ms, self._table))
 
     async def add(self, job: PlannedJob, tick: PlannedTick, run: Run | None, gates: Sequence[GatePlan]) -> None:
         """Add a tick if it is selected, or below a tick of the plan. run: its present one."""
@@ -281,10 +283,10 @@ class TickJudge:
         return [each for each in case.above if self._plan.jobs[each.key].latest]
 
     def _is_elsewhere(self, project: str, job: str, tick_ms: int) -> bool:
-        """Return whether the plan does not have a tick, and a run or a replay does."""
+        """Return whether the plan does not have a tick, and a run, a schedule or a replay does."""
         if self._plan.find(project, job, tick_ms) is not None:
             return False
-        runs = state_of(self._table, project, job, tick_ms) is TickState.RUNNING
+        runs = state_of(self._table, project, job, tick_ms) in UNDER_WAY
         return runs or any(claimants(self._table, project, job, tick_ms))
 
     async def _leave(self, job: PlannedJob, tick: PlannedTick, run: Run | None, case: _Case) -> None:
@@ -294,6 +296,7 @@ class TickJudge:
             tick.blocked = tick.spoiled = tick.doubtful = True
         missed = tick.released and will_be_missed(self._table, *tick.key, tick.tick_ms)
         unsure = missed or self.follows_after_all(tick.key, tick.tick_ms)
+        unsure = unsure or (tick.left is LeftOut.RUNNING and self._prospects.is_too_late(*tick.key, tick.tick_ms))
         unsure = unsure or (case.aside and tick.state is TickState.FOLLOWED_FAILED)  # no repair waits for it
         if tick.left is not LeftOut.IN_REPAIR and (unsure or self._prospects.stops_schedule(tick)):
             tick.blocked = tick.doubtful = True  # only its schedule can give it a run now
@@ -376,6 +379,7 @@ class TickJudge:
         held = (table.rows.runs[run_id] for run_id in table.concurrency.held(job.key)) if job.latest else ()
         later = (run for run in held if run.origin in TICK_ORIGINS and run.scheduled_at_ms > tick.tick_ms)
         overtaken = not tick.unfinished and any(map(is_under_way, later))
+        overtaken = overtaken or tick.tick_ms < self._marked_ms(job.key)
         return job.ordered and (overtaken or has_newer_data(table, *job.key, tick.tick_ms))
 
     # -- reasons in the tick itself ------------------------------------------------------------------------------------

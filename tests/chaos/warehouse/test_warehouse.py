@@ -40,6 +40,7 @@ TANGLED = {  # seeds and their days, for cases that take too many steps to write
     "the rerun of a latest tick is skipped": (41195, 14),
     "runs that wait in vain keep their job's places": (41923, 14),
     "a tick has run before a due tick of a stopped schedule": (76842, 14),
+    "a run is queued behind one that waits in vain": (95170, 14),
 }
 BURSTS = {  # the same, with the number of a burst
     "much unfinished work": (70281, 4, 1),
