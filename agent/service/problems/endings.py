@@ -9,18 +9,19 @@ import asyncio
 import logging
 import re
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from http import HTTPStatus
 from typing import Final, Literal
 
 import msgspec
 
 from agent.errors import Refusal
-from agent.runtable.rows.gate_rows import GateKind, GateState
+from agent.runtable.rows.gate_rows import GateKind, GatePlan, GateState
 from agent.runtable.rows.model import InstanceKind, Reason, Run, RunState
 from agent.runtable.views.explain_gates import gate_sentence
 from agent.service.context import Context
 from agent.service.problems.run_causes import cause, first_failed, how_it_failed
+from agent.service.problems.waits import strict_gates
 from agent.service.reach import UNLIMITED, Reach
 from agent.store.errors import HistoryError, LogsError
 from agent.store.run_records import run_of
@@ -53,6 +54,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
         output: the last line of the failed attempt's stderr, or else of its stdout.
         explains: whether that line says why. It does not if the attempt was stopped.
         awaited: the job and the first and last tick of each gate that was not open.
+        inputs: the same for the open gates that one failed tick would shut.
         previous_ms: as in `SubmitRun`, if its past has ended the run.
         bundle, made_ms: the job as the run had it, and a time before which that was read.
         again_s: when it is read again, None = never.
@@ -72,6 +74,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     again_s: float | None = None
     scope: tuple[str, str] | None = None
     hook: str = ""
+    inputs: tuple[tuple[str, int, int], ...] = ()
 
 
 class Endings:
@@ -170,8 +173,9 @@ class Endings:
         if run is None:  # retention has deleted it, or this agent does not have it yet
             return Ending(again_s=later_s if replica.history.missing else None)
         made_ms = 0 if run.replay else run.created_at_ms  # a replay has the job as it was when the replay began
+        inputs, scope = _spans(strict_gates(run)) if run.shut_by is None else (), (run.project, run.namespace)
         ending = msgspec.structs.replace(
-            _from_record(run), run_id=run.id, bundle=run.bundle, made_ms=made_ms, scope=(run.project, run.namespace)
+            _from_record(run), run_id=run.id, bundle=run.bundle, made_ms=made_ms, scope=scope, inputs=inputs
         )
         try:
             async with asyncio.timeout(READ_S):
@@ -210,11 +214,14 @@ def _from_record(run: Run) -> Ending:
         said = next((one for one in run.instances if one.message), None)
         why = f"{said.plan.name}: {said.message}" if said else (run.reason or run.state).replace("_", " ")
         return Ending(why, why)
-    plans = [gate.plan for gate in run.gates if gate.state is not GateState.OPEN and gate.plan.ticks_ms]
-    awaited = tuple((f"{plan.project}/{plan.job}", min(plan.ticks_ms), max(plan.ticks_ms)) for plan in plans)
+    awaited = _spans(gate.plan for gate in run.gates if gate.state is not GateState.OPEN and gate.plan.ticks_ms)
     previous_ms = (run.previous_ms or run.scheduled_at_ms - 1) if shut_by.plan.kind is GateKind.PAST else None
     why = gate_sentence(shut_by)
     return Ending(why, why, awaited=awaited, previous_ms=previous_ms)
+
+
+def _spans(plans: Iterable[GatePlan]) -> tuple[tuple[str, int, int], ...]:
+    return tuple((f"{plan.project}/{plan.job}", min(plan.ticks_ms), max(plan.ticks_ms)) for plan in plans)
 
 
 def _reason(run: Run, action: str) -> str:

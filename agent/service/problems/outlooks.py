@@ -16,12 +16,13 @@ from agent.service.problems.problem_views import OutlookView, RootCauseView
 from agent.service.problems.problems import PATIENCE_S, READS_MAX, Problems, most_urgent
 from agent.service.problems.remedies import remedy_of
 from agent.service.problems.reports import cause_of, node_view, open_below
+from agent.service.problems.scopes import Scope
 from agent.service.problems.survey import Group, Survey
 from agent.service.problems.tick_ranges import job_of, one_tick
 from agent.service.problems.wait_graph import WaitGraph, reach
 from agent.service.problems.waits import holders_of, is_stuck
 from agent.service.reach import UNLIMITED, Reach
-from agent.util.pacing import Steps, paced
+from agent.util.pacing import Steps, in_slices, paced
 from agent.util.timestamps import moment
 
 ROOTS_MAX: Final = 5  # (P12)
@@ -79,7 +80,12 @@ class Outlooks:
         if found is None:
             return None, ""
         below = await paced(open_below(survey.graph, found.roots))
-        return found.id, (await paced(remedy_of(survey, found, below))).command
+        project, nodes = job_of(root.ticks.key)[0], survey.graph.nodes
+        own = [each async for each in in_slices(found.roots) if job_of(nodes[each].ticks.key)[0] == project]
+        if len(own) == len(found.roots):
+            return found.id, (await paced(remedy_of(survey, found, below))).command
+        only = {*own, *await paced(open_below(survey.graph, own))}  # other projects share only the cause
+        return found.id, (await paced(remedy_of(survey, found, below, Scope(project), only))).command
 
 
 def _starts(graph: WaitGraph, run: Run) -> Steps[tuple[Sequence[int], Sequence[int]]]:

@@ -17,9 +17,10 @@ from agent.service.problems.open_ticks import OpenKind, OpenTickFinder
 from agent.service.problems.scopes import ALL_JOBS, Scope, selection
 from agent.service.problems.survey import Group, Survey
 from agent.service.problems.tick_ranges import Ticks, job_of
-from agent.service.problems.wait_graph import Node
+from agent.service.problems.wait_graph import Node, WaitGraph
 from agent.service.problems.waits import is_stuck
 from agent.util.pacing import Steps
+from agent.util.text import listed
 from agent.util.timestamps import timestamp
 
 NAMED_MAX: Final = 3  # ticks in a command
@@ -93,6 +94,7 @@ def remedy_of(
             starts = {number: starts[number] for number in roots}
         begin = selection(finder.table, group.id, scope, list(starts.values()), whole=len(roots) == len(group.roots))
         _complete(remedy, begin, finder, named, list(stopped))
+        yield from _add_lost_inputs(remedy, graph, roots, {graph.nodes[number].ticks.key for number in starts})
     elif remedy.replay is not None:
         remedy.advice.append(f"a repair is under way: `prime replay show {remedy.replay}`")
     return remedy
@@ -121,6 +123,29 @@ def _complete(remedy: Remedy, begin: str, finder: OpenTickFinder, named: list[Ti
         more = f", as have {len(stopped) - 1} more" if len(stopped) > 1 else ""
         remedy.advice.append(f"the schedule of {job} has disabled itself{more}: `prime job enable {job} -p {project}`")
     remedy.command = " ".join(("prime repair", begin, *options))
+
+
+def _add_lost_inputs(remedy: Remedy, graph: WaitGraph, roots: Sequence[int], repaired: Container[str]) -> Steps[None]:
+    """Name the inputs that have failed after the runs of the roots. repaired: the jobs at which the command begins."""
+    finder, dismissed, others, options = graph.finder, set[tuple[str, int]](), set[str](), set[str]()
+    for number in roots:
+        for ticks in graph.lost_inputs(number):
+            for at_ms in finder.timelines.newest(ticks, DISMISSED_MAX):
+                if finder.is_dismissed(ticks.key, at_ms) and not finder.is_superseded(ticks.key, at_ms):
+                    dismissed.add((ticks.key, at_ms))
+                    options.update(_options(finder, Node(ticks, None)))
+                elif ticks.key not in repaired:
+                    others.add(ticks.key)
+        yield
+    if dismissed:
+        more, named = sorted(options - {*remedy.options}), starmap(_tick_option, sorted(dismissed)[:DISMISSED_MAX])
+        remedy.command = " ".join((remedy.command, *(f"--{option}" for option in more), *named))
+        names = listed(sorted({job_of(key)[1] for key, _at_ms in dismissed}))
+        remedy.advice.append(f"it needs dismissed ticks of {names}; --tick runs them, or mark their runs as success")
+        remedy.advice += map(_RISKS.__getitem__, more)
+    if others:
+        names = listed(sorted(job_of(key)[1] for key in others))
+        remedy.advice.append(f"its input from {names} has failed since; repair that first")
 
 
 def _stopped_jobs(finder: OpenTickFinder, ticks: Ticks) -> list[str]:

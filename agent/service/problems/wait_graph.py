@@ -12,12 +12,13 @@ import msgspec
 from agent.runtable.rows.gate_rows import GateKind
 from agent.runtable.rows.model import Run
 from agent.runtable.rows.tick_rows import TickState
-from agent.runtable.runs.past import tick_before
+from agent.runtable.runs.past import is_needed, tick_before
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.job_names import followed_jobs
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS, tick_run
 from agent.runtable.views.run_progress import Progress, progress_of
+from agent.service.jobs import job_links
 from agent.service.problems.endings import MOVED, EndedRun, Ending, Endings
 from agent.service.problems.job_needs import ON_PURPOSE
 from agent.service.problems.open_ticks import KINDS, OpenKind, OpenTickFinder, OpenTicks
@@ -31,6 +32,7 @@ APART_MAX: Final = 100  # the newest ticks of a range have their own cause; olde
 AHEAD_MAX: Final = 10  # nodes of an upstream, the newest, that ticks without a run can wait for (P12)
 UNREAD: Final = "the cause is still being read"
 FREED: Final = "could not start, and nothing holds it up any more"
+GAVE_UP: Final = "gave up waiting for an input that is still unfinished"
 NOT_FOLLOWED: Final = "no run, although a job that it runs after has succeeded"
 _GONE: Final = "its run is no longer kept"
 _WITHOUT_RECORD: Final = {
@@ -167,7 +169,8 @@ class WaitGraph:
         elif state in _WITH_RUN and ending is not None and ending.how:
             if not ending.awaited and ending.previous_ms is None:
                 return ending
-            return Ending(f"{FREED} (at that time: {ending.why})", FREED)
+            how = GAVE_UP if any(self.nodes[one].ticks.state in UNFINISHED for one in self.awaited(number)) else FREED
+            return Ending(f"{how} (at that time: {ending.why})", how)
         elif state in _WITH_RUN:
             why = UNREAD if ending is None else _GONE
         elif state is TickState.OUTAGE and self._follows_success(node.ticks):  # also if a repair has left it out
@@ -175,6 +178,23 @@ class WaitGraph:
         else:
             why = _WITHOUT_RECORD.get(state, "the tick that it runs after had failed")
         return Ending(why, why)
+
+    def lost_inputs(self, number: int) -> Iterator[Ticks]:
+        """Yield the ticks that the run of a root has read, and that have failed since. They hold up a new run."""
+        node, table = self.nodes[number], self.finder.table
+        for name, first_ms, last_ms in node.ending.inputs if node.ending is not None else ():
+            key = job_names.meant(table, name)
+            if self.is_foreign(key) or job_of(key) not in job_links.upstreams(table, job_of(node.ticks.key)):
+                continue
+            for ticks in self.finder.unsuccessful(key, first_ms, last_ms):
+                is_met = table.rows.schedules[key].terms.supersedes and self.finder.is_superseded(key, ticks.last_ms)
+                if ticks.state in _WITH_RUN and not is_met:
+                    yield ticks
+        key, tick_ms = node.ticks.key, node.ticks.first_ms
+        previous_ms = self.finder.timelines.of(key).previous_ms(tick_ms) if is_needed(table, key) else None
+        before = None if previous_ms is None else tick_before(table, *job_of(key), tick_ms, previous_ms)
+        if before is not None and not before.done and before.state in _WITH_RUN:
+            yield one_tick(key, before.tick_ms, before.state)
 
     def _follows_success(self, ticks: Ticks) -> bool:
         table = self.finder.table

@@ -295,8 +295,7 @@ class Prospects:
 
     def missing(self, tick: PlannedTick, project: str, job: str, tick_ms: int) -> str:
         """Return why an awaited tick does not run, and what to do."""
-        name, key = relative_name(tick.key[0], (project, job)), f"{project}/{job}"
-        what = f"{name} {timestamp(tick_ms)}"
+        what = f"{relative_name(tick.key[0], (project, job))} {timestamp(tick_ms)}"
         if not self._reach.has_job(self._table, (project, job)):
             return f"{what} is not repaired with it; {ask_owner(self._table, (project, job))}"
         planned = self._plan.find(project, job, tick_ms)
@@ -308,8 +307,15 @@ class Prospects:
             return f"{what} is left out"
         if planned is not None and planned.state is TickState.STALE:
             return f"{what} becomes outdated, and its job needs only its latest tick; repair again afterwards"
+        return self._unselected(what, project, job, tick_ms)
+
+    def _unselected(self, what: str, project: str, job: str, tick_ms: int) -> str:
+        key = f"{project}/{job}"
         if self._finder.is_superseded(key, tick_ms):
             return f"{what} is older than a success of its job; mark its run as success, or replay it"
         if state_of(self._table, project, job, tick_ms) in {*UNDER_WAY, TickState.UPSTREAM_FAILED}:
             return f"{what} is not selected; `prime problems --job {key}` shows what holds it up"
-        return f"{what} is not selected; add --tick {key}@{timestamp(tick_ms)}, or take the command of `prime problems`"
+        option = f"--tick {key}@{timestamp(tick_ms)}"
+        if self._finder.is_dismissed(key, tick_ms):
+            return f"{what} was dismissed; add {option}, or mark it as a success"
+        return f"{what} is not selected; add {option}, or take the command of `prime problems`"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -17,7 +18,7 @@ from agent.service.reach import UNLIMITED, Reach
 from agent.util.pacing import paced
 from tests.api.harness import AGENT, in_loop
 from tests.api.incidents import problems
-from tests.api.repairing import day, dismiss, job, named, settle, warehouse
+from tests.api.repairing import BAD, PLANS, day, dismiss, job, named, settle, warehouse
 
 RUNS = "/api/v1/runs"
 
@@ -162,3 +163,59 @@ async def test_runs_that_wait_for_a_silent_or_lost_agent_are_noted(tmp_path: Pat
         (note,) = found["notes"]
         assert (found["open_ticks"], AGENT in note, run_id in note) == (0, True, True)
         assert (await problems(agent, "job=other"))["notes"] == []
+
+
+@in_loop
+async def test_a_problem_names_the_input_that_has_failed_after_its_run(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"core 1"}
+        await settle(house, job("load", days=2), job("core", "load", days=2), ticks=4)
+        await house.act("load", "mark", **BAD)
+        (core,) = (each for each in (await problems(house.agent))["problems"] if each["roots"][0]["job"] == "core")
+        assert core["advice"][-1] == "its input from load has failed since; repair that first"
+
+        await dismiss(house, "load")
+        (core,) = (await problems(house.agent))["problems"]
+        assert core["command"] == f"prime repair --problem {core['id']} --stale --tick p/load@{day(1)}"
+        (left,) = (await house.agent.ok("POST", PLANS, {}))["plan"]["left_out"]
+        assert f"load {day(1)} was dismissed; add --tick" in left["why"]
+        house.down.clear()
+        await house.repair(problems=[core["id"]], stale=True, ticks=[named("load", 1)])
+        assert (house.written, await house.wrong()) == (["load 1 v1", "core 1 v1"], (0, 0))
+
+
+@in_loop
+async def test_the_command_of_a_problem_includes_its_dismissed_past(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"sums 2"}
+        await settle(house, job("sums", days=2, behavior={"catch_up": True, "depends_on_past": True}), ticks=2)
+        await house.act("sums", "mark", **BAD)
+        await dismiss(house, "sums", until=day(1))
+        (problem,) = (await problems(house.agent))["problems"]
+        assert problem["command"].endswith(f" --stale --tick p/sums@{day(1)}")
+
+
+@in_loop
+async def test_a_run_that_gave_up_on_a_slow_input_is_not_called_free(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.slow = {"load"}
+        await house.apply(job("load"), job("report", {"job": "load", "timeout": "1s"}))
+        await house.agent.until(lambda: house.agent.replica.table.rows.finished)
+        (problem,) = (await problems(house.agent))["problems"]
+        assert problem["why"].startswith(wait_graph.GAVE_UP)
+        await house.act("load", "mark", state="success", assume_stopped=True, reason="loaded by hand")
+        (problem,) = (await problems(house.agent))["problems"]
+        assert problem["why"].startswith(wait_graph.FREED)
+
+
+@in_loop
+async def test_the_command_for_a_run_leaves_out_other_projects_with_the_same_cause(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load"}
+        spec = {"path": "job.yaml", "yaml": json.dumps(job("load"))}
+        await house.agent.ok("POST", "/api/v1/projects/q/namespaces/n/jobs", {"specs": [spec]})
+        await settle(house, job("load"), ticks=2)
+        (problem,) = (await problems(house.agent))["problems"]
+        (run,) = (await house.agent.ok("GET", f"{RUNS}?project=q"))["runs"]
+        (root,) = (await house.agent.ok("GET", f"{RUNS}/{run['id']}/explain"))["outlook"]["roots"]
+        assert root["command"] == f"prime repair --problem {problem['id']} --project q"
