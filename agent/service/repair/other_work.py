@@ -15,13 +15,14 @@ from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import Gate, GatePlan, GateState
 from agent.runtable.rows.model import NEVER, Overlap, Run
 from agent.runtable.rows.replay_rows import Replay
+from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.runs.gates import verdict
 from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import past_of
 from agent.runtable.runs.repair_ticks import is_ruled_out
 from agent.runtable.table import Table
 from agent.runtable.ticks.replay_ticks import claimants, may_pass
-from agent.runtable.ticks.tick_data import last_run
+from agent.runtable.ticks.tick_data import has_newer_data, last_run
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.repair.inheritance import EarlierRuns
@@ -43,6 +44,20 @@ def is_notable(table: Table, run: Run | None) -> bool:
 def _is_doomed(table: Table, run: Run) -> bool:
     """Return whether an unfinished run has failed already, or waits while the next tick of its job would cancel it."""
     return has_failed(table, run) or (run.only_waits and run.overlap is Overlap.CANCEL_PREVIOUS)
+
+
+def _may_be_overtaken(table: Table, run: Run) -> bool:
+    """Return whether a repair that keeps the order of ticks may cancel its waiting run, because of a later tick."""
+    replay = table.rows.replays.get(run.replay)
+    if replay is None or replay.plan.repair is None or not run.only_waits:
+        return False
+    position = replay.plan.position(run.project, run.job)
+    if position is None or position not in replay.plan.repair.ordered:
+        return False
+    record = table.rows.records.get(f"{run.project}/{run.job}", TickRecord())
+    beyond = (span.state for span in record.states.within(replay.plan.jobs[position].stretches[-1][1]))
+    may_begin = any(state not in {TickState.NONE, TickState.SKIPPED} for state in beyond)
+    return may_begin or has_newer_data(table, run.project, run.job, run.scheduled_at_ms)
 
 
 def last_marked_ms(table: Table, key: JobKey) -> int:
@@ -104,6 +119,7 @@ class OtherWork:
             before = past_of(table, run) if run.behind else None
             gates = [gate.plan for gate in run.gates[run.behind :] if gate.waits]
             fails = _is_doomed(table, run) or self._prospects.awaits_no_tick(tick) or await self._lacks_outputs(run)
+            fails = fails or _may_be_overtaken(table, run)
             fails = fails or (run.held and len(self._prospects.keepers(tick)) >= run.max_active)
             fails = fails or await self._is_shut(tick, gates, before and (before.tick_ms, before.done))
         for replay, position in list(claimants(table, *tick.key, tick.tick_ms)):

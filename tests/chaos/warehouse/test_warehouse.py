@@ -76,6 +76,7 @@ BURSTS = {  # the same, with the number of a burst
     "a task needs the outputs of a marked hook": (89344, 4, 21, "--busy"),
     "a follower of a failed tick gets a run after all": (89712, 4, 22, "--busy"),
     "waiting work needs an older tick of a job that needs only its latest": (89041, 7, 24, "--busy"),
+    "a marked later tick has overtaken the queued run of an earlier repair": (96504, 4, 20, "--busy"),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 
