@@ -79,6 +79,12 @@ def is_passed(table: Table, tick: PlannedTick, *, again: bool) -> bool:
     return False
 
 
+def may_run(table: Table, replay: Replay, position: int, tick_ms: int) -> bool:
+    """Return whether a replay or a repair that has a tick may give it a run, as it does below each of its own runs."""
+    has_run_above = any(progress.made for progress in replay.progress[:position])
+    return replay.plan.repair is not None or has_run_above or not may_pass(table, replay, position, tick_ms)
+
+
 def replays_with(table: Table, project: str, job: str, tick_ms: int) -> list[Replay]:
     """Return the unfinished replays and repairs that have yet to consider a tick, or have its unfinished run."""
     found = [replay for replay, _position in claimants(table, project, job, tick_ms)]

@@ -308,7 +308,7 @@ class Planner:
     def _is_replaced(self, tick: PlannedTick) -> bool:
         """Return whether a tick has ended with a run, and is only a candidate because it passes staleness on."""
         ended = tick.state is TickState.STALE or tick.state in ENDED_AS
-        wanted = tick.tick_ms in self._judge.open[tick.key]
+        wanted = tick.tick_ms in self._judge.open[tick.key] or self._judge.is_released(tick)
         return ended and not wanted and self._finder.is_superseded("/".join(tick.key), tick.tick_ms)
 
 

@@ -17,7 +17,7 @@ from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import as_input, is_needed
 from agent.runtable.runs.tick_waits import is_to_come, waited_for
 from agent.runtable.ticks.awaited_ticks import NoRun, is_under_way, no_run
-from agent.runtable.ticks.replay_ticks import claimants, may_pass
+from agent.runtable.ticks.replay_ticks import claimants
 from agent.runtable.ticks.tick_data import awaited, has_newer_data
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS
@@ -27,7 +27,7 @@ from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.undecided_ticks import UNINTENDED, stopped
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.repair.inheritance import WHOLE, EarlierRuns, has_new_input, repeats_task
-from agent.service.repair.other_work import OtherWork, is_notable, is_passed, last_marked_ms, replays_with
+from agent.service.repair.other_work import OtherWork, is_notable, is_passed, last_marked_ms, may_run, replays_with
 from agent.service.repair.outdating import Outdating
 from agent.service.repair.plan import COMING, INCLUDED_BY, LeftOut, PlannedJob, PlannedTick, RepairAction, RepairPlan
 from agent.service.repair.prospects import Prospects, will_be_missed
@@ -111,7 +111,7 @@ class TickJudge:
         open: by job, the ticks that the selection can mean.
         read_early: by job, the unfinished ticks that a tick with data awaits.
         withheld: gives the ticks of a job that unfinished repairs keep from getting a run.
-        follows_after_all: as in `Prospects`.
+        follows_after_all, is_released: as in `Prospects`.
         outdating: what the ticks so far make stale.
     """
 
@@ -133,6 +133,7 @@ class TickJudge:
         self._prospects = Prospects(finder, plan, selection.reach)
         self._others = OtherWork(context, catalog, self._prospects)
         self.withheld, self.follows_after_all = self._prospects.withheld, self._prospects.follows_after_all
+        self.is_released = self._prospects.is_released
         self.outdating = Outdating(finder, plan)
         self._marked_ms = cache(partial(last_marked_ms, self._table))
 
@@ -256,7 +257,7 @@ class TickJudge:
         claimed = (each.replaced and any(claimants(self._table, *each.key, each.tick_ms)) for each in above)
         follows = any(claimed) or any(each.left is LeftOut.IN_REPAIR for each in above)  # it passes none below its runs
         follows = follows or not (tick.state is TickState.STALE or tick.replaced)  # its inputs may have run already
-        return any(follows or each[0].plan.repair or not may_pass(self._table, *each, tick.tick_ms) for each in replays)
+        return any(follows or may_run(self._table, *each, tick.tick_ms) for each in replays)
 
     def _may_open(self, tick: PlannedTick) -> bool:
         """Return whether a tick has no result yet, and a failure would open it. That also ends a dismissal."""

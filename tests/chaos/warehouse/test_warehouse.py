@@ -41,6 +41,7 @@ TANGLED = {  # seeds and their days, for cases that take too many steps to write
     "runs that wait in vain keep their job's places": (41923, 14),
     "a tick has run before a due tick of a stopped schedule": (76842, 14),
     "a run is queued behind one that waits in vain": (95170, 14),
+    "a replay repeats successes below a run that has ended": (96921, 13),
 }
 BURSTS = {  # the same, with the number of a burst
     "much unfinished work": (70281, 4, 1),
@@ -77,6 +78,7 @@ BURSTS = {  # the same, with the number of a burst
     "a follower of a failed tick gets a run after all": (89712, 4, 22, "--busy"),
     "waiting work needs an older tick of a job that needs only its latest": (89041, 7, 24, "--busy"),
     "a marked later tick has overtaken the queued run of an earlier repair": (96504, 4, 20, "--busy"),
+    "a replaced tick follows a rerun": (96908, 13, 22, "--busy"),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 
