@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import socket
 import subprocess
 import tempfile
 import time
@@ -45,9 +46,15 @@ def pgbouncer(url: str) -> Iterator[str]:
             process.wait()
 
 
-def _wait(process: subprocess.Popen[bytes], socket: Path) -> None:
+def _listens(path: Path) -> bool:
+    """The file of a socket appears before its server listens."""
+    with socket.socket(socket.AF_UNIX) as client:
+        return client.connect_ex(str(path)) == 0
+
+
+def _wait(process: subprocess.Popen[bytes], path: Path) -> None:
     until_s = time.monotonic() + START_TIMEOUT_S
-    while not socket.exists():
+    while not _listens(path):
         if process.poll() is not None or time.monotonic() > until_s:
             raise NoDatabase(f"pgbouncer did not start: exit code {process.returncode}")
         time.sleep(0.01)
