@@ -63,7 +63,7 @@ class Outdating:
 
     def _has_data(self, key: JobKey, tick_ms: int, state: TickState) -> bool:
         recorded = TickState.SUCCESS if state is TickState.STALE else state
-        return can_be_stale(self._table, "/".join(key)) and has_data(self._table, key, tick_ms, recorded)
+        return can_be_stale(self._table, "/".join(key), recorded) and has_data(self._table, key, tick_ms, recorded)
 
     def cause(self, tick: PlannedTick, above: Iterable[PlannedTick]) -> PlannedTick | None:
         """Return a tick that outdates this one without a run of the plan, or an earlier one of its job; else None."""

@@ -26,10 +26,14 @@ def has_data(table: Table, job: JobKey, tick_ms: int, state: TickState) -> bool:
     return isinstance(row, FinishedRow) and row.has_read
 
 
-def can_be_stale(table: Table, key: str) -> bool:
-    """Return whether this cluster runs a job. The ticks of another scheduler would stay stale for ever."""
+def can_be_stale(table: Table, key: str, state: TickState) -> bool:
+    """Return whether a tick with data can become stale. A success of another scheduler would stay so for ever.
+
+    A failed run of this cluster can, whoever has its job now. A repair would keep its outdated work otherwise.
+    """
     row = table.rows.schedules.get(key)
-    return row is not None and (row.off is None or row.off.reason is not OffReason.NOT_TAKEN_OVER)
+    elsewhere = row is not None and row.off is not None and row.off.reason is OffReason.NOT_TAKEN_OVER
+    return row is not None and not (elsewhere and state is TickState.SUCCESS)
 
 
 def changed_at(table: Table, job: JobKey, ticks: Iterable[int]) -> int:

@@ -154,10 +154,10 @@ class Examination:
     def _with_data(self, span: JobSpan) -> Ranges:
         """Return the ticks whose task has done work, and that no later result will judge."""
         table, found = self._table, Ranges()
-        if not can_be_stale(table, span.key):
-            return found
         job = job_of(span.key)
         for after_ms, through_ms, state in table.rows.records.get(span.key, _NO_RECORD).states.within(*span[1:]):
+            if not can_be_stale(table, span.key, state):
+                continue
             if state in WROTE:
                 found = found.put(Span(after_ms, through_ms, TickState.STALE))
             for at_ms in table.past.within(job, after_ms, through_ms) if state in PARTLY_WRITTEN else ():

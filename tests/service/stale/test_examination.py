@@ -287,6 +287,19 @@ def test_imports_outdate_runs_of_this_cluster_once_and_never_each_other(d: Jobs)
     assert d.stale() == {"facts": [2]}
 
 
+def test_failed_work_of_this_cluster_is_outdated_while_another_scheduler_has_its_job(d: Jobs) -> None:
+    d.run_all(1)
+    d.ran("load", 2)
+    run_id = d.accept("facts", 2, plans=WITH_HOOK)
+    d.go("bq2bq", None, run_id)
+    d.go("publish", Reason.EXIT_CODE, run_id)
+    d.examine()
+    assert d.say(c.DisableSchedules(d.now_ms, "p", ("facts", "week"), "back to Airflow", external=True)).ok
+    d.ran("load", 1)
+    d.ran("load", 2)
+    assert d.stale() == {"facts": [2]}
+
+
 def test_a_dismissed_tick_outdates_no_later_run_and_is_stale_again_after_the_next_change(d: Jobs) -> None:
     d.run_all(1)
     d.ran("load", 1)
