@@ -113,4 +113,7 @@ ORDERED_QUEUES: Final = 13  # without `--older`, a repair's run passes held late
 TRIED_OVERTAKERS: Final = 13  # a later run cancels that of a repair once it has an attempt, not when it begins
 KEPT_SKIPS: Final = 13  # a follower's skipped tick stays skipped for gates when its schedule disables itself
 
-NEWEST: Final = 13  # the highest level that this program understands
+# 0.17.0
+UNFOLLOWED_PERIODS: Final = 14  # a follower's period ends with the ticks missed that its upstream has not reached
+
+NEWEST: Final = 14  # the highest level that this program understands

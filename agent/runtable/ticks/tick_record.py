@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from agent.runtable import levels
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import NEVER, Origin, Run
-from agent.runtable.rows.schedule_rows import SETTLED_ELSEWHERE, Missed, Schedule, ScheduleTerms, Timetable
+from agent.runtable.rows.schedule_rows import SETTLED_ELSEWHERE, Missed, OffReason, Schedule, ScheduleTerms, Timetable
 from agent.runtable.rows.tick_rows import (
     FOLLOWED,
     MISSED,
@@ -199,7 +199,19 @@ def end_period(table: Table, key: str, period: Period) -> None:
     """Add a period that has ended."""
     record = table.rows.records[key]
     if period.until_ms > record.begun_ms:
+        if period.after in table.rows.records and table.rows.level >= levels.UNFOLLOWED_PERIODS:
+            _miss_unreached(table, key, period)
         set_periods(table, key, (*record.periods, period))
+
+
+def _miss_unreached(table: Table, key: str, period: Period) -> None:
+    """Record as missed the ticks that the followed job has not reached, as in a catch-up. They follow it no longer."""
+    schedules, record = table.rows.schedules, table.rows.records[key]
+    chain = (schedules.get(each) for each in (key, period.after, *job_names.followed_jobs(table, period.after)))
+    stops = {row.off.reason for row in chain if row is not None and row.off is not None} - {OffReason.FAILURES}
+    if record.filled and OffReason.NOT_TAKEN_OVER not in stops:
+        state = TickState.DISABLED if stops else TickState.OUTAGE
+        put(table, key, Span(max(record.begun_ms, schedules[key].since_ms), period.until_ms, state), {TickState.NONE})
 
 
 def set_periods(table: Table, key: str, periods: tuple[Period, ...]) -> None:

@@ -572,6 +572,33 @@ def test_a_skipped_tick_of_a_follower_stays_skipped_when_its_schedule_disables_i
     assert awaited_tick_states(driver.table, replace(on("f", 11), disabled=WhenDisabled.MET)) == [state]
 
 
+@pytest.mark.parametrize(
+    ("level", "stop", "state"),
+    [
+        (levels.UNFOLLOWED_PERIODS, None, TickState.OUTAGE),
+        (levels.UNFOLLOWED_PERIODS, "disabled", TickState.DISABLED),
+        (levels.UNFOLLOWED_PERIODS, "external", TickState.NONE),
+        (levels.UNFOLLOWED_PERIODS - 1, None, TickState.NONE),
+    ],
+)
+def test_a_job_that_stops_following_has_missed_the_ticks_that_the_other_has_not_reached(
+    level: int, stop: str | None, state: TickState
+) -> None:
+    driver = Repairing(level=level)
+    driver.begin("a")
+    before_ms = driver.now_ms
+    driver.put("f", timetable=Timetable(""), after="p/a")
+    driver.put("g", timetable=Timetable(""), after="p/f")
+    driver.now_ms = at(13)
+    driver.failed("a", 11)
+    if stop:
+        assert driver.say(c.DisableSchedules(driver.now_ms, "p", ("a",), "", external=stop == "external")).ok
+    driver.put("f", timetable=Timetable("30 * * * *"))
+    for name in "fg":
+        states = [driver.record(name).states.at(at_ms) for at_ms in (before_ms, at(11), at(12), at(14))]
+        assert states == [TickState.NONE, TickState.FOLLOWED_FAILED, state, TickState.NONE]
+
+
 def test_jobs_that_follow_each_other_have_no_catch_up() -> None:
     driver = Repairing()
     driver.begin()
