@@ -129,8 +129,8 @@ class OtherWork:
             fails = fails or (run.held and len(self._prospects.keepers(tick)) >= run.max_active)
             fails = fails or await self._is_shut(tick, gates, before and (before.tick_ms, before.done))
         for replay, position in list(claimants(table, *tick.key, tick.tick_ms)):
-            gives_up = replay.plan.repair is not None and tick.held_up  # no repair waits for a later one
-            fails = fails or gives_up or not replay.goes_on or replay.plan.stop_on_failure  # any of its runs may fail
+            fails = fails or tick.held_up  # earlier work does not wait for this repair
+            fails = fails or not replay.goes_on or replay.plan.stop_on_failure  # any of its runs may fail
             try:
                 fails = fails or await self._is_shut(tick, await self._gates(replay, position, tick.tick_ms), None)
             except (Refusal, BlobError):  # the replay stands still, and `prime replay show` says why

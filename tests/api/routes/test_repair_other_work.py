@@ -474,3 +474,17 @@ async def test_a_plan_warns_that_a_replay_may_begin_a_later_tick_first(tmp_path:
         (tick,) = (await house.agent.ok("POST", PLANS, {}))["plan"]["ticks"]
         assert short(tick) == "load 2"
         assert tick["why"].endswith(f"; it does not run if the later tick {day(3)} begins first")
+
+
+@in_loop
+async def test_no_tick_runs_after_a_replayed_one_that_waits_for_the_repair(tmp_path: Path) -> None:
+    """The replay does not wait for a later repair: a skipped input beside the failed one would end its run."""
+    async with warehouse(tmp_path) as house:
+        house.down = {"load 2", "sum", "report"}
+        await settle(house, job("load", days=2), job("sum", days=2), job("report", days=2), ticks=6)
+        house.down, house.slow = set(), {"sum 1"}
+        await house.apply(job("sum", "load", days=2), job("report", "sum", days=2))
+        await replay(house, "sum", 1, 2)
+        runs, left_out = await house.plan()
+        assert runs == ["load 2", "report 1"]
+        assert left_out == {"sum 1": "in_repair", "sum 2": "in_repair", "report 2": "below"}
