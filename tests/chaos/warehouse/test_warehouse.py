@@ -13,6 +13,7 @@ import sys
 from collections.abc import Iterator
 from datetime import date
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -24,6 +25,7 @@ from tests.chaos.warehouse.projects import Author
 from tests.chaos.warehouse.specs import document
 from tests.chaos.warehouse.timetables import Timetable, short
 from tests.chaos.warehouse.users import ACTIONS
+from tests.effort import effort
 from tests.reference.keys import JOB
 
 pytestmark = pytest.mark.no_cover
@@ -42,6 +44,7 @@ TANGLED = {  # seeds and their days, for cases that take too many steps to write
     "a tick has run before a due tick of a stopped schedule": (76842, 14),
     "a run is queued behind one that waits in vain": (95170, 14),
     "a replay repeats successes below a run that has ended": (96921, 13),
+    "an input changes while another scheduler has the job of a failed run": (97273, 10),
 }
 BURSTS = {  # the same, with the number of a burst
     "much unfinished work": (70281, 4, 1),
@@ -79,6 +82,8 @@ BURSTS = {  # the same, with the number of a burst
     "waiting work needs an older tick of a job that needs only its latest": (89041, 7, 24, "--busy"),
     "a marked later tick has overtaken the queued run of an earlier repair": (96504, 4, 20, "--busy"),
     "a replaced tick follows a rerun": (96908, 13, 22, "--busy"),
+    "a skipped input ends a replayed run before the repair comes": (97237, 13, 25, "--busy"),
+    "a job stops following one that is behind": (97323, 13, 29, "--busy"),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 
@@ -89,6 +94,11 @@ def warehouse(*arguments: object) -> str:
     asked = subprocess.run(command, capture_output=True, text=True, check=False)
     assert asked.returncode == 0, asked.stdout + asked.stderr
     return asked.stdout
+
+
+def within_effort(cases: dict[str, Any]) -> list[Any]:
+    """Return cases as parameters. The longest stories take most of the time, so only `make long` runs them."""
+    return [pytest.param(case, id=name) for name, case in cases.items() if case[1] <= effort(short=7, long=14)]
 
 
 @pytest.mark.slow
@@ -110,13 +120,14 @@ def test_the_warehouse_agrees_with_prime_whatever_users_do() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("seed", "days"), TANGLED.values(), ids=TANGLED)
-def test_a_plan_holds_in_a_project_with_many_troubles_at_once(seed: int, days: int) -> None:
+@pytest.mark.parametrize("case", within_effort(TANGLED))
+def test_a_plan_holds_in_a_project_with_many_troubles_at_once(case: tuple[int, int]) -> None:
+    seed, days = case
     assert " 0 failures" in warehouse("--seeds", seed, "--days", days)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("case", BURSTS.values(), ids=BURSTS)
+@pytest.mark.parametrize("case", within_effort(BURSTS))
 def test_a_plan_holds_after_a_burst_of_actions(case: tuple[object, ...]) -> None:
     seed, days, *burst = case
     assert " 0 failures" in warehouse("--seeds", seed, "--days", days, "--burst", *burst)
