@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import heapq
 import shlex
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -16,7 +17,7 @@ from agent.runtable.views.explain_gates import replay_command
 from agent.service.problems.open_ticks import OpenKind, OpenTickFinder
 from agent.service.problems.scopes import ALL_JOBS, Scope, selection
 from agent.service.problems.survey import Group, Survey
-from agent.service.problems.tick_ranges import Ticks, job_of
+from agent.service.problems.tick_ranges import Ticks, job_of, one_tick
 from agent.service.problems.wait_graph import Node, WaitGraph
 from agent.service.problems.waits import is_stuck
 from agent.util.pacing import Steps
@@ -127,22 +128,20 @@ def _complete(remedy: Remedy, begin: str, finder: OpenTickFinder, named: list[Ti
 
 def _add_lost_inputs(remedy: Remedy, graph: WaitGraph, roots: Sequence[int], repaired: Container[str]) -> Steps[None]:
     """Name the inputs that have failed after the runs of the roots. repaired: the jobs at which the command begins."""
-    finder, dismissed, others, options = graph.finder, set[tuple[str, int]](), set[str](), set[str]()
+    finder, dismissed, others = graph.finder, set[Ticks](), set[str]()
     for number in roots:
         for ticks in graph.lost_inputs(number):
-            for at_ms in finder.timelines.newest(ticks, DISMISSED_MAX):
+            times = finder.timelines.of(ticks.key).within(ticks.first_ms - 1, ticks.last_ms)
+            for at_ms in islice(times, DISMISSED_MAX + 1):
                 if finder.is_dismissed(ticks.key, at_ms) and not finder.is_superseded(ticks.key, at_ms):
-                    dismissed.add((ticks.key, at_ms))
-                    options.update(_options(finder, Node(ticks, None)))
+                    dismissed.add(one_tick(ticks.key, at_ms, ticks.state))
                 elif ticks.key not in repaired:
                     others.add(ticks.key)
         yield
     if dismissed:
-        more, named = sorted(options - {*remedy.options}), starmap(_tick_option, sorted(dismissed)[:DISMISSED_MAX])
-        remedy.command = " ".join((remedy.command, *(f"--{option}" for option in more), *named))
-        names = listed(sorted({job_of(key)[1] for key, _at_ms in dismissed}))
+        names = listed(sorted({job_of(ticks.key)[1] for ticks in dismissed}))
         remedy.advice.append(f"it needs dismissed ticks of {names}; --tick runs them, or mark their runs as success")
-        remedy.advice += map(_RISKS.__getitem__, more)
+        _add_dismissed(remedy, finder, [Node(ticks, None) for ticks in dismissed])
     if others:
         names = listed(sorted(job_of(key)[1] for key in others))
         remedy.advice.append(f"its input from {names} has failed since; repair that first")
@@ -158,7 +157,7 @@ def _stopped_jobs(finder: OpenTickFinder, ticks: Ticks) -> list[str]:
 
 
 def _dismissed(finder: OpenTickFinder, roots: Sequence[Node]) -> Steps[list[Node]]:
-    """Return the roots that were dismissed, and that a repair runs if they are named. The oldest come first."""
+    """Return the roots that were dismissed, and that a repair runs if they are named."""
     found = []
     for node in roots:
         key, tick_ms, (project, job) = node.ticks.key, node.ticks.last_ms, job_of(node.ticks.key)
@@ -166,26 +165,37 @@ def _dismissed(finder: OpenTickFinder, roots: Sequence[Node]) -> Steps[list[Node
         if is_applied and finder.is_dismissed(key, tick_ms) and not finder.is_superseded(key, tick_ms):
             found.append(node)
         yield
-    return sorted(found, key=lambda node: (node.ticks.first_ms, node.ticks.key))
+    return found
 
 
 def _for_dismissed(finder: OpenTickFinder, nodes: Sequence[Node]) -> Remedy:
     """Return what lets runs go on that wait for dismissed ticks."""
-    first, count = nodes[:DISMISSED_MAX], sum(node.ticks.count for node in nodes)
-    options = sorted({option for node in first for option in _options(finder, node)})
+    what, count = "the tick was dismissed; to go on without its data", sum(node.ticks.count for node in nodes)
+    if count > 1:
+        what = f"{count} ticks were dismissed; to go on without the data of the last"
+    remedy = Remedy("prime repair", advice=[f"{what}: `{_give_up(max(nodes, key=_age))}`"])
+    _add_dismissed(remedy, finder, nodes)
+    return remedy
+
+
+def _add_dismissed(remedy: Remedy, finder: OpenTickFinder, nodes: Sequence[Node]) -> None:
+    """Name the oldest of some dismissed ticks in the command, with the options that they need."""
+    first = heapq.nsmallest(DISMISSED_MAX, nodes, key=_age)
+    options = sorted({option for node in first for option in _options(finder, node)} - {*remedy.options})
     times = (
         (ticks.key, at_ms)
         for ticks in (node.ticks for node in first)
         for at_ms in finder.timelines.of(ticks.key).within(ticks.first_ms - 1, ticks.last_ms)
     )
     named = starmap(_tick_option, islice(times, DISMISSED_MAX))
-    what = "the tick was dismissed; to go on without its data"
-    if count > 1:
-        what = f"{count} ticks were dismissed; to go on without the data of the last"
-    advice = [f"{what}: `{_give_up(nodes[-1])}`", *map(_RISKS.__getitem__, options)]
-    if count > DISMISSED_MAX:
-        advice.append(f"the command names the oldest {DISMISSED_MAX}; `prime problems` then names the next")
-    return Remedy(" ".join(("prime repair", *(f"--{option}" for option in options), *named)), advice=advice)
+    remedy.command = " ".join((remedy.command, *(f"--{option}" for option in options), *named))
+    remedy.advice += map(_RISKS.__getitem__, options)
+    if sum(node.ticks.count for node in nodes) > DISMISSED_MAX:
+        remedy.advice.append(f"the command names the oldest {DISMISSED_MAX}; `prime problems` then names the next")
+
+
+def _age(node: Node) -> tuple[int, str]:
+    return node.ticks.first_ms, node.ticks.key
 
 
 def _give_up(node: Node) -> str:

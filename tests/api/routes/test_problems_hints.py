@@ -219,3 +219,16 @@ async def test_the_command_for_a_run_leaves_out_other_projects_with_the_same_cau
         (run,) = (await house.agent.ok("GET", f"{RUNS}?project=q"))["runs"]
         (root,) = (await house.agent.ok("GET", f"{RUNS}/{run['id']}/explain"))["outlook"]["roots"]
         assert root["command"] == f"prime repair --problem {problem['id']} --project q"
+
+
+@in_loop
+async def test_a_problem_says_that_its_command_names_only_some_dismissed_inputs(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"core"}
+        await settle(house, job("load", days=12), job("core", "load", days=12), ticks=24)
+        for number in range(1, 13):
+            await house.act("load", "mark", number, **BAD)
+        await dismiss(house, "load")
+        (found,) = (await problems(house.agent))["problems"]
+        assert found["command"].endswith(" ".join(f"--tick p/load@{day(number)}" for number in range(1, 11)))
+        assert found["advice"][-1] == "the command names the oldest 10; `prime problems` then names the next"
