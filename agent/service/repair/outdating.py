@@ -158,8 +158,15 @@ class Outdating:
         passed_over = tick.key == (project, job) and (is_gap or self._is_behind_skip(tick, tick_ms))
         if passed_over or state in WROTE or not self.changes(project, job, tick_ms):
             return False
+        if self._may_be_stood_for(f"{project}/{job}", tick_ms):
+            return False
         states = awaited_tick_states(self._table, replace(gate, ticks_ms=(tick_ms,)))
         return decide(gate.rule, [*states, RunState.SUCCESS]) in {Decision.WAIT, Decision.UPSTREAM_FAILED}
+
+    def _may_be_stood_for(self, key: str, tick_ms: int) -> bool:
+        """Return whether a later tick is due whose success would meet a dependency on this one (`needs_ticks`)."""
+        supersedes = self._table.rows.schedules[key].terms.supersedes
+        return supersedes and (self._finder.timelines.of(key).next_ms(tick_ms) or FOR_EVER) <= self._finder.now_ms
 
     def _is_behind_skip(self, tick: PlannedTick, earlier_ms: int) -> bool:
         """Return whether `depends_on_past` lets a tick begin because one after this earlier tick was skipped."""

@@ -84,6 +84,7 @@ BURSTS = {  # the same, with the number of a burst
     "a replaced tick follows a rerun": (96908, 13, 22, "--busy"),
     "a skipped input ends a replayed run before the repair comes": (97237, 13, 25, "--busy"),
     "a job stops following one that is behind": (97323, 13, 29, "--busy"),
+    "the repaired latest tick frees a run before its replayed input": (97597, 7, 26, "--busy"),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 
