@@ -116,4 +116,7 @@ KEPT_SKIPS: Final = 13  # a follower's skipped tick stays skipped for gates when
 # 0.17.0
 UNFOLLOWED_PERIODS: Final = 14  # a follower's period ends with the ticks missed that its upstream has not reached
 
-NEWEST: Final = 14  # the highest level that this program understands
+# 0.18.0
+RERUNS_IN_LINE: Final = 15  # `AWAITED_RERUNS` does not hold for a run that waits for its past, perhaps for the repair
+
+NEWEST: Final = 15  # the highest level that this program understands

@@ -292,7 +292,8 @@ class _Outlook:
             return True
         if rows.level >= levels.OVERTAKING_RUNS and self._is_overtaken(project, job, tick_ms):
             return True
-        later = reruns_after(self._table, project, job, tick_ms)
+        reruns = reruns_after(self._table, project, job, tick_ms)
+        later = (run for run in reruns if not run.behind or rows.level < levels.RERUNS_IN_LINE)
         return any(not run.claimed or self._comes_first(project, job, run.scheduled_at_ms) for run in later)
 
     def _is_overtaken(self, project: str, job: str, tick_ms: int) -> bool:

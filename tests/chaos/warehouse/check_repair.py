@@ -79,6 +79,9 @@ async def check(model: Model, api: Api, response: Any) -> None:
         is_passed = is_passed or (_is_replaced(model, key, shown) and _is_unrun(model, key, began))
         if is_repaired and not is_passed and (newer := outdated_input(model, table, tick, shown)):
             raise _wrong(model, *key, f"was repaired without the newest {newer}")
+    for replay in (await api("listReplays", {"limit": 1000}))["replays"]:  # earlier ones must end as well (P1)
+        if replay["repair"] and not replay["finished_at"]:
+            await _until_ended(model, api, (await api("showRepair", repair=replay["repair"]))["repair"])
     model.counts["repaired ticks"] += len(planned)
     model.counts["repairs with a timeout"] += bool(failed)
     model.counts["repairs with an overtaken tick"] += bool(given_up or overtaken)
@@ -122,12 +125,12 @@ async def _is_cancelled_since(model: Model, api: Api, key: tuple[str, int], bega
 def _looks_fresh(model: Model, key: tuple[str, int], began: int) -> bool:
     """Return whether a tick got no run, and a dismissal or other dependencies may hide that its input is newer.
 
-    A job has no dependencies while it is deleted.
+    A job has no dependencies while it is deleted, and its successes stay fresh while another scheduler has it.
     """
     last, now = model.partition(*key).last, model.jobs[key[0]].spec
     then = last.spec if last is not None and last.spec is not None else now
     changed = (then.needs, then.window, then.past) != (now.needs, now.window, now.past)
-    changed = changed or model.jobs[key[0]].paused(-NEVER, NEVER, "deleted")
+    changed = changed or model.jobs[key[0]].paused(-NEVER, NEVER, "deleted", "external")
     return _is_unrun(model, key, began) and (model.dismissed or changed)
 
 

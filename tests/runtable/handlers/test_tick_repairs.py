@@ -741,6 +741,22 @@ def test_a_tick_waits_for_a_first_run_that_may_stand_for_its_input_unless_that_i
     assert driver.work() == ran
 
 
+@pytest.mark.parametrize(("level", "ends"), [(levels.RERUNS_IN_LINE, True), (levels.RERUNS_IN_LINE - 1, False)])
+def test_a_repair_does_not_wait_for_a_rerun_that_waits_for_it(level: int, *, ends: bool) -> None:
+    driver, chained = Repairing(level=level), replace(template(job="a"), depends_on_past=True)
+    driver.begin("a")
+    driver.put("a", depends_on_past=True)
+    for hour in 0, 1:
+        driver.ran("a", hour)
+        make_stale(driver, "a", hour=hour)
+    driver.failed("a", 2)
+    driver.repair(repaired("a", 1, 2, run=chained), stale=True)
+    later = driver.accept("a", 3, depends_on_past=True)
+    assert driver.cancel(later).ok
+    driver.clear(later, "bq2bq")
+    assert (driver.run(later).behind, driver.work(), driver.replay().final) == (True, ["a2"] if ends else [], ends)
+
+
 @pytest.mark.parametrize(("level", "going"), [(levels.FRESH_INPUTS, ["a1"]), (levels.FRESH_INPUTS - 1, ["a1", "b0"])])
 def test_a_failed_tick_waits_for_the_rerun_that_may_replace_its_stale_input(level: int, going: list[str]) -> None:
     driver = Repairing(level=level, awaits={"b": ["a"]})
