@@ -72,10 +72,10 @@ class Repairs:
             require_user(caller, run.project, row.namespace, blob.job, request)
         at = moment(run.scheduled_at_ms)
         prepared = await self._runs.prepare(run.project, row.namespace, blob, request, at)
-        gates = await self._gates(run, prepared.bundle)
+        waits = await self._has_waited(run)
+        gates = await self._gates(run, prepared.bundle, waits=waits)
         _record, ended_index = await self._queries.record(run.id)
         later = held_up_by(context.replica.table, run)
-        waits = run.origin is Origin.SCHEDULE or bool(run.gates) or any(i.plan.sensor for i in run.instances)
         plans = prepared.plans if waits else without_sensors(prepared.plans)
         await context.store([bundles.encode(prepared.bundle)], also=prepared.bundle.blobs)
         new_run = new_id()
@@ -171,24 +171,34 @@ class Repairs:
         own = ", ".join(bundle.own_assets)
         return request, ((f"run {run.id} had its own {own}; this run has what is applied",) if own else ())
 
-    async def _gates(self, run: Run, bundle: Bundle) -> tuple[GatePlan, ...]:
+    async def _has_waited(self, run: Run) -> bool:
+        """Return whether a run checked dependencies. That of a replay counts as checked if its job had none."""
+        replay = self._context.replica.table.rows.replays.get(run.replay)
+        if run.origin is Origin.SCHEDULE or (replay is not None and replay.plan.gated):
+            return True
+        outside = (gate.plan.kind is not GateKind.PAST and not gate.plan.replay for gate in run.gates)
+        if any(outside) or any(instance.plan.sensor for instance in run.instances):
+            return True
+        return run.origin is Origin.REPLAY and not (await self._queries.bundle(run)).dependencies
+
+    async def _gates(self, run: Run, bundle: Bundle, *, waits: bool) -> tuple[GatePlan, ...]:
         """Return what the new run waits for: the dependencies that are applied now, by the rules of the ended one."""
         if run.origin is Origin.REPLAY:
-            return await self._gates_in_replay(run, bundle)
+            return await self._gates_in_replay(run, bundle, waits=waits)
         scheduled = run.origin is Origin.SCHEDULE
-        if not scheduled and not run.gates:
+        if not waits:
             return ()
         at = moment(run.scheduled_at_ms)
         return await ticks_gates(self._catalog, bundle, at, strict=not scheduled, scheduled=scheduled)
 
-    async def _gates_in_replay(self, run: Run, bundle: Bundle) -> tuple[GatePlan, ...]:
+    async def _gates_in_replay(self, run: Run, bundle: Bundle, *, waits: bool) -> tuple[GatePlan, ...]:
         """Return the gates of a replay's run. Without a check of dependencies, only its own ticks count."""
         before = [gate.plan for gate in run.gates if gate.plan.kind is not GateKind.PAST]
         replay = self._context.replica.table.rows.replays.get(run.replay)
         repair = replay.plan.repair is not None if replay else any(plan.disabled for plan in before)
         gates = await ticks_gates(self._catalog, bundle, moment(run.scheduled_at_ms), strict=False, scheduled=repair)
         own = {_job(plan): plan for plan in before if plan.replay}
-        if replay.plan.gated if replay else len(own) < len(before):
+        if waits:
             return tuple(structs.replace(plan, replay=run.replay) if _job(plan) in own else plan for plan in gates)
         return tuple(own[_job(plan)] for plan in gates if _job(plan) in own)
 

@@ -6,12 +6,15 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from agent.leader.scheduler import run_schedules
 from tests.api.asking import JOBS
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.api.periods import DAYS, PAST, SECONDS, WINDOW, asked, encoded, runs, spec
 
 LATEST = {"latest": True}
+COMMAND = "dependencies: [{command: {name: export, run: 'true'}}]\n"
 PARAMS = "params:\n  country: {type: string, default: ID}\n  day: {type: string, default: monday}\n"
 
 
@@ -22,6 +25,11 @@ async def apply(agent: Prime, more: str = "", name: str = "chain", **config: str
 
 async def retry(agent: Prime, run: Any, sent: object = LATEST, **more: Any) -> Any:
     return await agent.ok("POST", f"/api/v1/runs/{run['id']}/retry", sent, **more)
+
+
+async def cancelled(agent: Prime, run: Any) -> Any:
+    await agent.ok("POST", f"/api/v1/runs/{run['id']}/cancel", {})
+    return await agent.ended(run["id"])
 
 
 async def refused(agent: Prime, run: Any, action: str, sent: object) -> tuple[int, str]:
@@ -102,6 +110,37 @@ async def test_later_runs_of_a_replay_that_ended_because_of_the_failed_one_run_a
         assert (done["run"]["replay"], done["run"]["repeats"]) == (made["id"], first["id"])
         counts = (await agent.ok("GET", f"/api/v1/replays/{made['id']}"))["replay"]["counts"]
         assert counts == {"success": 3}
+
+
+@pytest.mark.parametrize(
+    ("before", "checked", "waits"),
+    [("", True, True), (COMMAND, True, True), (COMMAND, False, False)],
+    ids=["the job had no dependencies", "it had some", "the replay ignores them"],
+)
+@in_loop
+async def test_the_run_in_place_of_a_replayed_one_waits_for_the_applied_dependencies(
+    tmp_path: Path, before: str, *, checked: bool, waits: bool
+) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, DAYS + before, MOCK_DURATION_MS="60000")
+        await agent.ok("POST", "/api/v1/replays", asked(end="2024-01-01", check_dependencies=checked))
+        await agent.until(lambda: bool(agent.replica.table.rows.runs))
+        ended = await cancelled(agent, (await runs(agent))[0])
+        await apply(agent, DAYS + COMMAND.replace("export", "upload"))
+        new = (await retry(agent, ended))["run"]
+        assert ("upload" in [instance["name"] for instance in new["instances"]]) is waits
+
+
+@in_loop
+async def test_the_run_in_place_of_one_that_waited_for_a_command_also_waits_for_a_new_upstream(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, DAYS, name="load")
+        await apply(agent, DAYS + COMMAND, MOCK_DURATION_MS="60000")
+        sent = {"scheduled_at": "2024-01-02T02:00:00Z", "check_dependencies": True}
+        ended = await cancelled(agent, await agent.submit("chain", sent))
+        await apply(agent, DAYS + "dependencies: [{job: load}]\n")
+        new = (await retry(agent, ended))["run"]
+        assert [gate.plan.job for gate in agent.replica.run(new["id"]).gates] == ["load"]
 
 
 @in_loop
