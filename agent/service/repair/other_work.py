@@ -46,6 +46,15 @@ def _is_doomed(table: Table, run: Run) -> bool:
     return has_failed(table, run) or (run.only_waits and run.overlap is Overlap.CANCEL_PREVIOUS)
 
 
+def _may_be_skipped(table: Table, run: Run) -> bool:
+    """Return whether a repeated run may find its job's places taken when its past is done. Its tick then blocks."""
+    index, key = table.concurrency, (run.project, run.job)
+    if not (run.behind and run.overlap is Overlap.SKIP and (run.retried or run.repeats)):
+        return False
+    others = (table.rows.runs[run_id] for run_id in (*index.active(key), *index.held(key)))
+    return any(other.origin not in TICK_ORIGINS or other.scheduled_at_ms > run.scheduled_at_ms for other in others)
+
+
 def _may_be_overtaken(table: Table, run: Run) -> bool:
     """Return whether a repair that keeps the order of ticks may cancel its waiting run, because of a later tick."""
     replay = table.rows.replays.get(run.replay)
@@ -125,7 +134,7 @@ class OtherWork:
             before = past_of(table, run) if run.behind else None
             gates = [gate.plan for gate in run.gates[run.behind :] if gate.waits]
             fails = _is_doomed(table, run) or self._prospects.awaits_no_tick(tick) or await self._lacks_outputs(run)
-            fails = fails or _may_be_overtaken(table, run)
+            fails = fails or _may_be_overtaken(table, run) or _may_be_skipped(table, run)
             fails = fails or (run.held and len(self._prospects.keepers(tick)) >= run.max_active)
             fails = fails or await self._is_shut(tick, gates, before and (before.tick_ms, before.done))
         for replay, position in list(claimants(table, *tick.key, tick.tick_ms)):

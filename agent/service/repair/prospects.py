@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import cache, partial
-from itertools import chain
+from itertools import chain, islice
 from typing import Final
 
 from msgspec.structs import replace
@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan
 from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Run, RunState
-from agent.runtable.rows.replay_rows import Replay
+from agent.runtable.rows.replay_rows import TICKS_MAX, Replay
 from agent.runtable.rows.tick_rows import UNDER_WAY, WITHOUT_RUN, TickState
 from agent.runtable.runs.concurrency import is_limited
 from agent.runtable.runs.lifecycle import has_failed
@@ -80,6 +80,7 @@ class Prospects:
         self._finder, self._table, self._plan, self._reach = finder, finder.table, plan, reach
         self.withheld = cache(partial(_withheld, finder.table))
         self._is_stranded = cache(self._has_stranded_run)
+        self._uncovered = cache(self._lose_their_success)
         self._before: dict[tuple[JobKey, int], tuple[int, bool] | None] = {}
         self._first_blocked: dict[JobKey, int] = {}
         self._last_gap: dict[JobKey, int] = {}
@@ -119,6 +120,8 @@ class Prospects:
                 return self._waits_for(tick, *tick.key, before[0])
         async for gate in in_slices(gate for gate in gates if gate.kind is GateKind.TICKS):
             outcomes = {at: found for at in gate.ticks_ms if (found := self._outcome(gate.project, gate.job, at))}
+            uncovered = self._uncovered(gate.project, gate.job).intersection(gate.ticks_ms)
+            outcomes = dict.fromkeys(uncovered, RunState.FAILED) | outcomes
             others = replace(gate, ticks_ms=tuple(at for at in gate.ticks_ms if at not in outcomes))
             if _stays_shut(gate, [*outcomes.values()], awaited_tick_states(self._table, others)):
                 failed = (at for at in gate.ticks_ms if self._fails(gate, at, outcomes.get(at)))
@@ -230,6 +233,20 @@ class Prospects:
             return RunState.SUCCESS
         return RunState.FAILED if self._never_ends(project, job, tick_ms, planned) else None
 
+    def _lose_their_success(self, project: str, job: str) -> set[int]:
+        """Return the ticks for which only a later success stands that other work runs again, perhaps in vain."""
+        key = f"{project}/{job}"
+        row = self._table.rows.schedules.get(key)
+        if row is None or not row.terms.supersedes or (project, job) not in self._plan.jobs:
+            return set()
+
+        def is_spoiled(tick_ms: int) -> bool:
+            planned = self._plan.find(project, job, tick_ms)
+            return planned is not None and planned.spoiled
+
+        closed = islice(self._finder.closed_by_repeated(key, is_spoiled, lambda _tick_ms: False), TICKS_MAX)
+        return {tick_ms for tick_ms, state in closed if state not in {TickState.STALE, TickState.RUNNING}}
+
     def _never_ends(self, project: str, job: str, tick_ms: int, planned: PlannedTick | None) -> bool:
         """Return whether a tick that no repair or replay runs is kept from getting a run, or waits in vain."""
         state, key = state_of(self._table, project, job, tick_ms), f"{project}/{job}"
@@ -290,6 +307,9 @@ class Prospects:
 
     def _waits_for(self, tick: PlannedTick, project: str, job: str, tick_ms: int) -> str:
         planned = self._plan.find(project, job, tick_ms)
+        if planned is None and (project, job) != tick.key and tick_ms in self._uncovered(project, job):
+            what = f"the success that stands for {relative_name(tick.key[0], (project, job))} {timestamp(tick_ms)}"
+            return f"it might wait in vain: {what} is left to other work; repair again when that has ended"
         verb = "might" if planned is not None and planned.is_unsure else "would"
         return f"it {verb} wait in vain: {self.missing(tick, project, job, tick_ms)}"
 

@@ -85,6 +85,10 @@ BURSTS = {  # the same, with the number of a burst
     "a skipped input ends a replayed run before the repair comes": (97237, 13, 25, "--busy"),
     "a job stops following one that is behind": (97323, 13, 29, "--busy"),
     "the repaired latest tick frees a run before its replayed input": (97597, 7, 26, "--busy"),
+    "a replay loses the success that stands for an input": (97789, 4, 3),
+    "a manual run takes the place of a retried one": (97936, 7, 20, "--busy"),
+    "a job has got dependencies since the run of a repair": (98169, 13, 29, "--busy"),
+    "a rerun waits for the repair of its past": (98880, 13, 5),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 
