@@ -119,4 +119,8 @@ UNFOLLOWED_PERIODS: Final = 14  # a follower's period ends with the ticks missed
 # 0.18.0
 RERUNS_IN_LINE: Final = 15  # `AWAITED_RERUNS` does not hold for a run that waits for its past, perhaps for the repair
 
-NEWEST: Final = 15  # the highest level that this program understands
+# 0.19.0
+SPANNED_WAITS: Final = 16  # a repair follows a wait for a time that is no tick to the run whose span has that time
+ENDED_ITEMS: Final = 16  # a later tick cancels no run of a repair whose items have all ended
+
+NEWEST: Final = 16  # the highest level that this program understands

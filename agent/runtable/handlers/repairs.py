@@ -220,7 +220,8 @@ def end_if_overtaken(table: Table, run: Run) -> None:
     terms = replay.plan.repair if replay is not None and not replay.final else None
     if replay is None or terms is None or run.ending or any(instance.open_attempt for instance in run.instances):
         return
-    to_come = any(instance.plan.kind is InstanceKind.TASK and not instance.final for instance in run.instances)
+    tasks = (instance for instance in run.instances if instance.plan.kind is InstanceKind.TASK and not instance.final)
+    to_come = any(not task.runs_items or table.rows.level < levels.ENDED_ITEMS for task in tasks)
     ordered = replay.plan.position(run.project, run.job) in (terms.ordered if _keeps_order(table) else terms.latest)
     tried = table.rows.level >= levels.TRIED_OVERTAKERS  # without an attempt, the later run may fail at once
     if to_come and ordered and has_newer_data(table, run.project, run.job, run.scheduled_at_ms, tried=tried):

@@ -339,6 +339,9 @@ class _Outlook:
             self._follow(project, job, earlier_ms)
         _run_id, run = last_run(table, project, job, tick_ms)
         if not isinstance(run, Run):
+            is_spanned = state is TickState.RUNNING and table.rows.level >= levels.SPANNED_WAITS
+            if is_spanned and (next_ms := table.past.after((project, job), tick_ms)) is not None:
+                self._follow(project, job, next_ms)  # a time that is no tick has the state of the next one
             return
         self._found.add(Step.WAIT)
         if run.claimed and table.rows.level >= levels.REPLACED_WAITS and self._comes_first(project, job, tick_ms):

@@ -13,7 +13,7 @@ from agent.errors import Refusal
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import Gate, GatePlan, GateState
-from agent.runtable.rows.model import NEVER, Overlap, Run
+from agent.runtable.rows.model import NEVER, Instance, InstanceKind, Overlap, Run
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.runs.gates import verdict
@@ -56,9 +56,9 @@ def _may_be_skipped(table: Table, run: Run) -> bool:
 
 
 def _may_be_overtaken(table: Table, run: Run) -> bool:
-    """Return whether a repair that keeps the order of ticks may cancel its waiting run, because of a later tick."""
+    """Return whether a repair that keeps the order of ticks may cancel its run, because of a later tick."""
     replay = table.rows.replays.get(run.replay)
-    if replay is None or replay.plan.repair is None or not run.only_waits:
+    if replay is None or replay.plan.repair is None or not (run.only_waits or any(map(_is_to_start, run.instances))):
         return False
     position = replay.plan.position(run.project, run.job)
     if position is None or position not in replay.plan.repair.ordered:
@@ -67,6 +67,12 @@ def _may_be_overtaken(table: Table, run: Run) -> bool:
     beyond = (span.state for span in record.states.within(replay.plan.jobs[position].stretches[-1][1]))
     may_begin = any(state not in {TickState.NONE, TickState.SKIPPED} for state in beyond)
     return may_begin or has_newer_data(table, run.project, run.job, run.scheduled_at_ms)
+
+
+def _is_to_start(instance: Instance) -> bool:
+    """Return whether a task or an item has yet to begin its work. A task that makes its list has not begun."""
+    is_done = instance.final or instance.runs_items or (instance.open_attempt and instance.plan.at_once is None)
+    return instance.plan.kind is InstanceKind.TASK and not is_done
 
 
 def last_marked_ms(table: Table, key: JobKey) -> int:

@@ -68,7 +68,8 @@ async def check(model: Model, api: Api, response: Any) -> None:
         is_announced = state == "success" and key in planned and planned[key]["ends_stale"]
         unneeded = state in NEVER_OPEN or (state in ON_PURPOSE and not model.jobs[table].spec.window.incremental)
         is_closed = now["dismissed"] or _is_replaced(model, key, shown) or (unneeded and key not in planned)
-        is_wrong = key in known and (now["stale"] if state == "success" else not is_closed)
+        is_spare = key in known and "counts again" in known[key]["why"] and _is_replaced(model, key, shown)
+        is_wrong = key in known and (now["stale"] and not is_spare if state == "success" else not is_closed)
         if tick <= began and is_wrong and not (key in excused or is_announced):
             run = known[key]["run"]
             gates = (await api("explainRun", run=run))["gates"] if run else []

@@ -89,6 +89,10 @@ BURSTS = {  # the same, with the number of a burst
     "a manual run takes the place of a retried one": (97936, 7, 20, "--busy"),
     "a job has got dependencies since the run of a repair": (98169, 13, 29, "--busy"),
     "a rerun waits for the repair of its past": (98880, 13, 5),
+    "a claimed run waits for its repair, not for a place": (99591, 14, 2),
+    "a run waits for a time at which its input was deleted": (100260, 14, 2),
+    "a later tick begins before the last item has ended": (100400, 10, 21, "--busy"),
+    "a closed tick stays stale": (100118, 4, 0),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 

@@ -239,6 +239,17 @@ def test_a_repair_does_not_wait_behind_a_run_whose_input_is_disabled(
     assert (driver.lead(), driver.replay().blocked) == ([], blocked)
 
 
+@pytest.mark.parametrize(("level", "blocked"), [(levels.SPANNED_WAITS, 1), (levels.SPANNED_WAITS - 1, 0)])
+def test_a_repair_follows_a_wait_for_a_time_that_is_no_tick(level: int, blocked: int) -> None:
+    driver = Repairing(level=level, awaits={"c": ["b"]})
+    driver.begin("a", "b", "c", "d")
+    driver.failed("d", 5)
+    driver.accept("a", 5, on("d", 5))
+    driver.accept("b", 5, replace(on("a"), ticks_ms=(at(5) - HOUR_MS // 2,)))
+    driver.repair(repaired("c", 5))
+    assert (driver.lead(), driver.replay().blocked) == ([], blocked)
+
+
 def test_a_repair_waits_behind_a_scheduled_run_whose_input_is_at_work() -> None:
     driver = Repairing(awaits={"c": ["b"]})
     driver.begin("a", "b", "c")
@@ -970,6 +981,32 @@ def test_a_run_that_waits_for_its_attempt_ends_when_a_later_tick_replaces_its_da
     if tried:
         driver.finish("a0", Reason.EXIT_CODE)
     assert (driver.run(run.id).state, driver.instance("bq2bq", run.id).number) == (RunState.CANCELLED, int(tried))
+
+
+@pytest.mark.parametrize(
+    ("level", "values", "state"),
+    [
+        (levels.ENDED_ITEMS, ('"de"',), RunState.RUNNING),
+        (levels.ENDED_ITEMS, ('"de"', '"fr"'), RunState.CANCELLED),
+        (levels.ENDED_ITEMS - 1, ('"de"',), RunState.CANCELLED),
+    ],
+)
+def test_a_later_tick_cancels_the_run_of_a_repair_only_if_an_item_has_yet_to_start(
+    level: int, values: tuple[str, ...], state: RunState
+) -> None:
+    driver = Repairing(level=level)
+    driver.begin("a")
+    driver.values = values
+    plans = task(at_once=1), hook("publish", InstanceKind.POST, after=("bq2bq",))
+    driver.repair(repaired("a", 0, run=template(*plans, job="a")), ordered=(0,))
+    driver.lead()
+    (run,) = driver.going()
+    driver.go("bq2bq", None, run.id)
+    driver.plan()
+    driver.start("bq2bq.0", run.id)
+    driver.ran("a", 1)
+    driver.end("bq2bq.0", None, run.id)
+    assert driver.run(run.id).state is state
 
 
 @pytest.mark.parametrize(("level", "ended"), [(levels.TRIED_OVERTAKERS, False), (levels.TRIED_OVERTAKERS - 1, True)])
