@@ -148,6 +148,7 @@ def _failed(failed: FailedJob) -> b.FailedJobView:
         why=failed.why,
         output=failed.output,
         recovered=failed.recovered,
+        dismissed=failed.dismissed,
     )
 
 

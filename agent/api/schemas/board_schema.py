@@ -163,9 +163,10 @@ class NextTickView(View, frozen=True):
 
 
 class FailedJobView(View, frozen=True):
-    """The failures of a job in the last 24 hours. `run` is the newest. `recovered`: it is well, with no open tick.
+    """The failures of a job in the last 24 hours. `run` is the newest. `output` is as in `TroubleView`.
 
-    `output` is as in `TroubleView`.
+    - `recovered`: it is well, and none of these ticks is open or dismissed.
+    - `dismissed`: it has no open tick, but one of these was dismissed and lacks its data.
     """
 
     project: str
@@ -177,6 +178,7 @@ class FailedJobView(View, frozen=True):
     why: str
     output: str
     recovered: bool
+    dismissed: bool = False
 
 
 class OverviewAnswer(View, frozen=True):

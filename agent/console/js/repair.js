@@ -47,18 +47,22 @@ const whyOfFirst = (ticks) =>
 const optionOf = (tick) => (tick.include === "name" ? `name ${tick.state}` : (tick.include ?? ""));
 /** @type {Record<string, string>} */
 const OPTIONS = { stale: "whose task has succeeded", older: "from before a later run" };
-const CLOSED = "closed"; // the option for closed roots, which a plan has only if they are named
+const CLOSED = "closed"; // the option for closed roots and dismissed inputs, which a plan has only if they are named
 
-/** Whether a repair can run the closed roots of a problem. @param {{command: string}} one a problem or a root cause */
-export const reopens = ({ command }) => /^prime (repair( --older| --stale)* --tick|replay) /.test(command);
-/** Return the closed roots of a problem that the user may run. @param {string} problem @returns {Promise<LeftOut[]>} */
+/** Whether a repair may need closed ticks of a problem. @param {{command: string}} one a problem or a root cause */
+export const reopens = ({ command }) => /^prime (repair( .*)? --tick|replay) /.test(command);
+/**
+ * Return the closed roots and dismissed inputs of a problem that the user may run.
+ * @param {string} problem @returns {Promise<LeftOut[]>}
+ */
 async function closedRoots(problem) {
   /** @type {Schemas["ProblemsAnswer"] | null} */
   const answer = await get("/problems", { problem }).catch((error) =>
     error.status === 404 ? null : Promise.reject(error),
   );
-  const told = { state: "dismissed or closed", why: "other ticks wait for the missing data" };
-  const roots = answer?.problems[0]?.roots.filter((one) => one.closed && may("operator", one)) ?? [];
+  const told = { state: "dismissed or closed", why: "other ticks need the missing data" };
+  const all = answer?.problems.flatMap((one) => [...one.roots, ...(one.dismissed_inputs ?? [])]) ?? [];
+  const roots = all.filter((one) => one.closed && may("operator", one));
   const found = [];
   for (const root of roots) {
     const { project, job } = root;
@@ -85,7 +89,8 @@ export function repair(title, selection, closed = []) {
   const chosen = new Set(selection.stale ? ["stale"] : []);
   if (closed.length === selection.problems?.length) chosen.add(CLOSED);
   const ready = Promise.all(closed.map(closedRoots)).then((found) => {
-    if (found.flat().length) options.set(CLOSED, found.flat());
+    const once = new Map(found.flat().map((tick) => [`${tick.project}/${tick.job}@${tick.scheduled_at}`, tick]));
+    if (once.size) options.set(CLOSED, [...once.values()]);
   });
   /** Named ticks would narrow a repair of everything, which names these ranges then. @type {object[]} */
   let ranges = [];

@@ -12,8 +12,10 @@ from itertools import islice, product
 from typing import Final, NamedTuple
 
 from agent.jobspec.timing.schedules import schedule_of
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import Run, RunState
 from agent.runtable.rows.schedule_rows import Timetable
+from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.service.board import troubles
 from agent.service.board.job_board import ATTENTION, URGENCY, Board, JobBoard, JobRow, JobState, rows_of
 from agent.service.board.troubles import Trouble
@@ -62,6 +64,7 @@ class FailedJob:
     count: int
     why: str
     recovered: bool
+    dismissed: bool
     output: str
 
 
@@ -241,11 +244,18 @@ class Overviews:
         )
         for key, failed in listed:
             row, ending = board.get(key), endings.get((failed[0].id, failed[0].finished_at_ms))
-            recovered = row is not None and row.state not in ATTENTION and not row.open_ticks
-            found.append(
-                FailedJob(failed[0], len(failed), cause(failed[0])[1], recovered, ending.output if ending else "")
-            )
+            is_well = row is not None and row.state not in ATTENTION and not row.open_ticks
+            dismissed = is_well and any(map(self._is_dismissed, failed))
+            why, output = cause(failed[0])[1], ending.output if ending else ""
+            found.append(FailedJob(failed[0], len(failed), why, is_well and not dismissed, dismissed, output))
         return found
+
+    def _is_dismissed(self, run: Run) -> bool:
+        """Return whether the tick of a run was closed without its data."""
+        record = self._context.replica.table.rows.records.get(f"{run.project}/{run.job}", TickRecord())
+        has_data = record.states.at(run.scheduled_at_ms) is TickState.SUCCESS
+        is_dismissed = record.dismissed.at(run.scheduled_at_ms) is not TickState.NONE
+        return run.origin in TICK_ORIGINS and is_dismissed and not has_data
 
 
 def _next_ms(row: JobRow) -> tuple[int, str]:

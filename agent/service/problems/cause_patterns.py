@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import Final
 
@@ -67,6 +67,12 @@ def common_patterns(lines: Sequence[tuple[str, str]]) -> Steps[list[Pattern]]:
         found.append(max(choices[job, patterns[line]], key=jobs.__getitem__))
         yield
     return found
+
+
+def differ_in_words(lines: Iterable[tuple[str, str]]) -> bool:
+    """Return whether some (job, line) of one cause differ in a plain word that is no part of their jobs' names."""
+    found = [(job, pattern_of(line)) for job, line in lines if line]
+    return len({pattern for _job, pattern in found}) > 1 and len({_without_name(one, job) for job, one in found}) > 1
 
 
 def _without_one_word(pattern: Pattern) -> Iterator[Pattern]:

@@ -73,6 +73,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `command`: what to type, "" if only waiting helps. `advice`: what to know before that. Both are for the selected
       jobs and the ticks that hold them up.
     - `narrowed`: some roots do not concern the selected jobs, so `command` need not repair them.
+    - `dismissed_inputs`: the oldest dismissed ticks that the roots need. A repair runs them only if it names them.
     """
 
     id: str
@@ -97,6 +98,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     advice: list[str]
     hook: str = ""
     narrowed: bool = False
+    dismissed_inputs: list[JobTicksView] = []
 
 
 class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):

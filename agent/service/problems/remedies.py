@@ -55,6 +55,7 @@ class Remedy:
     options: list[str] = field(default_factory=list)
     advice: list[str] = field(default_factory=list)
     replay: str | None = None
+    inputs: list[Ticks] = field(default_factory=list)
 
 
 def remedy_of(
@@ -140,8 +141,10 @@ def _add_lost_inputs(remedy: Remedy, graph: WaitGraph, roots: Sequence[int], rep
         yield
     if dismissed:
         names = listed(sorted({job_of(ticks.key)[1] for ticks in dismissed}))
-        remedy.advice.append(f"it needs dismissed ticks of {names}; --tick runs them, or mark their runs as success")
-        _add_dismissed(remedy, finder, [Node(ticks, None) for ticks in dismissed])
+        remedy.advice.append(f"it needs dismissed ticks of {names}; repair them with it, or mark their runs as success")
+        inputs = heapq.nsmallest(DISMISSED_MAX + 1, (Node(ticks, None) for ticks in dismissed), key=_age)
+        remedy.inputs = [node.ticks for node in inputs[:DISMISSED_MAX]]
+        _add_dismissed(remedy, finder, inputs)
     if others:
         names = listed(sorted(job_of(key)[1] for key in others))
         remedy.advice.append(f"its input from {names} has failed since; repair that first")

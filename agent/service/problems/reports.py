@@ -6,7 +6,7 @@ import heapq
 from bisect import bisect_left
 from collections.abc import Container, Iterable, Mapping, Sequence
 from functools import partial
-from itertools import chain
+from itertools import chain, islice
 from typing import Final
 
 from msgspec.structs import replace
@@ -17,6 +17,7 @@ from agent.runtable.table import Table
 from agent.runtable.views.explain import explain
 from agent.service.jobs import job_links
 from agent.service.problems import problem_views as v
+from agent.service.problems.cause_patterns import differ_in_words
 from agent.service.problems.changed_jobs import ChangedJobs
 from agent.service.problems.deadlines import Deadline, deadlines_of
 from agent.service.problems.endings import Ending
@@ -26,7 +27,7 @@ from agent.service.problems.remedies import CHANGED_TASK, remedy_of
 from agent.service.problems.scopes import Scope, selection
 from agent.service.problems.survey import Group, Survey, kind_of, stale_id, total
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
-from agent.service.problems.wait_graph import WaitGraph, reach
+from agent.service.problems.wait_graph import Node, WaitGraph, reach
 from agent.service.problems.waits import is_stuck
 from agent.service.reach import namespace_of
 from agent.util.pacing import Steps, in_slices, paced
@@ -108,6 +109,9 @@ class Reports:
                 if node.ticks.state is TickState.FAILED_AFTER_TASK and CHANGED_TASK not in remedy.advice:
                     remedy.advice.append(CHANGED_TASK)
         cause = cause_of(graph, first[0][-1])
+        lines = ((root.job, graph.cause(numbers[-1]).output) for root, numbers in zip(shown, first, strict=True))
+        if differ_in_words(islice(lines, COMPARED_MAX)):
+            remedy.advice.append("the errors of these jobs differ in a word; `prime run explain JOB` shows each")
         return v.ProblemGroupView(
             id=group.id,
             kind=group.kind,
@@ -131,6 +135,10 @@ class Reports:
             command=remedy.command,
             narrowed=above is not None and not all(number in above for number in group.roots),
             advice=remedy.advice,
+            dismissed_inputs=[
+                replace(v.ticks_view(graph.finder.table, [ticks], kind_of(Node(ticks, None))), closed=True)
+                for ticks in remedy.inputs
+            ],
         )
 
 

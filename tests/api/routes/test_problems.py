@@ -128,7 +128,10 @@ async def test_one_outage_is_one_problem_and_no_later_success_recovers_it(
         assert (await problems(agent))["open_ticks"] == 2
         await agent.ok("POST", DISMISS, period)
         assert [one["output"] for one in (await problems(agent))["problems"]] == [COLUMN]
-        assert [one["job"] for one in (await agent.ok("GET", OVERVIEW))["attention"]] == ["stock"]
+        overview = await agent.ok("GET", OVERVIEW)
+        assert [one["job"] for one in overview["attention"]] == ["stock"]
+        failures = {(one["job"] == "stock", one["recovered"], one["dismissed"]) for one in overview["failures"]}
+        assert failures == {(True, False, False), (False, False, True)}
 
 
 @in_loop

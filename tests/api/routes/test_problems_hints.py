@@ -177,6 +177,9 @@ async def test_a_problem_names_the_input_that_has_failed_after_its_run(tmp_path:
         await dismiss(house, "load")
         (core,) = (await problems(house.agent))["problems"]
         assert core["command"] == f"prime repair --problem {core['id']} --stale --tick p/load@{day(1)}"
+        assert [(one["job"], one["first"], one["closed"]) for one in core["dismissed_inputs"]] == [
+            ("load", day(1), True)
+        ]
         (left,) = (await house.agent.ok("POST", PLANS, {}))["plan"]["left_out"]
         assert f"load {day(1)} was dismissed; add --tick" in left["why"]
         house.down.clear()

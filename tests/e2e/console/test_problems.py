@@ -200,6 +200,33 @@ def test_dismissed_ticks_that_block_runs_are_repaired(
     wait_for(agent)
 
 
+@pytest.mark.parametrize("screen", ["overview", "run", "whole"])
+def test_a_failed_tick_is_repaired_with_its_dismissed_input(
+    agent: AgentProcess, page: Page, tmp_path: Path, screen: str
+) -> None:
+    above, below, log = f"{screen}-input", f"{screen}-reader", tmp_path / "log"
+    apply(agent, {above: f"echo input >> {log}", below: f"[ -e {tmp_path}/up ] && echo reader >> {log}"}, chain=True)
+    (failed,) = runs(agent, 1, job=below, state="failed")
+    agent.client().post(f"/api/v1/runs/{runs(agent, 1, job=above)[0]['id']}/mark", {"state": "failed", "reason": "bad"})
+    wait_for(agent, open_ticks=2)
+    agent.client().post("/api/v1/problems/dismiss", {"project": "p", "jobs": [above], "reason": "not needed"})
+    others = {"whole-second": f"[ -e {tmp_path}/up ] || exit 7"} if screen == "whole" else {}
+    if others:  # "Repair all" is for several problems
+        apply(agent, others)
+    wait_for(agent, open_ticks=1 + len(others))
+    (tmp_path / "up").touch()
+    page.goto(f"{agent.url}/ui/runs/{failed['id']}" if screen == "run" else f"{agent.url}/ui/")
+    page.get_by_role("button", name="Repair all" if screen == "whole" else "Repair").last.click()
+    dialog = page.get_by_role("dialog")
+    if screen == "whole":
+        dialog.get_by_label("dismissed or closed").check()
+    dialog.get_by_label("whose task has succeeded").check()
+    expect(dialog).to_contain_text(f"{2 + len(others)} ticks of {2 + len(others)} jobs")
+    confirm(page)
+    wait_for(agent)
+    assert log.read_text().split() == ["input", "input", "reader"]
+
+
 def test_a_plan_names_the_ticks_that_will_be_stale(agent: AgentProcess, page: Page, tmp_path: Path) -> None:
     apply(agent, {"rates": "true", "prices": "true", "offers": f"[ -e {tmp_path}/up ]"}, chain=True)
     runs(agent, 1, job="offers", state="failed")

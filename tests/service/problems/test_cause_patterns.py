@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from agent.service.problems.cause_patterns import common_patterns
+from agent.service.problems.cause_patterns import common_patterns, differ_in_words
 from agent.util.pacing import paced
 
 JOBS = ("ingest.orders", "core.orders", "ingest.warehouse", "rates")
@@ -45,3 +45,15 @@ def test_lines_that_differ_in_numbers_names_and_times_are_one_cause(lines: tuple
 )
 def test_other_words_are_other_causes(lines: tuple[str, ...]) -> None:
     assert causes(*lines) == len(lines)
+
+
+@pytest.mark.parametrize(
+    ("lines", "differ"),
+    [
+        (("cannot reach stripe in time", "cannot reach kafka in time", ""), True),
+        (("orders: refused", "orders: refused", "warehouse: refused", ""), False),
+        (("connection to warehouse refused after 3 s",) * 3 + ("connection to warehouse refused after 4 s",), False),
+    ],
+)
+def test_a_word_that_is_no_name_of_the_job_makes_a_difference(lines: tuple[str, ...], *, differ: bool) -> None:
+    assert differ_in_words(zip(JOBS, lines, strict=False)) is differ
