@@ -108,11 +108,11 @@ class AttemptFinder:
 
         Raises every ExecutorError but Unsettled, after which it tries again.
         """
+        is_over = self._settings.boottime_s() > not_after_s  # before the look, whose result may be old when it comes
         found = await retry_until_answered(executor.kind, lambda: executor.attach(name, directory))
-        wait_s = not_after_s - self._settings.boottime_s()
-        if found is not None or executor.absence_is_proof or wait_s < 0:
+        if found is not None or executor.absence_is_proof or is_over:
             return found
-        await asyncio.sleep(wait_s + 1)
+        await asyncio.sleep(max(0, not_after_s + 1 - self._settings.boottime_s()))
         return await retry_until_answered(executor.kind, lambda: executor.attach(name, directory))
 
     async def take_over(self, attempt: LocalAttempt) -> EndNote | None:

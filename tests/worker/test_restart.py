@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
+import pytest
 
 from agent.worker.attempt import EndNote
 from agent.worker.worker import Worker
@@ -175,6 +176,25 @@ async def test_p3_what_may_still_begin_is_waited_for_until_its_not_after(tmp_pat
         ended = await agent.ended(run["id"])
         assert shown(ended)[0] == (1, "failed", "agent_lost")
         assert agent.engine.starts[name_of(agent, run)] == 0
+
+
+@in_loop
+async def test_p3_an_absence_seen_before_the_not_after_is_no_proof_however_late_it_is_told(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with faulty(tmp_path) as (agent, executor):
+        before_s = boottime_s()
+        run = await die_before_start(agent, executor)
+        slow, looks = Faulty(agent.engine), []
+        slow.absence_is_proof = False
+
+        async def attach(name: str, _directory: Path) -> None:
+            looks.append(name)
+
+        monkeypatch.setattr(slow, "attach", attach)
+        start(agent, slow, boottime_s=lambda: boottime_s() + slow.start_window_s + 5 if looks else before_s)
+        await agent.ended(run["id"])
+        assert looks == [name_of(agent, run)] * 2
 
 
 @in_loop
