@@ -177,7 +177,7 @@ class Worker:
         if not changed:
             return
         removed = {name for name, attempt in self.attempts.items() if attempt.run_id in changed}
-        for run_id, name in [key for key in assigned if key[0] in changed]:
+        for run_id, name in sorted(key for key in assigned if key[0] in changed):
             run = table.rows.runs[run_id]
             instance = run.instance(name)
             row = instance.open_attempt if instance is not None else None

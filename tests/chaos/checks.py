@@ -91,7 +91,8 @@ class Checks:
         elif isinstance(command, c.AgentLost | c.AssumeStopped) and applied.ok:
             self._lost(command.agent, command.epoch)
         elif isinstance(command, c.AgentRemoved) and applied.ok:
-            self._lost(command.agent, self._cluster.host(command.agent).ephemeral_epoch)
+            epoch = self._cluster.host(command.agent).ephemeral_epoch
+            self._lost(command.agent, epoch, first=epoch)  # earlier epochs are agents with a loss of their own
         done = command if applied.ok else None
         if done is not None:
             self._cluster.autoscaler.check(table, done)
@@ -132,11 +133,11 @@ class Checks:
         if applied.ok and self.run_of_key[key] != applied.run_id:
             raise Violation(f"same request, same run (P2): {key} gets {applied.run_id}")
 
-    def _lost(self, agent: str, epoch: int) -> None:
+    def _lost(self, agent: str, epoch: int, *, first: int = 0) -> None:
         """P3: whatever of that epoch could be fenced has ended before its loss counts."""
         engine = self._cluster.host(agent).engine
         for work in engine.works.values():
-            if work.outcome is None and not work.waits and work.intent.epoch <= epoch:
+            if work.outcome is None and not work.waits and first <= work.intent.epoch <= epoch:
                 text = f"{work.name} runs when {agent} is lost with epoch {epoch}"
                 raise Violation(f"lost means stopped (P3): {text}")
 

@@ -250,8 +250,9 @@ class Host(Process):
         entry = self.unapplied.popleft()
         if entry.kind is EntryKind.CONF_CHANGE:
             self.conf_state = self.node.apply_conf_change(decode(entry.data))
-            self.cluster.observer.configured(self, self.conf_state)
         applied = self.rows.apply(entry)
+        if entry.kind is EntryKind.CONF_CHANGE:  # at the entry's index, as after a snapshot
+            self.cluster.observer.configured(self, self.conf_state)
         self._routine &= applied.routine
         self.driver.applied(entry, applied)
 
