@@ -112,6 +112,11 @@ class Prospects:
             return gap_ms, False
         return None if before is None else (before.tick_ms, before.done)
 
+    def follows_in_vain(self, tick: PlannedTick) -> bool:
+        """Return whether the tick that a tick runs after may never end. Later ticks cannot pass over it then."""
+        above = self._plan.find(*followed_job(self._table, *tick.key), tick.tick_ms)
+        return above is not None and above.blocked and above.unfinished
+
     async def obstacle(self, tick: PlannedTick, gates: Sequence[GatePlan], before: tuple[int, bool] | None) -> str:
         """Return why the run of a tick could not begin; "" = there is no reason."""
         if before is not None and not before[1]:

@@ -320,7 +320,7 @@ class TickJudge:
             tick.why += "; it may end stale, so repair again afterwards"
         if tick.moves and tick.state in WITHOUT_RUN:
             self._passed[tick.key, tick.tick_ms] = self._own_input(tick)[-1:]
-            if case.moved and tick.blocked and not tick.withheld:
+            if case.moved and tick.blocked and (not tick.withheld or self._prospects.follows_in_vain(tick)):
                 self._prospects.note_gap(tick)
 
     async def _foresee_others(self, tick: PlannedTick, run: Run | None, case: _Case) -> None:
