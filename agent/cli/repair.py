@@ -194,7 +194,7 @@ def _rows(ticks: Sequence[dict[str, Any]], texts: Sequence[str]) -> Iterator[tup
     )
     for _alike, group in groupby(rows, key=lambda row: (row[0], _TIME.sub("", row[2]))):
         jobs, times, whys = zip(*group, strict=True)
-        yield jobs[0], len(times), times[0], times[-1], whys[0] + ("; likewise the others" if len({*whys}) > 1 else "")
+        yield jobs[0], len(times), times[0], times[-1], whys[0] + (" (for the first tick)" if len({*whys}) > 1 else "")
 
 
 def _show(response: dict[str, Any]) -> None:

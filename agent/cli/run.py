@@ -419,8 +419,7 @@ def mark(
     pipelines.only_runs(run_id, "mark")
     body = {"instance": instance, "state": state, "assume_stopped": assume_stopped}
     response = client.post(["runs", run_id, "mark"], with_reason(body, reason))
-    what = "everything that had not succeeded" if state == "success" else "its work"
-    _after(response, f"has {instance or what} marked {state}")
+    _after(response, f"has {instance} marked {state}" if instance else f"is marked {state}")
 
 
 @run.command(epilog=IDS)
@@ -573,7 +572,11 @@ def explain(client: Client, run_id: str) -> None:
 
 
 def _show_explained(response: dict[str, Any], run_id: str) -> None:
-    show_outlook(response.get("outlook"))  # older agents send none
+    outlook = response.get("outlook")  # older agents send none
+    show_outlook(outlook)
+    if outlook and outlook.get("other_open_ticks"):
+        job = formatting.cell(f"{response['run']['project']}/{response['run']['job']}")
+        click.echo(f"its job has {count(outlook['other_open_ticks'], 'open tick')}: `prime problems --job {job}`")
     if not response["explanations"]:
         formatting.note("this run was imported: another scheduler ran it and reported how it ended")
     rows = [

@@ -130,8 +130,9 @@ REFUSALS: Final = {
     "new_result": "one of the ticks has a new result since it was listed; look at it again",
     "too_many_dismissals": "a job has reached its limit of dismissed ranges; dismiss a whole period of it",
     "too_many_notes": "the run's audit log has no room for more notes",
-    "run_ending": "the run is being cancelled or has timed out",
-    "not_final": "the instance has not ended",
+    "run_ending": "the run is being cancelled or has timed out; when it has ended, retry it or use `prime repair`",
+    "not_final": "a selected instance has not ended; wait for it, or cancel the run. "
+    "`prime repair` runs open ticks, also those whose runs wait",
     "instance_final": "the instance has ended",
     "not_proven_stopped": "its work may still run on a lost agent; if it has ended, confirm it with `--assume-stopped`",
 }

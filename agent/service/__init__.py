@@ -83,7 +83,7 @@ class Service:
         self.schedules = Schedules(context, self.catalog, self.queries)
         self.day_grids = DayGrids(context, self.catalog, self.schedules, self.problems)
         self.outlooks = Outlooks(self.problems)
-        self.rerun_notes = RerunNotes(self.run_specs, self.outlooks)
+        self.rerun_notes = RerunNotes(context, self.run_specs, self.outlooks, self.problems)
         self.dismissing = Dismissing(self.problems, self.dismissals, self.stale)
         self.board = JobBoard(context, self.problems)
         self.job_grids = JobGrids(context, self.catalog, self.queries)

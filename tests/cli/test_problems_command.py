@@ -69,6 +69,9 @@ def test_stale_ticks_do_not_point_to_a_later_failure(applied: Prime, folder: Pat
     assert applied("replay", "create", "sums", "2024-01-03", "--wait").code == 0
     shown = applied("problems", "--job", "sums").out
     assert ("1 tick stale" in shown, "first, as" in shown) == (True, False)
+    runs = applied("run", "list", "--job", "sums", "-o", "json").json()["runs"]
+    explained = applied("run", "explain", next(run["id"] for run in runs if "01-04T" in run["scheduled_at"])).out
+    assert ("--stale" in explained, "1 open tick" in explained) == (True, True)
 
 
 def test_a_repair_that_has_waited_for_a_replay_says_to_repair_again(
@@ -92,7 +95,7 @@ def test_a_plan_counts_ticks_under_way_apart_and_has_one_row_for_like_reasons(
     repair._show_plan(plan | {"left_out": [*left, busy], "left_out_total": 4, "open_total": 3})
     out, err = capsys.readouterr()
     (row,) = out.splitlines()[1:]
-    assert row.split(maxsplit=4) == ["p/b", "3", days[0], days[2], f"a {days[0]} is left out; likewise the others"]
+    assert row.split(maxsplit=4) == ["p/b", "3", days[0], days[2], f"a {days[0]} is left out (for the first tick)"]
     assert "leaves out 3 ticks" in err
     repair._show_plan(plan | {"left_out": [busy], "left_out_total": 1, "open_total": 0})
     out, err = capsys.readouterr()

@@ -185,7 +185,11 @@ function open(action, run) {
       const all = run.instances.filter((one) => !one.item_of).map((one) => one.name);
       const bad = action === "mark" && run.state === "success";
       return [
-        el("p", {}, wantsApplied(form) ? `Starts a new run, with ${listed(all, NAMED)}.` : effectOf(plan, run)),
+        el(
+          "p",
+          {},
+          wantsApplied(form) ? `Starts a new run of all instances: ${listed(all, NAMED)}.` : effectOf(plan, run),
+        ),
         bad && el("p", {}, "The ticks that have read its data become stale."),
         spec && toldSpec(spec, wantsApplied(form)),
       ];

@@ -190,7 +190,7 @@ export const problemLines = (answer) =>
       el(
         "div",
         { class: "since" },
-        el("p", {}, count(foreign ? one.blocked_ticks : total, "tick")),
+        el("p", {}, count(foreign || one.roots[0].closed ? one.blocked_ticks : total, "tick")),
         el("p", { class: "quiet small" }, "since ", time(one.since)),
       ),
       actions(one.id, foreign ? `the ticks below ${name}` : name, answer, repairable && mend, one.roots, one.blocks),

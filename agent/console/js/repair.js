@@ -42,7 +42,7 @@ const local = (why) => why.replace(TIME, (at) => when(Date.parse(at)));
 const whyOf = (tick) => tick.why.replace(/; [a-z ]+ --.*$/, "");
 /** Why the first of some ticks is left out. @param {LeftOut[]} ticks */
 const whyOfFirst = (ticks) =>
-  local(whyOf(ticks[0])) + (ticks.some((tick) => whyOf(tick) !== whyOf(ticks[0])) ? "; likewise the others" : "");
+  local(whyOf(ticks[0])) + (ticks.some((tick) => whyOf(tick) !== whyOf(ticks[0])) ? " (for the first tick)" : "");
 /** The option that includes a tick. Named ticks have one for each state. @param {LeftOut} tick */
 const optionOf = (tick) => (tick.include === "name" ? `name ${tick.state}` : (tick.include ?? ""));
 /** @type {Record<string, string>} */

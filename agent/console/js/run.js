@@ -215,7 +215,7 @@ export default function run(id) {
               "div",
               { class: "title" },
               el("h1", {}, jobName(name), ", ", time(tick, undefined, job?.schedule?.location)),
-              badge(explained.progress ?? run.state),
+              badge(isStale(explained.outlook) ? "stale" : (explained.progress ?? run.state)),
             ),
             facts(explained, detail, job),
           ),
@@ -302,8 +302,11 @@ function facts({ run, outlook }, detail, job) {
   );
 }
 
+/** @param {Schemas["ExplainAnswer"]["outlook"]} outlook */
+const isStale = (outlook) => outlook?.roots[0]?.ticks.kind === "stale";
+
 /**
- * Why the run waits or has failed.
+ * Why the run waits, has failed or is stale.
  * @param {Schemas["ExplainAnswer"]} explained @param {string | null} newer the run in its place
  * @param {Schemas["JobStateView"] | null} job @param {(instance: string) => void} reveal shows a log
  * @param {(instance: string) => string} outputOf returns the last line of a log
@@ -314,8 +317,13 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outp
   const problems = [...new Set(roots.map((root) => root.problem))];
   const missing = lacksAll(roots.map((root) => root.ticks));
   const closedRoots = [...new Set(roots.filter(reopens).flatMap((root) => root.problem ?? []))];
-  const click = () => repair(`Repair ${fullName(run)}`, { problems }, closedRoots);
+  const stale = isStale(outlook);
+  const click = () => repair(`Repair ${fullName(run)}`, { problems, stale }, closedRoots);
   const mend = problems.length > 0 && el("button", guarded(missing, { type: "button", on: { click } }), "Repair");
+  if (stale) {
+    const lines = roots.map((root) => el("p", { class: "reason" }, el("b", {}, "Stale: "), `${root.why}.`));
+    return el("div", { class: "why" }, lines, el("div", { class: "row" }, mend));
+  }
   const named = labels(run.instances);
   const closed = gates.filter((gate) => gate.state === "waiting");
   if (closed.length) {

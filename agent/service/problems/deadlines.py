@@ -60,6 +60,23 @@ def deadlines_of(graph: WaitGraph, newest: Mapping[str, int]) -> Steps[list[Dead
     return sorted(found, key=lambda one: (one.due_ms <= finder.now_ms, abs(one.due_ms - finder.now_ms), one.key))
 
 
+def above_deadlines(graph: WaitGraph) -> Steps[set[str]]:
+    """Return the jobs that have a deadline, for each tick or for an unfinished run, and all jobs above them."""
+    table = graph.finder.table
+    found = {key for key, row in table.rows.schedules.items() if row.terms.deadlines}
+    for node in graph.nodes:
+        if node.ticks.state in UNFINISHED and graph.finder.tick(node.ticks).due_ms is not None:
+            found.add(node.ticks.key)
+        yield
+    line = list(found)
+    for key in line:  # grows in the loop
+        new = {*map("/".join, job_links.upstreams(table, job_of(key)))} - found
+        found |= new
+        line += new
+        yield
+    return found
+
+
 def _below(finder: OpenTickFinder, key: str) -> list[str]:
     table = finder.table
     return [*map("/".join, job_links.downstreams(table, job_of(key))), *job_names.followers_of(table, key)]

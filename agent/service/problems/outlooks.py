@@ -9,15 +9,17 @@ from typing import Final
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GateKind
 from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Run
+from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.tick_runs import tick_run
+from agent.service.jobs.dependencies import relative_name
 from agent.service.problems.open_ticks import KINDS, OpenTickFinder
-from agent.service.problems.problem_views import OutlookView, RootCauseView
+from agent.service.problems.problem_views import OutlookView, RootCauseView, ticks_view
 from agent.service.problems.problems import PATIENCE_S, READS_MAX, Problems, most_urgent
 from agent.service.problems.remedies import remedy_of
 from agent.service.problems.reports import cause_of, node_view, open_below
 from agent.service.problems.scopes import Scope
-from agent.service.problems.survey import Group, Survey
+from agent.service.problems.survey import Census, Group, Survey, stale_id, total
 from agent.service.problems.tick_ranges import job_of, one_tick
 from agent.service.problems.wait_graph import WaitGraph, reach
 from agent.service.problems.waits import holders_of, is_stuck
@@ -35,9 +37,11 @@ class Outlooks:
         self._problems = problems
 
     async def of(self, run: Run, within: Reach = UNLIMITED) -> OutlookView | None:
-        """Return the outlook of a run. None: it has succeeded, or the cluster has no tick records."""
-        if not self._problems.available or (run.final and run.state not in RUN_UNSUCCESSFUL):
+        """Return the outlook of a run. None: it has succeeded and all is well, or there are no tick records."""
+        if not self._problems.available:
             return None
+        if run.final and run.state not in RUN_UNSUCCESSFUL:
+            return _of_success(await self._problems.census(), run, within)
         finder = await self._problems.finder(all_needs=False)
         endings, until_s = self._problems.endings, time.monotonic() + PATIENCE_S
         while True:
@@ -86,6 +90,32 @@ class Outlooks:
             return found.id, (await paced(remedy_of(survey, found, below))).command
         only = {*own, *await paced(open_below(survey.graph, own))}  # other projects share only the cause
         return found.id, (await paced(remedy_of(survey, found, below, Scope(project), only))).command
+
+
+def _of_success(census: Census, run: Run, within: Reach) -> OutlookView | None:
+    """Return what a success could hide: that its tick is stale, or that other ticks of its job are open."""
+    table, tick_ms = census.finder.table, run.scheduled_at_ms
+    key = job_names.known_as(table, f"{run.project}/{run.job}", run.created_at_ms)
+    if not within.has_job(table, key):
+        return None
+    causes = census.stale_by.items() if run.origin in TICK_ORIGINS and key in census.stale else ()
+    roots = [root for root, jobs in causes if any(one.first_ms <= tick_ms <= one.last_ms for one in jobs.get(key, ()))]
+    open_ticks = total(census.open.get(key, ()))
+    if not (roots or open_ticks):
+        return None
+    shown = [
+        RootCauseView(
+            ticks=ticks_view(table, [one_tick(key, tick_ms, TickState.STALE)], TickState.STALE),
+            why=f"the data of {relative_name(run.project, job_of(root))} has changed since, or was marked as failed",
+            output="",
+            problem=stale_id(root),
+            command=f"prime repair --problem {stale_id(root)} --stale",
+        )
+        for root in sorted(roots)[:ROOTS_MAX]
+    ]
+    return OutlookView(
+        roots=shown, root_count=len(roots), expected_end=None, if_repaired=False, other_open_ticks=open_ticks
+    )
 
 
 def _starts(graph: WaitGraph, run: Run) -> Steps[tuple[Sequence[int], Sequence[int]]]:

@@ -160,14 +160,17 @@ class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):
 class OutlookView(msgspec.Struct, frozen=True, kw_only=True):
     """Where the trouble of a run begins, and when it will probably end.
 
-    - `roots`: at most 5 of `root_count`. A run that has failed is its own root while its tick is open.
+    - `roots`: at most 5 of `root_count`. A run that has failed is its own root while its tick is open. A stale tick is
+      its own root too, once for each job whose data has changed.
     - `expected_end`, `if_repaired`: as in `JobTicksView`. Null for a run that has ended.
+    - `other_open_ticks`: for a successful run, how many ticks of its job are open.
     """
 
     roots: list[RootCauseView]
     root_count: int
     expected_end: datetime | None
     if_repaired: bool
+    other_open_ticks: int = 0
 
 
 def ticks_view(table: Table, ranges: Iterable[Ticks], kind: str) -> JobTicksView:

@@ -73,8 +73,11 @@ def remedy_of(
     if graph.is_foreign(graph.nodes[roots[0]].ticks.key):
         return remedy
     if group.closed:
-        dismissed = yield from _dismissed(finder, [graph.nodes[number] for number in roots])
-        return _for_dismissed(finder, dismissed) if dismissed else _for_closed(finder, graph.nodes[roots[-1]])
+        nodes = [graph.nodes[number] for number in roots]
+        dismissed = yield from _dismissed(finder, nodes)
+        remedy = _for_dismissed(finder, dismissed) if dismissed else _for_closed(finder, nodes)
+        yield from _warn_of_old_runs(remedy, graph, below)
+        return remedy
     named, stopped, options = list[Ticks](), dict[str, None](), set[str]()
     starts: dict[int, Ticks] = {}
     for place, number in enumerate((*roots, *below)):
@@ -209,16 +212,43 @@ def _give_up(node: Node) -> str:
     return f"prime run import {job} --project {project} --at {timestamp(node.ticks.last_ms)} --state success"
 
 
-def _for_closed(finder: OpenTickFinder, node: Node) -> Remedy:
+def _for_closed(finder: OpenTickFinder, nodes: Sequence[Node]) -> Remedy:
     """Return what lets runs go on that wait for other closed ticks."""
+    node = nodes[-1]
     ticks, (project, job), give_up = node.ticks, job_of(node.ticks.key), _give_up(node)
     if job not in finder.table.rows.jobs.get(project, ()):
         return Remedy(advice=[f"{job} is not applied: apply it again, or cancel the runs that wait for it"])
     if finder.is_superseded(ticks.key, ticks.last_ms):
-        advice = f"a later tick of {job} has succeeded; with `behavior.needs_ticks: latest` in its file, none waits"
-        return Remedy(give_up, advice=[advice])
+        return _for_superseded(finder, nodes)
     advice = f"the tick is not open; to go on without its data: `{give_up}`"
     return Remedy(replay_command(ticks.key, ticks.first_ms, ticks.last_ms), advice=[advice])
+
+
+def _for_superseded(finder: OpenTickFinder, nodes: Sequence[Node]) -> Remedy:
+    """Return the choice for ticks that a later success has closed. Only their job can say whether they are needed."""
+    keys = {node.ticks.key for node in nodes if finder.is_superseded(node.ticks.key, node.ticks.last_ms)}
+    unsaid = sorted(job_of(key)[1] for key in keys if not finder.table.rows.schedules[key].terms.supersedes)
+    remedy = Remedy(_give_up(nodes[-1]), advice=["a later tick has succeeded, so no repair runs the earlier ones"])
+    if (count := sum(node.ticks.count for node in nodes)) > 1:
+        remedy.advice.append(f"the command gives up one of {count} ticks")
+    if unsaid:
+        remedy.advice += (
+            f"if each run of {listed(unsaid)} replaces all data, apply `behavior.needs_ticks: latest` to end all waits",
+            "if each loads its own part, apply `behavior.needs_ticks: all`, and then use `prime repair`",
+        )
+    return remedy
+
+
+def _warn_of_old_runs(remedy: Remedy, graph: WaitGraph, below: Sequence[int]) -> Steps[None]:
+    """Name the jobs whose waiting runs a repair would not start, although a mark or a replay above them does."""
+    names = set()
+    for node in map(graph.nodes.__getitem__, below):
+        if node.ticks.state is TickState.RUNNING and "older" in _options(graph.finder, node):
+            names.add(job_of(node.ticks.key)[1])
+        yield
+    if names:
+        risk = f"waiting runs of {listed(sorted(names))} would write after later ticks"
+        remedy.advice.append(f"{risk}; cancel them first if each run replaces all data")
 
 
 def _tick_option(key: str, tick_ms: int) -> str:

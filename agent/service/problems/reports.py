@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import heapq
+import math
 from bisect import bisect_left
 from collections.abc import Container, Iterable, Mapping, Sequence
 from functools import partial
@@ -19,7 +20,7 @@ from agent.service.jobs import job_links
 from agent.service.problems import problem_views as v
 from agent.service.problems.cause_patterns import differ_in_words
 from agent.service.problems.changed_jobs import ChangedJobs
-from agent.service.problems.deadlines import Deadline, deadlines_of
+from agent.service.problems.deadlines import Deadline, above_deadlines, deadlines_of
 from agent.service.problems.endings import Ending
 from agent.service.problems.expected_ends import End, ExpectedEnds, UsualDurations
 from agent.service.problems.open_ticks import OpenKind
@@ -57,14 +58,13 @@ class Reports:
             if only in (None, stale_id(root)) and any(scope.has(table, key) for key in (root, *by_job))
         ]
         most = heapq.nsmallest(limit, stale, key=lambda each: (-len(each[1]), each[0]))
+        shown = await paced(_within_limit(survey.graph, groups, limit))
+        problems = [await self._problem(survey, group, listed, scope, above) for group in shown]
         return v.ProblemReport(
             open_ticks=sum(counts.values()),
             open_jobs=len(counts),
             stale_ticks=sum(total(ticks) for key, ticks in census.stale.items() if scope.has(table, key)),
-            problems=[
-                await self._problem(survey, group, listed, scope, above)
-                for group in heapq.nsmallest(limit, groups, key=lambda group: group.order)
-            ],
+            problems=sorted(problems, key=_urgency),
             problem_count=len(groups),
             stale=[await paced(_stale(table, root, by_job, listed, scope)) for root, by_job in most],
             stale_count=len(stale),
@@ -159,6 +159,23 @@ def _groups_of(survey: Survey, numbers: Iterable[int] | None) -> Steps[list[Grou
             found[group.id] = group
         yield
     return list(found.values())
+
+
+def _within_limit(graph: WaitGraph, groups: Sequence[Group], limit: int) -> Steps[list[Group]]:
+    """Return the groups to show. If there are too many, prefer those that can endanger a deadline."""
+    watched = (yield from above_deadlines(graph)) if len(groups) > limit else set()
+    harmless = set()
+    for group in groups if watched else ():
+        if group.kind == OpenKind.REPAIRING or watched.isdisjoint(graph.nodes[one].ticks.key for one in group.roots):
+            harmless.add(group.id)
+        yield
+    return heapq.nsmallest(limit, groups, key=lambda group: (group.id in harmless, group.order))
+
+
+def _urgency(problem: v.ProblemGroupView) -> tuple[bool, float]:
+    """Return the place of a problem by its deadlines: the next one first, then those that have passed."""
+    deadlines = [] if problem.kind == OpenKind.REPAIRING else problem.deadlines
+    return not deadlines, min((one.due.timestamp() for one in deadlines if not one.passed), default=math.inf)
 
 
 def open_below(graph: WaitGraph, roots: Sequence[int]) -> Steps[list[int]]:

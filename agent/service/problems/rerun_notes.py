@@ -1,14 +1,17 @@
-"""Why a run that runs again may not bring what the operator expects: it has an old spec, or it cannot start."""
+"""Why a run that runs again may not bring what the operator expects: an old spec, old data, or no start."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
 from agent.errors import Refusal
-from agent.runtable.rows.model import Run, RunState
-from agent.service.context import Accepted
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
+from agent.runtable.rows.model import InstanceKind, Run, RunState
+from agent.runtable.ticks.tick_data import has_newer_data
+from agent.service.context import Accepted, Context
 from agent.service.problems.open_ticks import KINDS
 from agent.service.problems.outlooks import Outlooks
+from agent.service.problems.problems import Problems
 from agent.service.reach import Reach
 from agent.service.rights import Rights
 from agent.service.run_specs import RunSpecs
@@ -19,13 +22,19 @@ from agent.util.timestamps import milliseconds, timestamp
 class RerunNotes:
     """The notes. The request has been accepted by then, so no error here refuses it."""
 
-    def __init__(self, specs: RunSpecs, outlooks: Outlooks) -> None:
-        self._specs, self._outlooks = specs, outlooks
+    def __init__(self, context: Context, specs: RunSpecs, outlooks: Outlooks, problems: Problems) -> None:
+        self._context, self._specs, self._outlooks, self._problems = context, specs, outlooks, problems
 
     async def added_to(self, done: Accepted, rights: Rights, *, latest: bool = False) -> Accepted:
         """Return the result of a retry or clear with its notes. latest: its run has the applied job."""
         assert done.run is not None
-        notes = ("" if latest else await self._old_spec(done.run, rights), await self._in_vain(done.run, rights))
+        tasks = (one.plan.name for one in done.run.instances if one.plan.kind is InstanceKind.TASK)
+        writes = latest or not set(done.names).isdisjoint(tasks)
+        notes = (
+            "" if latest else await self._old_spec(done.run, rights),
+            await self._old_data(done.run) if writes else "",
+            await self._in_vain(done.run, rights),
+        )
         return replace(done, notes=(*done.notes, *filter(None, notes)))
 
     async def _old_spec(self, run: Run, rights: Rights) -> str:
@@ -38,6 +47,16 @@ class RerunNotes:
         if run.pipeline:
             return f"{text}; `prime job run {run.job} --pipeline` starts a pipeline with the applied jobs"
         return f"{text}; once it has ended, `prime run retry {run.id} --latest` uses the applied job"
+
+    async def _old_data(self, run: Run) -> str:
+        if run.origin not in TICK_ORIGINS or not self._problems.available:
+            return ""
+        if not has_newer_data(self._context.replica.table, run.project, run.job, run.scheduled_at_ms):
+            return ""
+        needs = (await self._problems.finder()).needs(run.project, run.job)
+        if needs.all and not needs.by_window:
+            return ""
+        return "a later tick has run; if each run replaces all data, repeat the latest tick after this one"
 
     async def _in_vain(self, run: Run, rights: Rights) -> str:
         if run.state is not RunState.UPSTREAM_FAILED and not any(gate.waits for gate in run.gates):

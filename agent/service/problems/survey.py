@@ -61,7 +61,7 @@ class Group:
 
     @property
     def order(self) -> tuple[int, bool, int, str]:
-        """Its place in a list, the most urgent first."""
+        """Its place in a list apart from deadlines, the most urgent first."""
         return _URGENCY[self.kind], not self.blocks, -self.ticks, self.id
 
 

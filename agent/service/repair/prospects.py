@@ -337,7 +337,7 @@ class Prospects:
     def _unselected(self, what: str, project: str, job: str, tick_ms: int) -> str:
         key = f"{project}/{job}"
         if self._finder.is_superseded(key, tick_ms):
-            return f"{what} is older than a success of its job; mark its run as success, or replay it"
+            return f"{what} is older than a success of its job; `prime problems` shows how to go on without it"
         if state_of(self._table, project, job, tick_ms) in {*UNDER_WAY, TickState.UPSTREAM_FAILED}:
             return f"{what} is not selected; `prime problems --job {key}` shows what holds it up"
         option = f"--tick {key}@{timestamp(tick_ms)}"

@@ -18,7 +18,7 @@ from agent.service.reach import UNLIMITED, Reach
 from agent.util.pacing import paced
 from tests.api.harness import AGENT, in_loop
 from tests.api.incidents import problems
-from tests.api.repairing import BAD, PLANS, day, dismiss, job, named, settle, warehouse
+from tests.api.repairing import BAD, LATEST, PLANS, day, dismiss, hook, job, named, settle, warehouse
 
 RUNS = "/api/v1/runs"
 
@@ -40,6 +40,7 @@ async def test_the_refusals_of_other_ways_to_run_again_name_the_repair(tmp_path:
             (f"{RUNS}/{new}/retry", {"latest": True}, "nothing_to_retry"),
             (f"{RUNS}/{new}/clear", {"only_failed": True}, "nothing_to_clear"),
             (f"{RUNS}/{going}/retry", {}, "run_not_final"),
+            (f"{RUNS}/{going}/clear", {}, "not_final"),
             ("/api/v1/projects/p/jobs/load/clear", {"start": day(1), "only_failed": True}, "nothing_to_clear"),
             (f"/api/v1/replays/{replay['id']}/resume", {}, "nothing_to_resume"),
         ):
@@ -235,3 +236,90 @@ async def test_a_problem_says_that_its_command_names_only_some_dismissed_inputs(
         (found,) = (await problems(house.agent))["problems"]
         assert found["command"].endswith(" ".join(f"--tick p/load@{day(number)}" for number in range(1, 11)))
         assert found["advice"][-1] == "the command names the oldest 10; `prime problems` then names the next"
+
+
+@pytest.mark.parametrize(("needs", "loads"), [("latest", []), ("all", ["load 1 v1", "load 2 v1"])])
+@in_loop
+async def test_both_ways_out_of_waits_for_replaced_ticks_end_all_of_them(
+    tmp_path: Path, needs: str, loads: list[str]
+) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load 1", "load 2"}
+        rows, instant = house.agent.replica.table.rows, {"window": {"size": "0"}}
+        await house.begin(job("load", days=3), job("report", "load", days=3), ticks=6)
+        await house.agent.until(lambda: len(rows.finished) == 4)
+        await house.apply(job("load", days=3, behavior={}, task=instant))
+        (problem,) = (await problems(house.agent))["problems"]
+        advice = "\n".join(problem["advice"])
+        assert (f"`behavior.needs_ticks: {needs}`" in advice, "report" in advice) == (True, False)
+        await house.apply(job("report", "load", days=3, behavior={}))  # now its old runs may replace new data
+        assert "report" in (await problems(house.agent))["problems"][0]["advice"][-1]
+
+        house.down.clear()
+        house.written.clear()
+        await house.apply(job("load", days=3, behavior={"needs_ticks": needs}, task=instant))
+        if loads:
+            await house.repair(older=True)
+        await house.agent.until(lambda: not rows.runs)
+        assert (sorted(house.written), await house.wrong()) == ([*loads, "report 1 v1", "report 2 v1"], (0, 0))
+
+
+@pytest.mark.parametrize(("behavior", "warned"), [(LATEST, True), ({}, True), ({"needs_ticks": "all"}, False)])
+@in_loop
+async def test_a_task_that_runs_again_after_a_later_tick_gets_a_warning(
+    tmp_path: Path, behavior: dict[str, Any], *, warned: bool
+) -> None:
+    async with warehouse(tmp_path) as house:
+
+        async def warns(action: str, number: int, **sent: Any) -> bool:
+            notes = (await house.act("load", action, number, **sent))["notes"]
+            await house.agent.until(lambda: not house.agent.replica.table.rows.runs)
+            return any("later tick" in note for note in notes)
+
+        house.down, hooks = {"load 1"}, [hook("mail", "post")]
+        await settle(house, job("load", days=2, hooks=hooks), ticks=2)
+        await house.apply(job("load", days=2, hooks=hooks, behavior=behavior))
+        assert (await warns("retry", 1), await warns("retry", 1, downstream=True)) == (warned, warned)
+        house.down.clear()
+        assert (await warns("retry", 1, latest=True), await warns("clear", 1)) == (warned, warned)
+        assert (await warns("clear", 1, instances=["mail"]), await warns("clear", 2)) == (False, False)
+
+
+@in_loop
+async def test_a_success_is_explained_with_its_staleness_and_the_open_ticks_of_its_job(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+
+        async def outlook(name: str, number: int) -> Any:
+            await problems(house.agent)
+            return (await house.agent.ok("GET", f"{RUNS}/{(await house.run(name, number))['id']}/explain"))["outlook"]
+
+        await settle(house, job("load", days=2), job("core", "load", days=2), follower("mail", "core"), ticks=6)
+        await house.act("load", "mark", 1, **BAD)
+        (stale,) = (await problems(house.agent))["stale"]
+        for name in ("core", "mail"):
+            (root,) = (await outlook(name, 1))["roots"]
+            assert (root["ticks"]["kind"], root["problem"], root["command"]) == ("stale", stale["id"], stale["command"])
+        assert await outlook("core", 2) is None
+        assert (await outlook("load", 2))["other_open_ticks"] == 1
+        await house.repair(stale=True)
+        assert (await outlook("load", 2), await outlook("mail", 1)) == (None, None)
+
+
+@in_loop
+async def test_the_problem_with_the_next_deadline_comes_first_also_in_a_cut_list(tmp_path: Path) -> None:
+    def failing(name: str, code: int, days: int) -> dict[str, Any]:
+        return job(name, days=days, task={"config": {"IMAGE": "none", "QUERY": "v1", "MOCK_EXIT_CODE": str(code)}})
+
+    def report(above: str, **config: str) -> dict[str, Any]:
+        notify = [{"on": "sla_miss", "config": config, "channels": ["slack://#data"]}]
+        return job(f"{above}-report", above, behavior={"catch_up": True, "notify": notify})
+
+    async with warehouse(tmp_path) as house:
+        names = ["soon", "later", "passed", "none"]  # by size, the order would be the reverse
+        roots = [failing(name, place, place + 1) for place, name in enumerate(names, 1)]
+        reports = report("soon", duration="1h"), report("later", duration="5h"), report("passed", by="02:00")
+        await house.begin(*roots, *reports, job("plain", "none"), ticks=18)
+        await house.agent.until(lambda: len(house.agent.replica.table.rows.finished) == 14)
+        for limit in (4, 3):
+            found = (await problems(house.agent, f"limit={limit}"))["problems"]
+            assert [problem["roots"][0]["job"] for problem in found] == names[:limit]

@@ -240,7 +240,11 @@ def test_a_plan_names_the_ticks_that_will_be_stale(agent: AgentProcess, page: Pa
     expect(dialog.get_by_role("list", name="Plan").locator(".is-stale")).to_have_count(1)
     confirm(page)
     wait_for(agent, stale_ticks=2)
-    agent.client().post("/api/v1/repairs", {"stale": True})
+    page.goto(f"{agent.url}/ui/runs/{runs(agent, 1, job='prices')[0]['id']}")
+    expect(page.locator(".title .state")).to_have_text("Stale")
+    expect(page.locator(".why")).to_contain_text("rates")
+    page.locator(".why").get_by_role("button", name="Repair").click()
+    confirm(page)
     wait_for(agent)
 
 
