@@ -15,7 +15,7 @@ from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import Gate, GatePlan, GateState
 from agent.runtable.rows.model import NEVER, Instance, InstanceKind, Overlap, Run
 from agent.runtable.rows.replay_rows import Replay
-from agent.runtable.rows.tick_rows import TickRecord, TickState
+from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.runs.gates import verdict
 from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import past_of
@@ -25,6 +25,7 @@ from agent.runtable.ticks.replay_ticks import claimants, may_pass
 from agent.runtable.ticks.tick_data import has_newer_data, last_run
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
+from agent.service.problems.tick_ranges import Timelines
 from agent.service.repair.inheritance import EarlierRuns
 from agent.service.repair.plan import PlannedTick
 from agent.service.repair.prospects import Prospects
@@ -55,18 +56,25 @@ def _may_be_skipped(table: Table, run: Run) -> bool:
     return any(other.origin not in TICK_ORIGINS or other.scheduled_at_ms > run.scheduled_at_ms for other in others)
 
 
-def _may_be_overtaken(table: Table, run: Run) -> bool:
+def _may_be_overtaken(table: Table, timelines: Timelines, run: Run) -> bool:
     """Return whether a repair that keeps the order of ticks may cancel its run, because of a later tick."""
     replay = table.rows.replays.get(run.replay)
-    if replay is None or replay.plan.repair is None or not (run.only_waits or any(map(_is_to_start, run.instances))):
+    position = replay.plan.position(run.project, run.job) if replay is not None else None
+    if replay is None or position is None or not (run.only_waits or any(map(_is_to_start, run.instances))):
         return False
-    position = replay.plan.position(run.project, run.job)
-    if position is None or position not in replay.plan.repair.ordered:
+    return _may_give_up(table, timelines, replay, position, run.scheduled_at_ms)
+
+
+def _may_give_up(table: Table, timelines: Timelines, replay: Replay, position: int, tick_ms: int) -> bool:
+    """Return whether a repair keeps the order of a job's ticks, and a later one can begin before this one.
+
+    A tick that is not due yet counts too, because no plan knows how long that repair takes.
+    """
+    job, terms = replay.plan.jobs[position], replay.plan.repair
+    if terms is None or position not in terms.ordered:
         return False
-    record = table.rows.records.get(f"{run.project}/{run.job}", TickRecord())
-    beyond = (span.state for span in record.states.within(replay.plan.jobs[position].stretches[-1][1]))
-    may_begin = any(state not in {TickState.NONE, TickState.SKIPPED} for state in beyond)
-    return may_begin or has_newer_data(table, run.project, run.job, run.scheduled_at_ms)
+    has_more = timelines.next_ms(f"{job.project}/{job.job}", job.stretches[-1][1]) < FOR_EVER
+    return has_more or has_newer_data(table, job.project, job.job, tick_ms)
 
 
 def _is_to_start(instance: Instance) -> bool:
@@ -131,6 +139,7 @@ class OtherWork:
     def __init__(self, context: Context, catalog: Catalog, prospects: Prospects) -> None:
         self._context, self._catalog, self._prospects = context, catalog, prospects
         self._table, self._earlier = context.replica.table, EarlierRuns(context, catalog)
+        self._timelines = Timelines(self._table)
         self._upstreams: dict[tuple[str, int], Upstreams] = {}
 
     async def may_fail(self, tick: PlannedTick, run: Run | None) -> bool:
@@ -140,12 +149,13 @@ class OtherWork:
             before = past_of(table, run) if run.behind else None
             gates = [gate.plan for gate in run.gates[run.behind :] if gate.waits]
             fails = _is_doomed(table, run) or self._prospects.awaits_no_tick(tick) or await self._lacks_outputs(run)
-            fails = fails or _may_be_overtaken(table, run) or _may_be_skipped(table, run)
+            fails = fails or _may_be_overtaken(table, self._timelines, run) or _may_be_skipped(table, run)
             fails = fails or (run.held and len(self._prospects.keepers(tick)) >= run.max_active)
             fails = fails or await self._is_shut(tick, gates, before and (before.tick_ms, before.done))
         for replay, position in list(claimants(table, *tick.key, tick.tick_ms)):
             fails = fails or tick.held_up  # earlier work does not wait for this repair
             fails = fails or not replay.goes_on or replay.plan.stop_on_failure  # any of its runs may fail
+            fails = fails or _may_give_up(table, self._timelines, replay, position, tick.tick_ms)
             try:
                 fails = fails or await self._is_shut(tick, await self._gates(replay, position, tick.tick_ms), None)
             except (Refusal, BlobError):  # the replay stands still, and `prime replay show` says why

@@ -47,7 +47,6 @@ async def check(model: Model, api: Api, response: Any) -> None:
     again = (await api("planRepair", EVERYTHING))["plan"]
     known = _by_tick(model, again["ticks"] + again["left_out"])
     failed = [key for key in planned if shown[key]["state"] in TIMED_OUT and await _has_timed_out(model, api, *key)]
-    given_up = [key for key, tick in left_out.items() if await _is_given_up(model, api, key, tick, shown)]
     overtaken = [key for key, tick in planned.items() if await _is_overtaken(model, api, key, tick, shown, began)]
     cancelled = (key for key, tick in shown.items() if tick["state"] == "overlap_cancelled" and key not in known)
     overtaken += [key for key in cancelled if await _is_cancelled_since(model, api, key, began)]
@@ -60,7 +59,7 @@ async def check(model: Model, api: Api, response: Any) -> None:
     stopping = {table for table, _tick in failed}  # a time limit counts for `disable_after`
     failed += [key for key in unlisted if key[0] in stopping and known[key]["state"] == "failures"]
     reopened = [key for key, tick in left_out.items() if _is_reopened(model, key, tick, shown, began)]
-    excused = left_out.keys() | _with_those_below(model, shown, failed + given_up + overtaken + reopened)
+    excused = left_out.keys() | _with_those_below(model, shown, failed + overtaken + reopened)
     for key, now in sorted(shown.items()):
         (table, tick), state = key, now["state"]
         if state in FAILED and model.jobs[table].spec.needs_all and not now["dismissed"] and key not in known:
@@ -85,7 +84,7 @@ async def check(model: Model, api: Api, response: Any) -> None:
             await _until_ended(model, api, (await api("showRepair", repair=replay["repair"]))["repair"])
     model.counts["repaired ticks"] += len(planned)
     model.counts["repairs with a timeout"] += bool(failed)
-    model.counts["repairs with an overtaken tick"] += bool(given_up or overtaken)
+    model.counts["repairs with an overtaken tick"] += bool(overtaken)
 
 
 def _is_replaced(model: Model, key: tuple[str, int], shown: Shown) -> bool:
@@ -138,18 +137,6 @@ def _looks_fresh(model: Model, key: tuple[str, int], began: int) -> bool:
 def _is_unrun(model: Model, key: tuple[str, int], began: int) -> bool:
     last = model.partition(*key).last
     return last is None or not began <= last.began < NEVER  # a run that was marked has never begun
-
-
-async def _is_given_up(model: Model, api: Api, key: tuple[str, int], left_out: Any, shown: Shown) -> bool:
-    """Return whether the plan has left a tick to an earlier repair, which then may not run it after a later tick."""
-    (table, tick), spec = key, model.jobs[key[0]].spec
-    ordered = not (spec.needs_all and (spec.catch_up or spec.past or spec.needs_ticks))
-    in_repair = left_out["reason"] == "in_repair" and left_out["why"].startswith("the repair")
-    unrun = "outage", "success" if left_out["state"] == "stale" else left_out["state"]
-    if not (ordered and in_repair and key in shown and shown[key]["state"] in unrun):
-        return False
-    tried = any(model.partition(table, at).tried < NEVER for at in model.between(table, tick, model.now()))
-    return tried or await _has_begun_after(model, api, table, tick)
 
 
 async def _has_timed_out(model: Model, api: Api, table: str, tick: int) -> bool:
