@@ -488,3 +488,19 @@ async def test_no_tick_runs_after_a_replayed_one_that_waits_for_the_repair(tmp_p
         runs, left_out = await house.plan()
         assert runs == ["load 2", "report 1"]
         assert left_out == {"sum 1": "in_repair", "sum 2": "in_repair", "report 2": "below"}
+
+
+@pytest.mark.parametrize(("older", "runs"), [(False, []), (True, ["report 2"])])
+@in_loop
+async def test_no_tick_runs_below_one_that_an_earlier_repair_may_give_up_for_a_new_tick(
+    tmp_path: Path, runs: list[str], *, older: bool
+) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"core", "report 2"}
+        await settle(house, job("core", days=2), job("report", days=2), ticks=4)
+        far_ahead = {"start_date": "2200-01-01", "interval": "0 0 * * *"}
+        await house.apply(job("core", behavior={}, schedule=far_ahead), job("report", "core", days=2))
+        house.down, house.slow = set(), {"core 1"}
+        await house.agent.ok("POST", REPAIRS, {"parallel": 1, "except": ["report"], "older": older})
+        await house.agent.until(lambda: "core 1 v1" in house.written)
+        assert (await house.plan())[0] == runs
