@@ -237,6 +237,11 @@ def show_outlook(outlook: Json | None) -> None:
         click.echo(f"and {count(outlook['root_count'] - len(outlook['roots']), 'more job')}: `prime problems`")
     for command in dict.fromkeys(root["command"] for root in outlook["roots"] if root["command"]):
         click.echo(f"repair: {command}")
+    for text in dict.fromkeys(text for root in outlook["roots"] for text in root.get("advice", ())):
+        click.echo(f"note: {formatting.cell(text)}")
+    if others := outlook.get("other_open_ticks"):
+        job = _Names(with_project=True).one(others)
+        click.echo(f"its job has {count(others['count'], 'open tick')}: `prime problems --job {job}`")
     if expected(outlook):
         click.echo(f"this run {expected(outlook)}")
 

@@ -572,11 +572,7 @@ def explain(client: Client, run_id: str) -> None:
 
 
 def _show_explained(response: dict[str, Any], run_id: str) -> None:
-    outlook = response.get("outlook")  # older agents send none
-    show_outlook(outlook)
-    if outlook and outlook.get("other_open_ticks"):
-        job = formatting.cell(f"{response['run']['project']}/{response['run']['job']}")
-        click.echo(f"its job has {count(outlook['other_open_ticks'], 'open tick')}: `prime problems --job {job}`")
+    show_outlook(response.get("outlook"))  # older agents send none
     if not response["explanations"]:
         formatting.note("this run was imported: another scheduler ran it and reported how it ended")
     rows = [

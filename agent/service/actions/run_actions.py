@@ -177,7 +177,7 @@ class RunActions:
         applied = await context.propose(command)
         notes = []
         if failed and run.origin in TICK_ORIGINS:
-            repair = f"`prime repair {run.job} --project {run.project} --stale`"
+            repair = f"`prime repair {as_named_now(context, run).job} --project {run.project} --stale`"
             notes.append(f"the ticks that have read its data are stale; {repair} runs it and them again")
         if later:
             ids = listed(later, LATER_SHOWN)

@@ -131,10 +131,10 @@ def refuse_unfinished(run: Run) -> None:
 
 def refuse_unchangeable(context: Context, run: Run) -> None:
     """Raise Refusal("external", "run_replaced") for a run that no operator may change."""
+    run = as_named_now(context, run)
     if run.origin is Origin.EXTERNAL:
         text = f"run {run.id} was imported from another scheduler: run it again there, and import the new result"
         raise Refusal("external", f"{text}, or run its tick here with {_tick_command(run)}", 409)
-    run = as_named_now(context, run)
     newest = successor(context.replica.table, run)
     if newest is not None:
         text = f"run {newest} has taken the place of run {run.id}, whose spec may be older: use that run"

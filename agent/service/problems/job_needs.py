@@ -10,13 +10,14 @@ from agent.jobspec.bundle import find_preset
 from agent.jobspec.jobspec import JobSpec, WindowSpec
 from agent.jobspec.needed_ticks import needed_ticks
 from agent.runtable.rows.catalog_rows import Job
-from agent.runtable.rows.tick_rows import TickRecord, TickState
+from agent.runtable.rows.tick_rows import WROTE, TickRecord, TickState
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.problems.tick_ranges import job_of
 from agent.util.pacing import Steps, paced
 
 ON_PURPOSE: Final = frozenset({TickState.DISABLED, TickState.OVERLAP_SKIPPED})  # open only with an incremental window
+_WITH_DATA: Final = WROTE | {TickState.RUNNING}
 BATCH: Final = 100  # specs before other requests get their turn
 
 Presets = Mapping[str, Mapping[str, str]]
@@ -80,10 +81,10 @@ class JobNeeds:
 
 
 def _matter(record: TickRecord) -> bool:
-    """Return whether needs decide about any tick: one before a success, or one that was left out on purpose."""
+    """Return whether needs decide about any tick: one before a success or a run, or one left out on purpose."""
     states = record.states.states
     after_first = states[2:] if states[:1] == (TickState.NONE,) else states[1:]
-    return TickState.SUCCESS in after_first or not ON_PURPOSE.isdisjoint(states) or bool(record.stale.ends)
+    return not _WITH_DATA.isdisjoint(after_first) or not ON_PURPOSE.isdisjoint(states) or bool(record.stale.ends)
 
 
 def _needs(job: JobSpec, presets: Presets) -> Needs:

@@ -16,10 +16,10 @@ from agent.service.jobs.dependencies import relative_name
 from agent.service.problems.open_ticks import KINDS, OpenTickFinder
 from agent.service.problems.problem_views import OutlookView, RootCauseView, ticks_view
 from agent.service.problems.problems import PATIENCE_S, READS_MAX, Problems, most_urgent
-from agent.service.problems.remedies import remedy_of
+from agent.service.problems.remedies import Remedy, remedy_of
 from agent.service.problems.reports import cause_of, node_view, open_below
 from agent.service.problems.scopes import Scope
-from agent.service.problems.survey import Census, Group, Survey, stale_id, total
+from agent.service.problems.survey import Census, Survey, stale_id
 from agent.service.problems.tick_ranges import job_of, one_tick
 from agent.service.problems.wait_graph import WaitGraph, reach
 from agent.service.problems.waits import holders_of, is_stuck
@@ -60,11 +60,17 @@ class Outlooks:
         shown = []
         for number in roots[:ROOTS_MAX]:
             cause = cause_of(graph, number)
-            problem, command = await self._problem_of(graph, number)
+            problem, remedy = await self._problem_of(graph, number)
             ticks = node_view(graph, [number], ends.of_node[number])
             shown.append(
                 RootCauseView(
-                    ticks=ticks, why=cause.why, output=cause.output, problem=problem, command=command, hook=cause.hook
+                    ticks=ticks,
+                    why=cause.why,
+                    output=cause.output,
+                    problem=problem,
+                    command=remedy.command,
+                    hook=cause.hook,
+                    advice=remedy.advice,
                 )
             )
         return OutlookView(
@@ -74,22 +80,25 @@ class Outlooks:
             if_repaired=end is not None and end.if_repaired,
         )
 
-    async def _problem_of(self, graph: WaitGraph, number: int) -> tuple[str | None, str]:
-        """Return the id and the command of the group that has a root."""
+    async def _problem_of(self, graph: WaitGraph, number: int) -> tuple[str | None, Remedy]:
+        """Return the id and the remedy of the group that has a root."""
         root = graph.nodes[number]
         if root.kind is None and not is_stuck(root.ticks):
-            return None, ""
+            return None, Remedy()
         survey = await self._problems.survey(reach=graph.reach)
-        found = await paced(_group_with(survey, root.ticks.key, root.ticks.last_ms))
-        if found is None:
-            return None, ""
+        same = await paced(_root_with(survey, root.ticks.key, root.ticks.last_ms))
+        if same is None:
+            return None, Remedy()
+        found, project, nodes = survey.group_of[same], job_of(root.ticks.key)[0], survey.graph.nodes
         below = await paced(open_below(survey.graph, found.roots))
-        project, nodes = job_of(root.ticks.key)[0], survey.graph.nodes
-        own = [each async for each in in_slices(found.roots) if job_of(nodes[each].ticks.key)[0] == project]
+        if found.closed and not graph.finder.is_dismissed(root.ticks.key, root.ticks.last_ms):
+            own = [same]  # the command is for one root
+        else:  # other projects share only the cause
+            own = [each async for each in in_slices(found.roots) if job_of(nodes[each].ticks.key)[0] == project]
         if len(own) == len(found.roots):
-            return found.id, (await paced(remedy_of(survey, found, below))).command
-        only = {*own, *await paced(open_below(survey.graph, own))}  # other projects share only the cause
-        return found.id, (await paced(remedy_of(survey, found, below, Scope(project), only))).command
+            return found.id, await paced(remedy_of(survey, found, below))
+        only = {*own, *await paced(open_below(survey.graph, own))}
+        return found.id, await paced(remedy_of(survey, found, below, Scope(project), only))
 
 
 def _of_success(census: Census, run: Run, within: Reach) -> OutlookView | None:
@@ -100,7 +109,7 @@ def _of_success(census: Census, run: Run, within: Reach) -> OutlookView | None:
         return None
     causes = census.stale_by.items() if run.origin in TICK_ORIGINS and key in census.stale else ()
     roots = [root for root, jobs in causes if any(one.first_ms <= tick_ms <= one.last_ms for one in jobs.get(key, ()))]
-    open_ticks = total(census.open.get(key, ()))
+    open_ticks = ticks_view(table, found, found[-1].kind) if (found := census.open.get(key)) else None
     if not (roots or open_ticks):
         return None
     shown = [
@@ -148,10 +157,10 @@ def _newest_of_each_job(graph: WaitGraph, roots: list[int]) -> list[int]:
     return sorted(newest.values(), key=lambda number: (not is_stuck(nodes[number].ticks), nodes[number].ticks.key))
 
 
-def _group_with(survey: Survey, key: str, tick_ms: int) -> Steps[Group | None]:
-    for number, found in survey.group_of.items():
+def _root_with(survey: Survey, key: str, tick_ms: int) -> Steps[int | None]:
+    for number in survey.group_of:
         ticks = survey.graph.nodes[number].ticks
         if ticks.key == key and ticks.first_ms <= tick_ms <= ticks.last_ms:
-            return found
+            return number
         yield
     return None

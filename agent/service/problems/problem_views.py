@@ -104,7 +104,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
 class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     """The ticks that are stale because one job above them ran again, or was marked as failed. `ticks` is cut.
 
-    - `command`: repairs the ticks of the selected jobs, and the stale ticks above them.
+    - `command`: repairs the ticks of the selected jobs, the stale ticks above them, and the root's marked ticks.
     - `narrowed`: the group has other jobs too, and `command` need not repair them.
     """
 
@@ -147,6 +147,7 @@ class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):
 
     - `problem`: the id of its group, if it has one.
     - `hook`: the hook that has failed, "" if none has.
+    - `advice`: what to know before typing `command`.
     """
 
     ticks: JobTicksView
@@ -155,6 +156,7 @@ class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):
     problem: str | None
     command: str
     hook: str = ""
+    advice: list[str] = []
 
 
 class OutlookView(msgspec.Struct, frozen=True, kw_only=True):
@@ -163,14 +165,14 @@ class OutlookView(msgspec.Struct, frozen=True, kw_only=True):
     - `roots`: at most 5 of `root_count`. A run that has failed is its own root while its tick is open. A stale tick is
       its own root too, once for each job whose data has changed.
     - `expected_end`, `if_repaired`: as in `JobTicksView`. Null for a run that has ended.
-    - `other_open_ticks`: for a successful run, how many ticks of its job are open.
+    - `other_open_ticks`: for a successful run, the open ticks of its job. Null if there are none.
     """
 
     roots: list[RootCauseView]
     root_count: int
     expected_end: datetime | None
     if_repaired: bool
-    other_open_ticks: int = 0
+    other_open_ticks: JobTicksView | None = None
 
 
 def ticks_view(table: Table, ranges: Iterable[Ticks], kind: str) -> JobTicksView:

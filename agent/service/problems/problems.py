@@ -6,6 +6,7 @@ import asyncio
 import time
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
+from itertools import chain
 from typing import Final, Generic, TypeVar
 
 from agent.errors import Refusal
@@ -200,8 +201,8 @@ class Problems:
             if node.kind is not None and not survey.graph.is_foreign(node.ticks.key):
                 found.setdefault(node.ticks.key, []).append(node.ticks)
         for root, by_job in survey.census.stale_by.items():
-            for key, ticks in by_job.items() if stale_id(root) in ids else ():
-                found.setdefault(key, []).extend(ticks)
+            for ticks in chain(survey.census.marked(root), *by_job.values()) if stale_id(root) in ids else ():
+                found.setdefault(ticks.key, []).append(ticks)
         return found
 
 

@@ -70,13 +70,9 @@ def remedy_of(
     """
     roots, below = ([each for each in some if only is None or each in only] for some in (group.roots, below))
     graph, finder, remedy = survey.graph, survey.census.finder, Remedy()
-    if graph.is_foreign(graph.nodes[roots[0]].ticks.key):
-        return remedy
     if group.closed:
-        nodes = [graph.nodes[number] for number in roots]
-        dismissed = yield from _dismissed(finder, nodes)
-        remedy = _for_dismissed(finder, dismissed) if dismissed else _for_closed(finder, nodes)
-        yield from _warn_of_old_runs(remedy, graph, below)
+        return (yield from _for_closed_roots(graph, [graph.nodes[number] for number in roots], below))
+    if graph.is_foreign(graph.nodes[roots[0]].ticks.key):
         return remedy
     named, stopped, options = list[Ticks](), dict[str, None](), set[str]()
     starts: dict[int, Ticks] = {}
@@ -162,6 +158,18 @@ def _stopped_jobs(finder: OpenTickFinder, ticks: Ticks) -> list[str]:
     ]
 
 
+def _for_closed_roots(graph: WaitGraph, roots: Sequence[Node], below: Sequence[int]) -> Steps[Remedy]:
+    """Return what lets runs go on that wait for closed ticks. The owner of foreign ones sees no problem of its own."""
+    if graph.is_foreign(roots[0].ticks.key):
+        remedy = Remedy(advice=_choice_of_needs(graph.finder, roots))
+    elif dismissed := (yield from _dismissed(graph.finder, roots)):
+        remedy = _for_dismissed(graph.finder, dismissed)
+    else:
+        remedy = _for_closed(graph.finder, roots)
+    yield from _warn_of_old_runs(remedy, graph, below)
+    return remedy
+
+
 def _dismissed(finder: OpenTickFinder, roots: Sequence[Node]) -> Steps[list[Node]]:
     """Return the roots that were dismissed, and that a repair runs if they are named."""
     found = []
@@ -219,24 +227,21 @@ def _for_closed(finder: OpenTickFinder, nodes: Sequence[Node]) -> Remedy:
     if job not in finder.table.rows.jobs.get(project, ()):
         return Remedy(advice=[f"{job} is not applied: apply it again, or cancel the runs that wait for it"])
     if finder.is_superseded(ticks.key, ticks.last_ms):
-        return _for_superseded(finder, nodes)
+        why = "a later tick has succeeded, so no repair runs this one; a mark ends only the waits for one tick"
+        return Remedy(give_up, advice=[*_choice_of_needs(finder, nodes), why])
     advice = f"the tick is not open; to go on without its data: `{give_up}`"
     return Remedy(replay_command(ticks.key, ticks.first_ms, ticks.last_ms), advice=[advice])
 
 
-def _for_superseded(finder: OpenTickFinder, nodes: Sequence[Node]) -> Remedy:
-    """Return the choice for ticks that a later success has closed. Only their job can say whether they are needed."""
+def _choice_of_needs(finder: OpenTickFinder, nodes: Sequence[Node]) -> list[str]:
+    """Return the ways to end all waits for ticks that a later success has closed by default."""
     keys = {node.ticks.key for node in nodes if finder.is_superseded(node.ticks.key, node.ticks.last_ms)}
-    unsaid = sorted(job_of(key)[1] for key in keys if not finder.table.rows.schedules[key].terms.supersedes)
-    remedy = Remedy(_give_up(nodes[-1]), advice=["a later tick has succeeded, so no repair runs the earlier ones"])
-    if (count := sum(node.ticks.count for node in nodes)) > 1:
-        remedy.advice.append(f"the command gives up one of {count} ticks")
-    if unsaid:
-        remedy.advice += (
-            f"if each run of {listed(unsaid)} replaces all data, apply `behavior.needs_ticks: latest` to end all waits",
-            "if each loads its own part, apply `behavior.needs_ticks: all`, and then use `prime repair`",
-        )
-    return remedy
+    names = listed(sorted(key for key in keys if not finder.table.rows.schedules[key].terms.supersedes))
+    ways = [
+        f"if each run of {names} replaces all data, applying `behavior.needs_ticks: latest` there ends all waits",
+        "if each loads its own part, `behavior.needs_ticks: all` opens these ticks for a repair",
+    ]
+    return ways if names else []
 
 
 def _warn_of_old_runs(remedy: Remedy, graph: WaitGraph, below: Sequence[int]) -> Steps[None]:
@@ -244,11 +249,11 @@ def _warn_of_old_runs(remedy: Remedy, graph: WaitGraph, below: Sequence[int]) ->
     names = set()
     for node in map(graph.nodes.__getitem__, below):
         if node.ticks.state is TickState.RUNNING and "older" in _options(graph.finder, node):
-            names.add(job_of(node.ticks.key)[1])
+            names.add(node.ticks.key)
         yield
     if names:
         risk = f"waiting runs of {listed(sorted(names))} would write after later ticks"
-        remedy.advice.append(f"{risk}; cancel them first if each run replaces all data")
+        remedy.advice.insert(0, f"{risk}; if each replaces all data, first cancel them and dismiss their ticks")
 
 
 def _tick_option(key: str, tick_ms: int) -> str:

@@ -26,7 +26,7 @@ from agent.service.problems.expected_ends import End, ExpectedEnds, UsualDuratio
 from agent.service.problems.open_ticks import OpenKind
 from agent.service.problems.remedies import CHANGED_TASK, remedy_of
 from agent.service.problems.scopes import Scope, selection
-from agent.service.problems.survey import Group, Survey, kind_of, stale_id, total
+from agent.service.problems.survey import Census, Group, Survey, kind_of, stale_id, total
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
 from agent.service.problems.wait_graph import Node, WaitGraph, reach
 from agent.service.problems.waits import is_stuck
@@ -66,7 +66,7 @@ class Reports:
             stale_ticks=sum(total(ticks) for key, ticks in census.stale.items() if scope.has(table, key)),
             problems=sorted(problems, key=_urgency),
             problem_count=len(groups),
-            stale=[await paced(_stale(table, root, by_job, listed, scope)) for root, by_job in most],
+            stale=[await paced(_stale(census, root, listed, scope)) for root, _by_job in most],
             stale_count=len(stale),
             unread=survey.unread,
             index=census.index,
@@ -270,11 +270,10 @@ def _stale_above(table: Table, by_job: Mapping[str, list[Ticks]], scope: Scope) 
     return found
 
 
-def _stale(
-    table: Table, root: str, by_job: Mapping[str, list[Ticks]], listed: int, scope: Scope
-) -> Steps[v.StaleGroupView]:
+def _stale(census: Census, root: str, listed: int, scope: Scope) -> Steps[v.StaleGroupView]:
+    table, by_job = census.finder.table, census.stale_by[root]
     keys = yield from _stale_above(table, by_job, scope)
-    starts, whole = list(chain.from_iterable(map(by_job.__getitem__, keys))), len(keys) == len(by_job)
+    starts, whole = list(chain(census.marked(root), *map(by_job.__getitem__, keys))), len(keys) == len(by_job)
     project, job = job_of(root)
     shown = []
     for key in heapq.nsmallest(listed, by_job):

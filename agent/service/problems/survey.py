@@ -42,6 +42,10 @@ class Census:
     stale_by: dict[str, dict[str, list[Ticks]]]
     kinds: Counter[OpenKind] = field(default_factory=Counter)
 
+    def marked(self, root: str) -> list[Ticks]:
+        """Return the open ticks of a root of stale ticks that were marked as failed. Their repair begins there."""
+        return [ticks for ticks in self.open.get(root, ()) if ticks.state is TickState.MARKED_FAILED]
+
 
 @dataclass(slots=True)
 class Group:

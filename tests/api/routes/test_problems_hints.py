@@ -253,7 +253,12 @@ async def test_both_ways_out_of_waits_for_replaced_ticks_end_all_of_them(
         advice = "\n".join(problem["advice"])
         assert (f"`behavior.needs_ticks: {needs}`" in advice, "report" in advice) == (True, False)
         await house.apply(job("report", "load", days=3, behavior={}))  # now its old runs may replace new data
-        assert "report" in (await problems(house.agent))["problems"][0]["advice"][-1]
+        assert "report" in (await problems(house.agent))["problems"][0]["advice"][0]
+        for number in (1, 2):
+            explained = await house.agent.ok("GET", f"{RUNS}/{(await house.run('report', number))['id']}/explain")
+            (root,) = explained["outlook"]["roots"]
+            assert (await house.run("load", number))["id"] in root["command"]
+            assert "report" in root["advice"][0]
 
         house.down.clear()
         house.written.clear()
@@ -300,8 +305,10 @@ async def test_a_success_is_explained_with_its_staleness_and_the_open_ticks_of_i
             (root,) = (await outlook(name, 1))["roots"]
             assert (root["ticks"]["kind"], root["problem"], root["command"]) == ("stale", stale["id"], stale["command"])
         assert await outlook("core", 2) is None
-        assert (await outlook("load", 2))["other_open_ticks"] == 1
-        await house.repair(stale=True)
+        assert (await outlook("load", 2))["other_open_ticks"]["count"] == 1
+        assert (await problems(house.agent, "job=core"))["stale"][0]["command"].startswith("prime repair p/core p/load")
+        await house.repair(problems=[stale["id"]], stale=True)
+        assert house.written == ["load 1 v1", "core 1 v1", "mail 1 v1"]
         assert (await outlook("load", 2), await outlook("mail", 1)) == (None, None)
 
 
@@ -323,3 +330,24 @@ async def test_the_problem_with_the_next_deadline_comes_first_also_in_a_cut_list
         for limit in (4, 3):
             found = (await problems(house.agent, f"limit={limit}"))["problems"]
             assert [problem["roots"][0]["job"] for problem in found] == names[:limit]
+
+
+@in_loop
+async def test_the_hints_for_the_runs_of_a_renamed_job_have_its_present_name(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await settle(house, job("load", days=2), ticks=2)
+        bad, good = [(await house.run("load", number))["id"] for number in (1, 2)]
+        await house.agent.ok("POST", "/api/v1/projects/p/jobs/load/rename", {"name": "ingest"})
+        assert "prime repair ingest " in (await house.agent.ok("POST", f"{RUNS}/{bad}/mark", BAD))["notes"][0]
+        await problems(house.agent)
+        assert (await house.agent.ok("GET", f"{RUNS}/{good}/explain"))["outlook"]["other_open_ticks"]["job"] == "ingest"
+
+
+@in_loop
+async def test_a_job_that_needs_all_ticks_needs_no_older_before_its_first_success(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down, house.slow = {"load 1"}, {"load 2"}
+        await house.apply(job("load", days=2))
+        await house.agent.until(lambda: house.written and house.agent.replica.table.rows.finished)
+        (problem,) = (await problems(house.agent))["problems"]
+        assert problem["repair_options"] == []

@@ -327,3 +327,16 @@ async def test_a_team_gets_no_name_of_another_team_from_an_apply_or_from_the_pla
         specs = [{"path": "new/job.yaml", "yaml": json.dumps(job("new", "view", "lod"))}]
         warnings = json.dumps((await pay.post("/projects/p/namespaces/pay/jobs", specs=specs))["warnings"])
         assert ("load" in warnings, "views" in warnings) == (True, False)
+
+
+@in_loop
+async def test_a_team_learns_what_to_ask_of_the_owner_of_a_closed_tick(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load 1"}
+        await house.begin(job("load", days=2), ticks=2)
+        spec = {"path": "job.yaml", "yaml": json.dumps(job("clicks", "load", days=2))}
+        await house.agent.ok("POST", f"{API}/projects/p/namespaces/ads/jobs", {"specs": [spec]})
+        await house.agent.until(lambda: len(house.agent.replica.table.rows.finished) == 3)
+        await house.apply(job("load", days=2, behavior={}, task={"window": {"size": "0"}}))
+        (problem,) = (await (await team(house, "operator@p/ads")).get("/problems?consistent=true"))["problems"]
+        assert (problem["command"], "needs_ticks: latest" in problem["advice"][0]) == ("", True)
