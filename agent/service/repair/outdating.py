@@ -115,11 +115,18 @@ class Outdating:
             self._changes_past(tick, run, inputs, writes=writes)
 
     def passes_on(self, tick: PlannedTick, above: Sequence[PlannedTick]) -> None:
-        """Record what a replaced tick does to those below. They wait for its inputs to run, not to become stale."""
+        """Record what a replaced tick does to those below. They wait for its inputs to run, not to become stale.
+
+        If other work has the tick, this repair cannot withhold it. Those below then wait only for that work.
+        """
         self.leaves(tick, None, (), reached=True)
-        tick.moves = any(each.plan.repair is None for each in replays_with(self._table, *tick.key, tick.tick_ms))
+        replays = replays_with(self._table, *tick.key, tick.tick_ms)
+        tick.moves = any(each.plan.repair is None for each in replays)
         tick.outdates |= tick.moves
-        tick.ends_stale = any(each.ends_stale and (each.outdates or each.left is None) for each in above)
+        tick.ends_stale, own = False, {replay.parts for replay in replays}
+        for each in (each for each in above if each.outdates or each.left is None):
+            theirs = {replay.parts for replay in replays_with(self._table, *each.key, each.tick_ms)}
+            tick.ends_stale |= each.ends_stale or (bool(own) and own != theirs)
 
     def reads_early(self, tick: PlannedTick, run: Run | None, inputs: Sequence[GatePlan]) -> bool:
         """Return whether the unfinished run of a tick, or the next one, may begin before an input has changed."""

@@ -482,7 +482,9 @@ async def test_a_repair_starts_although_a_replay_has_a_replaced_tick_that_it_wou
         await house.agent.ok("POST", REPLAYS, sent)
         await house.agent.until(lambda: bool(house.written))
         started = await house.agent.ok("POST", REPAIRS, {"stale": True, "older": True})
-        assert {"load 2", "report 2"} <= {*map(short, started["plan"]["ticks"])}
+        assert (started["repair"]["ticks"], [*map(short, started["plan"]["ticks"])]) == (1, ["load 2"])
+        left = {short(tick): tick["reason"] for tick in started["plan"]["left_out"]}
+        assert left["report 2"] == "below", "a replay need not wait for a later repair"
 
 
 @in_loop
