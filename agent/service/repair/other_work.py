@@ -83,10 +83,19 @@ def _is_to_start(instance: Instance) -> bool:
     return instance.plan.kind is InstanceKind.TASK and not is_done
 
 
+def _unfinished(table: Table, key: JobKey) -> list[Run]:
+    index = table.concurrency
+    return [table.rows.runs[run_id] for run_id in (*index.active(key), *index.held(key), *index.behind(key))]
+
+
+def is_replayed(table: Table, key: JobKey) -> bool:
+    """Return whether a replay or a repair has ticks of a job left, or an unfinished run of it."""
+    return key in table.replaying.of_jobs or any(run.replay for run in _unfinished(table, key))
+
+
 def last_marked_ms(table: Table, key: JobKey) -> int:
     """Return the latest tick of a job whose run still waits, although its task is marked as a success; else NEVER."""
-    index = table.concurrency
-    runs = (table.rows.runs[run_id] for run_id in (*index.active(key), *index.held(key), *index.behind(key)))
+    runs = _unfinished(table, key)
     marked = (run for run in runs if run.origin in TICK_ORIGINS and not run.begun and run.changes_data)
     return max((run.scheduled_at_ms for run in marked), default=NEVER)
 

@@ -131,6 +131,7 @@ class PlannedJob:
         latest: it needs only its latest tick.
         ordered: none of its ticks may run after a later one.
         affected: it has selected ticks that are open or stale, or the plan has a job above it.
+            Or a replay may run ahead of the earlier ticks on which it builds.
         ticks: oldest first.
     """
 

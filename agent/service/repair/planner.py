@@ -30,7 +30,7 @@ from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.reach import stopped_at
 from agent.service.repair.early_readers import EarlyReaders
 from agent.service.repair.inheritance import EarlierRuns
-from agent.service.repair.other_work import is_notable
+from agent.service.repair.other_work import is_notable, is_replayed
 from agent.service.repair.plan import COMING, LeftOut, PlannedJob, PlannedTick, RepairPlan
 from agent.service.repair.request import Selection
 from agent.service.repair.tick_judge import Rules, TickJudge
@@ -138,7 +138,8 @@ class Planner:
             return
         job, needs = plan.jobs.pop(key, None) or PlannedJob(key), self._finder.needs(*key)
         job.latest, job.ordered = not needs.all, not needs.all or (needs.by_window and not self._rules.older)
-        job.affected = bool(above or self._judge.open[key])
+        out_of_turn = past.is_needed(self._table, text) and is_replayed(self._table, key)
+        job.affected = bool(above or self._judge.open[key]) or out_of_turn
         plan.jobs[key] = job
         try:
             blob = await self._catalog.job_blob(row)

@@ -504,3 +504,15 @@ async def test_no_tick_runs_below_one_that_an_earlier_repair_may_give_up_for_a_n
         await house.agent.ok("POST", REPAIRS, {"parallel": 1, "except": ["report"], "older": older})
         await house.agent.until(lambda: "core 1 v1" in house.written)
         assert (await house.plan())[0] == runs
+
+
+@in_loop
+async def test_a_replayed_tick_ahead_of_the_catch_up_of_its_past_may_end_stale(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.slow = {"sums"}
+        await house.apply(job("sums", days=6, behavior={"catch_up": True, "depends_on_past": True}))
+        await house.agent.until(lambda: house.written)
+        await house.agent.ok("POST", REPLAYS, {"project": "p", "job": "sums", "start": day(5)})
+        await house.agent.until(lambda: any(run.replay for run in house.agent.replica.table.rows.runs.values()))
+        left = (await house.agent.ok("POST", PLANS, {}))["plan"]["left_out"]
+        assert [short(tick) for tick in left if not tick["under_way"]] == ["sums 5", "sums 6"]

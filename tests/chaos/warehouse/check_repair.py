@@ -24,10 +24,12 @@ TIMED_OUT: Final = ("failed", "failed_after_task")
 TIME_LIMITS: Final = ("timeout", "queue_timeout", "late")
 
 
-async def until_idle(model: Model) -> None:
-    """Wait until no task is at work."""
+async def until_idle(model: Model, api: Api | None = None) -> None:
+    """Wait until no task is at work. api: nor a hook, so the moment between two tasks of a catch-up does not count."""
     for _ in range(HOURS_MAX):
-        if not any(load.working for load in model.loads.values()):
+        instances = [one for run in await api.runs(state="running") for one in run["instances"]] if api else []
+        has_hook = any(one["state"] == "running" and one["hook_type"] != "sensor" for one in instances)
+        if not (has_hook or any(load.working for load in model.loads.values())):
             return
         await asyncio.sleep(HOUR / 1000)
 
@@ -40,7 +42,7 @@ async def check(model: Model, api: Api, response: Any) -> None:
     began, plan = model.now(), response["plan"]
     planned, left_out = _by_tick(model, plan["ticks"]), _by_tick(model, plan["left_out"])
     await _until_ended(model, api, response["repair"])
-    await until_idle(model)
+    await until_idle(model, api)
     shown = await ticks_of(model, api)
     for key in planned.keys() - shown.keys():
         raise _wrong(model, *key, "is planned, and is no tick of that job")

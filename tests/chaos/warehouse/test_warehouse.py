@@ -96,6 +96,7 @@ BURSTS = {  # the same, with the number of a burst
     "the past of a follower follows a tick that waits in vain": (101275, 4, 25, "--busy"),
     "a new tick cancels the run of an earlier repair": (111092, 10, 21, "--busy"),
     "a replay runs a replaced tick before its input is repaired": (112114, 4, 24, "--busy"),
+    "a replay is ahead of a long catch-up": (113197, 14, 21, "--busy"),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 
