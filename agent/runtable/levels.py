@@ -123,4 +123,7 @@ RERUNS_IN_LINE: Final = 15  # `AWAITED_RERUNS` does not hold for a run that wait
 SPANNED_WAITS: Final = 16  # a repair follows a wait for a time that is no tick to the run whose span has that time
 ENDED_ITEMS: Final = 16  # a later tick cancels no run of a repair whose items have all ended
 
-NEWEST: Final = 16  # the highest level that this program understands
+# 0.21.0
+NEW_OVERTAKERS: Final = 17  # `OVERTAKING_RUNS` also holds for ticks after the plan, up to the first that has ended
+
+NEWEST: Final = 17  # the highest level that this program understands

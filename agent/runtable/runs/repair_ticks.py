@@ -297,10 +297,18 @@ class _Outlook:
         return any(not run.claimed or self._comes_first(project, job, run.scheduled_at_ms) for run in later)
 
     def _is_overtaken(self, project: str, job: str, tick_ms: int) -> bool:
-        """Return whether a later tick is at work. Ticks after the plan do not count, so the wait ends (P1)."""
+        """Return whether a later tick is at work, and the repair waits for it."""
         runs = (self._table.rows.runs[run_id] for run_id in self._table.concurrency.active((project, job)))
         working = (run.scheduled_at_ms for run in runs if run.begun and run.origin in TICK_ORIGINS)
-        return any(tick_ms < at_ms <= self._replay.created_at_ms for at_ms in working)
+        return any(tick_ms < at_ms <= self._awaited_through_ms(project, job) for at_ms in working)
+
+    def _awaited_through_ms(self, project: str, job: str) -> int:
+        """Return up to when a job's ticks may delay the repair. The first new result sets it, so the wait ends (P1)."""
+        rows, planned_ms = self._table.rows, self._replay.created_at_ms
+        if rows.level < levels.NEW_OVERTAKERS:
+            return planned_ms
+        spans = rows.records.get(f"{project}/{job}", TickRecord()).states.within(planned_ms)
+        return next((after_ms for after_ms, _through_ms, state in spans if state in ENDED_AS), FOR_EVER)
 
     def _at_past(self, before: past.Before | None, run: Run | None = None) -> None:
         if before is None or before.done:

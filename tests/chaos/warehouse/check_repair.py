@@ -34,10 +34,12 @@ async def until_idle(model: Model, api: Api | None = None) -> None:
         await asyncio.sleep(HOUR / 1000)
 
 
-async def check(model: Model, api: Api, response: Any) -> None:
+async def check(model: Model, api: Api, response: Any, *, strict: bool) -> None:
     """Wait for the end of a repair of everything, and raise Wrong if it has not done its work.
 
     A tick that was due at the time of the plan may then be open or stale only if the plan has said so.
+
+    strict: only if the plan has left it out.
     """
     began, plan = model.now(), response["plan"]
     planned, left_out = _by_tick(model, plan["ticks"]), _by_tick(model, plan["left_out"])
@@ -61,12 +63,12 @@ async def check(model: Model, api: Api, response: Any) -> None:
     stopping = {table for table, _tick in failed}  # a time limit counts for `disable_after`
     failed += [key for key in unlisted if key[0] in stopping and known[key]["state"] == "failures"]
     reopened = [key for key, tick in left_out.items() if _is_reopened(model, key, tick, shown, began)]
-    excused = left_out.keys() | _with_those_below(model, shown, failed + overtaken + reopened)
+    excused = left_out.keys() | _with_those_below(model, shown, [] if strict else failed + overtaken + reopened)
     for key, now in sorted(shown.items()):
         (table, tick), state = key, now["state"]
         if state in FAILED and model.jobs[table].spec.needs_all and not now["dismissed"] and key not in known:
             raise _wrong(model, *key, f"is {state}, and no repair knows of it")
-        is_announced = state == "success" and key in planned and planned[key]["ends_stale"]
+        is_announced = not strict and state == "success" and key in planned and planned[key]["ends_stale"]
         unneeded = state in NEVER_OPEN or (state in ON_PURPOSE and not model.jobs[table].spec.window.incremental)
         is_closed = now["dismissed"] or _is_replaced(model, key, shown) or (unneeded and key not in planned)
         is_spare = key in known and "counts again" in known[key]["why"] and _is_replaced(model, key, shown)

@@ -146,6 +146,11 @@ def test_a_plan_holds_after_a_burst_of_actions(case: tuple[object, ...]) -> None
     assert " 0 failures" in warehouse("--seeds", seed, "--days", days, "--burst", *burst)
 
 
+@pytest.mark.slow
+def test_a_repair_mends_the_ticks_below_one_that_a_new_tick_overtakes() -> None:
+    assert " 0 failures" in warehouse("--seeds", 113057, 113248, "--days", 4, "--strict")
+
+
 def test_a_seed_is_the_same_story_each_time() -> None:
     one, other, _summary = warehouse("--everything", "--seeds", 0, 0).split("\n\n")
     assert one == other

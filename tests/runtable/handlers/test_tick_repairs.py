@@ -737,11 +737,15 @@ def test_a_tick_waits_while_the_success_that_stands_for_its_input_runs_again(
 
 @pytest.mark.parametrize(
     ("level", "hour", "ran"),
-    [(levels.OVERTAKING_RUNS, 11, ["b0"]), (levels.OVERTAKING_RUNS, 13, []), (levels.OVERTAKING_RUNS - 1, 11, [])],
+    [
+        (levels.OVERTAKING_RUNS, 11, ["b0"]),
+        (levels.OVERTAKING_RUNS - 1, 11, []),
+        (levels.NEW_OVERTAKERS, 11, ["b0"]),
+        (levels.NEW_OVERTAKERS, 13, ["b0"]),
+        (levels.NEW_OVERTAKERS - 1, 13, []),
+    ],
 )
-def test_a_tick_waits_for_a_first_run_that_may_stand_for_its_input_unless_that_is_newer_than_the_plan(
-    level: int, hour: int, ran: list[str]
-) -> None:
+def test_a_tick_waits_for_a_first_run_that_may_stand_for_its_input(level: int, hour: int, ran: list[str]) -> None:
     driver = failed_input(level)
     driver.now_ms = at(12)
     driver.repair(repaired("b", 0))
@@ -750,6 +754,16 @@ def test_a_tick_waits_for_a_first_run_that_may_stand_for_its_input_unless_that_i
     assert (driver.lead(), driver.replay().blocked) == ([], 1 - len(ran))
     driver.go("bq2bq", None, later)
     assert driver.work() == ran
+
+
+def test_new_ticks_that_keep_failing_do_not_hold_up_a_repair() -> None:
+    driver = failed_input(levels.NEW_OVERTAKERS)
+    driver.now_ms = at(12)
+    driver.repair(repaired("b", 0))
+    driver.now_ms = at(15)
+    driver.failed("a", 13)
+    assert driver.run(driver.accept("a", 14, origin=Origin.SCHEDULE)).begun
+    assert (driver.lead(), driver.replay().blocked, driver.replay().final) == ([], 1, True)
 
 
 @pytest.mark.parametrize(("level", "ends"), [(levels.RERUNS_IN_LINE, True), (levels.RERUNS_IN_LINE - 1, False)])
