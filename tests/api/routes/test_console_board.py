@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from datetime import UTC, datetime, timedelta
+from itertools import count
 from pathlib import Path
+from types import ModuleType, SimpleNamespace
 from typing import Any
 
 import pytest
@@ -12,6 +14,7 @@ import pytest
 from agent.leader.scheduler import run_schedules
 from agent.runtable.views import run_progress
 from agent.service.board import job_board, overview
+from agent.service.problems import problems
 from tests.api.asking import event
 from tests.api.harness import AGENT, Prime, in_loop, job_yaml, prime
 
@@ -252,3 +255,20 @@ async def test_the_explanation_of_a_task_leaves_exit_code_and_attempt_to_its_ite
         why = {one["instance"]: one["why"] for one in found["explanations"]}
         assert "None" not in why["container"]
         assert (AGENT in why["container"], AGENT in why["container.1"]) == (False, True)
+
+
+@pytest.mark.parametrize(("module", "share"), [(overview, 0.01), (problems, 0.05)], ids=["overview", "census"])
+@in_loop
+async def test_a_costly_answer_takes_only_its_share_of_a_processor(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, module: ModuleType, share: float
+) -> None:
+    cost_s, seconds, now_s, answers = 0.1, 20, 0.0, []
+    clock = SimpleNamespace(monotonic=lambda: now_s, thread_time=count(step=cost_s).__next__)
+    monkeypatch.setattr(module, "time", clock)
+    async with prime(tmp_path) as agent:
+        for number in range(seconds):  # somebody asks all the time, and things change
+            await apply(agent, f"job{number}")
+            service = agent.service
+            answers.append(await (service.overviews.of(None) if module is overview else service.problems.census()))
+            now_s += 1.001
+    assert len({*map(id, answers)}) == round(share * seconds / cost_s)

@@ -1,10 +1,9 @@
-"""5,000 jobs and 20,000 runs: the first page is as quick as with ten, and an open one costs little."""
+"""5,000 jobs and 20,000 runs: each page shows a part of them, and finds the others."""
 
 from __future__ import annotations
 
 import asyncio
 import random
-import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from pathlib import Path
@@ -23,8 +22,6 @@ from tests.e2e.console.browser import chromium, clean_page
 NAMESPACES = ("core", "finance", "logistics", "sales", "web")
 JOBS, RUNS = 5000, 4
 FAILING = "web.job-0042"
-SHARE_MAX = 0.03  # of a processor, for an open overview; 0.01 is the aim, and the first one counts too
-CENSUS_SHARE_MAX = 0.12  # and for counting the open ticks, where 0.05 is the aim
 
 
 async def fill(agent: Prime) -> None:
@@ -102,15 +99,3 @@ async def _many_jobs(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await fill(agent)
         await asyncio.to_thread(browse, str(agent.client.make_url("/")))
-        began_s, used_s, census_s = time.monotonic(), 0.0, 0.0
-        while time.monotonic() - began_s < 4:  # somebody asks all the time, and things change
-            await agent.apply("other")
-            first_s = time.thread_time()
-            await agent.service.problems.census()
-            before_s = time.thread_time()
-            await agent.service.overviews.of(None)
-            used_s += time.thread_time() - before_s
-            census_s += before_s - first_s
-            await asyncio.sleep(0.1)
-        assert used_s / (time.monotonic() - began_s) < SHARE_MAX
-        assert census_s / (time.monotonic() - began_s) < CENSUS_SHARE_MAX
