@@ -38,7 +38,7 @@ from agent.runtable.handlers.operator_commands import find
 from agent.runtable.indexes.deadlines import EVENT, FINISHED, GATE, INSTANCE, PROJECT, REQUEST, RUN, SLA, START
 from agent.runtable.notify import notification_delivery, notifications, tick_notifications
 from agent.runtable.rows.model import Attempt, AttemptState, Instance, InstanceState, Reason, Run, RunState
-from agent.runtable.runs import concurrency, gates, items, lifecycle, past, replays, requests, tick_waits, workspaces
+from agent.runtable.runs import concurrency, gates, items, lifecycle, past, patience, replays, requests, workspaces
 from agent.runtable.runs.lifecycle import FinishedRun
 from agent.runtable.table import Table
 from agent.runtable.ticks import awaited_ticks, spared_runs, stale_ticks
@@ -354,7 +354,7 @@ def _advance(table: Table, _cmd: c.AdvanceTime) -> Effect:
             finished += _touch(table, key)
         elif kind == GATE:
             run = table.rows.runs[key]
-            gates.time_out(table, run, int(name), repaired=tick_waits.waits_for_repair(table, run))
+            gates.time_out(table, run, int(name), repaired=patience.waits_at_gate(table, run))
             finished += _touch(table, key)
         else:
             assert kind == FINISHED
@@ -365,7 +365,10 @@ def _advance(table: Table, _cmd: c.AdvanceTime) -> Effect:
 def _run_timeout(table: Table, run_id: str) -> tuple[FinishedRun, ...]:
     run = table.rows.runs[run_id]
     if run.held:
-        concurrency.expire(table, run, repaired=tick_waits.is_held_by_repair(table, run))
+        concurrency.expire(table, run, repaired=patience.waits_for_place(table, run))
+    elif left_ms := patience.time_left_ms(table, run):
+        run.deadline_ms = table.rows.time_ms + left_ms
+        table.deadlines.add_run(run)
     else:
         lifecycle.time_out(table, run)
     return _touch(table, run_id)
@@ -384,6 +387,9 @@ def _instance_due(table: Table, run_id: str, name: str) -> tuple[FinishedRun, ..
         lifecycle.stop(table, run, (instance,), Reason.TIMEOUT)
     elif instance.open_attempt is not None:
         lifecycle.stop(table, run, (instance,), Reason.QUEUE_TIMEOUT)
+    elif patience.waits_for_slot(table, run, instance):
+        instance.due_ms = table.rows.time_ms + run.queue_timeout_ms
+        table.deadlines.add_instance(run, instance)
     else:
         assert instance.state is InstanceState.SCHEDULED
         lifecycle.fail_unassigned(table, run, instance)

@@ -37,6 +37,7 @@ from agent.runtable.runs.places import Places
 from agent.runtable.runs.replays import ACTIVE_MAX, KEPT_MAX
 from agent.runtable.table import Table
 from agent.runtable.ticks import schedule_ticks, spared_runs
+from agent.runtable.ticks.claims import goes_first
 from agent.runtable.ticks.replay_ticks import claimants, key_of
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS
@@ -383,7 +384,8 @@ def check_gates(table: Table, run: Run) -> None:
     )
     if run.claimed:
         claims = claimants(table, run.project, run.job, run.scheduled_at_ms)
-        assert run.claimed in {replay.id for replay, _ in claims}, f"{run.id}: no repair will release it (P1)"
+        repairs = {goes_first(table, run), *(replay.id for replay, _ in claims)}
+        assert run.claimed in repairs, f"{run.id}: no repair will release it (P1)"
     if not run.begun:
         idle = all(instance.final or instance.state is InstanceState.PENDING for instance in run.instances)
         assert idle, f"{run.id}: an instance is at work before the run has begun"

@@ -43,8 +43,9 @@ const whyOf = (tick) => tick.why.replace(/; [a-z ]+ --.*$/, "");
 /** Why the first of some ticks is left out. @param {LeftOut[]} ticks */
 const whyOfFirst = (ticks) =>
   local(whyOf(ticks[0])) + (ticks.some((tick) => whyOf(tick) !== whyOf(ticks[0])) ? " (for the first tick)" : "");
-/** The option that includes a tick. Named ticks have one for each state. @param {LeftOut} tick */
-const optionOf = (tick) => (tick.include === "name" ? `name ${tick.state}` : (tick.include ?? ""));
+/** The option that includes a tick. Named ticks have one for each state and reason. @param {LeftOut} tick */
+const optionOf = (tick) =>
+  tick.include === "name" ? `name ${tick.state} ${tick.why.split(/[:;]/)[0]}` : (tick.include ?? "");
 /** @type {Record<string, string>} */
 const OPTIONS = { stale: "whose task has succeeded", older: "from before a later run" };
 const CLOSED = "closed"; // the option for closed roots and dismissed inputs, which a plan has only if they are named

@@ -1,4 +1,4 @@
-"""The commands of repairs: accepting their replays, and giving their ticks runs (docs/design/problems.md)."""
+"""The commands of repairs: accepting their replays, and giving their ticks runs (docs/design/repairs.md)."""
 
 from __future__ import annotations
 
@@ -86,6 +86,8 @@ def _keep_from_starting(table: Table, run: Run, replay: Replay) -> None:
     number = next((number for number, gate in enumerate(run.gates) if gate.waits), None)
     if number is not None and run.only_waits:
         what = f"end, as it would write older data over newer data after the repair {replay.id}"
+        if table.rows.level >= levels.ENDED_OLD_SPECS:
+            what = f"end, as it would write outdated data after the repair {replay.id}"
         run.audit.append(Audit(table.rows.time_ms, replay.who, replay.via, what))
         run.claimed, run.displaced = replay.id, True
         gates.set_gate_state(table, run, number, GateState.FAILED)
@@ -108,6 +110,7 @@ def decide_tick(table: Table, cmd: c.RepairTick) -> Effect:
     effect = Effect("ok") if cmd.tick_ms is None else _decide(table, replay, cmd, cmd.tick_ms)
     if effect.code == "ok" and cmd.done:
         replays.exhaust(table, table.rows.replays[replay.id], cmd.job)
+    claims.release_later(table, replay.id, replay.plan.jobs[cmd.job].project, replay.plan.jobs[cmd.job].job)
     return effect
 
 

@@ -85,7 +85,7 @@ class ReplayJob(msgspec.Struct, array_like=True, gc=False, frozen=True):
 
 
 class RepairTerms(msgspec.Struct, array_like=True, gc=False, frozen=True):
-    """What makes a replay a part of a repair (docs/design/problems.md).
+    """What makes a replay a part of a repair (docs/design/repairs.md).
 
     Attributes:
         parts: the ids of all replays of the repair, each after those that it depends on. The first is the repair's.
@@ -96,6 +96,8 @@ class RepairTerms(msgspec.Struct, array_like=True, gc=False, frozen=True):
         dismissed: (position, tick) of the ticks that run although they are dismissed.
         withheld: the same of ticks that get no run. It has them so that `schedule.after` gives them none either, or so
             that the ticks below them wait for the work above them.
+        awaited: those of `latest` whose older ticks others wait for. Scheduled runs of later ticks let them go first.
+        relied_on: the jobs (`project/job`) on which other work must end before some of its ticks can run.
     """
 
     parts: tuple[str, ...]
@@ -105,6 +107,8 @@ class RepairTerms(msgspec.Struct, array_like=True, gc=False, frozen=True):
     latest: tuple[Count, ...] = ()
     dismissed: tuple[tuple[Count, Count], ...] = ()
     withheld: tuple[tuple[Count, Count], ...] = ()
+    awaited: tuple[Count, ...] = ()
+    relied_on: tuple[str, ...] = ()
 
 
 class ReplayPlan(msgspec.Struct, array_like=True, gc=False, frozen=True):

@@ -16,7 +16,7 @@ from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.runtable.rows.model import NEVER, RUN_UNSUCCESSFUL, Run, RunState
 from agent.runtable.rows.replay_rows import RepairTerms, Replay
-from agent.runtable.rows.tick_rows import FOR_EVER, UNDER_WAY, WITHOUT_RUN, TickRecord, TickState
+from agent.runtable.rows.tick_rows import FOR_EVER, UNDER_WAY, WITHOUT_RUN, WROTE, TickRecord, TickState
 from agent.runtable.runs import past
 from agent.runtable.runs.tick_waits import followed_job, held_by, holding_catch_up, is_to_come, unreached
 from agent.runtable.runs.trigger_rules import Decision, decide
@@ -66,7 +66,8 @@ def decide_tick(table: Table, replay: Replay, tick: RepairedTick) -> Step:
         if tick.position not in terms.latest:
             return Step.BLOCKED
         passes_on = table.rows.level >= levels.ORDERED_PASSES  # it outdates the ticks below it, as a withheld one does
-        return Step.WAIT if passes_on and _Outlook(table, replay, tick).is_early() else Step.PASS
+        outlook = _Outlook(table, replay, tick)
+        return Step.WAIT if (passes_on and outlook.is_early()) or outlook.may_count_again() else Step.PASS
     own = (table.rows.runs[run_id] for run_id in table.replaying.runs(replay.id))
     if 0 < job.at_once <= sum((run.project, run.job) == (job.project, job.job) for run in own):
         return Step.WAIT
@@ -295,6 +296,13 @@ class _Outlook:
         reruns = reruns_after(self._table, project, job, tick_ms)
         later = (run for run in reruns if not run.behind or rows.level < levels.RERUNS_IN_LINE)
         return any(not run.claimed or self._comes_first(project, job, run.scheduled_at_ms) for run in later)
+
+    def may_count_again(self) -> bool:
+        """Return whether the later tick that has overtaken this one is at work, and may yet end without data."""
+        job, tick_ms = self._replay.plan.jobs[self._tick.position], self._tick.tick_ms
+        later = self._table.rows.records[f"{job.project}/{job.job}"].states.within(tick_ms)
+        is_open = self._table.rows.level >= levels.NEW_OVERTAKERS and all(span.state not in WROTE for span in later)
+        return is_open and self._is_overtaken(job.project, job.job, tick_ms)
 
     def _is_overtaken(self, project: str, job: str, tick_ms: int) -> bool:
         """Return whether a later tick is at work, and the repair waits for it."""

@@ -275,6 +275,7 @@ def run_ended(table: Table, run: Run) -> None:
     replay = _count(table, run.id, run, 1)
     if replay is not None and replay.plan.stop_on_failure and run.state in RUN_UNSUCCESSFUL:
         table.put_replay(replace(replay, stopped=True))
+    claims.release_later(table, run.replay, run.project, run.job)
     end_if_over(table, run.replay)
 
 

@@ -1,4 +1,4 @@
-"""What an unfinished tick waits for: a catch-up that has yet to come to it, other ticks, or a repair."""
+"""What an unfinished tick waits for: a catch-up that has yet to come to it, or other ticks."""
 
 from __future__ import annotations
 
@@ -14,9 +14,8 @@ from agent.runtable.runs import past
 from agent.runtable.runs.gates import await_repair
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
-from agent.runtable.ticks.replay_ticks import claimants
 from agent.runtable.ticks.schedule_ticks import mark_ms
-from agent.runtable.ticks.tick_data import awaited, last_run
+from agent.runtable.ticks.tick_data import awaited
 from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS
 
@@ -65,49 +64,6 @@ def held_by(table: Table, key: str, tick_ms: int) -> list[int]:
     terms = table.rows.schedules[key].terms
     places = 1 if terms.depends_on_past else min(terms.at_once or STUCK_MAX, STUCK_MAX)
     return waiting if len(waiting) >= places else stopped_at(table, key, tick_ms)
-
-
-def waits_for_repair(table: Table, run: Run, due_ms: int = NEVER) -> bool:
-    """Return whether a run waits for a tick of a repair that is at work, directly or through other waiting runs.
-
-    Such a run does not time out. A repair has a limited number of runs, each with a deadline, so this ends (P1).
-
-    due_ms: only repairs count that were accepted at this time or later.
-    """
-    runs = (table.rows.runs[run_id] for run_id in table.replaying.of_repairs())
-    repairs = (table.rows.replays[each.replay] for each in runs if each.begun)
-    working = {part for repair in repairs if repair.created_at_ms >= due_ms for part in repair.parts}
-    todo = [*waited_for(table, run)] if working and table.rows.level >= levels.PATIENT_GATES else []
-    seen = set(todo)
-    for above in todo:  # grows in the loop
-        row = last_run(table, *above)[1]
-        replays = [replay.id for replay, _position in claimants(table, *above)]
-        if not working.isdisjoint([*replays, row.replay] if isinstance(row, Run) else replays):
-            return True
-        further = [*waited_for(table, row)] if isinstance(row, Run) else []
-        further += _before_its_run(table, *above)
-        todo += [tick for tick in further if tick not in seen]
-        seen.update(further)
-    return False
-
-
-def _before_its_run(table: Table, project: str, job: str, tick_ms: int) -> Iterator[tuple[str, str, int]]:
-    """Yield the ticks that must end before a schedule gives a tick its run."""
-    state = state_of(table, project, job, tick_ms)
-    undecided = state in _UNDECIDED and table.rows.level >= levels.DELAYED_SCHEDULES
-    if state is TickState.FOLLOWING or undecided:
-        yield *followed_job(table, project, job), tick_ms
-    runs = (table.rows.runs[run_id] for run_id in table.schedule_changes.catching_up.get(f"{project}/{job}", ()))
-    yield from ((project, job, run.scheduled_at_ms) for run in runs if undecided and run.scheduled_at_ms < tick_ms)
-
-
-def is_held_by_repair(table: Table, run: Run) -> bool:
-    """Return whether a held run outlasts its queue time-out, because a repair delays it and may count on its result.
-
-    A plan has no tick that became due after it.
-    """
-    of_tick = run.origin in TICK_ORIGINS and table.rows.level >= levels.PATIENT_QUEUES
-    return of_tick and waits_for_repair(table, run, run.scheduled_at_ms)
 
 
 def waited_for(table: Table, run: Run) -> Iterator[tuple[str, str, int]]:

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable
 from agent.runtable import levels
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import OnFailure
-from agent.runtable.rows.model import NEVER, Run
+from agent.runtable.rows.model import NEVER, Origin, Run
 from agent.runtable.rows.replay_rows import Replay, ReplayJob
 from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.table import Table
@@ -35,6 +35,8 @@ def claim_runs(table: Table, replay_ids: Collection[str]) -> None:
             for replay, _position in claimants(table, run.project, run.job, run.scheduled_at_ms):
                 if replay.id in replay_ids and run.replay != replay.id:
                     _set_claim(table, run, replay.id)
+            if not run.claimed and (first := goes_first(table, run)):
+                _set_claim(table, run, first)
 
 
 def _set_claim(table: Table, run: Run, replay_id: str) -> None:
@@ -47,10 +49,46 @@ def _set_claim(table: Table, run: Run, replay_id: str) -> None:
 
 
 def claim_new(table: Table, run: Run) -> None:
-    """Keep a run that a schedule creates from beginning, if a repair has yet to come to its tick."""
+    """Keep a run that a schedule creates from beginning, if a repair has yet to come to its tick or goes first."""
+    if first := goes_first(table, run):
+        run.claimed, run.deadline_ms = first, 0
     for replay, _position in claimants(table, run.project, run.job, run.scheduled_at_ms):
         if replay.plan.repair is not None:
             run.claimed, run.deadline_ms = replay.id, 0
+
+
+def goes_first(table: Table, run: Run) -> str:
+    """Return the repair for whose older ticks a scheduled run waits (`RepairTerms.awaited`); "" = there is none."""
+    key, before_ms = (run.project, run.job), run.scheduled_at_ms - 1
+    if run.origin is not Origin.SCHEDULE or table.rows.level < levels.AWAITED_FIRST:
+        return ""
+    runs = (table.rows.runs[run_id] for run_id in table.replaying.of_repairs())
+    going = {each.replay for each in runs if (each.project, each.job) == key and each.scheduled_at_ms <= before_ms}
+    for replay in map(table.rows.replays.__getitem__, sorted({*going, *table.replaying.of_jobs.get(key, ())})):
+        terms, position = replay.plan.repair, replay.plan.position(*key)
+        if terms is None or position is None or position not in terms.awaited or replay.cancelled_by is not None:
+            continue
+        cursor, stretches = replay.progress[position].cursor or NEVER, replay.plan.jobs[position].stretches
+        is_left = any(max(first_ms, cursor + 1) <= min(last_ms, before_ms) for first_ms, last_ms in stretches)
+        if not replay.final and (replay.id in going or is_left):
+            return replay.id
+    return ""
+
+
+def will_be_replaced(table: Table, run: Run) -> bool:
+    """Return whether a run is claimed because the repair has its own tick."""
+    return any(replay.id == run.claimed for replay, _ in claimants(table, run.project, run.job, run.scheduled_at_ms))
+
+
+def release_later(table: Table, replay_id: str, project: str, job: str) -> None:
+    """Release the runs of a job that have only waited for older ticks of a repair, once these have ended."""
+    replay = table.rows.replays.get(replay_id)
+    if replay is None or replay.plan.repair is None:
+        return
+    for of in (each for position, each in enumerate(replay.plan.jobs) if position in replay.plan.repair.awaited):
+        for run in claimed_runs(table, replay, of, FOR_EVER) if (of.project, of.job) == (project, job) else ():
+            if not will_be_replaced(table, run) and (first := goes_first(table, run)) != run.claimed:
+                _set_claim(table, run, first)
 
 
 def release(table: Table, run: Run) -> None:

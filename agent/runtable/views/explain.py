@@ -15,6 +15,7 @@ from agent.runtable.rows.model import Attempt, Audit, Instance, InstanceKind, In
 from agent.runtable.runs import items, sensors
 from agent.runtable.runs.lifecycle import as_seen, tries
 from agent.runtable.table import Table
+from agent.runtable.ticks.claims import will_be_replaced
 from agent.runtable.views.explain_gates import gate_sentence
 from agent.runtable.views.explain_limits import why_held, why_no_room
 from agent.runtable.views.explain_past import why_behind
@@ -311,7 +312,9 @@ def _why_pending(table: Table, run: Run, instance: Instance) -> str:
     if run.behind:
         return why_behind(table, run)
     if run.claimed:
-        return f"waits for the repair {run.claimed}, which replaces this run by one with the job as it is applied now"
+        what = "replaces this run by one with the job as it is applied now"
+        what = what if will_be_replaced(table, run) else "first runs older ticks of the job that others wait for"
+        return f"waits for the repair {run.claimed}, which {what}"
     if not run.begun:
         waiting = sum(gate.waits for gate in run.gates)
         return f"waits for the dependencies of its run: {waiting} of {len(run.gates)} are not met yet"

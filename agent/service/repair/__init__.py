@@ -1,1 +1,1 @@
-"""Repairs: the plan for open and stale ticks, and the replays that run them (docs/design/problems.md)."""
+"""Repairs: the plan for open and stale ticks, and the replays that run them (docs/design/repairs.md)."""

@@ -21,6 +21,7 @@ from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.past import past_of
 from agent.runtable.runs.repair_ticks import is_ruled_out
 from agent.runtable.table import Table
+from agent.runtable.ticks.claims import will_be_replaced
 from agent.runtable.ticks.replay_ticks import claimants, may_pass
 from agent.runtable.ticks.tick_data import has_newer_data, last_run
 from agent.service.context import Context
@@ -130,7 +131,7 @@ def may_be_ahead(table: Table, tick: PlannedTick, run: Run | None, above: tuple[
 
     A replay keeps only the order of its own runs. A repair also waits for schedules and for earlier replays.
     """
-    if run is not None and not run.final and not run.claimed:
+    if run is not None and not run.final and not will_be_replaced(table, run):
         return True
     theirs = replays_with(table, *above)
     for own in replays_with(table, *tick.key, tick.tick_ms):
@@ -154,7 +155,7 @@ class OtherWork:
     async def may_fail(self, tick: PlannedTick, run: Run | None) -> bool:
         """Return whether the unfinished run of a tick, or the one that a replay will create, may not succeed."""
         table, fails = self._table, False
-        if run is not None and not run.final and not run.claimed:
+        if run is not None and not run.final and not will_be_replaced(table, run):
             before = past_of(table, run) if run.behind else None
             gates = [gate.plan for gate in run.gates[run.behind :] if gate.waits]
             fails = _is_doomed(table, run) or self._prospects.awaits_no_tick(tick) or await self._lacks_outputs(run)

@@ -102,11 +102,11 @@ class Outdating:
             too_early = too_early or self._has_old_input(run, inputs)
             keeps = stopped and tick.state is TickState.STALE  # its old data
             stays = keeps and (reached or is_stale(self._table, *tick.key, tick.tick_ms))
-            tick.ends_stale = stays or too_early or self.stale_input(inputs) is not None
+            tick.ends_stale = stays or too_early or any(self.stale_inputs(inputs))
         elif writes:
             too_early = stopped or self.reads_early(tick, run, inputs)  # a skip can let it begin at any time
             tick.outdates = may_run or (run is not None and run.changes_data)  # as after a mark of its task
-            tick.ends_stale = may_run and (too_early or self.stale_input(inputs) is not None)
+            tick.ends_stale = may_run and (too_early or any(self.stale_inputs(inputs)))
         else:
             tick.outdates = reached and self._has_data(tick.key, tick.tick_ms, tick.state)
             stored = not self._finder.is_superseded("/".join(tick.key), tick.tick_ms)
@@ -181,9 +181,9 @@ class Outdating:
         before = tick_before(self._table, *tick.key, tick.tick_ms, previous_ms)
         return before is not None and before.done and before.tick_ms > earlier_ms
 
-    def stale_input(self, inputs: Sequence[GatePlan]) -> tuple[str, str, int] | None:
-        """Return an awaited tick that will be stale after the repair, or None."""
-        return next((each for each in awaited(inputs) if self._ends_stale(*each)), None)
+    def stale_inputs(self, inputs: Sequence[GatePlan]) -> Iterator[tuple[str, str, int]]:
+        """Yield the awaited ticks that will be stale after the repair."""
+        return (each for each in awaited(inputs) if self._ends_stale(*each))
 
     def _is_flagged(self, project: str, job: str, tick_ms: int) -> bool:
         return self._table.rows.records.get(f"{project}/{job}", TickRecord()).stale.at(tick_ms) is not TickState.NONE

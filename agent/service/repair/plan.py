@@ -132,6 +132,7 @@ class PlannedJob:
         ordered: none of its ticks may run after a later one.
         affected: it has selected ticks that are open or stale, or the plan has a job above it.
             Or a replay may run ahead of the earlier ticks on which it builds.
+        awaited: it is `latest`, and ticks of the plan wait for one of its runs, for which no later success would stand.
         ticks: oldest first.
     """
 
@@ -140,6 +141,7 @@ class PlannedJob:
     latest: bool = False
     ordered: bool = False
     affected: bool = False
+    awaited: bool = False
     ticks: dict[int, PlannedTick] = field(default_factory=dict)
 
 

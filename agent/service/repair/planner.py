@@ -10,6 +10,7 @@ from typing import Final
 
 from agent.errors import Refusal
 from agent.leader.replay_scheduler import ticks_after
+from agent.runtable import levels
 from agent.runtable.indexes.dependencies import JobKey, in_order
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GatePlan
@@ -85,11 +86,13 @@ class Planner:
         for job in (job for job in self._plan.jobs.values() if job.ordered):
             _warn_of_overtaking(job)
         self._leave_to_owners(above)
-        self._note_skips()
+        self._note_new_ticks()
         return self._plan
 
-    def _note_skips(self) -> None:
-        """Name the jobs whose new ticks `overlap` may skip while the repair has their places."""
+    def _note_new_ticks(self) -> None:
+        """Name the jobs whose new ticks wait for the repair, or may be skipped while it has their places."""
+        if names := ["/".join(job.key) for job in self._plan.jobs.values() if job.awaited]:
+            self._plan.notes.append(f"new ticks of {listed(names)} wait until the older ones are repaired")
         skipping = (job for job in self._plan.jobs.values() if job.prepared and job.prepared.overlap is Overlap.SKIP)
         keys = ["/".join(job.key) for job in skipping if any(tick.runs for tick in job.ticks.values())]
         if names := [key for key in keys if self._finder.timelines.of(key).next_ms(self._finder.now_ms) is not None]:
@@ -341,6 +344,9 @@ def _spare_older_ticks(table: Table, plan: RepairPlan, follows: Callable[[JobKey
             if (job.key, tick.tick_ms) not in needed and tick.state is not TickState.RUNNING:
                 tick.leave(LeftOut.SUPERSEDED, "the job needs only its latest tick, whose success closes this one")
                 tick.withheld, tick.needs = follows(job.key, tick.tick_ms), []  # else it might run after the latest
+        if any((job.key, tick.tick_ms) in needed and tick.state is not TickState.STALE for tick in ticks):
+            supersedes = table.rows.schedules["/".join(job.key)].terms.supersedes
+            job.awaited = not supersedes and table.rows.level >= levels.AWAITED_FIRST
         for tick in job.ticks.values():
             if tick.replaced and (job.key, tick.tick_ms) in needed:  # those below wait for another replay that has it
                 tick.withheld = not any(claimants(table, *job.key, tick.tick_ms))

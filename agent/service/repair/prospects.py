@@ -82,6 +82,7 @@ class Prospects:
         self._is_stranded = cache(self._has_stranded_run)
         self._uncovered = cache(self._lose_their_success)
         self._before: dict[tuple[JobKey, int], tuple[int, bool] | None] = {}
+        self._skipped: set[tuple[str, str, int]] = set()  # ticks whose new runs will be skipped at their gates
         self._first_blocked: dict[JobKey, int] = {}
         self._last_gap: dict[JobKey, int] = {}
         self._next_stuck: dict[JobKey, dict[str, list[int]]] = {}  # by replay, the ticks whose runs may wait in vain
@@ -194,6 +195,15 @@ class Prospects:
         comes = planned.moves if planned is not None else state_of(table, *above, tick_ms) in UNDER_WAY | _UNDECIDED
         return comes and has_yet_to_follow(table, "/".join(key), tick_ms)
 
+    def note_run(self, tick: PlannedTick, gates: Sequence[GatePlan]) -> None:
+        """Note that a tick gets a new run. If a gate skips that, the tick loses the success that it has."""
+        for gate in (gate for gate in gates if gate.kind is GateKind.TICKS):
+            outcomes = {at: found for at in gate.ticks_ms if (found := self._outcome(gate.project, gate.job, at))}
+            outcomes |= {at: RunState.SKIPPED for at in outcomes if (gate.project, gate.job, at) in self._skipped}
+            others = replace(gate, ticks_ms=tuple(at for at in gate.ticks_ms if at not in outcomes))
+            if decide(gate.rule, [*outcomes.values(), *awaited_tick_states(self._table, others)]) is Decision.SKIPPED:
+                self._skipped.add((*tick.key, tick.tick_ms))
+
     def note_gap(self, tick: PlannedTick) -> None:
         """Note that other work gives a tick a new state. Later ticks of its job may no longer pass over it then."""
         self._last_gap[tick.key] = tick.tick_ms
@@ -239,7 +249,7 @@ class Prospects:
         return RunState.FAILED if self._never_ends(project, job, tick_ms, planned) else None
 
     def _lose_their_success(self, project: str, job: str) -> set[int]:
-        """Return the ticks for which only a later success stands that other work runs again, perhaps in vain."""
+        """Return the ticks for which only a later success stands that runs again, perhaps without a success."""
         key = f"{project}/{job}"
         row = self._table.rows.schedules.get(key)
         if row is None or not row.terms.supersedes or (project, job) not in self._plan.jobs:
@@ -247,7 +257,7 @@ class Prospects:
 
         def is_spoiled(tick_ms: int) -> bool:
             planned = self._plan.find(project, job, tick_ms)
-            return planned is not None and planned.spoiled
+            return (planned is not None and planned.spoiled) or (project, job, tick_ms) in self._skipped
 
         closed = islice(self._finder.closed_by_repeated(key, is_spoiled, lambda _tick_ms: False), TICKS_MAX)
         return {tick_ms for tick_ms, state in closed if state not in {TickState.STALE, TickState.RUNNING}}
@@ -314,7 +324,7 @@ class Prospects:
         planned = self._plan.find(project, job, tick_ms)
         if planned is None and (project, job) != tick.key and tick_ms in self._uncovered(project, job):
             what = f"the success that stands for {relative_name(tick.key[0], (project, job))} {timestamp(tick_ms)}"
-            return f"it might wait in vain: {what} is left to other work; repair again when that has ended"
+            return f"it might wait in vain: {what} runs again, and may be lost; repair again when that has ended"
         verb = "might" if planned is not None and planned.is_unsure else "would"
         return f"it {verb} wait in vain: {self.missing(tick, project, job, tick_ms)}"
 

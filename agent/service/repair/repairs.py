@@ -6,13 +6,14 @@ import asyncio
 import dataclasses
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import islice
 from typing import Final
 
 from msgspec.structs import replace
 
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
-from agent.runtable import codec
+from agent.runtable import codec, levels
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied
 from agent.runtable.rows.catalog_rows import Role
@@ -30,6 +31,7 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.runs.replays import parts_of
 from agent.runtable.table import Table
 from agent.service.context import Caller, Context, RunRequest, new_id, refuse_large
+from agent.service.jobs import job_links
 from agent.service.jobs.catalog import Catalog
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problems import Problems
@@ -209,6 +211,7 @@ class TickRepairs:
         return command
 
 
+RELIED_MAX: Final = 2 * JOBS_MAX  # `RepairTerms.relied_on` of one replay (P12)
 Batch = list[tuple[PlannedJob, ReplayJob]]
 
 
@@ -242,6 +245,8 @@ def _replay_plan(batch: Batch, terms: RepairTerms, finder: OpenTickFinder, paral
         terms,
         ordered=tuple(position for position, job in jobs if job.ordered),
         latest=tuple(position for position, job in jobs if job.latest),
+        awaited=tuple(position for position, job in jobs if job.awaited),
+        relied_on=tuple(islice(_relied_on(finder.table, batch), RELIED_MAX)),
         withheld=tuple((position, at) for position, job in jobs for at, tick in job.ticks.items() if tick.withheld),
         dismissed=tuple(
             (position, at)
@@ -251,6 +256,17 @@ def _replay_plan(batch: Batch, terms: RepairTerms, finder: OpenTickFinder, paral
         ),
     )
     return ReplayPlan(tuple(job for _planned, job in batch), parallel=parallel, gated=True, repair=terms)
+
+
+def _relied_on(table: Table, batch: Batch) -> Iterator[str]:
+    """Yield the jobs whose ticks rely on other work, and those above them, the nearest first."""
+    line = [job.key for job, _ in batch if any(tick.runs and tick.relies_on for tick in job.ticks.values())]
+    seen = set(line)
+    for key in line if table.rows.level >= levels.PATIENT_BACKLOGS else ():  # grows in the loop
+        yield "/".join(key)
+        above = job_links.upstreams(table, key)
+        line += [each for each in above if each not in seen]
+        seen.update(above)
 
 
 def _notes(table: Table, plan: RepairPlan, repair_id: str) -> Iterator[str]:

@@ -88,6 +88,7 @@ class _Case:
         freed: the plan runs something that its run waits for.
         moved: it has no run, and the tick that it follows gets another state.
         aside: the plan only lists it, because it has no result yet or gets another one.
+        outdated: it is left out only for its stale input, and its run has an older spec.
         stuck: its run could not begin.
         obstacle: why its run could not begin, or would not help; "" = there is no reason.
     """
@@ -100,6 +101,7 @@ class _Case:
     freed: bool = False
     moved: bool = False
     aside: bool = False
+    outdated: bool = False
     stuck: bool = False
     obstacle: str = ""
 
@@ -174,6 +176,9 @@ class TickJudge:
         freed = freed or _awaits_others(run, gates)
         reason = self._is_taken(tick, run, freed=freed) or (_ASIDE if case.aside else None)
         reason = reason or self._danger(job, tick, run, again=case.again)
+        if not (reason or case.obstacle):
+            reason = self._would_be_stale(tick, case.inputs)
+            case.outdated = bool(reason and tick.changed)
         if reason or case.obstacle:
             tick.leave(*(reason or (LeftOut.BELOW, case.obstacle)))
             if case.obstacle and tick.left in INCLUDED_BY:
@@ -181,6 +186,8 @@ class TickJudge:
             await self._leave(job, tick, run, case)
         else:
             self._run(tick, kept, case)
+        if tick.left in COMING:
+            self._prospects.note_run(tick, gates)
 
     async def _case(
         self, job: PlannedJob, tick: PlannedTick, run: Run | None, gates: Sequence[GatePlan]
@@ -271,7 +278,7 @@ class TickJudge:
         tick.needs = self._needs(case)
         if not (tick.state in WROTE and tick.keeps):  # else only hooks run
             self.outdating.will_write(tick)
-        if self.outdating.stale_input(case.inputs) is not None:
+        if any(self.outdating.stale_inputs(case.inputs)):
             tick.why += "; it will be stale, as its input is"
             tick.ends_stale = True
         tick.relies_on = tick.relies_on or next(
@@ -306,7 +313,7 @@ class TickJudge:
         if case.stuck:
             self._prospects.note_blocked(tick)
         if case.freed and tick.left is not LeftOut.IN_REPAIR:
-            self._about_own_start(job, tick, run)
+            self._about_own_start(tick, run, harms=case.outdated or self._is_older(job, tick))
         unwanted = tick.left in {LeftOut.EXCEPTED, *INCLUDED_BY} and not tick.withheld
         if unwanted and is_to_come(self._table, *tick.key, tick.tick_ms):
             tick.why = f"its schedule will still run it; {tick.why}"
@@ -358,11 +365,11 @@ class TickJudge:
         tick.follows = runs and not tick.blocked and self.follows(tick.key, tick.tick_ms)
         return self._rules.failed or tick.follows or tick.state is TickState.UPSTREAM_FAILED
 
-    def _about_own_start(self, job: PlannedJob, tick: PlannedTick, run: Run | None) -> None:
-        """Decide about a tick that is left out, if the success of the ticks above it would let it start."""
+    def _about_own_start(self, tick: PlannedTick, run: Run | None, *, harms: bool) -> None:
+        """Decide about a left-out tick that the success of those above would start. harms: its run must not begin."""
         decides = self._rules.retried is None and self._may_touch(tick)
         if run is not None and not run.final and run.only_waits and not tick.blocked:
-            tick.ends_run = decides and self._is_older(job, tick) and any(gate.waits for gate in run.gates)
+            tick.ends_run = decides and harms and any(gate.waits for gate in run.gates)
             goes_on = "goes on by itself, with the spec that it has"
             tick.why += f"; its waiting run {'is ended, as it would start otherwise' if tick.ends_run else goes_on}"
         tick.withheld = decides and self.follows(tick.key, tick.tick_ms)
@@ -431,7 +438,7 @@ class TickJudge:
         if tick.state is not TickState.STALE and self._finder.is_dismissed("/".join(tick.key), tick.tick_ms):
             doubt = "it was dismissed"
         if doubt is not None and not self._is_named(tick):
-            found.append((LeftOut.NAMED, doubt, f"--tick {'/'.join(tick.key)}@{timestamp(tick.tick_ms)}"))
+            found.append((LeftOut.NAMED, doubt, _option(tick)))
         if again and not self._rules.stale:
             why = "its task has succeeded and would run again, so a load that appends would double its rows"
             found.append((LeftOut.STALE, why, "--stale"))
@@ -459,11 +466,29 @@ class TickJudge:
 
     def _stale_again(self, tick: PlannedTick, inputs: Sequence[GatePlan]) -> str:
         """Return why a stale tick would stay so after a run; "" = there is no reason."""
-        stale = self.outdating.stale_input(inputs) if tick.state is TickState.STALE else None
+        stale = next(self.outdating.stale_inputs(inputs), None) if tick.state is TickState.STALE else None
         return "" if stale is None else f"it would be stale again: {self._prospects.missing(tick, *stale)}"
+
+    def _would_be_stale(self, tick: PlannedTick, inputs: Sequence[GatePlan]) -> Reason | None:
+        """Return why `--stale` leaves out a tick without data: it would need a second run, which may double its rows.
+
+        Only an input counts that the plan leaves out. Staleness elsewhere blocks nothing.
+        """
+        if not self._rules.stale or self._rules.retried is not None or self._is_named(tick):
+            return None
+        for project, job, tick_ms in self.outdating.stale_inputs(inputs):
+            planned = self._plan.find(project, job, tick_ms)
+            if planned.left is not None if planned else self._selection.has((project, job), tick_ms):
+                why = self._prospects.missing(tick, project, job, tick_ms)
+                return LeftOut.NAMED, f"it would be stale: {why}; include it with {_option(tick)}"
+        return None
 
     def _name(self, tick: PlannedTick) -> str:
         return f"{tick.key[1]} {timestamp(tick.tick_ms)}"
+
+
+def _option(tick: PlannedTick) -> str:
+    return f"--tick {'/'.join(tick.key)}@{timestamp(tick.tick_ms)}"
 
 
 def _awaits_others(run: Run | None, gates: Sequence[GatePlan]) -> bool:

@@ -82,6 +82,35 @@ async def test_a_tick_that_gets_its_missing_data_from_a_stale_input_is_announced
 
 
 @in_loop
+async def test_a_repair_of_stale_ticks_writes_no_new_one_unless_it_is_named(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"report"}
+        await settle(house, job("load"), job("core", "load"), job("report", "core"), ticks=3)
+        house.down.clear()
+        await house.act("load", "mark", **BAD)
+        sent = {"project": "p", "stale": True, "except": ["core"]}
+        assert await house.plan(**sent) == (["load 1"], {"core 1": "excepted", "report 1": "named"})
+        assert await house.plan(project="p", jobs=["report"], stale=True) == (["report 1"], {})
+        await house.repair(**sent)
+        assert house.written == ["load 1 v1"]
+        await house.repair(**sent, ticks=[named("report", 1)])
+        assert (house.written, await house.wrong()) == (["load 1 v1", "report 1 v1"], (0, 2))
+
+
+@in_loop
+async def test_a_waiting_run_that_is_left_out_for_stale_input_does_not_start_its_old_query(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"rates"}
+        await house.begin(job("load"), job("core", "load"), job("rates"), job("report", "core", "rates"), ticks=4)
+        house.down.clear()
+        await house.act("load", "mark", **BAD)
+        await house.apply(job("report", "core", "rates", query="v2"))
+        await house.repair(**{"stale": True, "except": ["core"]})
+        await house.repair(stale=True)
+        assert (house.written[2:], await house.wrong()) == (["core 1 v1", "report 1 v2"], (0, 0))
+
+
+@in_loop
 async def test_no_tick_is_planned_that_would_wait_for_a_dismissed_run_which_waits_in_vain(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
         house.down = {"load"}

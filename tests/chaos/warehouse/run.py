@@ -46,7 +46,6 @@ class Focus:
         followers: the share of jobs with `schedule.after`.
         burst: users do many things just before the last repair; each number gives other ones. 0 = they do not.
         busy: tasks are at work when the last repair is planned.
-        strict: the check of that repair excuses only the ticks that its plan leaves out.
     """
 
     days: int = 14
@@ -54,7 +53,6 @@ class Focus:
     followers: float | None = None
     burst: int = 0
     busy: bool = False
-    strict: bool = False
 
 
 ANY: Final = Focus()
@@ -157,7 +155,7 @@ class Simulation:
             await asyncio.sleep(90)
         response = await users.start_repair(check_repair.EVERYTHING)
         with self._judging():
-            await check_repair.check(self.model, self._api, response, strict=self._focus.strict)
+            await check_repair.check(self.model, self._api, response)
 
     async def _check_records(self) -> None:
         with self._judging():

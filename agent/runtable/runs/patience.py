@@ -1,0 +1,122 @@
+"""The time limits that a repair extends. They are made for one tick at a time, and a repair brings a backlog."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from agent.runtable import levels
+from agent.runtable.assignment.placement import able
+from agent.runtable.assignment.pools import slots_of
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
+from agent.runtable.rows.model import NEVER, Instance, Run
+from agent.runtable.rows.replay_rows import Replay
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.runs.tick_waits import followed_job, waited_for
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names
+from agent.runtable.ticks.replay_ticks import claimants
+from agent.runtable.ticks.tick_data import last_run
+from agent.runtable.ticks.tick_record import state_of
+
+BACKLOG_MS: Final = 7 * 24 * 3_600_000  # after the start of a repair; a cluster that is always busy ends no wait (P1)
+STEPS_MAX: Final = 100  # extensions within one `behavior.timeout`; each costs a command
+
+
+def waits_at_gate(table: Table, run: Run) -> bool:
+    """Return whether a run outlasts the time-out of a gate."""
+    return _waits_for_repair(table, run) or _is_in_backlog(table, run)
+
+
+def waits_for_place(table: Table, run: Run) -> bool:
+    """Return whether a held run outlasts its queue time-out. A plan has no tick that became due after it."""
+    of_tick = run.origin in TICK_ORIGINS and table.rows.level >= levels.PATIENT_QUEUES
+    return of_tick and (_waits_for_repair(table, run, run.scheduled_at_ms) or _is_in_backlog(table, run))
+
+
+def waits_for_slot(table: Table, run: Run, instance: Instance) -> bool:
+    """Return whether an instance outlasts its queue time-out. It does not if no agent or pool could take it."""
+    need = table.need(run, instance)
+    fits = all(slots <= (slots_of(table, pool) or 0) for pool, slots in need.pools)
+    return fits and any(_needing(table, run)) and any(able(table.rows.agents, need))
+
+
+def time_left_ms(table: Table, run: Run) -> int:
+    """Return the time that a run at its deadline gets back, because it has only waited for slots."""
+    begun = [each for each in run.instances if each.current and each.plan.sensor is None]
+    has_gaps = any(attempt.waited for each in begun for attempt in each.current)  # the first tries are not kept
+    if run.ending or has_gaps or not any(_needing(table, run)):
+        return 0
+    left_ms, counted_ms = run.timeout_ms, NEVER
+    for first_ms, last_ms in sorted(_period(table, each) for each in begun):
+        left_ms -= max(0, last_ms - max(first_ms, counted_ms))
+        counted_ms = max(counted_ms, last_ms)
+    return left_ms if left_ms * STEPS_MAX >= run.timeout_ms else 0
+
+
+def _period(table: Table, instance: Instance) -> tuple[int, int]:
+    """Return when an instance got its first slot, and until when it has tried."""
+    ended_ms = instance.current[-1].finished_at_ms if instance.final or instance.runs_items else None
+    return instance.current[0].assigned_at_ms, ended_ms or table.rows.time_ms
+
+
+def _needing(table: Table, run: Run) -> Iterator[Replay]:
+    """Yield the replays of repairs that have made a run, or began after its tick and rely on its job."""
+    if table.rows.level < levels.PATIENT_BACKLOGS or run.origin not in TICK_ORIGINS:
+        return
+    since_ms = max(run.scheduled_at_ms, table.rows.time_ms - BACKLOG_MS)
+    for replay in filter(None, map(table.rows.replays.get, (run.replay, *table.replaying.repairs))):
+        is_recent = replay.plan.repair is not None and not replay.final and replay.created_at_ms >= since_ms
+        if is_recent and (replay.id == run.replay or (run.project, run.job) in _relied_on(table, replay)):
+            yield replay
+
+
+def _relied_on(table: Table, replay: Replay) -> Iterator[JobKey]:
+    """Yield `RepairTerms.relied_on` with the present names."""
+    assert replay.plan.repair is not None
+    for key in replay.plan.repair.relied_on:
+        project, _, job = job_names.known_as(table, key, replay.created_at_ms).partition("/")
+        yield project, job
+
+
+def _is_in_backlog(table: Table, run: Run) -> bool:
+    """Return whether a repair needs a run, and a job on which it relies has a run at work, or a replay of one has."""
+    jobs = {job for replay in _needing(table, run) for job in _relied_on(table, replay)}
+    replays = {replay_id for job in jobs for replay_id in table.replaying.of_jobs.get(job, ())}
+    groups = (*map(table.concurrency.active, jobs), *map(table.replaying.runs, replays))
+    return any(table.rows.runs[run_id].begun for group in groups for run_id in group)
+
+
+def _waits_for_repair(table: Table, run: Run, due_ms: int = NEVER) -> bool:
+    """Return whether a run waits for a tick of a repair that is at work, directly or through other waiting runs.
+
+    Such a run does not time out. A repair has a limited number of runs, each with a deadline, so this ends (P1).
+
+    due_ms: only repairs count that were accepted at this time or later.
+    """
+    runs = (table.rows.runs[run_id] for run_id in table.replaying.of_repairs())
+    repairs = (table.rows.replays[each.replay] for each in runs if each.begun)
+    working = {part for repair in repairs if repair.created_at_ms >= due_ms for part in repair.parts}
+    todo = [*waited_for(table, run)] if working and table.rows.level >= levels.PATIENT_GATES else []
+    seen = set(todo)
+    for above in todo:  # grows in the loop
+        row = last_run(table, *above)[1]
+        replays = [replay.id for replay, _position in claimants(table, *above)]
+        if not working.isdisjoint([*replays, row.replay] if isinstance(row, Run) else replays):
+            return True
+        further = [*waited_for(table, row)] if isinstance(row, Run) else []
+        further += _before_its_run(table, *above)
+        todo += [tick for tick in further if tick not in seen]
+        seen.update(further)
+    return False
+
+
+def _before_its_run(table: Table, project: str, job: str, tick_ms: int) -> Iterator[tuple[str, str, int]]:
+    """Yield the ticks that must end before a schedule gives a tick its run."""
+    state = state_of(table, project, job, tick_ms)
+    undecided = state in {TickState.NONE, TickState.DUE} and table.rows.level >= levels.DELAYED_SCHEDULES
+    if state is TickState.FOLLOWING or undecided:
+        yield *followed_job(table, project, job), tick_ms
+    runs = (table.rows.runs[run_id] for run_id in table.schedule_changes.catching_up.get(f"{project}/{job}", ()))
+    yield from ((project, job, run.scheduled_at_ms) for run in runs if undecided and run.scheduled_at_ms < tick_ms)

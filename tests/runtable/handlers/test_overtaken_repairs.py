@@ -1,0 +1,80 @@
+"""New ticks during the repair of a job that needs only its latest tick. No older one may run after them."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from agent.runtable import commands as c
+from agent.runtable import levels
+from agent.runtable.rows.gate_rows import GatePlan
+from agent.runtable.rows.model import Origin, Reason
+from tests.runtable.builders import mentions
+from tests.runtable.hourly import at, on
+from tests.runtable.repairing import Repairing, repaired
+from tests.runtable.replaying import template
+
+
+def outage(level: int = levels.NEWEST) -> Repairing:
+    """Two ticks of a and b have failed. b waits for a."""
+    driver = Repairing(level=level, awaits={"b": ["a"]})
+    driver.begin("a", "b", "source")
+    for job in "ab":
+        driver.failed(job, 0)
+        driver.failed(job, 1)
+    return driver
+
+
+def repair(driver: Repairing, **terms: object) -> None:
+    driver.repair(repaired("a", 0, 1, at_once=1), repaired("b", 0, 1), parallel=9, ordered=(0,), latest=(0,), **terms)
+
+
+def new_tick(driver: Repairing, *gates: GatePlan) -> None:
+    """The schedule of a creates the run `new`."""
+    driver.now_ms, rows = at(11), driver.table.rows
+    run = replace(template(job="a", origin=Origin.SCHEDULE), run_id="new", scheduled_at_ms=at(11), gates=gates)
+    seen = "0" * 64, rows.schedules["p/a"].revision, rows.high_water["p/a"]
+    assert driver.say(c.ScheduleTicks(driver.now_ms, "p", "a", *seen, at(11), (), run, gives=True)).ok
+
+
+@pytest.mark.parametrize("reason", [None, Reason.EXIT_CODE])
+@pytest.mark.parametrize("created", ["before", "during", "at the last run"])
+def test_a_new_tick_waits_for_the_older_ones_that_others_need(created: str, reason: Reason | None) -> None:
+    driver = outage()
+    driver.now_ms = at(11)
+    if created == "before":
+        new_tick(driver, on("source", 11))
+    repair(driver, awaited=(0,))
+    driver.ran("source", 11)
+    if created == "during":
+        new_tick(driver)
+    assert driver.lead() == ["a0"]
+    driver.finish("a0")
+    assert driver.lead() == ["a1", "b0"]
+    if created == "at the last run":
+        new_tick(driver)
+    assert not driver.run("new").begun
+    assert mentions(driver.why(run_id="new"), "r-1", "older")
+    driver.finish("a1", reason)
+    assert driver.run("new").begun, "it does not wait for the jobs below"
+    assert driver.work() == (["b0"] if reason else ["b0", "b1"])
+
+
+def test_the_cancel_of_the_repair_ends_that_wait() -> None:
+    driver = outage()
+    repair(driver, awaited=(0,))
+    new_tick(driver)
+    assert not driver.run("new").begun
+    driver.stop()
+    assert driver.run("new").begun
+
+
+@pytest.mark.parametrize("level", [levels.NEW_OVERTAKERS, levels.NEW_OVERTAKERS - 1])
+@pytest.mark.parametrize("reason", [None, Reason.EXIT_CODE])
+def test_overtaken_ticks_run_after_all_if_the_new_one_writes_nothing(level: int, reason: Reason | None) -> None:
+    driver = outage(level)
+    repair(driver)
+    new_tick(driver)
+    assert driver.lead() == []
+    driver.go("bq2bq", reason, "new")
+    assert driver.work() == (["a0", "a1", "b0", "b1"] if reason and level == levels.NEW_OVERTAKERS else [])
