@@ -385,11 +385,11 @@ def _instance_due(table: Table, run_id: str, name: str) -> tuple[FinishedRun, ..
         lifecycle.set_state(table, run, instance, InstanceState.SCHEDULED)
     elif instance.state is InstanceState.RUNNING:
         lifecycle.stop(table, run, (instance,), Reason.TIMEOUT)
-    elif instance.open_attempt is not None:
-        lifecycle.stop(table, run, (instance,), Reason.QUEUE_TIMEOUT)
     elif patience.waits_for_slot(table, run, instance):
         instance.due_ms = table.rows.time_ms + run.queue_timeout_ms
         table.deadlines.add_instance(run, instance)
+    elif instance.open_attempt is not None:
+        lifecycle.stop(table, run, (instance,), Reason.QUEUE_TIMEOUT)
     else:
         assert instance.state is InstanceState.SCHEDULED
         lifecycle.fail_unassigned(table, run, instance)

@@ -126,7 +126,7 @@ ENDED_ITEMS: Final = 16  # a later tick cancels no run of a repair whose items h
 # 0.21.0
 NEW_OVERTAKERS: Final = 17  # `OVERTAKING_RUNS` also holds for ticks after the plan, up to the first that has ended
 AWAITED_FIRST: Final = 17  # new runs wait for the older ticks of a repair that could never run after them
-ENDED_OLD_SPECS: Final = 17  # the note on a waiting run that a repair ends also fits one with an older spec
+FRESH_REPAIRS: Final = 17  # `--stale` leaves out a tick whose input stays stale, and may end its waiting run
 PATIENT_BACKLOGS: Final = 17  # the runs that a repair needs do not time out behind other work, or for lack of slots
 
 NEWEST: Final = 17  # the highest level that this program understands

@@ -122,7 +122,7 @@ export function repair(title, selection, closed = []) {
           {},
           `Include ${count(ticks.length, "tick")} ${OPTIONS[name] ?? `(${ticks[0].state.replaceAll("_", " ")})`}`,
         ),
-        [named(ticks), el("br"), withCommands(sentence(whyOf(ticks[0])))],
+        [named(ticks), el("br"), withCommands(sentence(whyOfFirst(ticks)))],
       ),
     );
   }

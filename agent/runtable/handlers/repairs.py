@@ -86,7 +86,7 @@ def _keep_from_starting(table: Table, run: Run, replay: Replay) -> None:
     number = next((number for number, gate in enumerate(run.gates) if gate.waits), None)
     if number is not None and run.only_waits:
         what = f"end, as it would write older data over newer data after the repair {replay.id}"
-        if table.rows.level >= levels.ENDED_OLD_SPECS:
+        if table.rows.level >= levels.FRESH_REPAIRS:
             what = f"end, as it would write outdated data after the repair {replay.id}"
         run.audit.append(Audit(table.rows.time_ms, replay.who, replay.via, what))
         run.claimed, run.displaced = replay.id, True

@@ -97,7 +97,7 @@ class RepairTerms(msgspec.Struct, array_like=True, gc=False, frozen=True):
         withheld: the same of ticks that get no run. It has them so that `schedule.after` gives them none either, or so
             that the ticks below them wait for the work above them.
         awaited: those of `latest` whose older ticks others wait for. Scheduled runs of later ticks let them go first.
-        relied_on: the jobs (`project/job`) on which other work must end before some of its ticks can run.
+        relied_on: the jobs (`project/job`) on which other work must end before some of its ticks can run; sorted.
     """
 
     parts: tuple[str, ...]
@@ -109,6 +109,11 @@ class RepairTerms(msgspec.Struct, array_like=True, gc=False, frozen=True):
     withheld: tuple[tuple[Count, Count], ...] = ()
     awaited: tuple[Count, ...] = ()
     relied_on: tuple[str, ...] = ()
+
+    def relies_on(self, key: str) -> bool:
+        """Return whether a job is in `relied_on`."""
+        end = bisect_right(self.relied_on, key)
+        return end > 0 and self.relied_on[end - 1] == key
 
 
 class ReplayPlan(msgspec.Struct, array_like=True, gc=False, frozen=True):

@@ -8,20 +8,19 @@ from typing import Final
 from agent.runtable import levels
 from agent.runtable.assignment.placement import able
 from agent.runtable.assignment.pools import slots_of
-from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import NEVER, Instance, Run
-from agent.runtable.rows.replay_rows import Replay
-from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.runs.tick_waits import followed_job, waited_for
 from agent.runtable.table import Table
-from agent.runtable.ticks import job_names
 from agent.runtable.ticks.replay_ticks import claimants
 from agent.runtable.ticks.tick_data import last_run
 from agent.runtable.ticks.tick_record import state_of
 
 BACKLOG_MS: Final = 7 * 24 * 3_600_000  # after the start of a repair; a cluster that is always busy ends no wait (P1)
 STEPS_MAX: Final = 100  # extensions within one `behavior.timeout`; each costs a command
+
+Tick = tuple[str, str, int]
 
 
 def waits_at_gate(table: Table, run: Run) -> bool:
@@ -37,16 +36,18 @@ def waits_for_place(table: Table, run: Run) -> bool:
 
 def waits_for_slot(table: Table, run: Run, instance: Instance) -> bool:
     """Return whether an instance outlasts its queue time-out. It does not if no agent or pool could take it."""
+    if (attempt := instance.open_attempt) is not None:  # it has only just got its slot
+        return table.rows.time_ms < attempt.assigned_at_ms + run.queue_timeout_ms and _is_needed(table, run)
     need = table.need(run, instance)
     fits = all(slots <= (slots_of(table, pool) or 0) for pool, slots in need.pools)
-    return fits and any(_needing(table, run)) and any(able(table.rows.agents, need))
+    return fits and _is_needed(table, run) and any(able(table.rows.agents, need))
 
 
 def time_left_ms(table: Table, run: Run) -> int:
     """Return the time that a run at its deadline gets back, because it has only waited for slots."""
     begun = [each for each in run.instances if each.current and each.plan.sensor is None]
     has_gaps = any(attempt.waited for each in begun for attempt in each.current)  # the first tries are not kept
-    if run.ending or has_gaps or not any(_needing(table, run)):
+    if run.ending or has_gaps or not _is_needed(table, run):
         return 0
     left_ms, counted_ms = run.timeout_ms, NEVER
     for first_ms, last_ms in sorted(_period(table, each) for each in begun):
@@ -61,31 +62,34 @@ def _period(table: Table, instance: Instance) -> tuple[int, int]:
     return instance.current[0].assigned_at_ms, ended_ms or table.rows.time_ms
 
 
-def _needing(table: Table, run: Run) -> Iterator[Replay]:
-    """Yield the replays of repairs that have made a run, or began after its tick and rely on its job."""
+def _is_needed(table: Table, run: Run) -> bool:
+    """Return whether a repair has made a run, or began after its tick and relies on its job."""
     if table.rows.level < levels.PATIENT_BACKLOGS or run.origin not in TICK_ORIGINS:
-        return
+        return False
     since_ms = max(run.scheduled_at_ms, table.rows.time_ms - BACKLOG_MS)
+    former = table.rows.records.get(f"{run.project}/{run.job}", TickRecord()).names
+    keys = [f"{run.project}/{name}" for name in (run.job, *(each.name for each in former))]
     for replay in filter(None, map(table.rows.replays.get, (run.replay, *table.replaying.repairs))):
-        is_recent = replay.plan.repair is not None and not replay.final and replay.created_at_ms >= since_ms
-        if is_recent and (replay.id == run.replay or (run.project, run.job) in _relied_on(table, replay)):
-            yield replay
-
-
-def _relied_on(table: Table, replay: Replay) -> Iterator[JobKey]:
-    """Yield `RepairTerms.relied_on` with the present names."""
-    assert replay.plan.repair is not None
-    for key in replay.plan.repair.relied_on:
-        project, _, job = job_names.known_as(table, key, replay.created_at_ms).partition("/")
-        yield project, job
+        terms = replay.plan.repair if replay.created_at_ms >= since_ms and not replay.final else None
+        if terms is not None and (replay.id == run.replay or any(map(terms.relies_on, keys))):
+            return True
+    return False
 
 
 def _is_in_backlog(table: Table, run: Run) -> bool:
-    """Return whether a repair needs a run, and a job on which it relies has a run at work, or a replay of one has."""
-    jobs = {job for replay in _needing(table, run) for job in _relied_on(table, replay)}
-    replays = {replay_id for job in jobs for replay_id in table.replaying.of_jobs.get(job, ())}
-    groups = (*map(table.concurrency.active, jobs), *map(table.replaying.runs, replays))
-    return any(table.rows.runs[run_id].begun for group in groups for run_id in group)
+    """Return whether a repair needs a run, and work goes on that it waits for: above it, or in a replay above."""
+    todo, seen = [run] if _is_needed(table, run) else [], set[Tick]()
+    known = {run.id}
+    for waiting in todo:  # grows in the loop
+        others = [*table.concurrency.active((waiting.project, waiting.job))] if waiting.held else []
+        for above, row in _awaited_ticks(table, waiting, seen):
+            if row is not None and row.begun:
+                return True
+            others += [row.id] if row is not None and row.held else []
+            others += (one for replay, _ in claimants(table, *above) for one in table.replaying.runs(replay.id))
+        todo += (table.rows.runs[run_id] for run_id in sorted({*others} - known))
+        known.update(others)
+    return any(each.begun for each in todo)
 
 
 def _waits_for_repair(table: Table, run: Run, due_ms: int = NEVER) -> bool:
@@ -98,21 +102,29 @@ def _waits_for_repair(table: Table, run: Run, due_ms: int = NEVER) -> bool:
     runs = (table.rows.runs[run_id] for run_id in table.replaying.of_repairs())
     repairs = (table.rows.replays[each.replay] for each in runs if each.begun)
     working = {part for repair in repairs if repair.created_at_ms >= due_ms for part in repair.parts}
-    todo = [*waited_for(table, run)] if working and table.rows.level >= levels.PATIENT_GATES else []
-    seen = set(todo)
+    for above, row in _awaited_ticks(table, run, set()) if working and table.rows.level >= levels.PATIENT_GATES else ():
+        replays = [replay.id for replay, _position in claimants(table, *above)]
+        if row is not None:
+            replays += [row.replay, row.claimed] if table.rows.level >= levels.AWAITED_FIRST else [row.replay]
+        if not working.isdisjoint(replays):
+            return True
+    return False
+
+
+def _awaited_ticks(table: Table, run: Run, seen: set[Tick]) -> Iterator[tuple[Tick, Run | None]]:
+    """Yield the unseen ticks that a run waits for, also through other waiting runs, each with its unfinished run."""
+    todo = [tick for tick in waited_for(table, run) if tick not in seen]
+    seen.update(todo)
     for above in todo:  # grows in the loop
         row = last_run(table, *above)[1]
-        replays = [replay.id for replay, _position in claimants(table, *above)]
-        if not working.isdisjoint([*replays, row.replay] if isinstance(row, Run) else replays):
-            return True
+        yield above, row if isinstance(row, Run) else None
         further = [*waited_for(table, row)] if isinstance(row, Run) else []
         further += _before_its_run(table, *above)
         todo += [tick for tick in further if tick not in seen]
         seen.update(further)
-    return False
 
 
-def _before_its_run(table: Table, project: str, job: str, tick_ms: int) -> Iterator[tuple[str, str, int]]:
+def _before_its_run(table: Table, project: str, job: str, tick_ms: int) -> Iterator[Tick]:
     """Yield the ticks that must end before a schedule gives a tick its run."""
     state = state_of(table, project, job, tick_ms)
     undecided = state in {TickState.NONE, TickState.DUE} and table.rows.level >= levels.DELAYED_SCHEDULES

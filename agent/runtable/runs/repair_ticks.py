@@ -234,6 +234,7 @@ class _Outlook:
             other = table.rows.replays[replay_id]
             terms, is_older = other.plan.repair, other.plan.jobs[position].first_ms < self._tick.tick_ms
             needs_order = terms is not None and position in terms.ordered and position not in terms.latest
+            needs_order = needs_order or (terms is not None and position in terms.awaited)
             is_earlier = _rank(other, position) < _rank(self._replay, self._tick.position)
             progress = other.progress[position]
             is_behind = not progress.exhausted and (progress.cursor or 0) < self._tick.tick_ms

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
+from operator import attrgetter
 
 from agent.runtable import levels
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import OnFailure
-from agent.runtable.rows.model import NEVER, Origin, Run
+from agent.runtable.rows.model import NEVER, Origin, Overlap, Run
 from agent.runtable.rows.replay_rows import Replay, ReplayJob
 from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.table import Table
@@ -83,12 +84,31 @@ def will_be_replaced(table: Table, run: Run) -> bool:
 def release_later(table: Table, replay_id: str, project: str, job: str) -> None:
     """Release the runs of a job that have only waited for older ticks of a repair, once these have ended."""
     replay = table.rows.replays.get(replay_id)
-    if replay is None or replay.plan.repair is None:
+    if replay is None or (awaited := _awaited(replay).get((project, job))) is None:
         return
-    for of in (each for position, each in enumerate(replay.plan.jobs) if position in replay.plan.repair.awaited):
-        for run in claimed_runs(table, replay, of, FOR_EVER) if (of.project, of.job) == (project, job) else ():
-            if not will_be_replaced(table, run) and (first := goes_first(table, run)) != run.claimed:
-                _set_claim(table, run, first)
+    for run in sorted(claimed_runs(table, replay, awaited, FOR_EVER), key=attrgetter("scheduled_at_ms")):
+        if not will_be_replaced(table, run):
+            _pass_on(table, run)
+
+
+def _awaited(replay: Replay) -> dict[tuple[str, str], ReplayJob]:
+    positions = set(replay.plan.repair.awaited if replay.plan.repair is not None else ())
+    jobs = enumerate(replay.plan.jobs if positions else ())
+    return {(job.project, job.job): job for position, job in jobs if position in positions}
+
+
+def _pass_on(table: Table, run: Run) -> None:
+    """Release a run of an awaited job, unless a repair still goes first.
+
+    Each run of such a job replaces all data, so those that have piled up must not work at once.
+    """
+    if (first := goes_first(table, run)) != run.claimed:
+        if not run.max_active:
+            run.max_active, run.overlap = 1, Overlap.QUEUE
+        if run.held:
+            run.deadline_ms = table.rows.time_ms + run.queue_timeout_ms
+            table.deadlines.add_run(run)
+        _set_claim(table, run, first)
 
 
 def release(table: Table, run: Run) -> None:
@@ -100,8 +120,12 @@ def release(table: Table, run: Run) -> None:
 def release_all(table: Table, replays: Iterable[Replay]) -> None:
     """Release the runs that these replays have claimed and will not replace. Cost: proportional to unfinished runs."""
     repairs = {replay.id for replay in replays if replay.plan.repair is not None}
+    going = (replay for replay in table.rows.replays.values() if replay.id in repairs or not replay.final)
+    awaited = {job for replay in going for job in _awaited(replay)} if repairs else set()
     for run in table.rows.runs.values() if repairs else ():
-        if run.claimed in repairs:
+        if run.claimed in repairs and (run.project, run.job) in awaited:
+            _pass_on(table, run)
+        elif run.claimed in repairs:
             _set_claim(table, run, "")
 
 

@@ -246,7 +246,7 @@ def _replay_plan(batch: Batch, terms: RepairTerms, finder: OpenTickFinder, paral
         ordered=tuple(position for position, job in jobs if job.ordered),
         latest=tuple(position for position, job in jobs if job.latest),
         awaited=tuple(position for position, job in jobs if job.awaited),
-        relied_on=tuple(islice(_relied_on(finder.table, batch), RELIED_MAX)),
+        relied_on=tuple(sorted(islice(_relied_on(finder.table, batch), RELIED_MAX))),
         withheld=tuple((position, at) for position, job in jobs for at, tick in job.ticks.items() if tick.withheld),
         dismissed=tuple(
             (position, at)

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import cache, partial
 from typing import Final
 
+from agent.runtable import levels
 from agent.runtable.commands import KeptInstance
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
@@ -176,7 +177,7 @@ class TickJudge:
         freed = freed or _awaits_others(run, gates)
         reason = self._is_taken(tick, run, freed=freed) or (_ASIDE if case.aside else None)
         reason = reason or self._danger(job, tick, run, again=case.again)
-        if not (reason or case.obstacle):
+        if not (reason or case.obstacle) and self._table.rows.level >= levels.FRESH_REPAIRS:
             reason = self._would_be_stale(tick, case.inputs)
             case.outdated = bool(reason and tick.changed)
         if reason or case.obstacle:
@@ -479,8 +480,9 @@ class TickJudge:
         for project, job, tick_ms in self.outdating.stale_inputs(inputs):
             planned = self._plan.find(project, job, tick_ms)
             if planned.left is not None if planned else self._selection.has((project, job), tick_ms):
-                why = self._prospects.missing(tick, project, job, tick_ms)
-                return LeftOut.NAMED, f"it would be stale: {why}; include it with {_option(tick)}"
+                what = f"{relative_name(tick.key[0], (project, job))} {timestamp(tick_ms)}"
+                why = f"it would need a second run: it would read stale data from {what}"
+                return LeftOut.NAMED, f"{why}; include it with {_option(tick)}"
         return None
 
     def _name(self, tick: PlannedTick) -> str:

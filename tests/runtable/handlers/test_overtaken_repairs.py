@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from msgspec.structs import replace
+from msgspec.msgpack import encode
+from msgspec.structs import astuple, replace
 
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.rows.gate_rows import GatePlan
-from agent.runtable.rows.model import Origin, Reason
+from agent.runtable.rows.model import Origin, Overlap, Reason
 from tests.runtable.builders import mentions
 from tests.runtable.hourly import at, on
 from tests.runtable.repairing import Repairing, repaired
@@ -29,12 +30,13 @@ def repair(driver: Repairing, **terms: object) -> None:
     driver.repair(repaired("a", 0, 1, at_once=1), repaired("b", 0, 1), parallel=9, ordered=(0,), latest=(0,), **terms)
 
 
-def new_tick(driver: Repairing, *gates: GatePlan) -> None:
-    """The schedule of a creates the run `new`."""
-    driver.now_ms, rows = at(11), driver.table.rows
-    run = replace(template(job="a", origin=Origin.SCHEDULE), run_id="new", scheduled_at_ms=at(11), gates=gates)
+def new_tick(driver: Repairing, *gates: GatePlan, hour: int = 11, name: str = "new", limit: int = 0) -> None:
+    """The schedule of a creates a run."""
+    driver.now_ms, rows = at(hour), driver.table.rows
+    run = replace(template(job="a", origin=Origin.SCHEDULE), run_id=name, scheduled_at_ms=at(hour), gates=gates)
+    run = replace(run, max_active=limit, overlap=Overlap.QUEUE) if limit else run
     seen = "0" * 64, rows.schedules["p/a"].revision, rows.high_water["p/a"]
-    assert driver.say(c.ScheduleTicks(driver.now_ms, "p", "a", *seen, at(11), (), run, gives=True)).ok
+    assert driver.say(c.ScheduleTicks(driver.now_ms, "p", "a", *seen, at(hour), (), run, gives=True)).ok
 
 
 @pytest.mark.parametrize("reason", [None, Reason.EXIT_CODE])
@@ -78,3 +80,47 @@ def test_overtaken_ticks_run_after_all_if_the_new_one_writes_nothing(level: int,
     assert driver.lead() == []
     driver.go("bq2bq", reason, "new")
     assert driver.work() == (["a0", "a1", "b0", "b1"] if reason and level == levels.NEW_OVERTAKERS else [])
+
+
+@pytest.mark.parametrize("limit", [0, 1])
+@pytest.mark.parametrize("cancelled", [False, True])
+def test_new_ticks_that_have_piled_up_write_in_their_order(limit: int, *, cancelled: bool) -> None:
+    driver = outage()
+    repair(driver, awaited=(0,))
+    for hour, name in enumerate("zxyw", 11):
+        new_tick(driver, hour=hour, name=name, limit=limit)
+    assert driver.stop().ok if cancelled else driver.lead()
+    for name in () if cancelled else ("a0", "a1"):
+        driver.finish(name)
+        driver.lead()
+    for name in "zxyw":
+        assert [run.id for run in driver.table.rows.runs.values() if run.job == "a" and run.begun] == [name]
+        driver.go("bq2bq", run_id=name)
+
+
+def test_a_run_below_a_waiting_new_tick_does_not_time_out() -> None:
+    driver = outage()
+    repair(driver, awaited=(0,))
+    new_tick(driver)
+    below = driver.accept("b", 11, replace(on("a", 11), timeout_ms=60_000))
+    assert driver.lead() == ["a0"]
+    driver.pass_time(120_000)
+    assert not driver.run(below).final
+
+
+@pytest.mark.parametrize("cancelled", [False, True])
+def test_a_second_repair_lets_the_new_tick_overtake_no_older_one(*, cancelled: bool) -> None:
+    driver = outage()
+    repair(driver, awaited=(0,))
+    new_tick(driver)
+    assert driver.say(driver.command([repaired("a", 11)], name="s-", ordered=(0,), latest=(0,))).ok
+    assert not cancelled or driver.stop("s-1").ok
+    assert driver.work() == ["a0", "a1", *([] if cancelled else ["a11"]), "b0", "b1"]
+
+
+def test_a_repair_takes_as_many_bytes_as_on_an_agent_that_lacks_the_newer_terms() -> None:
+    driver = outage(levels.AWAITED_FIRST - 1)
+    repair(driver)
+    replay = driver.replay()
+    older = replace(replay, plan=replace(replay.plan, repair=astuple(replay.plan.repair)[:7]))
+    assert driver.table.sizes["replay/r-1"] == len("replay/r-1") + len(encode(older))

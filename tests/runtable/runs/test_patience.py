@@ -43,6 +43,17 @@ def test_the_run_of_a_repair_outlasts_its_wait_for_a_slot(level: int) -> None:
     assert driver.run(run_id).state is (RunState.SUCCESS if level == levels.PATIENT_BACKLOGS else RunState.FAILED)
 
 
+def test_an_instance_that_gets_its_slot_at_the_last_moment_has_time_to_start() -> None:
+    driver, other, run_id = crowded()
+    driver.pass_time(HOUR_MS - 1)
+    driver.end("bq2bq", run_id=other)
+    driver.plan()
+    driver.pass_time(1)
+    assert driver.attempt(run_id=run_id).stop_wanted is None
+    driver.pass_time(HOUR_MS)
+    assert driver.attempt(run_id=run_id).stop_wanted is not None
+
+
 def test_the_time_of_its_work_adds_up_to_its_time_out() -> None:
     driver, other, run_id = crowded(task(), hook("publish", InstanceKind.POST, ("bq2bq",)))
     driver.pass_time(50 * MINUTE_MS)
@@ -78,12 +89,12 @@ def test_runs_on_which_a_repair_relies_wait_while_the_work_above_goes_on(level: 
     gate = replace(on("a", 1), timeout_ms=MINUTE_MS)
     working = driver.accept("a", 0, **limit)
     held, below = driver.accept("a", 1, queue_timeout_ms=MINUTE_MS, **limit), driver.accept("b", 1, gate)
-    driver.repair(repaired("c", 1), relied_on=("p/b", "p/a"))
+    driver.repair(repaired("c", 1), relied_on=("p/a", "p/b"))
     others = [driver.accept("d", 1, gate), driver.accept("b", 11, gate)]  # not needed, and due after the plan
     driver.pass_time(2 * MINUTE_MS)
     assert all(driver.run(run_id).final for run_id in others)
     assert {driver.run(run_id).final for run_id in (held, below)} == {level < levels.PATIENT_BACKLOGS}
     driver.cancel(held)
-    driver.go("bq2bq", run_id=working)
     driver.pass_time(2 * MINUTE_MS)
+    assert driver.run(working).begun, "work for which it does not wait"
     assert driver.run(below).state is RunState.UPSTREAM_FAILED
