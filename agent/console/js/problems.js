@@ -129,6 +129,12 @@ const actions = (id, name, list, mend, roots, blocked = []) =>
     ),
   );
 
+/** What repairs a group. Like its command, it keeps to the chosen project if the trouble begins there. */
+const selection = (/** @type {{id: string, command: string}} */ one, /** @type {Problems} */ answer) => ({
+  problems: [one.id],
+  project: /^prime repair .*--project /.test(one.command) ? answer.project : undefined,
+});
+
 /** The problems whose closed roots a repair can run. @param {Group[]} all */
 export const closedIds = (all) => all.filter(reopens).map((one) => one.id);
 
@@ -141,7 +147,7 @@ export const problemLines = (answer) =>
     const foreign = !may("viewer", one.roots[0]);
     const total = one.root_ticks + one.blocked_ticks;
     const repairable = one.repairable || reopens(one);
-    const mend = (/** @type {string} */ title) => repair(title, { problems: [one.id] }, closedIds([one]));
+    const mend = (/** @type {string} */ title) => repair(title, selection(one, answer), closedIds([one]));
     return el(
       "li",
       { key: one.id },
@@ -223,7 +229,7 @@ export const staleLines = (answer) =>
         one.id,
         `the ticks below ${fullName(one)}`,
         answer,
-        (title) => repair(title, { problems: [one.id], stale: true }),
+        (title) => repair(title, { ...selection(one, answer), stale: true }),
         one.ticks,
       ),
     ),

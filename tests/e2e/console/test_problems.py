@@ -248,6 +248,22 @@ def test_a_plan_names_the_ticks_that_will_be_stale(agent: AgentProcess, page: Pa
     wait_for(agent)
 
 
+def test_the_repair_of_a_shared_cause_keeps_to_the_chosen_project(
+    agent: AgentProcess, page: Page, tmp_path: Path
+) -> None:
+    agent.client().put("/api/v1/projects/q", {"config": {"executor": "process"}})
+    for project in "pq":
+        apply(agent, {"stock": f"[ -e {tmp_path}/up ] && echo {project} >> {tmp_path}/loaded"}, project=project)
+    wait_for(agent, open_ticks=2)
+    (tmp_path / "up").touch()
+    page.goto(f"{agent.url}/ui/?project=q")
+    page.locator(".attention > li").get_by_role("button", name="Repair").click()
+    confirm(page)
+    assert (tmp_path / "loaded").read_text() == "q\n"
+    agent.client().post("/api/v1/repairs", {})  # the tests share the agent
+    wait_for(agent)
+
+
 def test_the_pages_work_in_a_cluster_that_has_no_tick_records_yet(agent: AgentProcess, browser: Browser) -> None:
     apply(agent, {"older": "true"})
     runs(agent, 1, job="older", state="success")
