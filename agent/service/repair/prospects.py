@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan
-from agent.runtable.rows.model import RUN_UNSUCCESSFUL, Run, RunState
+from agent.runtable.rows.model import RUN_UNSUCCESSFUL, SIDE_KINDS, InstanceKind, InstancePlan, Run, RunState
 from agent.runtable.rows.replay_rows import TICKS_MAX, Replay
 from agent.runtable.rows.tick_rows import UNDER_WAY, WITHOUT_RUN, TickState
 from agent.runtable.runs.concurrency import is_limited
@@ -82,7 +82,7 @@ class Prospects:
         self._is_stranded = cache(self._has_stranded_run)
         self._uncovered = cache(self._lose_their_success)
         self._before: dict[tuple[JobKey, int], tuple[int, bool] | None] = {}
-        self._skipped: set[tuple[str, str, int]] = set()  # ticks whose new runs will be skipped at their gates
+        self._skipped: set[tuple[str, str, int]] = set()  # ticks whose new runs may be skipped
         self._first_blocked: dict[JobKey, int] = {}
         self._last_gap: dict[JobKey, int] = {}
         self._next_stuck: dict[JobKey, dict[str, list[int]]] = {}  # by replay, the ticks whose runs may wait in vain
@@ -195,8 +195,11 @@ class Prospects:
         comes = planned.moves if planned is not None else state_of(table, *above, tick_ms) in UNDER_WAY | _UNDECIDED
         return comes and has_yet_to_follow(table, "/".join(key), tick_ms)
 
-    def note_run(self, tick: PlannedTick, gates: Sequence[GatePlan]) -> None:
-        """Note that a tick gets a new run. If a gate skips that, the tick loses the success that it has."""
+    def note_run(self, tick: PlannedTick, plans: Sequence[InstancePlan], gates: Sequence[GatePlan]) -> None:
+        """Note that a tick gets a new run. If that is skipped, the tick loses the success that it has."""
+        deciding = (plan for plan in plans if plan.kind not in {InstanceKind.POST, *SIDE_KINDS})
+        if any(plan.latest_only or plan.skip_exit_codes or plan.at_once is not None for plan in deciding):
+            self._skipped.add((*tick.key, tick.tick_ms))
         for gate in (gate for gate in gates if gate.kind is GateKind.TICKS):
             outcomes = {at: found for at in gate.ticks_ms if (found := self._outcome(gate.project, gate.job, at))}
             outcomes |= {at: RunState.SKIPPED for at in outcomes if (gate.project, gate.job, at) in self._skipped}

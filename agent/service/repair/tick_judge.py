@@ -188,7 +188,7 @@ class TickJudge:
         else:
             self._run(tick, kept, case)
         if tick.left in COMING:
-            self._prospects.note_run(tick, gates)
+            self._prospects.note_run(tick, job.prepared.plans, gates)
 
     async def _case(
         self, job: PlannedJob, tick: PlannedTick, run: Run | None, gates: Sequence[GatePlan]

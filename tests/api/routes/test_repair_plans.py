@@ -529,3 +529,18 @@ async def test_no_stale_tick_is_planned_below_a_stale_one_that_a_replay_will_pas
         await house.agent.until(lambda: "core 1 v1" in house.written)
         ticks, left = await house.plan(stale=True)
         assert ("report 3" in ticks, left["core 3"], left.get("report 3")) == (False, "in_repair", "below")
+
+
+@pytest.mark.parametrize("task", [{}, {"latest_only": True}, {"skip_exit_code": 99}])
+@in_loop
+async def test_no_tick_counts_on_a_later_success_whose_rerun_may_be_skipped(
+    tmp_path: Path, task: dict[str, object]
+) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"dim 1", "report"}
+        await settle(house, job("load", days=2), job("dim", "load", days=2), job("report"), ticks=5)
+        await house.apply(job("dim", "load", days=2, behavior=LATEST, task=task), job("report", "dim"))
+        await house.act("load", "mark", 2, **BAD)
+        ticks, left = await house.plan(stale=True)
+        assert ticks == ["load 2", "dim 2", *([] if task else ["report 1"])]
+        assert left.get("report 1") == ("below" if task else None)

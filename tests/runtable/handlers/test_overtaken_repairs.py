@@ -124,3 +124,20 @@ def test_a_repair_takes_as_many_bytes_as_on_an_agent_that_lacks_the_newer_terms(
     replay = driver.replay()
     older = replace(replay, plan=replace(replay.plan, repair=astuple(replay.plan.repair)[:7]))
     assert driver.table.sizes["replay/r-1"] == len("replay/r-1") + len(encode(older))
+
+
+def test_the_waiting_run_of_an_awaited_tick_is_still_replaced() -> None:
+    driver = outage()
+    waiting = driver.accept("a", 2, on("source", 1))
+    driver.repair(repaired("a", 1, 2, at_once=1), ordered=(0,), latest=(0,), awaited=(0,))
+    driver.ran("source", 1)
+    assert driver.work() == ["a1", "a2"]
+    assert driver.run(waiting).reason is Reason.CANCELLED
+
+
+@pytest.mark.parametrize(("level", "word"), [(levels.FRESH_REPAIRS, "outdated"), (levels.FRESH_REPAIRS - 1, "older")])
+def test_a_waiting_run_that_a_repair_ends_gets_the_note_of_the_level(level: int, word: str) -> None:
+    driver = outage(level)
+    waiting = driver.accept("b", 2, on("a", 0))
+    assert driver.say(replace(driver.command([repaired("a", 0)]), ends=(waiting,))).ok
+    assert mentions(driver.run(waiting).audit[-1].what, word)
