@@ -18,6 +18,7 @@ from agent.runtable.rows.model import NEVER, RUN_UNSUCCESSFUL, Run, RunState
 from agent.runtable.rows.replay_rows import RepairTerms, Replay
 from agent.runtable.rows.tick_rows import FOR_EVER, UNDER_WAY, WITHOUT_RUN, WROTE, TickRecord, TickState
 from agent.runtable.runs import past
+from agent.runtable.runs.patience import BACKLOG_MS
 from agent.runtable.runs.tick_waits import followed_job, held_by, holding_catch_up, is_to_come, unreached
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table
@@ -312,12 +313,13 @@ class _Outlook:
         return any(tick_ms < at_ms <= self._awaited_through_ms(project, job) for at_ms in working)
 
     def _awaited_through_ms(self, project: str, job: str) -> int:
-        """Return up to when a job's ticks may delay the repair. The first new result sets it, so the wait ends (P1)."""
+        """Return up to when a job's ticks may delay the repair. A new task that ends sets it, so the wait ends (P1)."""
         rows, planned_ms = self._table.rows, self._replay.created_at_ms
         if rows.level < levels.NEW_OVERTAKERS:
             return planned_ms
         spans = rows.records.get(f"{project}/{job}", TickRecord()).states.within(planned_ms)
-        return next((after_ms for after_ms, _through_ms, state in spans if state in ENDED_AS), FOR_EVER)
+        results = (span.after_ms for span in spans if span.state in WROTE or span.state is TickState.FAILED)
+        return min(next(results, FOR_EVER), planned_ms + BACKLOG_MS)
 
     def _at_past(self, before: past.Before | None, run: Run | None = None) -> None:
         if before is None or before.done:

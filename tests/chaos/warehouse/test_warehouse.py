@@ -151,7 +151,7 @@ def test_a_plan_holds_after_a_burst_of_actions(case: tuple[object, ...]) -> None
 
 @pytest.mark.slow
 def test_a_repair_mends_the_ticks_below_one_that_a_new_tick_overtakes() -> None:
-    assert " 0 failures" in warehouse("--seeds", 113057, 113248, "--days", 4)
+    assert " 0 failures" in warehouse("--seeds", 113057, 113248, 116242, "--days", 4)
 
 
 def test_a_seed_is_the_same_story_each_time() -> None:
