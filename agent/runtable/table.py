@@ -318,17 +318,17 @@ class Table:
         for run_id, row in ended.items():
             rows.finished[run_id] = replace(row, job=job)
             self._index_family(run_id, rows.finished[run_id])
+        ready = [(run, each) for run in runs for each in run.instances if (run.id, each.plan.name) in self.ready]
+        for run, instance in ready:
+            self.waiting.remove(run, instance, served=False)
         for run in runs:
-            ready = [instance for instance in run.instances if (run.id, instance.plan.name) in self.ready]
-            for instance in ready:
-                self.waiting.remove(run, instance, served=False)
             self.listing.remove(run)
             self.schedule_changes.remove_run(run)
             self.concurrency.remove(run)
             run.job = job
             self._index_run(run)
-            for instance in ready:
-                self.waiting.add(run, instance)
+        for run, instance in sorted(ready, key=lambda pair: pair[1].since_ms):
+            self.waiting.add(run, instance)
 
     def put_replay(self, replay: Replay) -> None:
         """Add or replace a replay."""

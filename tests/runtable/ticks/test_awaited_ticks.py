@@ -320,3 +320,13 @@ def test_a_gate_is_judged_when_a_tick_of_a_stopped_schedule_is_replayed(level: i
     with mock.patch.object(invariants, "check_gates"):  # below the level, the gate is decided and waits
         driver.accept("a", 13)
     assert driver.run(waiting).final is (level >= LATE_RUNS)
+
+
+def test_a_rename_keeps_a_run_that_has_waited_for_a_tick_behind_those_that_were_ready_first() -> None:
+    driver = Hourly().begin("up", "down")
+    late, early = driver.accept("down", 0, on("up", 0)), driver.accept("down", 1)
+    driver.now_ms += 1000
+    driver.report("up", 0, RunState.SUCCESS)
+    row = driver.table.rows.jobs["p"]["down"]
+    assert driver.say(c.RenameJob(driver.now_ms, "p", "down", "new", row, c.JobResources(), HOURLY)).ok
+    assert [command.run_id for command in driver.plan() if isinstance(command, c.Assign)] == [early, late]
