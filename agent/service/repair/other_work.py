@@ -94,6 +94,18 @@ def is_replayed(table: Table, key: JobKey) -> bool:
     return key in table.replaying.of_jobs or any(run.replay for run in _unfinished(table, key))
 
 
+def last_replayed(table: Table, key: JobKey) -> tuple[int, str]:
+    """Return the latest tick of a job that a replay or a repair runs or will run, and its id; else NEVER."""
+    going = table.replaying.of_jobs.get(key, {})
+    found = [(run.scheduled_at_ms, run.replay) for run in _unfinished(table, key) if run.replay]
+    for replay, position in ((table.rows.replays[one], position) for one, position in going.items()):
+        last_ms = replay.plan.jobs[position].stretches[-1][1]
+        is_withheld = replay.plan.repair is not None and (position, last_ms) in replay.plan.repair.withheld
+        if replay.goes_on and not is_withheld:
+            found.append((last_ms, replay.parts[0]))
+    return max(found, default=(NEVER, ""))
+
+
 def last_marked_ms(table: Table, key: JobKey) -> int:
     """Return the latest tick of a job whose run still waits, although its task is marked as a success; else NEVER."""
     runs = _unfinished(table, key)

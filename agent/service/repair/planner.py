@@ -31,7 +31,7 @@ from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.reach import stopped_at
 from agent.service.repair.early_readers import EarlyReaders
 from agent.service.repair.inheritance import EarlierRuns
-from agent.service.repair.other_work import is_notable, is_replayed
+from agent.service.repair.other_work import is_replayed
 from agent.service.repair.plan import COMING, LeftOut, PlannedJob, PlannedTick, RepairPlan
 from agent.service.repair.request import Selection
 from agent.service.repair.tick_judge import Rules, TickJudge
@@ -201,7 +201,7 @@ class Planner:
             run = table.rows.runs[run_id]
             waits = everything and run.origin in TICK_ORIGINS and run.only_waits
             works = run.begun and run.origin in TICK_ORIGINS  # perhaps on input that has changed since
-            notable = (works or is_notable(table, run)) and (everything or selection.has(key, run.scheduled_at_ms))
+            notable = (works or self._judge.is_notable(run)) and (everything or selection.has(key, run.scheduled_at_ms))
             if (waits or notable) and timeline.previous_ms(run.scheduled_at_ms) is not None:
                 found[run.scheduled_at_ms] = TickState.RUNNING
         coming = (at for at in finder.to_come("/".join(key)) if at not in found)

@@ -10,6 +10,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan
 from agent.runtable.rows.model import RUN_UNSUCCESSFUL, SIDE_KINDS, InstanceKind, InstancePlan, Run, RunState
 from agent.runtable.rows.replay_rows import TICKS_MAX, Replay
@@ -295,6 +296,11 @@ class Prospects:
         run = last_run(self._table, project, job, tick_ms)[1]
         waiting = (gate for gate in run.gates if gate.waits) if isinstance(run, Run) else ()
         return any(self._times_out(one) or (one.plan.disabled is None and self.strands(one.plan)) for one in waiting)
+
+    def gives_up_early(self, run: Run | None) -> bool:
+        """Return whether the unfinished run of a tick will time out before its input is due."""
+        gates = run.gates if run is not None and not run.final and run.origin in TICK_ORIGINS else ()
+        return any(self._times_out(gate) for gate in gates if gate.waits)
 
     def awaits_no_tick(self, tick: PlannedTick) -> bool:
         """Return whether the unfinished run of a tick waits for a time that is no tick."""

@@ -28,7 +28,15 @@ from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.undecided_ticks import UNINTENDED, stopped
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.repair.inheritance import WHOLE, EarlierRuns, has_new_input, repeats_task
-from agent.service.repair.other_work import OtherWork, is_notable, is_passed, last_marked_ms, may_run, replays_with
+from agent.service.repair.other_work import (
+    OtherWork,
+    is_notable,
+    is_passed,
+    last_marked_ms,
+    last_replayed,
+    may_run,
+    replays_with,
+)
 from agent.service.repair.outdating import Outdating
 from agent.service.repair.plan import COMING, INCLUDED_BY, LeftOut, PlannedJob, PlannedTick, RepairAction, RepairPlan
 from agent.service.repair.prospects import Prospects, will_be_missed
@@ -138,6 +146,7 @@ class TickJudge:
         self.withheld, self.follows_after_all = self._prospects.withheld, self._prospects.follows_after_all
         self.is_released = self._prospects.is_released
         self.outdating = Outdating(finder, plan)
+        self._last_replayed = cache(partial(last_replayed, self._table))
         self._marked_ms = cache(partial(last_marked_ms, self._table))
 
     async def add(self, job: PlannedJob, tick: PlannedTick, run: Run | None, gates: Sequence[GatePlan]) -> None:
@@ -210,7 +219,7 @@ class TickJudge:
         is_open = tick.tick_ms in self.open[job.key]
         selected = is_open and self._selection.has(job.key, tick.tick_ms)
         tick.released = self._prospects.is_released(tick)
-        by_others = tick.released or self._is_replayed(tick, above) or is_notable(self._table, run)
+        by_others = tick.released or self._is_replayed(tick, above) or self.is_notable(run)
         by_others = by_others or tick.tick_ms in self.read_early[job.key]
         crowded = self._is_crowded(job, tick)
         if run is not None and not run.final:  # an older spec can wait for other ticks
@@ -237,6 +246,10 @@ class TickJudge:
         pending = (may_open and job.affected) or (tick.unfinished and tick.relies_on is not None)
         case.aside = not concerned and (case.moved or crowded or pending)
         return case if concerned or case.aside else None
+
+    def is_notable(self, run: Run | None) -> bool:
+        """Return whether a plan has the tick of an unfinished run, even if nothing above it changes."""
+        return is_notable(self._table, run) or self._prospects.gives_up_early(run)
 
     def _is_crowded(self, job: PlannedJob, tick: PlannedTick) -> bool:
         """Return whether a tick is unfinished, and another run of its job may cancel or skip its own (`overlap`)."""
@@ -314,7 +327,8 @@ class TickJudge:
         if case.stuck:
             self._prospects.note_blocked(tick)
         if case.freed and tick.left is not LeftOut.IN_REPAIR:
-            self._about_own_start(tick, run, harms=case.outdated or self._is_older(job, tick))
+            harms = case.outdated or tick.left is LeftOut.SUPERSEDED or self._is_older(job, tick)
+            self._about_own_start(tick, run, harms=harms)
         unwanted = tick.left in {LeftOut.EXCEPTED, *INCLUDED_BY} and not tick.withheld
         if unwanted and is_to_come(self._table, *tick.key, tick.tick_ms):
             tick.why = f"its schedule will still run it; {tick.why}"
@@ -433,6 +447,10 @@ class TickJudge:
         older = self._is_older(job, tick)
         if older and job.latest:
             return LeftOut.SUPERSEDED, "a later tick has run or is next, and the job needs only its latest one"
+        replayed_ms, other = self._last_replayed(job.key)
+        if job.latest and tick.tick_ms < replayed_ms:
+            advice = f"to run this one first, use `prime replay cancel {other}`"
+            return LeftOut.SUPERSEDED, f"the job needs only its latest tick, and other work has a later one; {advice}"
         found: list[tuple[LeftOut, str, str]] = []
         unproven = run is not None and any(instance.unproven for instance in run.instances)
         doubt = _ONLY_NAMED.get(TickState.LOST if unproven else tick.state)

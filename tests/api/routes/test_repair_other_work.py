@@ -464,16 +464,26 @@ async def test_a_problem_says_that_overlap_has_cancelled_a_replayed_run(tmp_path
 
 
 @in_loop
-async def test_a_plan_warns_that_a_replay_may_begin_a_later_tick_first(tmp_path: Path) -> None:
+async def test_a_plan_does_not_race_a_replay_of_a_later_tick(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
         house.down = {"load"}
         await settle(house, job("load", days=3), ticks=3)
         house.slow = {"source"}
         await house.apply(job("source", days=3), job("load", {"job": "source"}, days=3, behavior=LATEST))
         await replay(house, "load", 3, 3)
-        (tick,) = (await house.agent.ok("POST", PLANS, {}))["plan"]["ticks"]
-        assert short(tick) == "load 2"
-        assert tick["why"].endswith(f"; it does not run if the later tick {day(3)} begins first")
+        runs, left = await house.plan()
+        assert (runs, left["load 2"]) == ([], "superseded")
+        await house.apply(job("load", {"job": "source"}, days=3, behavior={}))  # its window implies all ticks
+        ticks = (await house.agent.ok("POST", PLANS, {}))["plan"]["ticks"]
+        assert ticks[-1]["why"].endswith(f"; it does not run if the later tick {day(3)} begins first")
+
+
+@in_loop
+async def test_a_run_is_listed_if_it_gives_up_before_its_input_is_due(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        await house.begin(job("core", {"job": "load", "timeout": "1h"}), ticks=1)
+        await house.apply(job("load", schedule={"start_date": "2024-01-01", "interval": "@every 876000h"}))
+        assert await house.plan() == (["core 1"], {})
 
 
 @in_loop

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.api.harness import in_loop
-from tests.api.repairing import LATEST, PLANS, REPLAYS, day, hook, job, settle, short, warehouse
+from tests.api.repairing import PLANS, REPLAYS, day, hook, job, settle, short, warehouse
 
 
 @pytest.mark.parametrize(("behavior", "planned"), [({}, ["report 1"]), ({"start_within": "1h"}, [])])
@@ -32,7 +32,7 @@ async def test_no_older_tick_runs_after_the_task_of_a_waiting_one_was_marked(tmp
         house.down = {"dim", "source 2"}
         await settle(house, job("source", days=2), job("dim", days=2), ticks=4)
         house.down, house.slow = set(), {"source"}
-        await house.apply(job("dim", "source", days=2, behavior=LATEST, hooks=[hook("send", "post")]))
+        await house.apply(job("dim", "source", days=2, behavior={}, hooks=[hook("send", "post")]))
         for name in ("source", "dim"):
             await house.agent.ok("POST", REPLAYS, {"project": "p", "job": name, "start": day(2), "end": day(2)})
         await house.agent.until(lambda: len(house.agent.replica.table.rows.runs) == 2)
@@ -40,7 +40,7 @@ async def test_no_older_tick_runs_after_the_task_of_a_waiting_one_was_marked(tmp
         mark = {"state": "success", "instance": "container", "reason": "loaded by hand"}
         await house.agent.ok("POST", f"/api/v1/runs/{(await house.run('dim', 2))['id']}/mark", mark)
         runs, left = await house.plan()
-        assert (runs, left["dim 1"]) == ([], "superseded")
+        assert (runs, left["dim 1"]) == ([], "older")
 
 
 @in_loop
