@@ -7,8 +7,8 @@ If it raises `Refusal`, the sender gets the same refusal, with the same code.
 
 The request id is that of the client's request on whose behalf an agent sends this one, if any (`request_id.py`).
 
-Requests are not repeated here. The sender gets a response, or learns that nothing was sent ("unreachable") or that the
-outcome is unknown ("no_answer"). Only the sender knows what may be repeated.
+Requests are not repeated here. The sender gets a response, or learns that no handler got the request ("unreachable")
+or that the outcome is unknown ("no_answer"). Only the sender knows what may be repeated.
 """
 
 from __future__ import annotations
@@ -115,6 +115,7 @@ class Calls:
         self._served: dict[str, _Served] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self.malformed = 0
+        self.phase = ""  # "starting" or "stopping": a missing handler is then no sign of an older release
         wire.on_request = self._on_request
         wire.on_answer = self._on_response
 
@@ -196,7 +197,10 @@ class Calls:
             self.malformed += 1
             log.warning("an unreadable request was ignored", extra={"sender": frame.sender, "error": str(error)})
             return
-        if request is None or served is None or (frame.outsider and not served.outsiders):
+        if served is None and self.phase:
+            text = f"the other agent is {self.phase}; try again"
+            self._refuse(frame, envelope.number, Refusal("unreachable", text, 503, retry_after_s=1))
+        elif request is None or served is None or (frame.outsider and not served.outsiders):
             self._refuse(
                 frame, envelope.number, Refusal("unknown_question", f"{envelope.name} is not served by this agent", 501)
             )
@@ -243,7 +247,9 @@ class Calls:
         self._wire.send_answer(frame, _encode(_ResponseEnvelope(number, _NOTHING, refusal_data)))
 
     async def close(self) -> None:
-        """Stop serving. Requests of this agent that are in progress fail with "no_answer"."""
+        """Stop serving. Requests of this agent that are in progress fail with "no_answer". Idempotent."""
+        self.phase = "stopping"
+        self._served.clear()
         for task in tuple(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)

@@ -50,6 +50,7 @@ async def enter(config: AgentConfig, stack: AsyncExitStack) -> BootstrapResult:
     await listener.show(build_waiting_app(lambda: waits))
     _write_note(data, identity, listener)
     link = open_link(config, identity)
+    link.calls.phase = "starting"
     stack.push_async_callback(link.close)
     promises = await asyncio.to_thread(PromiseFile.open, data, identity.agent)
     stack.callback(promises.close)

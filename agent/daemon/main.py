@@ -1,9 +1,9 @@
 """The main program of an agent: builds it from its settings and runs everything in one TaskGroup.
 
 Start: identity and sockets, then the cluster (`bootstrap.py`), then the log is replayed and the components are created
-(`components.py`), then they run. Stop: the lead is transferred, the worker releases its attempts (which continue), and
-the log is closed. An ephemeral agent first leaves its cluster (`departure.py`). If it is removed while it runs, it
-starts again with a new identity.
+(`components.py`), then they run. Stop: the lead is transferred, the worker releases its attempts (which continue), requests
+end, and the files are closed. An ephemeral agent first leaves its cluster (`departure.py`). If it is removed while it
+runs, it starts again with a new identity.
 """
 
 from __future__ import annotations
@@ -90,6 +90,7 @@ async def serve(
                     return
                 daemon = await build(bootstrap, stack)
                 daemon.access = access
+                stack.push_async_callback(_stop_serving, daemon)
                 try:
                     await _run(daemon, stack, (ending, hurry), started)
                 except ExceptionGroup as errors:
@@ -191,7 +192,7 @@ async def _run(
         go("engines", daemon.engines.watch(lambda: _engines_changed(daemon, stack)))
         for name, loop in _acting_loops(daemon).items():
             go(name, _when_not_paused(daemon.replica, loop))
-        daemon.starting = None
+        daemon.starting, link.calls.phase = None, ""
         log.info("agent started", extra={"agent": daemon.identity.agent, "http": daemon.http})
         if daemon.replica.table.rows.pause is not None:
             log.warning("the cluster is paused: nothing is started, sent, mirrored or deleted")
@@ -208,6 +209,13 @@ async def _run(
             task.cancel()
         await asyncio.wait(others)  # their last proposals are still accepted
         log_keeper.cancel()
+
+
+async def _stop_serving(daemon: Components) -> None:
+    """End all requests while the stores that they read are still open. Those that wait for the log end first."""
+    await daemon.replica.driver.close()
+    await daemon.bootstrap.link.calls.close()
+    await daemon.bootstrap.listener.close()
 
 
 async def _register(daemon: Components, registration: AgentRegistration) -> None:

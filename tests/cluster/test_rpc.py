@@ -140,6 +140,19 @@ async def test_what_nobody_serves_is_refused() -> None:
 
 
 @in_loop
+async def test_an_agent_that_starts_or_stops_is_not_taken_for_an_older_release() -> None:
+    async with agents(1, 2) as (one, two):
+        two.calls.phase = "starting"
+        with refused("unreachable"):
+            await one.calls.request(2, Double(1), Doubled)
+        two.calls.serve(Double, double)
+        assert await one.calls.request(2, Double(1), Doubled) == Doubled(2, 1)
+        await two.calls.close()
+        with refused("unreachable"):
+            await one.calls.request(2, Double(1), Doubled)
+
+
+@in_loop
 async def test_who_cannot_be_reached_was_not_asked_and_who_is_silent_may_have_acted() -> None:
     async with agents(1, 2) as (one, two):
         with pytest.raises(Refusal) as caught:

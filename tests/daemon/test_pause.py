@@ -4,15 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
 
-from agent.config.settings import AgentConfig
 from agent.daemon.components import Components
-from agent.daemon.main import serve
 from agent.maintenance import retention
 from agent.runtable import commands as c
 from agent.runtable.rows.audit import By
@@ -21,21 +17,8 @@ from executors.base import Stream
 from executors.log_writer import SegmentWriter
 from tests.api.harness import in_loop
 from tests.cli.terminal import prime
+from tests.daemon.whole_agent import running
 from tests.waiting import until
-
-
-@asynccontextmanager
-async def running(data_dir: Path, archive: str = "") -> AsyncIterator[Components]:
-    config = AgentConfig(
-        data_dir=data_dir, http="127.0.0.1:0", bind="127.0.0.1:0", executors=("mock",), log_archive=archive
-    )
-    started, stop = asyncio.Future[Components](), asyncio.Event()
-    async with asyncio.TaskGroup() as group:
-        group.create_task(serve(config, started=started.set_result, stop=stop))
-        try:
-            yield await started
-        finally:
-            stop.set()
 
 
 def old_output(data_dir: Path, run_id: str) -> Path:
