@@ -437,8 +437,9 @@ class Container:
         return {"kind": "docker", "url": self.url, "certificates": "", **named}
 
     def start_again(self) -> None:
-        """As a start that the engine carries out late."""
-        self._docker("start", self.name)
+        """As a start that the engine carries out late. If it is slow, the watchdog kills the half-started process."""
+        done = subprocess.run(["docker", "--host", self.url, "start", self.name], capture_output=True, check=False)
+        assert done.returncode == 0 or b"OCI runtime" in done.stderr, done.stderr
 
     def remove(self) -> None:
         """By force."""

@@ -222,7 +222,8 @@ def test_an_upgrade_in_place_one_by_one_and_back_half_way_costs_no_task_and_no_t
     assert Counter(run["state"] for run in runs) == {"success": len(ticks)}
     assert ticks == [ticks[0] + number * EVERY_S for number in range(len(ticks))]
     for member in members:
-        assert "Traceback" not in member.text, member.text[max(0, member.text.find("Traceback") - 500) :][:4000]
+        before, found, after = member.text.partition("Traceback")
+        assert not found, f"{member.name}: {before.splitlines()[-1]}\n{found}{after[:4000]}\nbefore:\n{before[-2000:]}"
 
 
 LATE_IMPORTS: Final = """

@@ -31,3 +31,7 @@ def node_packages() -> Path:
     subprocess.run(command, check=True, capture_output=True, timeout=INSTALL_S)
     stamp.write_text(wanted)
     return FOLDER / "node_modules"
+
+
+if __name__ == "__main__" and shutil.which("npm"):
+    node_packages()
