@@ -1,9 +1,9 @@
 """The main program of an agent: builds it from its settings and runs everything in one TaskGroup.
 
 Start: identity and sockets, then the cluster (`bootstrap.py`), then the log is replayed and the components are created
-(`components.py`), then they run. Stop: the lead is transferred, the worker releases its attempts (which continue), requests
-end, and the files are closed. An ephemeral agent first leaves its cluster (`departure.py`). If it is removed while it
-runs, it starts again with a new identity.
+(`components.py`), then they run. Stop: the lead is transferred, the worker releases its attempts (which continue),
+requests end, and the files are closed. An ephemeral agent first leaves its cluster (`departure.py`). If it is removed
+while it runs, it starts again with a new identity.
 """
 
 from __future__ import annotations

@@ -196,8 +196,8 @@ class Table:
     def _count_size(self, key: str, row: object) -> None:
         data = _encoder.encode(row) if row is not None else b""
         size = len(data) + len(key) if row is not None else 0
-        if isinstance(row, Replay) and row.plan.repair is not None:
-            size -= 2  # releases before level 17 lack its last two fields, and must agree on whether the table is full
+        # Releases before level 17 lack the last fields of these rows, and must agree on whether the table is full.
+        size -= 2 if isinstance(row, Replay) and row.plan.repair is not None else isinstance(row, Run)
         if isinstance(row, Row):
             self._encoded[key] = data
         else:

@@ -454,6 +454,8 @@ class Run(Row):
         last_end_index: of a run of a tick: the log index of its last end; 0 = none.
         input_changed: only at `levels.CHANGED_INPUTS`: an awaited tick has changed since it began.
         workspace: the folder that its instances share; None = its job wants none.
+        backlog_max: it is among the ticks that have piled up behind a repair. New ticks join these while fewer than so
+            many wait (`concurrency.py`); 0 = it is not.
     """
 
     id: str
@@ -503,6 +505,7 @@ class Run(Row):
     last_end_index: Count = 0
     workspace: Workspace | None = None
     input_changed: bool = False
+    backlog_max: Count = 0
 
     def instance(self, name: str) -> Instance | None:
         """Return the instance with this name."""

@@ -22,6 +22,9 @@ An active run that only waits for its dependencies *lends* its place (`Run.lends
 of another run of its job. It does not count against a run of an earlier tick, nor against a retried one, and these pass
 the queue to use its place. Its gates and sensors go on. If the place is in use when they are met, the run is held
 again, as the first in the queue. So the limit holds for hooks and tasks.
+
+The ticks that have piled up behind a repair (`ticks/claims.py`) are a *backlog*. Each of them replaces all data, so new
+ticks queue behind them even if their job has no limit. That ends with the backlog, or when it has grown too long.
 """
 
 from __future__ import annotations
@@ -39,6 +42,7 @@ from agent.runtable.runs import gates, lifecycle, sensors
 from agent.runtable.runs.places import Places
 from agent.runtable.table import Table
 from agent.runtable.ticks import tick_record
+from agent.runtable.ticks.tick_data import has_newer_data
 from agent.util.text import listed
 
 RUN_IDS_MAX: Final = 3  # run ids in one message
@@ -81,6 +85,12 @@ def accept(table: Table, run: Run) -> list[str]:
     if run.behind:
         table.add_run(run)
         return [run.id]
+    if run.origin is Origin.SCHEDULE and not run.claimed:
+        run.backlog_max = _room_of_backlog(table, run)
+    if run.backlog_max and not is_limited(run):  # `settle` holds it, but not for runs that only wait at their gates
+        run.max_active, run.overlap, run.lends = 1, Overlap.QUEUE, True
+        table.add_run(run)
+        return [run.id]
     starts = may_start(table, run)
     if not starts and table.rows.level >= levels.QUEUED_CLAIMS and _is_in_plan(table, run):
         run.overlap = Overlap.QUEUE
@@ -94,6 +104,16 @@ def accept(table: Table, run: Run) -> list[str]:
     _hold(table, run)
     older = _cancel_older(table, run) if run.overlap is Overlap.CANCEL_PREVIOUS else []
     return [*older, run.id]
+
+
+def _room_of_backlog(table: Table, run: Run) -> int:
+    """Return the `backlog_max` of a new tick; 0 = its job has no backlog that it can join."""
+    held = table.concurrency.held(job_of(run))
+    if not (held and table.concurrency.backlog):
+        return 0
+    last = table.rows.runs[next(reversed(held))]
+    is_open = len(held) < last.backlog_max and not has_newer_data(table, *job_of(run), last.scheduled_at_ms)
+    return last.backlog_max if is_open else 0
 
 
 def pass_later_ticks(table: Table, run: Run) -> list[str]:
@@ -111,6 +131,7 @@ def bring_back(table: Table, run: Run) -> None:
     """Put a run that had ended back into the table. Gates that were not open wait again."""
     tick_record.of_run(table, run, TickState.RUNNING)
     run.held, run.lends, run.retried = False, False, table.rows.level >= levels.SENSORS_YIELD
+    run.backlog_max = 0
     if run.behind or may_start(table, run):
         _start(table, run)
     else:
@@ -213,6 +234,8 @@ def describe_limit(table: Table, run: Run) -> str:
     have = f"run {names[0]} has its place" if len(names) == 1 else f"runs {listed(names, RUN_IDS_MAX)} have theirs"
     ahead = sum(1 for _ in takewhile(lambda run_id: run_id != run.id, table.concurrency.held(job_of(run))))
     wait = f"; before it {ahead} {'waits' if ahead == 1 else 'wait'} as well" if ahead else ""
+    if run.backlog_max:
+        return f"ticks of {run.job} have piled up behind a repair and run in their order, and {have}{wait}"
     return f"the job {run.job} may have {places} at a time, and {have}{wait}"
 
 

@@ -25,13 +25,16 @@ Tick = tuple[str, str, int]
 
 def waits_at_gate(table: Table, run: Run) -> bool:
     """Return whether a run outlasts the time-out of a gate."""
-    return _waits_for_repair(table, run) or _is_in_backlog(table, run)
+    rows = (row for _above, row in (_awaited_ticks(table, run, set()) if table.concurrency.backlog else ()))
+    piled_up = any(row is not None and _is_piled_up(table, row) for row in rows)
+    return piled_up or _waits_for_repair(table, run) or _is_in_backlog(table, run)
 
 
 def waits_for_place(table: Table, run: Run) -> bool:
     """Return whether a held run outlasts its queue time-out. A plan has no tick that became due after it."""
     of_tick = run.origin in TICK_ORIGINS and table.rows.level >= levels.PATIENT_QUEUES
-    return of_tick and (_waits_for_repair(table, run, run.scheduled_at_ms) or _is_in_backlog(table, run))
+    delayed = of_tick and (_is_piled_up(table, run) or _waits_for_repair(table, run, run.scheduled_at_ms))
+    return delayed or (of_tick and _is_in_backlog(table, run))
 
 
 def waits_for_slot(table: Table, run: Run, instance: Instance) -> bool:
@@ -60,6 +63,12 @@ def _period(table: Table, instance: Instance) -> tuple[int, int]:
     """Return when an instance got its first slot, and until when it has tried."""
     ended_ms = instance.current[-1].finished_at_ms if instance.final or instance.runs_items else None
     return instance.current[0].assigned_at_ms, ended_ms or table.rows.time_ms
+
+
+def _is_piled_up(table: Table, run: Run) -> bool:
+    """Return whether a run has waited behind a repair, and its job is at work. Few runs are ahead of it (P1)."""
+    active = table.concurrency.active((run.project, run.job)) if run.backlog_max and (run.held or run.begun) else ()
+    return any(table.rows.runs[run_id].begun for run_id in active)
 
 
 def _is_needed(table: Table, run: Run) -> bool:

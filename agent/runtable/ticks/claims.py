@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from operator import attrgetter
+from typing import Final
 
 from agent.runtable import levels
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
@@ -13,6 +14,8 @@ from agent.runtable.rows.replay_rows import Replay, ReplayJob
 from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.table import Table
 from agent.runtable.ticks.replay_ticks import claimants
+
+BACKLOG_GROWTH: Final = 2  # if the ticks that have piled up grow by this factor, their job cannot run one at a time
 
 
 def rival(table: Table, job: ReplayJob) -> str | None:
@@ -105,6 +108,9 @@ def _pass_on(table: Table, run: Run) -> None:
     if (first := goes_first(table, run)) != run.claimed:
         if not run.max_active:
             run.max_active, run.overlap = 1, Overlap.QUEUE
+        index, key = table.concurrency, (run.project, run.job)
+        run.backlog_max = BACKLOG_GROWTH * (len(index.active(key)) + len(index.held(key)))
+        index.add(run)
         if run.held:
             run.deadline_ms = table.rows.time_ms + run.queue_timeout_ms
             table.deadlines.add_run(run)

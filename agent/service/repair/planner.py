@@ -92,7 +92,8 @@ class Planner:
     def _note_new_ticks(self) -> None:
         """Name the jobs whose new ticks wait for the repair, or may be skipped while it has their places."""
         if names := ["/".join(job.key) for job in self._plan.jobs.values() if job.awaited]:
-            self._plan.notes.append(f"new ticks of {listed(names)} wait until the older ones are repaired")
+            risk = "; after a cancel they go first, and no repair can run the older ones"
+            self._plan.notes.append(f"new ticks of {listed(names)} wait until the older ones are repaired{risk}")
         skipping = (job for job in self._plan.jobs.values() if job.prepared and job.prepared.overlap is Overlap.SKIP)
         keys = ["/".join(job.key) for job in skipping if any(tick.runs for tick in job.ticks.values())]
         if names := [key for key in keys if self._finder.timelines.of(key).next_ms(self._finder.now_ms) is not None]:

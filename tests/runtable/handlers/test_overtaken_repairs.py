@@ -10,7 +10,7 @@ from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import Origin, Overlap, Reason
-from tests.runtable.builders import mentions
+from tests.runtable.builders import HOUR_MS, mentions
 from tests.runtable.hourly import at, on
 from tests.runtable.repairing import Repairing, repaired
 from tests.runtable.replaying import template
@@ -33,7 +33,8 @@ def repair(driver: Repairing, **terms: object) -> None:
 def new_tick(driver: Repairing, *gates: GatePlan, hour: int = 11, name: str = "new", limit: int = 0) -> None:
     """The schedule of a creates a run."""
     driver.now_ms, rows = at(hour), driver.table.rows
-    run = replace(template(job="a", origin=Origin.SCHEDULE), run_id=name, scheduled_at_ms=at(hour), gates=gates)
+    run = template(job="a", origin=Origin.SCHEDULE, timeout_ms=24 * HOUR_MS)
+    run = replace(run, run_id=name, scheduled_at_ms=at(hour), gates=gates)
     run = replace(run, max_active=limit, overlap=Overlap.QUEUE) if limit else run
     seen = "0" * 64, rows.schedules["p/a"].revision, rows.high_water["p/a"]
     assert driver.say(c.ScheduleTicks(driver.now_ms, "p", "a", *seen, at(hour), (), run, gives=True)).ok
@@ -98,6 +99,67 @@ def test_new_ticks_that_have_piled_up_write_in_their_order(limit: int, *, cancel
         driver.go("bq2bq", run_id=name)
 
 
+def piled_up(limit: int = 0, *gates: GatePlan) -> Repairing:
+    """The repair has run a, whose new ticks z, x and y have waited for that. gates: of z."""
+    driver = outage()
+    repair(driver, awaited=(0,))
+    for hour, name in enumerate("zxy", 11):
+        new_tick(driver, *(gates if name == "z" else ()), hour=hour, name=name, limit=limit)
+    driver.work()
+    return driver
+
+
+def at_work(driver: Repairing) -> list[str]:
+    return [run.id for run in driver.table.rows.runs.values() if run.job == "a" and run.begun]
+
+
+@pytest.mark.parametrize("limit", [0, 1])
+def test_still_newer_ticks_join_those_that_have_piled_up_until_none_waits(limit: int) -> None:
+    driver = piled_up(limit)
+    driver.ran("source", 13)
+    driver.start("bq2bq", "z")
+    new_tick(driver, hour=14, name="w", limit=limit)
+    assert mentions(driver.why(run_id="w"), "piled up")
+    new_tick(driver, on("source", 13), hour=15, name="v", limit=limit)
+    assert at_work(driver) == ["z"]
+    driver.end("bq2bq", None, "z")
+    for name in "xyw":
+        assert at_work(driver) == [name]
+        driver.go("bq2bq", run_id=name)
+    new_tick(driver, hour=16, name="u", limit=limit)
+    assert at_work(driver) == (["v"] if limit else ["v", "u"])
+    assert driver.run("u").backlog_max == 0
+
+
+def test_a_piled_up_tick_that_waits_for_its_input_holds_up_no_newer_one() -> None:
+    driver = piled_up(0, on("source", 11))
+    new_tick(driver, hour=14, name="w")
+    for name in "xyw":
+        assert at_work(driver) == [name]
+        driver.go("bq2bq", run_id=name)
+
+
+def test_a_job_that_cannot_keep_up_one_run_at_a_time_gets_its_own_rules_back() -> None:
+    driver = piled_up()
+    for hour in range(14, 19):
+        new_tick(driver, hour=hour, name=f"n{hour}")
+    assert at_work(driver) == ["z", "n18"], "twice as many wait as had piled up"
+    for name in ("n18", "z"):
+        driver.go("bq2bq", run_id=name)
+    new_tick(driver, hour=19, name="n19")
+    assert at_work(driver) == ["x", "n19"]
+
+
+@pytest.mark.parametrize("limit", [0, 1])
+def test_piled_up_ticks_and_the_runs_below_them_do_not_time_out_while_their_job_works(limit: int) -> None:
+    driver = piled_up(limit)
+    below = driver.accept("b", 13, replace(on("a", 13), timeout_ms=60_000))
+    driver.plan()
+    driver.start("bq2bq", "z")
+    driver.pass_time(driver.run("y").queue_timeout_ms + 60_000)
+    assert not any(driver.run(name).final for name in ("z", "x", "y", below))
+
+
 def test_a_run_below_a_waiting_new_tick_does_not_time_out() -> None:
     driver = outage()
     repair(driver, awaited=(0,))
@@ -124,6 +186,8 @@ def test_a_repair_takes_as_many_bytes_as_on_an_agent_that_lacks_the_newer_terms(
     replay = driver.replay()
     older = replace(replay, plan=replace(replay.plan, repair=astuple(replay.plan.repair)[:7]))
     assert driver.table.sizes["replay/r-1"] == len("replay/r-1") + len(encode(older))
+    new_tick(driver)
+    assert driver.table.sizes["run/new"] == len("run/new") + len(encode(astuple(driver.run("new"))[:-1]))
 
 
 def test_the_waiting_run_of_an_awaited_tick_is_still_replaced() -> None:
