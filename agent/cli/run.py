@@ -242,7 +242,8 @@ def _with_output(
 
 
 def _after(response: dict[str, Any], outcome: str) -> None:
-    formatting.output(response, f"{response['run']['id']} {outcome}: {response['run']['state']}")
+    run_id, state = response["run"]["id"], response["run"]["state"]
+    formatting.output(response, f"{run_id} {outcome}" + ("" if outcome == f"is marked {state}" else f": {state}"))
     if not formatting.wants_document():
         show_applied(response)
 

@@ -2,7 +2,7 @@
 import { get, part, post } from "./api.js";
 import { ask, check } from "./dialogs.js";
 import { el } from "./dom.js";
-import { clock, count, date, now, rough, sentence, time, when, withCommands } from "./format.js";
+import { clock, count, date, MINUTE, now, rough, sentence, time, when, withCommands } from "./format.js";
 import { guarded, lacks } from "./rights.js";
 import { session } from "./session.js";
 import { badge, icon, jobPath, progress, projectMark, runPath, word } from "./states.js";
@@ -196,7 +196,12 @@ function detail(replay, runs) {
           el("span", {}, `Started by ${replay.requested_by} `, time(replay.created_at)),
           ended(replay)
             ? el("span", {}, "Ended ", time(/** @type {string} */ (replay.finished_at)))
-            : left !== null && el("span", {}, `About ${rough(left)} left, until ${clock(now() + left)}`),
+            : left !== null &&
+                el(
+                  "span",
+                  {},
+                  `${left < MINUTE ? "Less than a minute" : `About ${rough(left)}`} left, until ${clock(now() + left)}`,
+                ),
         ),
       ),
       el(
@@ -253,7 +258,7 @@ function detail(replay, runs) {
                     .map(([state, number]) => `${number} ${word(state).toLowerCase()}`)
                     .concat(job.passed ? `${job.passed} not run` : [])
                     .join(", ") || "Not begun",
-                  job.cursor && !ended(replay) ? [", at ", time(job.cursor)] : "",
+                  job.cursor && !ended(replay) ? ["; reached the tick ", time(job.cursor)] : "",
                 ),
               ),
             ),

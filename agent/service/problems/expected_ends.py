@@ -109,6 +109,8 @@ class ExpectedEnds:
         row = finder.table.rows.schedules.get(ticks.key)
         if row is None or (ticks.state is TickState.NONE and not row.runs):  # this cluster does not start it
             return None
+        if is_stuck(ticks) and finder.is_superseded(ticks.key, ticks.last_ms):  # nor does a repair
+            return None
         at_once = 1 if row.terms.depends_on_past else row.terms.at_once or ticks.count
         end = self.after(ticks.key, ticks.last_ms, above, -(-ticks.count // at_once))
         return End(end.at_ms, if_repaired=True) if end is not None and is_stuck(ticks) else end

@@ -18,6 +18,7 @@ from agent.util.pacing import Steps, paced
 
 ON_PURPOSE: Final = frozenset({TickState.DISABLED, TickState.OVERLAP_SKIPPED})  # open only with an incremental window
 _WITH_DATA: Final = WROTE | {TickState.RUNNING}
+_OPEN_WITH_DATA: Final = WROTE - {TickState.SUCCESS}
 BATCH: Final = 100  # specs before other requests get their turn
 
 Presets = Mapping[str, Mapping[str, str]]
@@ -81,8 +82,10 @@ class JobNeeds:
 
 
 def _matter(record: TickRecord) -> bool:
-    """Return whether needs decide about any tick: one before a success or a run, or one left out on purpose."""
+    """Return whether needs decide about any tick: one before a later write or run, or one left out on purpose."""
     states = record.states.states
+    if not _OPEN_WITH_DATA.isdisjoint(states):  # one range can have several such ticks
+        return True
     after_first = states[2:] if states[:1] == (TickState.NONE,) else states[1:]
     return not _WITH_DATA.isdisjoint(after_first) or not ON_PURPOSE.isdisjoint(states) or bool(record.stale.ends)
 

@@ -68,7 +68,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `since`: the oldest of the root ticks.
     - `deadlines`: those to come, the next first; then those that have passed.
     - `changed_jobs`: how many of the listed roots have `changed`.
-    - `replay`: a repair or replay that is under way for one of the roots.
+    - `replay`: a repair or replay that is under way for one of the roots that concern the selected jobs.
     - `repairable`: a repair of this `id` has ticks to run, with the options in `repair_options` (`stale`, `older`).
     - `command`: what to type, "" if only waiting helps. `advice`: what to know before that. Both are for the selected
       jobs and the ticks that hold them up.

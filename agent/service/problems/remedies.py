@@ -6,13 +6,16 @@ import heapq
 import shlex
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass, field
-from itertools import islice, starmap
+from itertools import islice, product, starmap
 from typing import Final
 
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.table import Table
 from agent.runtable.ticks.job_names import followed_jobs
-from agent.runtable.ticks.tick_data import has_newer_data
+from agent.runtable.ticks.replay_ticks import key_of
+from agent.runtable.ticks.tick_data import has_newer_data, last_run
 from agent.runtable.views.explain_gates import replay_command
 from agent.service.problems.open_ticks import OpenKind, OpenTickFinder
 from agent.service.problems.scopes import ALL_JOBS, Scope, selection
@@ -26,6 +29,7 @@ from agent.util.timestamps import timestamp
 
 NAMED_MAX: Final = 3  # ticks in a command
 DISMISSED_MAX: Final = 10  # the same for dismissed ticks
+RESUMED_MAX: Final = 10  # cancelled ticks whose replay is looked for
 _NAMED: Final = frozenset(
     {
         TickState.CANCELLED,
@@ -95,6 +99,7 @@ def remedy_of(
             starts = {number: starts[number] for number in roots}
         begin = selection(finder.table, group.id, scope, list(starts.values()), whole=len(roots) == len(group.roots))
         _complete(remedy, begin, finder, named, list(stopped))
+        yield from _add_resume(remedy, finder.table, named)
         yield from _add_lost_inputs(remedy, graph, roots, {graph.nodes[number].ticks.key for number in starts})
     elif remedy.replay is not None:
         remedy.advice.append(f"a repair is under way: `prime replay show {remedy.replay}`")
@@ -124,6 +129,18 @@ def _complete(remedy: Remedy, begin: str, finder: OpenTickFinder, named: list[Ti
         more = f", as have {len(stopped) - 1} more" if len(stopped) > 1 else ""
         remedy.advice.append(f"the schedule of {job} has disabled itself{more}: `prime job enable {job} -p {project}`")
     remedy.command = " ".join(("prime repair", begin, *options))
+
+
+def _add_resume(remedy: Remedy, table: Table, named: Sequence[Ticks]) -> Steps[None]:
+    """Name a cancelled replay or repair that had the last run of one of these ticks. It needs none of them named."""
+    cancelled = [each for each in table.rows.replays.values() if each.cancelled_by is not None] if named else []
+    for ticks, replay in product(named[:RESUMED_MAX], cancelled):
+        position = replay.plan.position(*job_of(ticks.key))
+        own = None if position is None else table.rows.ticks.get(key_of(replay, position, ticks.last_ms))
+        if ticks.state is TickState.CANCELLED and own == last_run(table, *job_of(ticks.key), ticks.last_ms)[0]:
+            remedy.advice.append(f"`prime replay resume {replay.parts[0]}` runs the ticks that its cancel has ended")
+            return
+        yield
 
 
 def _add_lost_inputs(remedy: Remedy, graph: WaitGraph, roots: Sequence[int], repaired: Container[str]) -> Steps[None]:
@@ -166,7 +183,7 @@ def _for_closed_roots(graph: WaitGraph, roots: Sequence[Node], below: Sequence[i
         remedy = _for_dismissed(graph.finder, dismissed)
     else:
         remedy = _for_closed(graph.finder, roots)
-    yield from _warn_of_old_runs(remedy, graph, below)
+    yield from _warn_of_old_runs(remedy, graph, roots, below)
     return remedy
 
 
@@ -244,12 +261,22 @@ def _choice_of_needs(finder: OpenTickFinder, nodes: Sequence[Node]) -> list[str]
     return ways if names else []
 
 
-def _warn_of_old_runs(remedy: Remedy, graph: WaitGraph, below: Sequence[int]) -> Steps[None]:
-    """Name the jobs whose waiting runs a repair would not start, although a mark or a replay above them does."""
-    names = set()
-    for node in map(graph.nodes.__getitem__, below):
-        if node.ticks.state is TickState.RUNNING and "older" in _options(graph.finder, node):
-            names.add(node.ticks.key)
+def _warn_of_old_runs(remedy: Remedy, graph: WaitGraph, roots: Sequence[Node], below: Sequence[int]) -> Steps[None]:
+    """Name the jobs whose waiting runs a repair would not start, although a mark or a replay above them does.
+
+    The graph lacks the runs of closed ticks, so the waits are followed in the table.
+    """
+    table, names, seen = graph.finder.table, set[str](), set[str]()
+    line = [node.ticks for node in (*roots, *map(graph.nodes.__getitem__, below))]
+    for ticks in line:  # grows in the loop
+        for run_id in table.awaiting.waiters_within(job_of(ticks.key), ticks.first_ms - 1, ticks.last_ms):
+            run = table.rows.runs[run_id]
+            key, needs = f"{run.project}/{run.job}", graph.finder.needs(run.project, run.job)
+            if run.origin in TICK_ORIGINS and run_id not in seen and not graph.is_foreign(key):
+                seen.add(run_id)
+                line.append(one_tick(key, run.scheduled_at_ms, TickState.RUNNING))
+                if (needs.by_window or not needs.all) and has_newer_data(table, *job_of(key), run.scheduled_at_ms):
+                    names.add(key)
         yield
     if names:
         risk = f"waiting runs of {listed(sorted(names))} would write after later ticks"

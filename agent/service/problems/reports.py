@@ -129,7 +129,7 @@ class Reports:
             deadlines=[_deadline(graph, deadline, ends) for deadline in urgent],
             deadline_count=len(deadlines),
             changed_jobs=sum(root.changed for root in shown),
-            replay=whole.replay,
+            replay=remedy.replay,
             repairable=whole.repairable,
             repair_options=whole.options,
             command=remedy.command,

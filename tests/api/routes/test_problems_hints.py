@@ -269,6 +269,64 @@ async def test_both_ways_out_of_waits_for_replaced_ticks_end_all_of_them(
         assert (sorted(house.written), await house.wrong()) == ([*loads, "report 1 v1", "report 2 v1"], (0, 0))
 
 
+@in_loop
+async def test_the_remedy_for_a_closed_tick_names_the_closed_runs_that_it_would_start(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down, rows = {"load 1"}, house.agent.replica.table.rows
+        needs = {"report": ["load"], "board": ["load"], "mail": ["board"]}
+        await house.begin(job("load", days=2), *(job(name, *needs[name], days=2) for name in needs), ticks=7)
+        await house.agent.until(lambda: len(rows.finished) == 4)
+        implied: dict[str, Any] = {"days": 2, "behavior": {}, "task": {"window": {"size": "0"}}}
+        await house.apply(job("load", **implied), job("board", "load", **implied))
+        await house.apply(job("mail", "board", days=2, behavior=LATEST))
+        await house.agent.until(lambda: len(rows.finished) == 5)
+        (problem,) = (await problems(house.agent))["problems"]
+        assert [ticks["job"] for ticks in problem["blocks"]] == ["report"]
+        assert [name for name in needs if name in problem["advice"][0]] == ["board", "mail"]
+
+
+@pytest.mark.parametrize(("behavior", "estimated"), [({}, False), ({"needs_ticks": "all"}, True)])
+@in_loop
+async def test_a_tick_that_no_repair_runs_has_no_expected_end(
+    tmp_path: Path, behavior: dict[str, Any], *, estimated: bool
+) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down, rows = {"load 1"}, house.agent.replica.table.rows
+        await house.begin(job("load", days=4), job("report", "load", days=4), ticks=8)
+        await house.agent.until(lambda: len(rows.finished) == 7)
+        await house.apply(job("load", days=4, behavior=behavior, task={"window": {"size": "0"}}))
+        (problem,) = (await problems(house.agent))["problems"]
+        assert [bool(each[0]["expected_end"]) for each in (problem["roots"], problem["blocks"])] == [estimated] * 2
+
+
+@in_loop
+async def test_the_command_for_failed_hooks_of_a_catch_up_has_no_needless_option(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load.mail"}
+        await settle(house, job("load", days=2, hooks=[hook("mail", "post")]), ticks=2)
+        await house.apply(job("load", days=2, hooks=[hook("mail", "post", "v2")]))
+        (problem,) = (await problems(house.agent))["problems"]
+        assert (problem["root_ticks"], problem["repair_options"]) == (2, [])
+
+
+@in_loop
+async def test_the_ticks_that_the_cancel_of_a_repair_has_ended_name_its_resume(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load"}
+        await settle(house, job("load", days=5), ticks=5)
+        house.down, house.slow, rows = set(), {"load"}, house.agent.replica.table.rows
+        repair = (await house.agent.ok("POST", "/api/v1/repairs", {}))["repair"]["id"]
+        await house.agent.until(lambda: len(rows.runs) == 5)
+        await house.agent.ok("POST", f"/api/v1/replays/{repair}/cancel", {})
+        await house.rest()
+        (problem,) = (await problems(house.agent))["problems"]
+        assert f"`prime replay resume {repair}`" in problem["advice"][-1]
+        house.slow = set()
+        await house.agent.ok("POST", f"/api/v1/replays/{repair}/resume", {})
+        await house.rest()
+        assert await house.wrong() == (0, 0)
+
+
 @pytest.mark.parametrize(("behavior", "warned"), [(LATEST, True), ({}, True), ({"needs_ticks": "all"}, False)])
 @in_loop
 async def test_a_task_that_runs_again_after_a_later_tick_gets_a_warning(

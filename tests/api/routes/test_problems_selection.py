@@ -137,6 +137,15 @@ async def test_a_plan_does_not_suggest_a_tick_that_only_waits_itself(tmp_path: P
 
 
 @in_loop
+async def test_a_filtered_list_shows_no_repair_of_other_jobs_with_the_same_cause(tmp_path: Path) -> None:
+    async with outage(tmp_path, *ROOTS) as house:
+        house.slow, sent = {"orders", "items"}, {"jobs": ["p/orders", "p/items"], "parallel": 1}
+        repair_id = (await house.agent.ok("POST", "/api/v1/repairs", sent))["repair"]["id"]
+        shown = [(await problems(house.agent, query))["problems"] for query in ("namespace=n", "namespace=m")]
+        assert [{one["replay"] for one in each} for each in shown] == [{repair_id}, {None}]
+
+
+@in_loop
 async def test_a_command_for_many_roots_outside_the_filter_names_their_place(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
