@@ -242,8 +242,7 @@ def _with_output(
 
 
 def _after(response: dict[str, Any], outcome: str) -> None:
-    run_id, state = response["run"]["id"], response["run"]["state"]
-    formatting.output(response, f"{run_id} {outcome}" + ("" if outcome == f"is marked {state}" else f": {state}"))
+    formatting.output(response, f"{response['run']['id']} {outcome}: {response['run']['state']}")
     if not formatting.wants_document():
         show_applied(response)
 
