@@ -5,14 +5,19 @@ from __future__ import annotations
 import pytest
 
 from agent.runtable.table import Table, unpack_run
+from tests.effort import effort
 from tests.releases.logs import HERE, kept, play
 
+RELEASES = sorted((path.parent.name for path in HERE.glob("*/logs.xz")), key=lambda name: [*map(int, name.split("."))])
 
-@pytest.mark.parametrize("release", sorted(path.parent.name for path in HERE.glob("*/logs.xz")))
+
+@pytest.mark.parametrize("release", RELEASES)
 def test_every_log_of_a_release_gives_the_codes_the_records_and_the_table_of_then(release: str) -> None:
     logs = kept(release)
     assert len(logs) > 500
-    for then in logs:
+    # Successive releases record nearly the same cases. Each adds time, so CI plays a quarter of the older ones.
+    step = 1 if release == RELEASES[-1] else effort(short=4, long=1)
+    for then in logs[RELEASES.index(release) % step :: step]:
         now = play(then.log)
         assert now.codes == then.codes
         assert [*map(unpack_run, now.records)] == [*map(unpack_run, then.records)]

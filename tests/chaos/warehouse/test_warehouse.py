@@ -114,7 +114,7 @@ def warehouse(*arguments: object) -> str:
 
 def within_effort(cases: dict[str, Any]) -> list[Any]:
     """Return cases as parameters. The longest stories take most of the time, so only `make long` runs them."""
-    return [pytest.param(case, id=name) for name, case in cases.items() if case[1] <= effort(short=7, long=14)]
+    return [pytest.param(case, id=name) for name, case in cases.items() if case[1] <= effort(short=4, long=14)]
 
 
 @pytest.mark.slow
