@@ -41,7 +41,7 @@ from agent.runtable.rows.model import Attempt, AttemptState, Instance, InstanceS
 from agent.runtable.runs import concurrency, gates, items, lifecycle, past, patience, replays, requests, workspaces
 from agent.runtable.runs.lifecycle import FinishedRun
 from agent.runtable.table import Table
-from agent.runtable.ticks import awaited_ticks, spared_runs, stale_ticks
+from agent.runtable.ticks import awaited_ticks, claims, spared_runs, stale_ticks
 
 FIRED_MAX: Final = 1000  # deadlines per AdvanceTime; the rest fires with the next one (P12)
 REPORT_OFF_MS: Final = 90_000  # tolerated error of the times in a worker's report
@@ -205,6 +205,7 @@ def _touch(table: Table, *run_ids: str, size_later: bool = False) -> tuple[Finis
         repairs.end_if_overtaken(table, run)
         todo += past.settle(table, run)
         gates.settle(table, run)
+        claims.settle(table, run)
         todo += concurrency.settle(table, run)
         lifecycle.settle(table, run)
         if run.held and table.rows.level >= levels.LATE_IN_QUEUES:  # a mark or a released claim can end its wait

@@ -125,7 +125,7 @@ ENDED_ITEMS: Final = 16  # a later tick cancels no run of a repair whose items h
 
 # 0.21.0
 NEW_OVERTAKERS: Final = 17  # `OVERTAKING_RUNS` also holds for ticks after the plan, until one succeeds or fails
-AWAITED_FIRST: Final = 17  # new runs wait for the older ticks of a repair that could never run after them, in order
+AWAITED_FIRST: Final = 17  # new runs wait for a repair's older ticks that are at work or awaited, then keep order
 FRESH_REPAIRS: Final = 17  # `--stale` leaves out a tick whose input stays stale, and may end its waiting run
 PATIENT_BACKLOGS: Final = 17  # the runs that a repair needs do not time out behind other work, or for lack of slots
 

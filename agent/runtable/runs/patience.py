@@ -31,10 +31,13 @@ def waits_at_gate(table: Table, run: Run) -> bool:
 
 
 def waits_for_place(table: Table, run: Run) -> bool:
-    """Return whether a held run outlasts its queue time-out. A plan has no tick that became due after it."""
-    of_tick = run.origin in TICK_ORIGINS and table.rows.level >= levels.PATIENT_QUEUES
-    delayed = of_tick and (_is_piled_up(table, run) or _waits_for_repair(table, run, run.scheduled_at_ms))
-    return delayed or (of_tick and _is_in_backlog(table, run))
+    """Return whether a held run outlasts its queue time-out. A plan has no tick that became due after it.
+
+    A needed run also outlasts one that only waits in its place, because the repair may have extended that wait.
+    """
+    if run.origin not in TICK_ORIGINS or table.rows.level < levels.PATIENT_QUEUES:
+        return False
+    return _is_needed(table, run) or _is_piled_up(table, run) or _waits_for_repair(table, run, run.scheduled_at_ms)
 
 
 def waits_for_slot(table: Table, run: Run, instance: Instance) -> bool:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
+from itertools import chain
 from operator import attrgetter
 from typing import Final
 
 from agent.runtable import levels
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import OnFailure
-from agent.runtable.rows.model import NEVER, Origin, Overlap, Run
+from agent.runtable.rows.model import NEVER, InstanceState, Origin, Overlap, Run
 from agent.runtable.rows.replay_rows import Replay, ReplayJob
 from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.table import Table
@@ -61,22 +62,44 @@ def claim_new(table: Table, run: Run) -> None:
             run.claimed, run.deadline_ms = replay.id, 0
 
 
+def settle(table: Table, run: Run) -> None:
+    """Claim a scheduled run that has just begun, if a repair goes first. Release those that a repair's run has held."""
+    if run.replay and run.begun and not _is_at_work(run):
+        release_later(table, run.replay, run.project, run.job)
+    is_new = run.begun and not run.ending and all(each.state is InstanceState.PENDING for each in run.instances)
+    if is_new and (first := goes_first(table, run)):
+        run.claimed, run.deadline_ms = first, 0
+
+
 def goes_first(table: Table, run: Run) -> str:
-    """Return the repair for whose older ticks a scheduled run waits (`RepairTerms.awaited`); "" = there is none."""
+    """Return the repair for whose older ticks a scheduled run waits; "" = there is none.
+
+    In a job of `RepairTerms.awaited` it waits for all of them. In another one whose ticks keep their order it waits for
+    a run at work, which would otherwise end last, or be cancelled halfway.
+    """
     key, before_ms = (run.project, run.job), run.scheduled_at_ms - 1
     if run.origin is not Origin.SCHEDULE or table.rows.level < levels.AWAITED_FIRST:
         return ""
     runs = (table.rows.runs[run_id] for run_id in table.replaying.of_repairs())
-    going = {each.replay for each in runs if (each.project, each.job) == key and each.scheduled_at_ms <= before_ms}
+    older = [each for each in runs if (each.project, each.job) == key and each.scheduled_at_ms <= before_ms]
+    overlaps = run.max_active != 1 and not any(gate.waits for gate in run.gates)
+    going, working = {each.replay for each in older}, {each.replay for each in older if overlaps and _is_at_work(each)}
     for replay in map(table.rows.replays.__getitem__, sorted({*going, *table.replaying.of_jobs.get(key, ())})):
         terms, position = replay.plan.repair, replay.plan.position(*key)
-        if terms is None or position is None or position not in terms.awaited or replay.cancelled_by is not None:
+        if terms is None or position is None or replay.final or replay.cancelled_by is not None:
             continue
         cursor, stretches = replay.progress[position].cursor or NEVER, replay.plan.jobs[position].stretches
-        is_left = any(max(first_ms, cursor + 1) <= min(last_ms, before_ms) for first_ms, last_ms in stretches)
-        if not replay.final and (replay.id in going or is_left):
+        is_left = (max(first_ms, cursor + 1) <= min(last_ms, before_ms) for first_ms, last_ms in stretches)
+        is_awaited = position in terms.awaited and (replay.id in going or any(is_left))
+        if is_awaited or (replay.id in working and position in terms.ordered):
             return replay.id
     return ""
+
+
+def _is_at_work(run: Run) -> bool:
+    """Return whether a run waits for nothing but slots. A new tick does not wait for its sensors or retries."""
+    pauses = (InstanceState.UP_FOR_RETRY, InstanceState.UNKNOWN)
+    return run.begun and not run.lends and not any(instance.state in pauses for instance in run.instances)
 
 
 def will_be_replaced(table: Table, run: Run) -> bool:
@@ -87,30 +110,37 @@ def will_be_replaced(table: Table, run: Run) -> bool:
 def release_later(table: Table, replay_id: str, project: str, job: str) -> None:
     """Release the runs of a job that have only waited for older ticks of a repair, once these have ended."""
     replay = table.rows.replays.get(replay_id)
-    if replay is None or (awaited := _awaited(replay).get((project, job))) is None:
+    terms = replay.plan.repair if replay is not None and table.rows.level >= levels.AWAITED_FIRST else None
+    if replay is None or terms is None or (position := replay.plan.position(project, job)) not in terms.ordered:
         return
-    for run in sorted(claimed_runs(table, replay, awaited, FOR_EVER), key=attrgetter("scheduled_at_ms")):
+    for run in sorted(
+        claimed_runs(table, replay, replay.plan.jobs[position], FOR_EVER), key=attrgetter("scheduled_at_ms")
+    ):
         if not will_be_replaced(table, run):
             _pass_on(table, run)
 
 
-def _awaited(replay: Replay) -> dict[tuple[str, str], ReplayJob]:
-    positions = set(replay.plan.repair.awaited if replay.plan.repair is not None else ())
-    jobs = enumerate(replay.plan.jobs if positions else ())
-    return {(job.project, job.job): job for position, job in jobs if position in positions}
+def _is_later(table: Table, run: Run, replay: Replay) -> bool:
+    """Return whether a run that a replay has claimed may have piled up behind older ticks."""
+    position = replay.plan.position(run.project, run.job)
+    if table.rows.level < levels.AWAITED_FIRST or replay.plan.repair is None or position is None:
+        return False
+    is_own = replay.plan.jobs[position].has(run.scheduled_at_ms)
+    return not is_own or position in replay.plan.repair.awaited or bool(goes_first(table, run))
 
 
 def _pass_on(table: Table, run: Run) -> None:
-    """Release a run of an awaited job, unless a repair still goes first.
+    """Release a run that has waited for older ticks, unless a repair still goes first.
 
-    Each run of such a job replaces all data, so those that have piled up must not work at once.
+    Each run of such a job may replace all data, so those that have piled up must not work at once.
     """
     if (first := goes_first(table, run)) != run.claimed:
-        if not run.max_active:
-            run.max_active, run.overlap = 1, Overlap.QUEUE
         index, key = table.concurrency, (run.project, run.job)
-        run.backlog_max = BACKLOG_GROWTH * (len(index.active(key)) + len(index.held(key)))
-        index.add(run)
+        others = (table.rows.runs[run_id] for run_id in chain(index.active(key), index.held(key)) if run_id != run.id)
+        if any(other.origin is Origin.SCHEDULE for other in others):
+            run.max_active, run.overlap = run.max_active or 1, run.overlap if run.max_active else Overlap.QUEUE
+            run.backlog_max = BACKLOG_GROWTH * (len(index.active(key)) + len(index.held(key)))
+            index.add(run)
         if run.held:
             run.deadline_ms = table.rows.time_ms + run.queue_timeout_ms
             table.deadlines.add_run(run)
@@ -125,11 +155,9 @@ def release(table: Table, run: Run) -> None:
 
 def release_all(table: Table, replays: Iterable[Replay]) -> None:
     """Release the runs that these replays have claimed and will not replace. Cost: proportional to unfinished runs."""
-    repairs = {replay.id for replay in replays if replay.plan.repair is not None}
-    going = (replay for replay in table.rows.replays.values() if replay.id in repairs or not replay.final)
-    awaited = {job for replay in going for job in _awaited(replay)} if repairs else set()
+    repairs = {replay.id: replay for replay in replays if replay.plan.repair is not None}
     for run in table.rows.runs.values() if repairs else ():
-        if run.claimed in repairs and (run.project, run.job) in awaited:
+        if run.claimed in repairs and _is_later(table, run, repairs[run.claimed]):
             _pass_on(table, run)
         elif run.claimed in repairs:
             _set_claim(table, run, "")

@@ -313,7 +313,7 @@ def _why_pending(table: Table, run: Run, instance: Instance) -> str:
         return why_behind(table, run)
     if run.claimed:
         what = "replaces this run by one with the job as it is applied now"
-        what = what if will_be_replaced(table, run) else "first runs older ticks of the job that others wait for"
+        what = what if will_be_replaced(table, run) else "first runs older ticks of the job"
         return f"waits for the repair {run.claimed}, which {what}"
     if not run.begun:
         waiting = sum(gate.waits for gate in run.gates)

@@ -100,6 +100,8 @@ BURSTS = {  # the same, with the number of a burst
     "a new tick cancels the run of an earlier repair": (111092, 10, 21, "--busy"),
     "a replay runs a replaced tick before its input is repaired": (112114, 4, 24, "--busy"),
     "a replay is ahead of a long catch-up": (113197, 14, 21, "--busy"),
+    "a new tick skips itself beside the last item of a repair": (143006, 10, 21, "--busy"),
+    "a repair extends the wait of a run that keeps its job's place": (142031, 7, 23, "--busy"),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 

@@ -9,8 +9,8 @@ from msgspec.structs import astuple, replace
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.rows.gate_rows import GatePlan
-from agent.runtable.rows.model import Origin, Overlap, Reason
-from tests.runtable.builders import HOUR_MS, mentions
+from agent.runtable.rows.model import Origin, Overlap, Reason, RetryPolicy
+from tests.runtable.builders import HOUR_MS, mentions, task
 from tests.runtable.hourly import at, on
 from tests.runtable.repairing import Repairing, repaired
 from tests.runtable.replaying import template
@@ -61,6 +61,37 @@ def test_a_new_tick_waits_for_the_older_ones_that_others_need(created: str, reas
     driver.finish("a1", reason)
     assert driver.run("new").begun, "it does not wait for the jobs below"
     assert driver.work() == (["b0"] if reason else ["b0", "b1"])
+
+
+@pytest.mark.parametrize("gated", [False, True])
+@pytest.mark.parametrize("latest", [(), (0,)])
+def test_a_new_tick_waits_for_the_one_run_of_a_repair_that_is_at_work(latest: tuple[int, ...], *, gated: bool) -> None:
+    driver = outage()
+    if gated:
+        new_tick(driver, on("source", 11))
+    driver.now_ms = at(11)
+    driver.repair(repaired("a", 0, 1, at_once=1), ordered=(0,), latest=latest)
+    assert driver.lead() == ["a0"]
+    _ = driver.ran("source", 11) if gated else new_tick(driver)
+    assert not driver.run("new").begun, "it would write at the same time, and perhaps first"
+    assert mentions(driver.why(run_id="new"), "r-1", "older")
+    driver.finish("a0")
+    assert driver.run("new").begun
+    assert driver.lead() == []
+
+
+@pytest.mark.parametrize("why", ["older level", "no order", "retry", "cancel"])
+def test_a_new_tick_waits_for_no_other_run_of_a_repair(why: str) -> None:
+    driver = outage(levels.AWAITED_FIRST - (why == "older level"))
+    driver.now_ms, run = at(11), template(task(retry=RetryPolicy(1, 60)), job="a")
+    driver.repair(repaired("a", 0, run=run), ordered=() if why == "no order" else (0,))
+    assert driver.lead() == ["a0"]
+    new_tick(driver)
+    assert driver.run("new").begun == (why in {"older level", "no order"})
+    if why == "retry":
+        driver.finish("a0", Reason.EXIT_CODE)
+    assert why != "cancel" or driver.stop().ok
+    assert driver.run("new").begun
 
 
 def test_the_cancel_of_the_repair_ends_that_wait() -> None:

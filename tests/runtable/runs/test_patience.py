@@ -98,3 +98,19 @@ def test_runs_on_which_a_repair_relies_wait_while_the_work_above_goes_on(level: 
     driver.pass_time(2 * MINUTE_MS)
     assert driver.run(working).begun, "work for which it does not wait"
     assert driver.run(below).state is RunState.UPSTREAM_FAILED
+
+
+@BOTH
+def test_the_run_of_a_repair_outlasts_one_that_waits_in_vain_in_its_place(level: int) -> None:
+    driver = Repairing(level=level)
+    driver.begin("a", "b")
+    driver.failed("a", 0)
+    limit: dict[str, Any] = {"max_active": 1, "overlap": Overlap.QUEUE}
+    keeper = driver.accept("b", 0, replace(on("a", 0), timeout_ms=3 * HOUR_MS), **limit)
+    driver.repair(repaired("b", 2, run=replace(template(job="b"), **limit)))
+    assert driver.lead() == ["b2"]
+    (run,) = driver.going()
+    for _ in range(3):
+        driver.pass_time(HOUR_MS)
+    assert driver.run(keeper).final
+    assert driver.run(run.id).final != (level == levels.PATIENT_BACKLOGS)
