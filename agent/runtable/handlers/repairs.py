@@ -175,8 +175,11 @@ def _make_run(table: Table, replay: Replay, cmd: c.RepairTick, earlier: c.Inheri
     if waiting is not None:
         _take_deadlines(run, waiting)
     table.rows.ticks[key_of(replay, cmd.job, tick_ms)] = run.id
-    touched, terms = concurrency.accept(table, run), replay.plan.repair
+    terms = replay.plan.repair
     assert terms is not None
+    if cmd.job in terms.ordered:
+        concurrency.join_backlog(table, run)
+    touched = concurrency.accept(table, run)
     if run.held and cmd.job in terms.ordered and cmd.job not in terms.latest and _keeps_order(table):
         touched += concurrency.pass_later_ticks(table, run)
     return Effect("ok", (earlier.run_id, *touched, *gates.close_again(table, [run]), *past.close_again(table, [run])))

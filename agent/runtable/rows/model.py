@@ -454,8 +454,8 @@ class Run(Row):
         last_end_index: of a run of a tick: the log index of its last end; 0 = none.
         input_changed: only at `levels.CHANGED_INPUTS`: an awaited tick has changed since it began.
         workspace: the folder that its instances share; None = its job wants none.
-        backlog_max: it is among the ticks that have piled up behind a repair. New ticks join these while fewer than so
-            many wait (`concurrency.py`); 0 = it is not.
+        backlog_max: it is among the ticks that have piled up behind a repair. If so many of these wait, their job is
+            too slow for its present limit (`concurrency.py`); 0 = it is not.
     """
 
     id: str

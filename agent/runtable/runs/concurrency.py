@@ -24,7 +24,7 @@ the queue to use its place. Its gates and sensors go on. If the place is in use 
 again, as the first in the queue. So the limit holds for hooks and tasks.
 
 The ticks that have piled up behind a repair (`ticks/claims.py`) are a *backlog*. Each of them replaces all data, so new
-ticks queue behind them even if their job has no limit. That ends with the backlog, or when it has grown too long.
+ticks and those of repairs queue among them, by their ticks, even if their job has no limit. That ends with the backlog.
 """
 
 from __future__ import annotations
@@ -42,7 +42,6 @@ from agent.runtable.runs import gates, lifecycle, sensors
 from agent.runtable.runs.places import Places
 from agent.runtable.table import Table
 from agent.runtable.ticks import tick_record
-from agent.runtable.ticks.tick_data import has_newer_data
 from agent.util.text import listed
 
 RUN_IDS_MAX: Final = 3  # run ids in one message
@@ -86,11 +85,9 @@ def accept(table: Table, run: Run) -> list[str]:
         table.add_run(run)
         return [run.id]
     if run.origin is Origin.SCHEDULE and not run.claimed:
-        run.backlog_max = _room_of_backlog(table, run)
-    if run.backlog_max and not is_limited(run):  # `settle` holds it, but not for runs that only wait at their gates
-        run.max_active, run.overlap, run.lends = 1, Overlap.QUEUE, True
-        table.add_run(run)
-        return [run.id]
+        join_backlog(table, run)
+    if run.backlog_max and not is_limited(run):
+        return _add_to_backlog(table, run)
     starts = may_start(table, run)
     if not starts and table.rows.level >= levels.QUEUED_CLAIMS and _is_in_plan(table, run):
         run.overlap = Overlap.QUEUE
@@ -106,25 +103,42 @@ def accept(table: Table, run: Run) -> list[str]:
     return [*older, run.id]
 
 
-def _room_of_backlog(table: Table, run: Run) -> int:
-    """Return the `backlog_max` of a new tick; 0 = its job has no backlog that it can join."""
+def join_backlog(table: Table, run: Run) -> None:
+    """Make a new run a part of its job's backlog, if there is one. Under a limit of the job, only while it is short."""
     held = table.concurrency.held(job_of(run))
-    if not (held and table.concurrency.backlog):
-        return 0
-    last = table.rows.runs[next(reversed(held))]
-    is_open = len(held) < last.backlog_max and not has_newer_data(table, *job_of(run), last.scheduled_at_ms)
-    return last.backlog_max if is_open else 0
+    if held and table.concurrency.backlog and not run.behind:
+        most = table.rows.runs[next(reversed(held))].backlog_max
+        run.backlog_max = most if len(held) < most or not is_limited(run) else 0
+
+
+def _add_to_backlog(table: Table, run: Run) -> list[str]:
+    """Add a run without a limit. If the backlog is too long, its job is too slow, and it gets one more place.
+
+    `settle` then holds the run, but not for those that only wait at their gates.
+    """
+    queue = [table.rows.runs[run_id] for run_id in table.concurrency.held(job_of(run))]
+    widened = [each for each in queue if each.backlog_max] if len(queue) >= run.backlog_max else []
+    for each in widened:
+        each.max_active += 1
+    started = start_held(table, job_of(run))
+    run.max_active, run.overlap, run.lends = queue[-1].max_active, Overlap.QUEUE, True
+    table.add_run(run)
+    return [*dict.fromkeys((*started, *(each.id for each in widened))), run.id]
 
 
 def pass_later_ticks(table: Table, run: Run) -> list[str]:
     """Put the last held run of a job before the runs of its later ticks. Return the ids of runs that start."""
+    _pass_later_ticks(table, run)
+    return start_held(table, job_of(run))
+
+
+def _pass_later_ticks(table: Table, run: Run) -> None:
     queue = (table.rows.runs[run_id] for run_id in table.concurrency.held(job_of(run)) if run_id != run.id)
     ahead = dropwhile(lambda one: one.origin not in TICK_ORIGINS or one.scheduled_at_ms <= run.scheduled_at_ms, queue)
     for other in list(ahead):
         table.rows.runs[other.id] = table.rows.runs.pop(other.id)  # as in `_hold`
         table.concurrency.remove(other)
         table.concurrency.add(other)
-    return start_held(table, job_of(run))
 
 
 def bring_back(table: Table, run: Run) -> None:
@@ -245,6 +259,8 @@ def _hold(table: Table, run: Run) -> None:
     if table.rows.level >= levels.SENSORS_YIELD and run.id in table.rows.runs:
         table.rows.runs[run.id] = table.rows.runs.pop(run.id)  # a restart derives the queue from the order of rows
     table.add_run(run)
+    if run.backlog_max:
+        _pass_later_ticks(table, run)
 
 
 def _skip(table: Table, run: Run) -> None:

@@ -16,7 +16,7 @@ from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.table import Table
 from agent.runtable.ticks.replay_ticks import claimants
 
-BACKLOG_GROWTH: Final = 2  # if the ticks that have piled up grow by this factor, their job cannot run one at a time
+BACKLOG_GROWTH: Final = 2  # if the ticks that have piled up grow by this factor, their job needs more places
 
 
 def rival(table: Table, job: ReplayJob) -> str | None:

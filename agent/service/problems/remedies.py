@@ -266,7 +266,7 @@ def _warn_of_old_runs(remedy: Remedy, graph: WaitGraph, roots: Sequence[Node], b
 
     The graph lacks the runs of closed ticks, so the waits are followed in the table.
     """
-    table, names, seen = graph.finder.table, set[str](), set[str]()
+    table, old, seen = graph.finder.table, dict[str, str](), set[str]()
     line = [node.ticks for node in (*roots, *map(graph.nodes.__getitem__, below))]
     for ticks in line:  # grows in the loop
         for run_id in table.awaiting.waiters_within(job_of(ticks.key), ticks.first_ms - 1, ticks.last_ms):
@@ -276,11 +276,12 @@ def _warn_of_old_runs(remedy: Remedy, graph: WaitGraph, roots: Sequence[Node], b
                 seen.add(run_id)
                 line.append(one_tick(key, run.scheduled_at_ms, TickState.RUNNING))
                 if (needs.by_window or not needs.all) and has_newer_data(table, *job_of(key), run.scheduled_at_ms):
-                    names.add(key)
+                    old[run_id] = key
         yield
-    if names:
-        risk = f"waiting runs of {listed(sorted(names))} would write after later ticks"
-        remedy.advice.insert(0, f"{risk}; if each replaces all data, first cancel them and dismiss their ticks")
+    if old:
+        risk = f"waiting runs of {listed(sorted({*old.values()}))} would write after later ticks"
+        advice = f"if each replaces all data, first cancel them ({listed(list(old))}), and dismiss what stays open"
+        remedy.advice.insert(0, f"{risk}; {advice}")
 
 
 def _tick_option(key: str, tick_ms: int) -> str:

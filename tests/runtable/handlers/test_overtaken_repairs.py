@@ -170,15 +170,49 @@ def test_a_piled_up_tick_that_waits_for_its_input_holds_up_no_newer_one() -> Non
         driver.go("bq2bq", run_id=name)
 
 
-def test_a_job_that_cannot_keep_up_one_run_at_a_time_gets_its_own_rules_back() -> None:
+def test_a_job_that_cannot_keep_up_one_run_at_a_time_gets_more_places_and_keeps_its_order() -> None:
     driver = piled_up()
-    for hour in range(14, 19):
+    driver.start("bq2bq", "z")
+    for hour in range(14, 18):
         new_tick(driver, hour=hour, name=f"n{hour}")
-    assert at_work(driver) == ["z", "n18"], "twice as many wait as had piled up"
-    for name in ("n18", "z"):
+    assert at_work(driver) == ["z"]
+    new_tick(driver, hour=18, name="n18")
+    assert at_work(driver) == ["z", "x"], "twice as many have waited as had piled up"
+    driver.end("bq2bq", None, "z")
+    names = ["x", "y", *(f"n{hour}" for hour in range(14, 19))]
+    for place, name in enumerate(names):
+        assert at_work(driver) == names[place : place + 2]
         driver.go("bq2bq", run_id=name)
     new_tick(driver, hour=19, name="n19")
-    assert at_work(driver) == ["x", "n19"]
+    assert driver.run("n19").max_active == 0
+
+
+def test_the_limit_of_a_job_that_cannot_keep_up_stays_and_its_new_ticks_time_out_again() -> None:
+    driver = piled_up(1)
+    driver.start("bq2bq", "z")
+    for hour in range(14, 20):
+        new_tick(driver, hour=hour, name=f"n{hour}", limit=1)
+    driver.pass_time(HOUR_MS)
+    assert at_work(driver) == ["z"]
+    assert [driver.run(f"n{hour}").final for hour in (17, 18, 19)] == [False, True, True]
+
+
+@pytest.mark.parametrize("limit", [0, 1])
+@pytest.mark.parametrize("cancelled", [False, True])
+def test_a_second_repair_of_a_piled_up_tick_takes_its_turn(limit: int, *, cancelled: bool) -> None:
+    driver = piled_up(limit)
+    driver.start("bq2bq", "z")
+    new_tick(driver, hour=14, name="w", limit=limit)
+    assert not cancelled or driver.cancel("y").ok
+    run = replace(template(job="a"), max_active=limit, overlap=Overlap.QUEUE if limit else Overlap.ALLOW)
+    assert driver.say(driver.command([repaired("a", 13, run=run)], name="s-", ordered=(0,), latest=(0,))).ok
+    assert driver.lead() == ["a13"]
+    (again,) = driver.going()
+    assert at_work(driver) == ["z"]
+    driver.end("bq2bq", None, "z")
+    for name in ("x", again.id, "w"):
+        assert at_work(driver) == [name]
+        driver.go("bq2bq", run_id=name)
 
 
 @pytest.mark.parametrize("limit", [0, 1])
