@@ -197,7 +197,10 @@ class Table:
         data = _encoder.encode(row) if row is not None else b""
         size = len(data) + len(key) if row is not None else 0
         # Releases before level 17 lack the last fields of these rows, and must agree on whether the table is full.
-        size -= 2 if isinstance(row, Replay) and row.plan.repair is not None else isinstance(row, Run)
+        if isinstance(row, Run):
+            size -= 1
+        elif isinstance(row, Replay) and row.plan.repair is not None:
+            size -= 2
         if isinstance(row, Row):
             self._encoded[key] = data
         else:

@@ -304,7 +304,7 @@ def _places(table: Table) -> list[dict[tuple[str, str], set[str]]]:
 def _check_concurrency(table: Table, fresh: Table) -> None:
     """Check that no job has more active runs than their limits allow, and that no run is held while there is room."""
     assert _places(table) == _places(fresh), "places"
-    assert table.concurrency.backlog == fresh.concurrency.backlog, "backlog"
+    assert table.concurrency.piled == fresh.concurrency.piled, "piled-up runs"
     for job in {(run.project, run.job) for run in table.rows.runs.values()}:
         active, held = table.concurrency.active(job), list(table.concurrency.held(job))
         assert held == list(fresh.concurrency.held(job)), f"{job}: the line has another order after a restart"

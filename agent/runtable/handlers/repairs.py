@@ -178,7 +178,7 @@ def _make_run(table: Table, replay: Replay, cmd: c.RepairTick, earlier: c.Inheri
     terms = replay.plan.repair
     assert terms is not None
     if cmd.job in terms.ordered:
-        concurrency.join_backlog(table, run)
+        concurrency.join_pile(table, run)
     touched = concurrency.accept(table, run)
     if run.held and cmd.job in terms.ordered and cmd.job not in terms.latest and _keeps_order(table):
         touched += concurrency.pass_later_ticks(table, run)

@@ -16,7 +16,7 @@ class ConcurrencySlots:
     Held runs that have lent their place come before the other held ones.
 
     Attributes:
-        backlog: the runs with `backlog_max`. Read only.
+        piled: the runs with `pile_max`. Read only.
     """
 
     def __init__(self) -> None:
@@ -25,7 +25,7 @@ class ConcurrencySlots:
         self._held: dict[JobKey, dict[str, None]] = {}
         self._behind: dict[JobKey, dict[str, None]] = {}
         self._owed: set[str] = set()  # the held runs that have lent their place
-        self.backlog: set[str] = set()
+        self.piled: set[str] = set()
 
     def add(self, run: Run) -> None:
         """Add a run, or move it to its present kind. It becomes the last of that."""
@@ -33,8 +33,8 @@ class ConcurrencySlots:
         self._drop(run, besides=kind)
         key = (run.project, run.job)
         kind.setdefault(key, {}).setdefault(run.id)
-        if run.backlog_max:
-            self.backlog.add(run.id)
+        if run.pile_max:
+            self.piled.add(run.id)
         if run.held and run.lends and run.id not in self._owed:
             self._owed.add(run.id)
             kind[key] = dict.fromkeys(sorted(kind[key], key=lambda run_id: run_id not in self._owed))
@@ -42,7 +42,7 @@ class ConcurrencySlots:
     def remove(self, run: Run) -> None:
         """Remove a run that has left the table."""
         self._drop(run)
-        self.backlog.discard(run.id)
+        self.piled.discard(run.id)
 
     def _drop(self, run: Run, besides: dict[JobKey, dict[str, None]] | None = None) -> None:
         key = (run.project, run.job)

@@ -454,7 +454,7 @@ class Run(Row):
         last_end_index: of a run of a tick: the log index of its last end; 0 = none.
         input_changed: only at `levels.CHANGED_INPUTS`: an awaited tick has changed since it began.
         workspace: the folder that its instances share; None = its job wants none.
-        backlog_max: it is among the ticks that have piled up behind a repair. If so many of these wait, their job is
+        pile_max: it is among the ticks that have piled up behind a repair. If so many of these wait, their job is
             too slow for its present limit (`concurrency.py`); 0 = it is not.
     """
 
@@ -505,7 +505,7 @@ class Run(Row):
     last_end_index: Count = 0
     workspace: Workspace | None = None
     input_changed: bool = False
-    backlog_max: Count = 0
+    pile_max: Count = 0
 
     def instance(self, name: str) -> Instance | None:
         """Return the instance with this name."""

@@ -23,8 +23,8 @@ of another run of its job. It does not count against a run of an earlier tick, n
 the queue to use its place. Its gates and sensors go on. If the place is in use when they are met, the run is held
 again, as the first in the queue. So the limit holds for hooks and tasks.
 
-The ticks that have piled up behind a repair (`ticks/claims.py`) are a *backlog*. Each of them replaces all data, so new
-ticks and those of repairs queue among them, by their ticks, even if their job has no limit. That ends with the backlog.
+The runs of a job that have waited for a repair (`ticks/claims.py`) are a *pile*. Each may replace all data. So until
+none of them waits, new runs of the schedule and of repairs queue among them by their ticks, even without a limit.
 """
 
 from __future__ import annotations
@@ -85,9 +85,9 @@ def accept(table: Table, run: Run) -> list[str]:
         table.add_run(run)
         return [run.id]
     if run.origin is Origin.SCHEDULE and not run.claimed:
-        join_backlog(table, run)
-    if run.backlog_max and not is_limited(run):
-        return _add_to_backlog(table, run)
+        join_pile(table, run)
+    if run.pile_max and not is_limited(run):
+        return _add_to_pile(table, run)
     starts = may_start(table, run)
     if not starts and table.rows.level >= levels.QUEUED_CLAIMS and _is_in_plan(table, run):
         run.overlap = Overlap.QUEUE
@@ -103,21 +103,21 @@ def accept(table: Table, run: Run) -> list[str]:
     return [*older, run.id]
 
 
-def join_backlog(table: Table, run: Run) -> None:
-    """Make a new run a part of its job's backlog, if there is one. Under a limit of the job, only while it is short."""
+def join_pile(table: Table, run: Run) -> None:
+    """Make a new run a part of its job's pile, if there is one. Under a limit of the job, only while it is short."""
     held = table.concurrency.held(job_of(run))
-    if held and table.concurrency.backlog and not run.behind:
-        most = table.rows.runs[next(reversed(held))].backlog_max
-        run.backlog_max = most if len(held) < most or not is_limited(run) else 0
+    if held and table.concurrency.piled and not (run.behind or run.pile_max):
+        most = table.rows.runs[next(reversed(held))].pile_max
+        run.pile_max = most if len(held) < most or not is_limited(run) else 0
 
 
-def _add_to_backlog(table: Table, run: Run) -> list[str]:
-    """Add a run without a limit. If the backlog is too long, its job is too slow, and it gets one more place.
+def _add_to_pile(table: Table, run: Run) -> list[str]:
+    """Add a run without a limit. If the pile is too long, its job is too slow, and it gets one more place.
 
     `settle` then holds the run, but not for those that only wait at their gates.
     """
     queue = [table.rows.runs[run_id] for run_id in table.concurrency.held(job_of(run))]
-    widened = [each for each in queue if each.backlog_max] if len(queue) >= run.backlog_max else []
+    widened = [each for each in queue if each.pile_max] if len(queue) >= run.pile_max else []
     for each in widened:
         each.max_active += 1
     started = start_held(table, job_of(run))
@@ -145,7 +145,7 @@ def bring_back(table: Table, run: Run) -> None:
     """Put a run that had ended back into the table. Gates that were not open wait again."""
     tick_record.of_run(table, run, TickState.RUNNING)
     run.held, run.lends, run.retried = False, False, table.rows.level >= levels.SENSORS_YIELD
-    run.backlog_max = 0
+    run.pile_max = 0
     if run.behind or may_start(table, run):
         _start(table, run)
     else:
@@ -248,7 +248,7 @@ def describe_limit(table: Table, run: Run) -> str:
     have = f"run {names[0]} has its place" if len(names) == 1 else f"runs {listed(names, RUN_IDS_MAX)} have theirs"
     ahead = sum(1 for _ in takewhile(lambda run_id: run_id != run.id, table.concurrency.held(job_of(run))))
     wait = f"; before it {ahead} {'waits' if ahead == 1 else 'wait'} as well" if ahead else ""
-    if run.backlog_max:
+    if run.pile_max:
         return f"ticks of {run.job} have piled up behind a repair and run in their order, and {have}{wait}"
     return f"the job {run.job} may have {places} at a time, and {have}{wait}"
 
@@ -259,7 +259,7 @@ def _hold(table: Table, run: Run) -> None:
     if table.rows.level >= levels.SENSORS_YIELD and run.id in table.rows.runs:
         table.rows.runs[run.id] = table.rows.runs.pop(run.id)  # a restart derives the queue from the order of rows
     table.add_run(run)
-    if run.backlog_max:
+    if run.pile_max:
         _pass_later_ticks(table, run)
 
 

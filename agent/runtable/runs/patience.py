@@ -25,7 +25,7 @@ Tick = tuple[str, str, int]
 
 def waits_at_gate(table: Table, run: Run) -> bool:
     """Return whether a run outlasts the time-out of a gate."""
-    rows = (row for _above, row in (_awaited_ticks(table, run, set()) if table.concurrency.backlog else ()))
+    rows = (row for _above, row in (_awaited_ticks(table, run, set()) if table.concurrency.piled else ()))
     piled_up = any(row is not None and _is_piled_up(table, row) for row in rows)
     return piled_up or _waits_for_repair(table, run) or _is_in_backlog(table, run)
 
@@ -70,7 +70,7 @@ def _period(table: Table, instance: Instance) -> tuple[int, int]:
 
 def _is_piled_up(table: Table, run: Run) -> bool:
     """Return whether a run has waited behind a repair, and its job is at work. Few runs are ahead of it (P1)."""
-    active = table.concurrency.active((run.project, run.job)) if run.backlog_max and (run.held or run.begun) else ()
+    active = table.concurrency.active((run.project, run.job)) if run.pile_max and (run.held or run.begun) else ()
     return any(table.rows.runs[run_id].begun for run_id in active)
 
 

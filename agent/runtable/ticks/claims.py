@@ -16,7 +16,7 @@ from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.table import Table
 from agent.runtable.ticks.replay_ticks import claimants
 
-BACKLOG_GROWTH: Final = 2  # if the ticks that have piled up grow by this factor, their job needs more places
+PILE_GROWTH: Final = 2  # if the ticks that have piled up grow by this factor, their job needs more places
 
 
 def rival(table: Table, job: ReplayJob) -> str | None:
@@ -113,9 +113,8 @@ def release_later(table: Table, replay_id: str, project: str, job: str) -> None:
     terms = replay.plan.repair if replay is not None and table.rows.level >= levels.AWAITED_FIRST else None
     if replay is None or terms is None or (position := replay.plan.position(project, job)) not in terms.ordered:
         return
-    for run in sorted(
-        claimed_runs(table, replay, replay.plan.jobs[position], FOR_EVER), key=attrgetter("scheduled_at_ms")
-    ):
+    runs = claimed_runs(table, replay, replay.plan.jobs[position], FOR_EVER)
+    for run in sorted(runs, key=attrgetter("scheduled_at_ms")):
         if not will_be_replaced(table, run):
             _pass_on(table, run)
 
@@ -138,8 +137,9 @@ def _pass_on(table: Table, run: Run) -> None:
         index, key = table.concurrency, (run.project, run.job)
         others = (table.rows.runs[run_id] for run_id in chain(index.active(key), index.held(key)) if run_id != run.id)
         if any(other.origin is Origin.SCHEDULE for other in others):
-            run.max_active, run.overlap = run.max_active or 1, run.overlap if run.max_active else Overlap.QUEUE
-            run.backlog_max = BACKLOG_GROWTH * (len(index.active(key)) + len(index.held(key)))
+            if not run.max_active or run.overlap is Overlap.ALLOW:
+                run.max_active, run.overlap = 1, Overlap.QUEUE
+            run.pile_max = PILE_GROWTH * (len(index.active(key)) + len(index.held(key)))
             index.add(run)
         if run.held:
             run.deadline_ms = table.rows.time_ms + run.queue_timeout_ms

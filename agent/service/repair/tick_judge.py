@@ -397,11 +397,11 @@ class TickJudge:
         return bool(row.terms.after) and needed and tick_ms > record.begun_ms and unrun
 
     def _is_older(self, job: PlannedJob, tick: PlannedTick) -> bool:
-        """Return whether a later tick has run. With `latest`, a queued one counts too, except in a backlog."""
+        """Return whether a later tick has run. With `latest`, a queued one counts too, except in a pile."""
         table = self._table
         held = (table.rows.runs[run_id] for run_id in table.concurrency.held(job.key)) if job.latest else ()
         later = (run for run in held if run.origin in TICK_ORIGINS and run.scheduled_at_ms > tick.tick_ms)
-        overtaken = not tick.unfinished and any(is_under_way(run) and not run.backlog_max for run in later)
+        overtaken = not tick.unfinished and any(is_under_way(run) and not run.pile_max for run in later)
         overtaken = overtaken or tick.tick_ms < self._marked_ms(job.key)
         return job.ordered and (overtaken or has_newer_data(table, *job.key, tick.tick_ms))
 

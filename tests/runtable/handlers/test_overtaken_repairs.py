@@ -159,7 +159,7 @@ def test_still_newer_ticks_join_those_that_have_piled_up_until_none_waits(limit:
         driver.go("bq2bq", run_id=name)
     new_tick(driver, hour=16, name="u", limit=limit)
     assert at_work(driver) == (["v"] if limit else ["v", "u"])
-    assert driver.run("u").backlog_max == 0
+    assert driver.run("u").pile_max == 0
 
 
 def test_a_piled_up_tick_that_waits_for_its_input_holds_up_no_newer_one() -> None:
