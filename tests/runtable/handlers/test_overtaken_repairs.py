@@ -94,6 +94,17 @@ def test_a_new_tick_waits_for_no_other_run_of_a_repair(why: str) -> None:
     assert driver.run("new").begun
 
 
+@pytest.mark.parametrize("level", [levels.AWAITED_FIRST, levels.AWAITED_FIRST - 1])
+def test_a_cancel_leaves_the_waiting_runs_of_its_own_ticks_as_they_were(level: int) -> None:
+    driver = outage(level)
+    for hour in (11, 12):
+        new_tick(driver, on("source", hour), hour=hour, name=f"n{hour}")
+    driver.repair(repaired("a", 11, 12), ordered=(0,))
+    assert driver.run("n11").claimed
+    assert driver.stop().ok
+    assert {(run.claimed, run.max_active, run.pile_max) for run in driver.table.rows.runs.values()} == {("", 0, 0)}
+
+
 def test_the_cancel_of_the_repair_ends_that_wait() -> None:
     driver = outage()
     repair(driver, awaited=(0,))
