@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Sequence
 
 from agent.errors import Refusal
+from agent.runtable import codec
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import Gate, GatePlan, GateState
@@ -18,7 +19,7 @@ from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.runs.gates import verdict
 from agent.runtable.runs.lifecycle import has_failed
-from agent.runtable.runs.past import past_of
+from agent.runtable.runs.past import is_needed, past_of, tick_before
 from agent.runtable.runs.repair_ticks import is_ruled_out
 from agent.runtable.table import Table
 from agent.runtable.ticks.claims import will_be_replaced
@@ -168,21 +169,30 @@ class OtherWork:
         """Return whether the unfinished run of a tick, or the one that a replay will create, may not succeed."""
         table, fails = self._table, False
         if run is not None and not run.final and not will_be_replaced(table, run):
-            before = past_of(table, run) if run.behind else None
+            past = past_of(table, run) if run.behind else None
             gates = [gate.plan for gate in run.gates[run.behind :] if gate.waits]
             fails = _is_doomed(table, run) or self._prospects.awaits_no_tick(tick) or await self._lacks_outputs(run)
             fails = fails or _may_be_overtaken(table, self._timelines, run) or _may_be_skipped(table, run)
             fails = fails or (run.held and len(self._prospects.keepers(tick)) >= run.max_active)
-            fails = fails or await self._is_shut(tick, gates, before and (before.tick_ms, before.done))
+            fails = fails or await self._is_shut(tick, gates, past and (past.tick_ms, past.done))
         for replay, position in list(claimants(table, *tick.key, tick.tick_ms)):
             fails = fails or tick.held_up  # earlier work does not wait for this repair
             fails = fails or not replay.goes_on or replay.plan.stop_on_failure  # any of its runs may fail
             fails = fails or _may_give_up(table, self._timelines, replay, position, tick.tick_ms)
             try:
-                fails = fails or await self._is_shut(tick, await self._gates(replay, position, tick.tick_ms), None)
+                before = self._former_past(tick, replay, position)
+                fails = fails or await self._is_shut(tick, await self._gates(replay, position, tick.tick_ms), before)
             except (Refusal, BlobError):  # the replay stands still, and `prime replay show` says why
                 fails = True
         return fails
+
+    def _former_past(self, tick: PlannedTick, replay: Replay, position: int) -> tuple[int, bool] | None:
+        """Return what `Prospects.before` would, if only the spec of a replay still has `depends_on_past`."""
+        key = "/".join(tick.key)
+        if is_needed(self._table, key) or not codec.run_of(replay.plan.jobs[position]).depends_on_past:
+            return None
+        past = tick_before(self._table, *tick.key, tick.tick_ms, self._timelines.of(key).previous_ms(tick.tick_ms))
+        return past and (past.tick_ms, past.done)
 
     async def _lacks_outputs(self, run: Run) -> bool:
         try:

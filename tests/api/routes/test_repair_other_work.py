@@ -526,3 +526,18 @@ async def test_a_replayed_tick_ahead_of_the_catch_up_of_its_past_may_end_stale(t
         await house.agent.until(lambda: any(run.replay for run in house.agent.replica.table.rows.runs.values()))
         left = (await house.agent.ok("POST", PLANS, {}))["plan"]["left_out"]
         assert [short(tick) for tick in left if not tick["under_way"]] == ["sums 5", "sums 6"]
+
+
+@in_loop
+async def test_a_replay_keeps_its_past_after_the_job_has_lost_it(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down, hooks = {"load 2", "report"}, [hook("page", "fail")]
+        await settle(house, job("load", days=2, hooks=hooks), job("report", days=2), ticks=4)
+        await house.apply(job("load", days=2, hooks=hooks, behavior={"depends_on_past": True, "retry": {"count": 0}}))
+        house.down, house.slow = {"load 1"}, {"load.page"}
+        house.written.clear()
+        await replay(house, "load", 1, 2)
+        await house.agent.until(lambda: "load.page 1 v1" in house.written)
+        await house.apply(job("load", days=2, hooks=hooks), job("report", "load", days=2))
+        planned, left_out = await house.plan()
+        assert (planned, left_out["report 2"]) == ([], "below")

@@ -102,6 +102,7 @@ BURSTS = {  # the same, with the number of a burst
     "a replay is ahead of a long catch-up": (113197, 14, 21, "--busy"),
     "a new tick skips itself beside the last item of a repair": (143006, 10, 21, "--busy"),
     "a repair extends the wait of a run that keeps its job's place": (142031, 7, 23, "--busy"),
+    "only the spec of a replay still depends on the past": (147071, 13, 1),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 
