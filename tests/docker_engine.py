@@ -15,6 +15,7 @@ from typing import NoReturn
 import pytest
 
 from executors.pidfd import open_pidfd, send_signal
+from tests.freezing import freeze
 
 SCRIPTS = Path(__file__).parent.parent / "scripts"
 IMAGE = "busybox:1.36"
@@ -42,9 +43,13 @@ class OwnEngine:
         options = ["--keep-data"] if keep_data else []
         _script("docker-engine", "stop", "--dir", str(self.directory), *options)
 
-    def signal(self, number: signal.Signals) -> None:
-        """Send a signal to dockerd alone."""
-        os.kill(self._pid(), number)
+    def freeze(self) -> None:
+        """Let dockerd alone hang; its containers go on."""
+        freeze(self._pid())
+
+    def thaw(self) -> None:
+        """Let dockerd go on."""
+        os.kill(self._pid(), signal.SIGCONT)
 
     def kill(self) -> None:
         """SIGKILL dockerd, and return when it is gone."""

@@ -16,6 +16,7 @@ from agent.client import Client, path
 from agent.security.cluster_keys import Keys, create, new_key
 from tests.e2e.agents import AgentProcess
 from tests.e2e.ports import free_ports
+from tests.freezing import freeze
 from tests.waiting import WAIT_S, until
 
 ASK_S: Final = 5.0
@@ -87,9 +88,8 @@ class Member(AgentProcess):
 
     def freeze(self) -> None:
         """SIGSTOP: it is there and does nothing. Returns when it stands still."""
-        os.kill(self.pid, signal.SIGSTOP)
         self.frozen = True
-        until(lambda: Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()[0] == "T", "it stands")
+        freeze(self.pid)
 
     def thaw(self) -> None:
         """SIGCONT."""

@@ -24,6 +24,7 @@ from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.e2e.chaos.site import engines, parent
 from tests.e2e.cluster import Cluster, Member, cluster, submit, wait_final
 from tests.e2e.conftest import Start
+from tests.freezing import freeze
 from tests.waiting import until
 
 TERMS = {"ttl": 4, "stop": 1, "kill": 2, "rho": 0.01}
@@ -137,7 +138,7 @@ def test_the_work_of_an_agent_that_is_gone_ends_before_another_begins_it(
         kill_with_engine(victim)
         wait_works_on(work)
     else:
-        os.kill(victim.pid, signal.SIGSTOP)
+        freeze(victim.pid)
         assert victim.wait_exit() == -signal.SIGKILL  # by its watchdog: it could go on where it was
     others = three.client(one for one in three.members if one is not victim)
     work.wait_attempt(2)
@@ -274,7 +275,7 @@ def test_a_watchdog_that_hangs_is_replaced_and_work_goes_on(start_agent: Start) 
     agent = start_agent("a", "--executors", "process")
     agent.apply("short", "echo done")
     first = watchdog_of(agent)
-    os.kill(first, signal.SIGSTOP)
+    freeze(first)
     run_id = agent.submit("short")
     assert agent.wait_final(run_id)["state"] == "success"
     assert watchdog_of(agent) != first

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import signal
 import subprocess
 import time
 from collections.abc import Iterator
@@ -47,7 +46,7 @@ def three(docker_engine: OwnEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPa
         one.client().put("/api/v1/cluster/leases", TERMS)
         yield one
     finally:
-        docker_engine.signal(signal.SIGCONT)
+        docker_engine.thaw()
         one.stop()
 
 
@@ -79,14 +78,14 @@ def test_while_the_engine_hangs_no_agent_is_lost_and_nothing_starts_twice(
     client.post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [{"path": "short/job.yaml", "yaml": JOB}]})
     before = [submit(client, "short", f"before {number}") for number in range(3)]
     until(lambda: all(client.get(path("runs", one))["run"]["state"] == "running" for one in before), "work begins")
-    docker_engine.signal(signal.SIGSTOP)
+    docker_engine.freeze()
     hung_s = time.monotonic()
     during = [submit(client, "short", f"during {number}") for number in range(3)]
     cancelled = submit(client, "short", "cancelled")
     client.post(path("runs", cancelled, "cancel"))
     until(lambda: time.monotonic() - hung_s > HUNG_S, "it hangs for longer than a lease and its margin")
     agents = client.get("/api/v1/cluster")["agents"]
-    docker_engine.signal(signal.SIGCONT)
+    docker_engine.thaw()
     assert [(one["state"], one["epoch"]) for one in agents] == [("alive", 1)] * 3
     runs = [wait_final(client, one) for one in (*before, *during)]
     assert wait_final(client, cancelled)["state"] == "cancelled"

@@ -6,7 +6,6 @@ import asyncio
 import ctypes
 import os
 import resource
-import signal
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -17,6 +16,7 @@ import pytest
 from executors.errors import NoSupervisor
 from tests.executors.contract import AT_GATE, in_loop, run, shell_release, shell_starts
 from tests.executors.processes import Processes, left_of, record_of, state_of
+from tests.freezing import freeze
 from tests.waiting import async_until
 
 SEIZE, INTERRUPT, DETACH, ANY_THREAD = 0x4206, 0x4207, 17, 0x40000000  # linux/ptrace.h, linux/wait.h
@@ -44,7 +44,7 @@ async def test_a_stopped_supervisor_is_continued_and_its_tasks_keep_their_result
         specs = [processes.spec(f"{AT_GATE}exit {code}") for code in (0, 3)]
         for spec in specs:
             await executor.start(spec)
-        os.kill(record_of(specs[0]).pid, signal.SIGSTOP)
+        freeze(record_of(specs[0]).pid)
         for spec in specs:
             await shell_release(spec)
         outcomes = await asyncio.gather(*(executor.wait(spec.name, spec.directory) for spec in specs))

@@ -36,6 +36,7 @@ from tests.executors.contract import (
     until_seen,
 )
 from tests.executors.processes import Processes, left_of, record_of, state_of, supervisor_of, task_of
+from tests.freezing import freeze
 from tests.small_disk import fill, small_disk
 
 ROOT = Path(__file__).parents[2]
@@ -386,7 +387,7 @@ class TestDeaths:
             running = processes.spec(AT_GATE)
             await executor.start(running)
             pid = supervisor_pid(running)
-            os.kill(pid, signal.SIGSTOP)
+            freeze(pid)
             executor.start_window_s = 0.2
             spec = processes.spec("")
             with pytest.raises(EngineUnreachable, match=r"0\.2 s"):
@@ -412,7 +413,7 @@ class TestDeaths:
         pid = supervisor_of(os.getpid())
         assert pid is not None
         try:
-            os.kill(pid, signal.SIGSTOP)
+            freeze(pid)
             asked += [asyncio.ensure_future(client.ask(b"no order")) for _ in range(500)]  # a queue is not as long
             done, waiting = await asyncio.wait(asked, timeout=10, return_when=asyncio.FIRST_EXCEPTION)
             assert waiting
@@ -487,7 +488,7 @@ class TestDeaths:
             await until_seen(executor, spec, b"ready")
             waiting = asyncio.create_task(executor.wait(spec.name, spec.directory))
             await asyncio.sleep(0)
-            os.kill(supervisor_pid(spec), signal.SIGSTOP)
+            freeze(supervisor_pid(spec))
             try:
                 await executor.stop(spec.name, spec.directory, 0)
                 assert left_of(spec) == []

@@ -477,11 +477,11 @@ def test_a_container_ends_with_its_lease_though_its_engine_hangs(bench: Bench, d
     container = Container(bench.root, docker_engine.url)
     words, until_s = lease(3.0)
     agent = bench.stand_in(words, guard(container.name, container.end))
-    docker_engine.signal(signal.SIGSTOP)
+    docker_engine.freeze()
     try:
         agent.kill()
         wait_until(lambda: boottime_s() > until_s + STOP_S + KILL_S)
         assert ran_until_s(container.evidence) < until_s + STOP_S + KILL_S - 0.1
     finally:
-        docker_engine.signal(signal.SIGCONT)
+        docker_engine.thaw()
         container.remove()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import signal
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -19,6 +18,7 @@ from agent.client import Client, Refused, path
 from agent.runtable import levels
 from executors import watchdog
 from tests.e2e.cluster import Cluster, Member, submit, wait_final
+from tests.freezing import freeze
 from tests.releases.installations import Installation, copy_current, unpack_earlier
 from tests.waiting import until
 
@@ -110,7 +110,7 @@ class Site:
         """Let an agent's watchdog hang, and return when the agent has another."""
         hung = watchdog.holder(member.data_dir)
         assert hung is not None
-        os.kill(hung[0], signal.SIGSTOP)
+        freeze(hung[0])
         until(lambda: watchdog.holder(member.data_dir) not in (None, hung), "another watchdog")
 
     def ticks(self) -> list[float]:

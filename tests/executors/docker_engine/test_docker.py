@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import secrets
-import signal
 import subprocess
 import sys
 import threading
@@ -775,12 +774,12 @@ def test_an_engine_that_hangs_for_a_while_is_waited_for(docker_engine: OwnEngine
             hasty = DockerExecutor(Settings(base_url=docker_engine.url, timeout_s=1))  # too short for a start
             await hasty.open()
             waiting = asyncio.create_task(hasty.wait(spec.name, spec.directory))
-            docker_engine.signal(signal.SIGSTOP)
+            docker_engine.freeze()
             try:
                 await raises_until_back(lambda: hasty.attach(spec.name, spec.directory))
                 assert not waiting.done()
             finally:
-                docker_engine.signal(signal.SIGCONT)
+                docker_engine.thaw()
             await executor.stop(spec.name, spec.directory, 0)
             assert (await waiting).exit_code == 137
             await hasty.close()
