@@ -40,7 +40,7 @@ class JobStatesQuery(ReadQuery, frozen=True):
 class RecentRunView(View, frozen=True):
     """A run of a job in short.
 
-    - `state`: that of the run. Of an unfinished one: `waiting` (for its dependencies), `queued`, `late` or `running`.
+    - `state`: that of the run. Of an unfinished one: `waiting` (for inputs or a repair), `queued`, `late` or `running`.
     - `seconds`: its duration so far, null if it has not begun.
     """
 

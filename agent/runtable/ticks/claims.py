@@ -23,14 +23,21 @@ def rival(table: Table, job: ReplayJob) -> str | None:
     """Return an unfinished replay that has yet to consider some of these ticks, or None."""
     for replay_id, position in sorted(table.replaying.of_jobs.get((job.project, job.job), {}).items()):
         replay = table.rows.replays[replay_id]
-        other, progress = replay.plan.jobs[position], replay.progress[position]
-        low_ms, high_ms = NEVER, FOR_EVER
-        if progress.cursor is not None:
-            low_ms, high_ms = (low_ms, progress.cursor - 1) if replay.plan.reverse else (progress.cursor + 1, high_ms)
+        other, (low_ms, high_ms) = replay.plan.jobs[position], time_ahead(replay, position)
         starts = (max(first_ms, low_ms) for first_ms, _last_ms in (*job.stretches, *other.stretches))
-        if not progress.exhausted and any(at <= high_ms and job.has(at) and other.has(at) for at in starts):
+        if any(at <= high_ms and job.has(at) and other.has(at) for at in starts):
             return replay_id
     return None
+
+
+def time_ahead(replay: Replay, position: int) -> tuple[int, int]:
+    """Return the first and the last time of a job that a replay has yet to consider. They cross if there is none."""
+    progress = replay.progress[position]
+    if progress.exhausted:
+        return FOR_EVER, NEVER
+    if progress.cursor is None:
+        return NEVER, FOR_EVER
+    return (NEVER, progress.cursor - 1) if replay.plan.reverse else (progress.cursor + 1, FOR_EVER)
 
 
 def claim_runs(table: Table, replay_ids: Collection[str]) -> None:

@@ -160,7 +160,7 @@ def _why(gate: Gate, awaited: list[Awaited]) -> str:
     repeatable = gate.plan.on_failure is OnFailure.WAIT and (
         gate.plan.replay or any(run.state in _BAD for run in awaited)
     )
-    after = "; a failed run can still be repeated, as `prime repair` does" if repeatable else ""
+    after = "; a failed run can still be repeated, as `prime repair` does with open ticks" if repeatable else ""
     if after and gate.plan.replay:
         after += f", unless replay {gate.plan.replay} has created it"
     return f"waits: {progress}{rule}" + (after if gate.plan.kind is GateKind.TICKS else "")

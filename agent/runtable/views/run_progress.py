@@ -13,7 +13,7 @@ LATE_MS: Final = 5 * 60_000
 class Progress(StrEnum):
     """What an unfinished run does."""
 
-    WAITING = "waiting"  # for its dependencies
+    WAITING = "waiting"  # for its dependencies, or for a repair
     QUEUED = "queued"  # could start: for a slot, a pool, or an earlier run of its job
     LATE = "late"  # the same, by its schedule, for longer than LATE_MS
     RUNNING = "running"
@@ -41,4 +41,4 @@ def late_from_ms(run: Run) -> int | None:
 
 def _waits(run: Run) -> bool:
     sensors = (instance for instance in run.instances if instance.plan.sensor is not None)
-    return any(gate.waits for gate in run.gates) or any(not sensor.final for sensor in sensors)
+    return bool(run.claimed) or any(gate.waits for gate in run.gates) or any(not sensor.final for sensor in sensors)

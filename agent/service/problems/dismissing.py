@@ -155,8 +155,8 @@ def _named(census: Census, scopes: Sequence[Scope], keys: Iterable[str]) -> list
 def _of_groups(survey: Survey, ids: Sequence[str]) -> Steps[Chosen]:
     """Return the roots of groups, and the ticks that nothing else holds up."""
     graph, chosen = survey.graph, Chosen()
-    roots = [number for number, group in survey.group_of.items() if group.id in ids]
-    others = (number for number, group in survey.group_of.items() if group.id not in ids)
+    roots = [number for number, group in survey.group_of.items() if group.is_selected(number, ids)]
+    others = (number for number, group in survey.group_of.items() if not group.is_selected(number, ids))
     kept = set((yield from reach(others, graph.under)))
     for number in (*roots, *(yield from open_below(graph, roots))):
         node = graph.nodes[number]

@@ -25,13 +25,15 @@ from agent.runtable.rows.model import (
     Origin,
     Run,
 )
+from agent.runtable.rows.replay_rows import ReplayJob
 from agent.runtable.rows.schedule_rows import SETTLED_ELSEWHERE, MissedReason, Schedule
 from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, Span, TickRecord, TickState
 from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.tick_waits import stopped_at
 from agent.runtable.table import Table
-from agent.runtable.ticks import job_names, replay_ticks, schedule_ticks
+from agent.runtable.ticks import job_names, schedule_ticks
 from agent.runtable.ticks.awaited_ticks import missed_range
+from agent.runtable.ticks.claims import time_ahead
 from agent.runtable.ticks.job_names import followed_jobs
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.jobs.undecided_ticks import UNINTENDED, reasons, stopped
@@ -136,6 +138,7 @@ class OpenTickFinder:
         self._upcoming = Upcoming()
         self._succeeded: dict[str, int] = {}
         self._own: dict[str, _Own] = {}
+        self._claims: dict[str, list[tuple[str, ReplayJob, int, int]]] = {}  # by job: a replay, and its ticks to come
         self._unfinished: dict[tuple[str, int], Unfinished] = {}
 
     def needs(self, project: str, job: str) -> Needs:
@@ -255,6 +258,10 @@ class OpenTickFinder:
         if found is None:
             record = self._record(key)
             found = self._own[key] = ((), ()) if record is None else self._from_record(key, record)
+            for replay_id, position in self.table.replaying.of_jobs.get(job_of(key), {}).items():
+                replay = self.table.rows.replays[replay_id]  # read now: it may start a tick that was found as failed
+                claim = replay.parts[0], replay.plan.jobs[position], *time_ahead(replay, position)
+                self._claims.setdefault(key, []).append(claim)
         return found
 
     def _from_record(self, key: str, record: TickRecord) -> _Own:
@@ -410,9 +417,11 @@ class OpenTickFinder:
         """Return the replay that runs the last of some ticks, or is about to."""
         run = self.tick(ticks).run if ticks.state in UNFINISHED else None
         if run is not None and run.replay:
-            return run.replay
-        found = replay_ticks.claimants(self.table, *job_of(ticks.key), ticks.last_ms)
-        return next((replay.parts[0] for replay, _position in found), None)
+            replay = self.table.rows.replays.get(run.replay)
+            return run.replay if replay is None else replay.parts[0]
+        self._look(ticks.key)
+        at_ms, known = ticks.last_ms, self._claims.get(ticks.key, ())
+        return next((name for name, job, low, high in known if low <= at_ms <= high and job.has(at_ms)), None)
 
     def _is_closed(self, ticks: Ticks) -> bool:
         key, tick_ms = ticks.key, ticks.last_ms

@@ -62,7 +62,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     The lists have one entry for each job, the selected jobs first, and are cut. The numbers are of the whole.
 
     - `id`: derived from the cause. Requests that repair or dismiss take it.
-    - `kind`: of the roots, as in `JobTicksView`.
+    - `kind`: of the roots, as in `JobTicksView`. The roots of a repair are `repairing`, also before they start.
     - `why`, `instance`, `output`: of the first root. `output` is the last line of its failed attempt, "" if unknown.
     - `hook`: `instance` if that is a hook, else "".
     - `since`: the oldest of the root ticks.

@@ -215,14 +215,15 @@ def _roots(survey: Survey, ids: Collection[str], text: str) -> Steps[Sequence[in
     found = []
     for number, its_group in survey.group_of.items():
         cause = survey.graph.cause(number)
-        if its_group.id in ids or (text and text in f"{cause.why}: {cause.output}".casefold()):
+        if its_group.is_selected(number, ids) or (text and text in f"{cause.why}: {cause.output}".casefold()):
             found.append(number)
         yield
     return found
 
 
 def _check_ids(survey: Survey, ids: Collection[str]) -> None:
-    known = {*survey.groups, *map(stale_id, survey.census.stale_by)} if ids else ()
+    groups = (its_group.ids for its_group in survey.groups.values())
+    known = {*chain.from_iterable(groups), *map(stale_id, survey.census.stale_by)} if ids else ()
     for each in ids:
         if each not in known:
             text = f"there is no problem {each!r}: it is over, or has another id now; `prime problems` lists them"

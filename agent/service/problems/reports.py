@@ -28,7 +28,7 @@ from agent.service.problems.remedies import CHANGED_TASK, remedy_of
 from agent.service.problems.scopes import Scope, selection
 from agent.service.problems.survey import Census, Group, Survey, kind_of, stale_id, total
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
-from agent.service.problems.wait_graph import Node, WaitGraph, reach
+from agent.service.problems.wait_graph import RUNS_AGAIN, Node, WaitGraph, reach
 from agent.service.problems.waits import is_stuck
 from agent.service.reach import namespace_of
 from agent.util.pacing import Steps, in_slices, paced
@@ -51,7 +51,7 @@ class Reports:
         table = census.finder.table
         counts = {key: total(ticks) async for key, ticks in in_slices(census.open.items()) if scope.has(table, key)}
         above = await paced(_nodes_above(survey, list(counts)))
-        groups = [group for group in await paced(_groups_of(survey, above)) if only in (None, group.id)]
+        groups = [group for group in await paced(_groups_of(survey, above)) if only is None or only in group.ids]
         stale = [
             (root, by_job)
             for root, by_job in census.stale_by.items()
@@ -108,9 +108,10 @@ class Reports:
                 shown[place] = replace(shown[place], changed=True)
                 if node.ticks.state is TickState.FAILED_AFTER_TASK and CHANGED_TASK not in remedy.advice:
                     remedy.advice.append(CHANGED_TASK)
-        cause = cause_of(graph, first[0][-1])
+        is_due = group.kind == OpenKind.REPAIRING and is_stuck(graph.nodes[first[0][-1]].ticks)
+        cause = Ending(RUNS_AGAIN) if is_due else cause_of(graph, first[0][-1])
         lines = ((root.job, graph.cause(numbers[-1]).output) for root, numbers in zip(shown, first, strict=True))
-        if differ_in_words(islice(lines, COMPARED_MAX)):
+        if group.kind != OpenKind.REPAIRING and differ_in_words(islice(lines, COMPARED_MAX)):
             remedy.advice.append("the errors of these jobs differ in a word; `prime run explain JOB` shows each")
         return v.ProblemGroupView(
             id=group.id,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -13,7 +13,7 @@ from agent.runtable.ticks import job_names
 from agent.service.problems.cause_patterns import common_patterns
 from agent.service.problems.endings import Endings
 from agent.service.problems.open_ticks import KINDS, OpenKind, OpenTickFinder, OpenTicks
-from agent.service.problems.tick_ranges import Ticks, job_of
+from agent.service.problems.tick_ranges import Ticks, job_of, one_tick
 from agent.service.problems.wait_graph import APART_MAX, Node, WaitGraph, reach
 from agent.service.problems.waits import is_stuck
 from agent.service.reach import Reach
@@ -49,11 +49,12 @@ class Census:
 
 @dataclass(slots=True)
 class Group:
-    """The roots with one cause.
+    """The roots with one cause, or those that one repair or replay has.
 
     Attributes:
         kind: why they are open, or would be; UNFINISHED_KIND if they only take their time.
         closed: they have ended and are not open, but hold up open ticks.
+        former: the ids that the roots of a repair would have by their causes, unless other groups have them.
     """
 
     id: str
@@ -62,6 +63,16 @@ class Group:
     roots: list[int] = field(default_factory=list)
     ticks: int = 0
     blocks: bool = False
+    former: dict[int, str] = field(default_factory=dict)
+
+    @property
+    def ids(self) -> set[str]:
+        """All ids that select some of its roots."""
+        return {self.id, *self.former.values()}
+
+    def is_selected(self, root: int, ids: Container[str]) -> bool:
+        """Return whether one of some ids selects a root of this group."""
+        return self.id in ids or self.former.get(root) in ids
 
     @property
     def order(self) -> tuple[int, bool, int, str]:
@@ -167,18 +178,36 @@ def group(graph: WaitGraph, roots: list[int]) -> Steps[tuple[dict[str, Group], d
         heads.append((kind_of(node), node.kind is None and is_stuck(node.ticks), how))
         yield
     patterns = yield from common_patterns(lines)
-    by_cause: dict[object, Group] = {}
+    ids: dict[object, str] = {}
+    groups: dict[str, Group] = {}
     group_of = {}
     for number, head, pattern in zip(roots, heads, patterns, strict=True):
-        found = by_cause.get((head, pattern))
+        if (head, pattern) not in ids:
+            ids[head, pattern] = id_of(*map(str, head), *pattern)
+        by_cause, repair = ids[head, pattern], _repair_of(graph, graph.nodes[number])
+        own_id = by_cause if repair is None else id_of(OpenKind.REPAIRING, repair)
+        found = groups.get(own_id)
         if found is None:
-            found = by_cause[head, pattern] = Group(id_of(*map(str, head), *pattern), head[0], head[1])
+            found = groups[own_id] = Group(own_id, head[0] if repair is None else OpenKind.REPAIRING, head[1])
+        if repair is not None:
+            found.former[number] = by_cause
         found.roots.append(number)
         found.ticks += graph.nodes[number].ticks.count
         found.blocks = found.blocks or number in graph.below
         group_of[number] = found
         yield
-    return {found.id: found for found in by_cause.values()}, group_of
+    for found in groups.values():
+        found.former = {number: by_cause for number, by_cause in found.former.items() if by_cause not in groups}
+        yield
+    return groups, group_of
+
+
+def _repair_of(graph: WaitGraph, node: Node) -> str | None:
+    """Return the repair or replay that runs an open root again, or has yet to come to it."""
+    ticks, finder = node.ticks, graph.finder
+    is_due = node.kind is OpenKind.REPAIRING or (node.kind is not None and is_stuck(ticks))
+    found = finder.replay_of(ticks) if is_due and not graph.is_foreign(ticks.key) else None
+    return found if found and finder.replay_of(one_tick(ticks.key, ticks.first_ms, ticks.state)) == found else None
 
 
 def kind_of(node: Node) -> str:

@@ -34,6 +34,7 @@ UNREAD: Final = "the cause is still being read"
 FREED: Final = "could not start, and nothing holds it up any more"
 GAVE_UP: Final = "gave up waiting for an input that is still unfinished"
 NOT_FOLLOWED: Final = "no run, although a job that it runs after has succeeded"
+RUNS_AGAIN: Final = "runs again"
 _GONE: Final = "its run is no longer kept"
 _WITHOUT_RECORD: Final = {
     TickState.EARLIER: "no run: the schedule began later in this cluster",
@@ -210,9 +211,11 @@ class WaitGraph:
         if tick.no_tick is not None:
             return f"waits for a time that is no tick of {job_of(tick.no_tick.key)[1]}"
         if node.kind is OpenKind.REPAIRING:
-            return "runs again"
+            return RUNS_AGAIN
         if node.kind is OpenKind.FAILED:
             return cause(run)[1]
+        if run.claimed:
+            return "waits for a repair"
         progress = progress_of(run, self.finder.now_ms)
         if progress is not Progress.WAITING:
             return "still running" if progress is Progress.RUNNING else "waits for its turn to start"

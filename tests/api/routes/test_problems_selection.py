@@ -15,7 +15,7 @@ from agent.cli import repair
 from agent.service.problems import scopes
 from tests.api.harness import in_loop
 from tests.api.incidents import problems
-from tests.api.repairing import PLANS, Warehouse, day, job, warehouse
+from tests.api.repairing import PLANS, REPAIRS, REPLAYS, Warehouse, day, job, warehouse
 
 DISMISS = "/api/v1/problems/dismiss"
 
@@ -141,8 +141,38 @@ async def test_a_filtered_list_shows_no_repair_of_other_jobs_with_the_same_cause
     async with outage(tmp_path, *ROOTS) as house:
         house.slow, sent = {"orders", "items"}, {"jobs": ["p/orders", "p/items"], "parallel": 1}
         repair_id = (await house.agent.ok("POST", "/api/v1/repairs", sent))["repair"]["id"]
-        shown = [(await problems(house.agent, query))["problems"] for query in ("namespace=n", "namespace=m")]
+        shown = [(await problems(house.agent, f"project=p&namespace={name}"))["problems"] for name in "nm"]
         assert [{one["replay"] for one in each} for each in shown] == [{repair_id}, {None}]
+
+
+@in_loop
+async def test_an_outage_is_one_problem_during_its_repair_and_keeps_its_id_for_a_second_command(tmp_path: Path) -> None:
+    async with outage(tmp_path, *ROOTS) as house:
+        (before,) = (await problems(house.agent))["problems"]
+        house.slow, sent = set(ROOTS), {"problems": [before["id"]], "parallel": 1}
+        repair_id = (await house.agent.ok("POST", REPAIRS, sent))["repair"]["id"]
+        await house.agent.until(lambda: house.written)
+        for query in ("", f"problem={before['id']}"):
+            (during,) = (await problems(house.agent, query))["problems"]
+            assert (during["kind"], during["root_ticks"], during["blocked_ticks"]) == ("repairing", 4, 2)
+            assert (during["replay"], during["command"], during["output"]) == (repair_id, "", "")
+        assert (await house.agent.ok("POST", REPAIRS, sent))["repair"] is None
+        await house.agent.ok("POST", f"{REPLAYS}/{repair_id}/cancel", {})
+        await house.rest()
+        failed, cancelled = (await problems(house.agent))["problems"]
+        assert (failed["id"], failed["root_ticks"], cancelled["kind"]) == (before["id"], 3, "cancelled")
+
+
+@in_loop
+async def test_the_rest_of_an_outage_is_shown_and_dismissed_without_the_ticks_of_a_repair(tmp_path: Path) -> None:
+    async with outage(tmp_path, *ROOTS) as house:
+        (before,) = (await problems(house.agent))["problems"]
+        house.slow = set(ROOTS)
+        await house.agent.ok("POST", REPAIRS, {"jobs": ["p/orders", "p/items"], "parallel": 1})
+        (rest,) = (await problems(house.agent, f"problem={before['id']}"))["problems"]
+        assert names(rest["roots"]) == {"rates", "clicks"}
+        done = await house.agent.ok("POST", DISMISS, {"problems": [before["id"]], "reason": "not needed"})
+        assert names(done["dismissed"]) == {"rates", "clicks"}
 
 
 @in_loop

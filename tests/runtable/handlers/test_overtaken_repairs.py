@@ -10,6 +10,7 @@ from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import Origin, Overlap, Reason, RetryPolicy
+from agent.runtable.views.run_progress import LATE_MS, Progress, progress_of
 from tests.runtable.builders import HOUR_MS, mentions, task
 from tests.runtable.hourly import at, on
 from tests.runtable.repairing import Repairing, repaired
@@ -58,6 +59,7 @@ def test_a_new_tick_waits_for_the_older_ones_that_others_need(created: str, reas
         new_tick(driver)
     assert not driver.run("new").begun
     assert mentions(driver.why(run_id="new"), "r-1", "older")
+    assert progress_of(driver.run("new"), driver.now_ms + LATE_MS) is Progress.WAITING
     driver.finish("a1", reason)
     assert driver.run("new").begun, "it does not wait for the jobs below"
     assert driver.work() == (["b0"] if reason else ["b0", "b1"])

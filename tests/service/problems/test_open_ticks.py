@@ -17,6 +17,7 @@ from agent.service.problems.job_needs import Needs
 from agent.service.problems.open_ticks import OpenTickFinder
 from tests.runtable.builders import HOUR_MS
 from tests.runtable.hourly import FIRST_MS, Hourly, at, on
+from tests.runtable.repairing import Repairing, repaired
 
 LATEST = Needs(all=False, by_window=False)
 
@@ -87,6 +88,17 @@ def test_a_failed_tick_stays_open_while_it_runs_again_and_a_successful_one_stays
     assert opened(d, "load") == [(1, 1, "repairing")]
     d.go("bq2bq", None, again)
     assert opened(d, "load") == []
+
+
+def test_a_tick_that_was_found_as_failed_keeps_the_repair_that_has_run_it_since() -> None:
+    d = Repairing()
+    d.begin("a")
+    d.failed("a", 0)
+    d.repair(repaired("a", 0))
+    finder = OpenTickFinder(d.table, {}, d.now_ms)
+    (failed,) = finder.open_ticks("p", "a")
+    assert d.work() == ["a0"]
+    assert finder.replay_of(failed) == "r-1"
 
 
 def test_a_closed_tick_without_a_success_still_blocks() -> None:
