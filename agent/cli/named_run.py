@@ -77,10 +77,8 @@ def _latest(client: Client, text: str) -> dict[str, Any] | None:
     if len(projects) > 1:
         fail(f"several projects have a job {name!r}: use {' or '.join(f'{one}/{name}' for one in projects)}", REFUSED)
     if not runs and not _PREFIX.fullmatch(text) and "notes" in response:  # older agents send no notes
-        fail(
-            "; ".join(response["notes"]) or f"the job {name} has no runs yet; `prime job run {name}` starts one",
-            REFUSED,
-        )
+        none = f"the job {name} has no runs yet, or none is kept; `prime job run {name}` starts one"
+        fail("; ".join(response["notes"]) or none, REFUSED)
     return runs[0] if runs else None
 
 

@@ -42,6 +42,7 @@ from agent.util.ids import CHARACTERS
 from agent.util.timestamps import moment
 
 PREFIX_MIN: Final = 4
+_NO_RECORD: Final = "retention has deleted its record, or the cluster was restored without its history"
 CANDIDATES_MAX: Final = 10  # ids in the message about an ambiguous one
 LIST_MAX: Final = 1000
 PREVIOUS_BATCH: Final = 20  # runs read at a time to find the previous one
@@ -121,9 +122,7 @@ class Queries:
             self.refuse_if_incomplete(f"run {run_id!r}")
             row = replica.table.rows.finished.get(begin)
             if row is not None and rights.allows_project(Role.VIEWER, row.project):  # the row has no namespace
-                text = (
-                    f"run {begin} of {row.project}/{row.job} ended with {row.state}; retention has deleted its record"
-                )
+                text = f"run {begin} of {row.project}/{row.job} ended with {row.state}; {_NO_RECORD}"
                 raise Refusal("unknown_run", text, 404)
             raise self._unknown(run_id, f"there is no run {run_id!r}; `prime run list` shows all", rights)
         return matches[0]

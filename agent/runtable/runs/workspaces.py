@@ -127,8 +127,12 @@ def count_by_agent(table: Table) -> Counter[str]:
 
 def is_missing(table: Table, run: Run, now_ms: int) -> bool:
     """Return whether a run, ended or not, had a folder that its instances could not use now."""
-    workspace = run.workspace
+    return is_unusable(table, run.workspace, run.finished_at_ms, now_ms)
+
+
+def is_unusable(table: Table, workspace: Workspace | None, ended_ms: int | None, now_ms: int) -> bool:
+    """Return the same as `is_missing`, from the folder and the end of a run."""
     if workspace is None or not workspace.agent:
         return False
-    expired = run.finished_at_ms is not None and now_ms >= run.finished_at_ms + KEEP_MS
+    expired = ended_ms is not None and now_ms >= ended_ms + KEEP_MS
     return expired or workspace.gone or _is_away(table, workspace)

@@ -304,6 +304,13 @@ def _comes_before(earlier: Instance, instance: Instance) -> bool:
     return sets_up or earlier.plan.name in instance.plan.after
 
 
+def _what_goes_first(table: Table, run: Run) -> str:
+    """Return for what a repair holds a new tick."""
+    plan = replay.plan if (replay := table.rows.replays.get(run.claimed)) else None
+    is_awaited = plan and plan.repair and plan.position(run.project, run.job) in plan.repair.awaited
+    return "first runs older ticks of the job" if is_awaited else "has an older tick of the job at work"
+
+
 def _why_pending(table: Table, run: Run, instance: Instance) -> str:
     task = run.instance(instance.plan.item_of)
     if task is not None:
@@ -313,7 +320,7 @@ def _why_pending(table: Table, run: Run, instance: Instance) -> str:
         return why_behind(table, run)
     if run.claimed:
         what = "replaces this run by one with the job as it is applied now"
-        what = what if will_be_replaced(table, run) else "first runs older ticks of the job"
+        what = what if will_be_replaced(table, run) else _what_goes_first(table, run)
         return f"waits for the repair {run.claimed}, which {what}"
     if not run.begun:
         waiting = sum(gate.waits for gate in run.gates)

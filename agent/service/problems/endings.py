@@ -18,6 +18,7 @@ import msgspec
 from agent.errors import Refusal
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, GateState
 from agent.runtable.rows.model import InstanceKind, Reason, Run, RunState
+from agent.runtable.rows.workspace_rows import Workspace
 from agent.runtable.views.explain_gates import gate_sentence
 from agent.service.context import Context
 from agent.service.problems.run_causes import cause, first_failed, how_it_failed
@@ -59,6 +60,7 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
         bundle, made_ms: the job as the run had it, and a time before which that was read.
         again_s: when it is read again, None = never.
         scope: the project and the namespace of the run.
+        workspace, ended_ms: its folder, and its end.
     """
 
     why: str = ""
@@ -75,6 +77,8 @@ class Ending(msgspec.Struct, frozen=True, gc=False):
     scope: tuple[str, str] | None = None
     hook: str = ""
     inputs: tuple[tuple[str, int, int], ...] = ()
+    workspace: Workspace | None = None
+    ended_ms: int | None = None
 
 
 class Endings:
@@ -177,6 +181,7 @@ class Endings:
         ending = msgspec.structs.replace(
             _from_record(run), run_id=run.id, bundle=run.bundle, made_ms=made_ms, scope=scope, inputs=inputs
         )
+        ending = msgspec.structs.replace(ending, workspace=run.workspace, ended_ms=run.finished_at_ms)
         try:
             async with asyncio.timeout(READ_S):
                 return msgspec.structs.replace(ending, output=await self._last_line(run))

@@ -11,7 +11,8 @@ from typing import Final
 
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.schedule_rows import OffReason
-from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.rows.tick_rows import WITHOUT_RUN, WROTE, TickState
+from agent.runtable.runs.workspaces import is_unusable
 from agent.runtable.table import Table
 from agent.runtable.ticks.job_names import followed_jobs
 from agent.runtable.ticks.replay_ticks import key_of
@@ -42,10 +43,12 @@ _NAMED: Final = frozenset(
         TickState.LOST,
     }
 )
+_NO_RUN: Final = WITHOUT_RUN | {TickState.FAILED_ELSEWHERE}
 CHANGED_TASK: Final = "only a hook has failed; if the task has changed too, the repair needs --stale and runs it again"
+_NO_FILES: Final = "the workspace of a successful task is gone, so the repair needs --stale and runs that task again"
+_MAY_RUN: Final = "lost work may still run on its agent; make sure that it has ended, because --tick confirms that"
 _RISKS: Final = {
     "older": "--older runs ticks after a later one; leave it out if each run replaces all data",
-    "tick": "--tick runs work that may have been done or stopped on purpose; if its data is there, mark it instead",
     "stale": "--stale runs tasks again that have succeeded; a load that appends doubles its rows",
 }
 
@@ -80,6 +83,7 @@ def remedy_of(
         return remedy
     named, stopped, options = list[Ticks](), dict[str, None](), set[str]()
     starts: dict[int, Ticks] = {}
+    lacks_files = False
     for place, number in enumerate((*roots, *below)):
         node = graph.nodes[number]
         ticks, is_root = node.ticks, place < len(roots)
@@ -90,6 +94,7 @@ def remedy_of(
             remedy.repairable, starts[number] = True, ticks
             named += [ticks] if ticks.state in _NAMED else []
             options.update(_options(finder, node))
+            lacks_files = lacks_files or _lacks_files(finder, node)
             if is_root:
                 stopped |= dict.fromkeys(_stopped_jobs(finder, ticks))
         yield
@@ -99,6 +104,7 @@ def remedy_of(
             starts = {number: starts[number] for number in roots}
         begin = selection(finder.table, group.id, scope, list(starts.values()), whole=len(roots) == len(group.roots))
         _complete(remedy, begin, finder, named, list(stopped))
+        remedy.advice += [_NO_FILES] if lacks_files and "stale" not in options else []
         yield from _add_resume(remedy, finder.table, named)
         yield from _add_lost_inputs(remedy, graph, roots, {graph.nodes[number].ticks.key for number in starts})
     elif remedy.replay is not None:
@@ -115,15 +121,29 @@ def _options(finder: OpenTickFinder, node: Node) -> Iterator[str]:
         yield "stale"
 
 
+def _lacks_files(finder: OpenTickFinder, node: Node) -> bool:
+    """Return whether a task has succeeded, and the hooks after it could not use its workspace any more."""
+    ending = node.ending if node.ticks.state in WROTE else None
+    return ending is not None and is_unusable(finder.table, ending.workspace, ending.ended_ms, finder.now_ms)
+
+
 def _complete(remedy: Remedy, begin: str, finder: OpenTickFinder, named: list[Ticks], stopped: list[str]) -> None:
     options = [f"--{option}" for option in remedy.options]
     remedy.advice += map(_RISKS.__getitem__, remedy.options)
+    is_lost = any(ticks.state is TickState.LOST for ticks in named)
+    remedy.advice += [_MAY_RUN] if is_lost else []
     if sum(ticks.count for ticks in named) > NAMED_MAX:
         remedy.advice.append("a repair runs these ticks only if you name them; its plan lists them")
+        longest = max(named, key=lambda ticks: ticks.count)
+        if longest.count > 1 and not is_lost:
+            command = replay_command(longest.key, longest.first_ms, longest.last_ms)
+            remedy.advice.append(f"a replay takes a range, and runs it even after later ticks: `{command}`")
     elif named:
         times = ((ticks.key, at_ms) for ticks in named for at_ms in finder.timelines.newest(ticks, NAMED_MAX)[::-1])
         options += starmap(_tick_option, times)
-        remedy.advice.append(_RISKS["tick"])
+        risk, first = "--tick runs work that may have been done or stopped on purpose", named[0]
+        instead = f"use `{_import(first.key, first.first_ms)}`" if first.state in _NO_RUN else "mark it"
+        remedy.advice.append(f"{risk}; if its data is there, {instead} instead")
     if stopped:
         project, job = job_of(stopped[0])
         more = f", as have {len(stopped) - 1} more" if len(stopped) > 1 else ""
@@ -233,8 +253,13 @@ def _give_up(node: Node) -> str:
     """Return the command that lets runs go on without the data of a node's last tick."""
     if node.run_id:
         return f"prime run mark {node.run_id} success --reason 'its data is not needed'"
-    project, job = job_of(node.ticks.key)
-    return f"prime run import {job} --project {project} --at {timestamp(node.ticks.last_ms)} --state success"
+    return _import(node.ticks.key, node.ticks.last_ms)
+
+
+def _import(key: str, tick_ms: int) -> str:
+    """Return the command that gives a success to a tick without a run."""
+    project, job = job_of(key)
+    return f"prime run import {job} --project {project} --at {timestamp(tick_ms)} --state success"
 
 
 def _for_closed(finder: OpenTickFinder, nodes: Sequence[Node]) -> Remedy:

@@ -16,7 +16,7 @@ from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import Overlap
 from agent.runtable.rows.replay_rows import TICKS_MAX
-from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.rows.tick_rows import FOR_EVER, TickState
 from agent.runtable.runs import past
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
@@ -44,6 +44,7 @@ from agent.util.timestamps import moment, timestamp
 
 AT_ONCE: Final = 100  # ticks or jobs that are processed before other tasks get their turn
 LATER_MAX: Final = 1000  # ticks of one job that a plan lists as left out, because an earlier one will outdate them
+FREQUENT_MS: Final = 3_600_000  # between two ticks
 FORESEEN_MAX: Final = 10_000  # ticks of a plan that cannot run, and are neither open nor stale yet (P12)
 
 
@@ -90,14 +91,24 @@ class Planner:
         return self._plan
 
     def _note_new_ticks(self) -> None:
-        """Name the jobs whose new ticks wait for the repair, or may be skipped while it has their places."""
+        """Name the jobs whose new ticks wait for the repair, cut it short, or are skipped while it has their places."""
         if names := ["/".join(job.key) for job in self._plan.jobs.values() if job.awaited]:
             risk = "; after a cancel they go first, and no repair can run the older ones"
             self._plan.notes.append(f"new ticks of {listed(names)} wait until the older ones are repaired{risk}")
+        if names := ["/".join(job.key) for job in self._plan.jobs.values() if self._is_soon_overtaken(job)]:
+            self._plan.notes.append(f"once a new tick of {listed(names)} has begun, older ones run only with --older")
         skipping = (job for job in self._plan.jobs.values() if job.prepared and job.prepared.overlap is Overlap.SKIP)
         keys = ["/".join(job.key) for job in skipping if any(tick.runs for tick in job.ticks.values())]
         if names := [key for key in keys if self._finder.timelines.of(key).next_ms(self._finder.now_ms) is not None]:
             self._plan.notes.append(f"`overlap: skip` may skip new ticks of {listed(names)} during the repair")
+
+    def _is_soon_overtaken(self, job: PlannedJob) -> bool:
+        """Return whether a frequent job has several ticks to run, and may run none of them after a new one."""
+        if not job.ordered or job.latest or sum(tick.runs for tick in job.ticks.values()) < 2:
+            return False
+        key, timelines = "/".join(job.key), self._finder.timelines
+        next_ms = timelines.next_ms(key, self._finder.now_ms)
+        return next_ms < FOR_EVER and timelines.next_ms(key, next_ms) - next_ms <= FREQUENT_MS
 
     def _is_own(self, key: JobKey) -> bool:
         return self._selection.reach.has_job(self._table, key)

@@ -362,4 +362,4 @@ class Prospects:
         option = f"--tick {key}@{timestamp(tick_ms)}"
         if self._finder.is_dismissed(key, tick_ms):
             return f"{what} was dismissed; add {option}, or mark it as a success"
-        return f"{what} is not selected; add {option}, or take the command of `prime problems`"
+        return f"{what} is not selected; add {option}, or first repair what `prime problems --job {key}` shows"

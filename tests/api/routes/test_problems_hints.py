@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -11,14 +12,17 @@ import pytest
 
 from agent.errors import Refusal
 from agent.runtable import commands as c
+from agent.runtable.rows.tick_rows import Span, TickState
+from agent.runtable.ticks import tick_record
 from agent.service.problems import remedies, wait_graph
 from agent.service.problems.absent_agents import absence_notes
 from agent.service.problems.scopes import ALL_JOBS
 from agent.service.reach import UNLIMITED, Reach
 from agent.util.pacing import paced
+from agent.util.timestamps import milliseconds
 from tests.api.harness import AGENT, in_loop
 from tests.api.incidents import problems
-from tests.api.repairing import BAD, LATEST, PLANS, day, dismiss, hook, job, named, settle, warehouse
+from tests.api.repairing import BAD, LATEST, PLANS, Warehouse, day, dismiss, hook, job, named, settle, warehouse
 
 RUNS = "/api/v1/runs"
 
@@ -409,3 +413,33 @@ async def test_a_job_that_needs_all_ticks_needs_no_older_before_its_first_succes
         await house.agent.until(lambda: house.written and house.agent.replica.table.rows.finished)
         (problem,) = (await problems(house.agent))["problems"]
         assert problem["repair_options"] == []
+
+
+async def advice_for(house: Warehouse, state: TickState, days: int) -> str:
+    """The notes of a problem whose ticks have this state."""
+    house.down = {"load"}
+    await settle(house, job("load", days=days), ticks=days)
+    house.down.clear()
+    through_ms = milliseconds(datetime.fromisoformat(day(days)))
+    tick_record.put(house.agent.replica.table, "p/load", Span(0, through_ms, state))
+    (problem,) = (await problems(house.agent))["problems"]
+    return "\n".join(problem["advice"])
+
+
+@pytest.mark.parametrize(
+    ("state", "days", "said", "unsaid"),
+    [
+        (TickState.LOST, 1, "may still run", "run import"),
+        (TickState.LOST, 5, "may still run", "replay create"),
+        (TickState.CANCELLED, 1, "mark it", "may still run"),
+        (TickState.RESTORED, 1, f"prime run import load --project p --at {day(1)} --state success", "mark it"),
+        (TickState.RESTORED, 5, f"prime replay create --project p load {day(1)} {day(5)}", "may still run"),
+    ],
+)
+@in_loop
+async def test_ticks_that_must_be_named_get_the_advice_for_their_state(
+    tmp_path: Path, state: TickState, days: int, said: str, unsaid: str
+) -> None:
+    async with warehouse(tmp_path) as house:
+        advice = await advice_for(house, state, days)
+        assert (said in advice, unsaid in advice) == (True, False)

@@ -59,3 +59,20 @@ async def test_a_plan_says_that_new_ticks_may_be_skipped(tmp_path: Path, overlap
         await house.apply(job("load", schedule=schedule, behavior=one_place(overlap)))
         plan = (await house.agent.ok("POST", PLANS, {"until": day(2)}))["plan"]
         assert plan["notes"] == ["`overlap: skip` may skip new ticks of p/load during the repair"] * noted
+
+
+@pytest.mark.parametrize(
+    ("interval", "older", "noted"),
+    [("0 * * * *", False, True), ("0 * * * *", True, False), ("0 0 * * *", False, False)],
+)
+@in_loop
+async def test_a_plan_says_that_a_new_tick_of_a_frequent_job_ends_its_repair(
+    tmp_path: Path, interval: str, *, older: bool, noted: bool
+) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"load"}
+        await settle(house, job("load", days=2), ticks=2)
+        schedule = {"start_date": "2100-01-01", "interval": interval}
+        await house.apply(job("load", schedule=schedule, behavior={"retry": {"count": 0}}))
+        plan = (await house.agent.ok("POST", PLANS, {"older": older}))["plan"]
+        assert (plan["total"], any("--older" in note for note in plan["notes"])) == (2, noted)
