@@ -57,7 +57,8 @@ def test_a_late_report_is_repaired_from_its_root_with_the_fix(agent: AgentProces
 def test_an_outage_of_30_jobs_is_one_problem_with_one_repair(agent: AgentProcess, page: Page, tmp_path: Path) -> None:
     reach = f"[ -e {tmp_path}/up ] || {{ echo 'connection refused' >&2; exit 2; }}"
     names = [f"table-{number:02d}" for number in range(30)]
-    apply(agent, {name: f"{reach}; echo {name} >> {tmp_path}/loaded" for name in names})
+    slow = f"until [ -e {tmp_path}/go ]; do sleep 0.2; done"
+    apply(agent, {name: f"{reach}; {slow}; echo {name} >> {tmp_path}/loaded" for name in names})
     wait_for(agent, open_ticks=30)
     (tmp_path / "up").touch()
     page.goto(f"{agent.url}/ui/")
@@ -69,7 +70,13 @@ def test_an_outage_of_30_jobs_is_one_problem_with_one_repair(agent: AgentProcess
     problem.get_by_role("button", name="Repair").click()
     expect(page.get_by_role("list", name="Plan")).to_be_visible()
     expect(page.get_by_role("dialog").get_by_role("button", name="Repair")).to_be_in_viewport(ratio=1)
-    confirm(page)
+    page.get_by_role("dialog").get_by_role("button", name="Repair").click()
+    expect(page.get_by_role("heading", level=1)).to_contain_text("Repair of")
+    until(lambda: agent.client().get("/api/v1/runs", state="running")["runs"], "the repair is at work")
+    page.goto(f"{agent.url}/ui/")
+    expect(problem).to_have_count(1)
+    expect(problem).to_contain_text("Repair under way: 0 of 30 ticks")
+    (tmp_path / "go").touch()
     wait_for(agent)
     assert sorted((tmp_path / "loaded").read_text().split()) == names
 
