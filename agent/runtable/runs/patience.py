@@ -11,7 +11,7 @@ from agent.runtable.assignment.pools import slots_of
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import NEVER, Instance, Run
 from agent.runtable.rows.tick_rows import TickRecord, TickState
-from agent.runtable.runs.tick_waits import followed_job, waited_for
+from agent.runtable.runs.tick_waits import followed_job, is_to_come, waited_for
 from agent.runtable.table import Table
 from agent.runtable.ticks.replay_ticks import claimants
 from agent.runtable.ticks.tick_data import last_run
@@ -98,6 +98,7 @@ def _is_in_backlog(table: Table, run: Run) -> bool:
             if row is not None and row.begun:
                 return True
             others += [row.id] if row is not None and row.held else []
+            others += (each.id for each in _in_its_places(table, *above))
             others += (one for replay, _ in claimants(table, *above) for one in table.replaying.runs(replay.id))
         todo += (table.rows.runs[run_id] for run_id in sorted({*others} - known))
         known.update(others)
@@ -144,3 +145,13 @@ def _before_its_run(table: Table, project: str, job: str, tick_ms: int) -> Itera
         yield *followed_job(table, project, job), tick_ms
     runs = (table.rows.runs[run_id] for run_id in table.schedule_changes.catching_up.get(f"{project}/{job}", ()))
     yield from ((project, job, run.scheduled_at_ms) for run in runs if undecided and run.scheduled_at_ms < tick_ms)
+    keepers = _in_its_places(table, project, job, tick_ms)
+    yield from ((project, job, run.scheduled_at_ms) for run in keepers if run.origin in TICK_ORIGINS)
+
+
+def _in_its_places(table: Table, project: str, job: str, tick_ms: int) -> list[Run]:
+    """Return the runs that keep a catch-up from coming to a tick. It creates no run without a free place of the job."""
+    if table.rows.level < levels.PATIENT_BACKLOGS or not is_to_come(table, project, job, tick_ms):
+        return []
+    active, places = table.concurrency.active((project, job)), table.rows.schedules[f"{project}/{job}"].terms.at_once
+    return [table.rows.runs[run_id] for run_id in active] if 0 < places <= len(active) else []

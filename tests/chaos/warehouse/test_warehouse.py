@@ -103,6 +103,7 @@ BURSTS = {  # the same, with the number of a burst
     "a new tick skips itself beside the last item of a repair": (143006, 10, 21, "--busy"),
     "a repair extends the wait of a run that keeps its job's place": (142031, 7, 23, "--busy"),
     "only the spec of a replay still depends on the past": (147071, 13, 1),
+    "a repair has the only place of a catch-up": (151117, 10, 1),
 }
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 

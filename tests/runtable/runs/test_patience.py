@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from agent.runtable import levels
 from agent.runtable.rows.model import InstanceKind, InstancePlan, Origin, Overlap, Reason, RunState
+from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.runs.patience import BACKLOG_MS
 from tests.runtable.builders import HOUR_MS, hook, task
 from tests.runtable.hourly import at, on
@@ -98,6 +99,28 @@ def test_runs_on_which_a_repair_relies_wait_while_the_work_above_goes_on(level: 
     driver.pass_time(2 * MINUTE_MS)
     assert driver.run(working).begun, "work for which it does not wait"
     assert driver.run(below).state is RunState.UPSTREAM_FAILED
+
+
+@BOTH
+@pytest.mark.parametrize(("keeper", "needed"), [("repair", False), ("repair", True), ("manual", True)])
+@pytest.mark.parametrize("places", [1, 2])
+def test_a_run_waits_for_a_catch_up_whose_job_has_no_free_place(
+    level: int, places: int, keeper: str, *, needed: bool
+) -> None:
+    driver = Repairing(level=level, awaits={"c": ["b"]})
+    driver.begin("b", "c")
+    driver.put("a", timetable=Timetable("0 * * * *", catch_up=True), at_once=places)
+    driver.now_ms = at(13)
+    driver.failed("a", 0)
+    driver.failed("c", 12)
+    below = driver.accept("b", 12, replace(on("a", 12), timeout_ms=MINUTE_MS))
+    if keeper == "manual":
+        driver.accept("a", 0, origin=Origin.MANUAL)
+    jobs = [repaired("a", 0)] if keeper == "repair" else []
+    driver.repair(*jobs, repaired("c", 12), relied_on=("p/a", "p/b") if needed else ())
+    driver.lead()
+    driver.pass_time(2 * MINUTE_MS)
+    assert driver.run(below).final != (level == levels.PATIENT_BACKLOGS and places == 1)
 
 
 @BOTH
