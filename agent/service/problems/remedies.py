@@ -130,12 +130,12 @@ def _lacks_files(finder: OpenTickFinder, node: Node) -> bool:
 def _complete(remedy: Remedy, begin: str, finder: OpenTickFinder, named: list[Ticks], stopped: list[str]) -> None:
     options = [f"--{option}" for option in remedy.options]
     remedy.advice += map(_RISKS.__getitem__, remedy.options)
-    is_lost = any(ticks.state is TickState.LOST for ticks in named)
-    remedy.advice += [_MAY_RUN] if is_lost else []
+    if any(ticks.state is TickState.LOST for ticks in named):
+        remedy.advice.append(_MAY_RUN)
     if sum(ticks.count for ticks in named) > NAMED_MAX:
         remedy.advice.append("a repair runs these ticks only if you name them; its plan lists them")
         longest = max(named, key=lambda ticks: ticks.count)
-        if longest.count > 1 and not is_lost:
+        if longest.count > 1 and longest.state in WITHOUT_RUN:
             command = replay_command(longest.key, longest.first_ms, longest.last_ms)
             remedy.advice.append(f"a replay takes a range, and runs it even after later ticks: `{command}`")
     elif named:
