@@ -34,7 +34,7 @@ QUIT_S: Final = 2.0
 LOGIN_NEEDED: Final = 530
 PORTS: Final = {"smtp": 587, "smtps": 465}
 SHAPE: Final = "smtp://USER:PASSWORD@HOST:587?from=ADDRESS"
-RELAY: Final = "prime cannot log in with OAuth, so use a relay: docs/channels.md"
+RELAY: Final = "prime cannot log in with OAuth, so use a relay: docs/reference/notifications.md"
 
 
 @dataclass(frozen=True, slots=True)

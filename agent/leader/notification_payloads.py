@@ -1,6 +1,6 @@
 """The payloads of notifications: (event, rule, target) -> a POST, a post for Slack's API or a mail. No I/O.
 
-docs/channels.md has the formats.
+docs/reference/notifications.md has the formats.
 
 Sources: Slack, "Sending messages using incoming webhooks", "Rate limits" and "chat.postMessage" (docs.slack.dev);
 PagerDuty, "Events API v2" (developer.pagerduty.com) and its schema (github.com/PagerDuty/api-schema).

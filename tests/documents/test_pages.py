@@ -17,8 +17,8 @@ from tests import reference
 from tests.reference import messages, monitoring
 
 ROOT = Path(__file__).parents[2]
-SPEC = (ROOT / "docs" / "spec.md").read_text()
-TEMPLATES = (ROOT / "docs" / "templates.md").read_text()
+JOBS = (ROOT / "docs" / "jobs.md").read_text()
+TEMPLATES = (ROOT / "docs" / "reference" / "templates.md").read_text()
 CONTEXT = {"DSTART": "2026-03-01T00:00:00Z"}
 
 _FUNCTIONS = TEMPLATES[TEMPLATES.index("## Functions") :]
@@ -38,7 +38,7 @@ def test_the_examples_of_functions_give_what_is_said(row: re.Match[str]) -> None
 
 
 def test_the_smallest_job_is_one() -> None:
-    source = SPEC[SPEC.index("```yaml\n") + 8 :]
+    source = JOBS[JOBS.index("```yaml\n") + 8 :]
     parsed = parse_job(source[: source.index("```")], "job.yaml", ())
     assert parsed.problems == ()
     assert parsed.job is not None

@@ -20,7 +20,7 @@ Part = Callable[[str], str]
 DOCUMENTS: Final[Mapping[str, Mapping[str, Part]]] = {
     "docs/configuration.md": {"settings": settings.settings},
     "docs/monitoring.md": {"alerts": monitoring.alerts, "metrics": monitoring.metrics},
-    "docs/sql.md": {"databases": databases.table},
+    "docs/reference/sql.md": {"databases": databases.table},
     "docs/reference/access.md": {"keys": keys.table("access")},
     "docs/reference/api.md": {"routes": api.routes, "codes": api.codes, "types": api.types},
     "docs/reference/cli.md": {"commands": cli.commands},

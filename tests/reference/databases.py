@@ -1,4 +1,4 @@
-"""The table of databases in docs/sql.md."""
+"""The table of databases in docs/reference/sql.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What prime knows of each database. The table in docs/sql.md is generated from `DIALECTS`."""
+"""What prime knows of each database. The table in docs/reference/sql.md is generated from `DIALECTS`."""
 
 from __future__ import annotations
 

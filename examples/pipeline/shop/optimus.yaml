@@ -9,7 +9,7 @@ project:
   variables:
     # Where the jobs leave what they make, on a host or a disk that all agents share.
     out: /tmp/prime-pipeline
-    # Answered with 2xx once the day's rates are there; docs/walkthrough.md shows a server for it.
+    # Answered with 2xx once the day's rates are there.
     rates_url: http://127.0.0.1:8899/rates
 namespaces:
   - name: daily

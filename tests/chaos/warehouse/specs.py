@@ -92,7 +92,7 @@ class Spec:
 
     @property
     def needs_all(self) -> bool:
-        """Whether each of its ticks has data of its own (docs/spec.md)."""
+        """Whether each of its ticks has data of its own (docs/schedules.md)."""
         has_length = self.window.incremental or self.window.days or self.window.hours
         return self.needs_ticks == "all" if self.needs_ticks else bool(self.catch_up or self.past or has_length)
 

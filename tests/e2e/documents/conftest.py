@@ -43,7 +43,7 @@ class Agents:
 
     @property
     def address(self) -> str:
-        """HOST:PORT of an agent that runs. The walkthrough kills one."""
+        """HOST:PORT of an agent that runs."""
         for port in self.ports:
             with suppress(ConnectionRefusedError), socket.create_connection(("127.0.0.1", port)):
                 return f"127.0.0.1:{port}"

@@ -42,7 +42,7 @@ def test_in_a_clone_to_try_it_and_to_change_it(start_machine: Start, open_termin
     machine = start_machine()
     machine.connect()
     shell = open_terminal(machine)
-    follow(document("docs/first-job.md").partition(IN_CLONE)[0], shell)
+    follow(document("docs/tutorial.md").partition(IN_CLONE)[0], shell)
     assert shell.run("type prime") == (0, f"prime is {ROOT}/.venv/bin/prime\n")
     follow(document("CONTRIBUTING.md"), shell)
 

@@ -9,15 +9,12 @@ from tests.e2e.documents.reader import Shell, document, follow
 
 pytestmark = [pytest.mark.timeout(600)]
 PAGES = [
-    "docs/index.md",
     "docs/from-optimus.md",
-    "docs/spec.md",
+    "docs/jobs.md",
     "docs/tasks.md",
     "docs/notifications.md",
-    "docs/channels.md",
     "docs/cli.md",
-    "docs/run-again.md",
-    "docs/replay.md",
+    "docs/dependencies.md",
     "docs/schedules.md",
     "docs/testing.md",
     "docs/teams.md",
