@@ -1,4 +1,4 @@
-# prime in a container, as an agent unless another command is given: docs/install.md.
+# prime in a container, as an agent unless another command is given: docs/docker.md.
 ARG BASE=debian:bookworm-slim
 FROM ${BASE} AS base
 # Debian's Python is the fastest measured one: docs/performance.md. A base that has a Python keeps it.

@@ -4,7 +4,7 @@
 #   docker-compose -f deploy/compose.yaml up -d
 #   docker-compose -f deploy/compose.yaml exec agent-1 prime cluster status
 #
-# They listen on 127.0.0.1:9100, :9110 and :9120 and require a token: docs/install.md.
+# They listen on 127.0.0.1:9100, :9110 and :9120 and require a token: docs/docker.md.
 # Tasks can read the agents' keys. For several teams, use teams/compose.yaml.
 
 x-agent: &agent

@@ -1,4 +1,4 @@
-"""All metrics: names, types, labels and descriptions. The reference in docs/monitoring.md is generated from them.
+"""All metrics: names, types, labels and descriptions. docs/reference/metrics.md is generated from them.
 
 Names follow Prometheus' conventions: base units, `_total` for counters. The number of
 label values is bounded: a fixed set, or the agents, executors, pools (`statistics.POOLS_MAX`), namespaces of the

@@ -1,8 +1,8 @@
 """The settings of an agent: one table, `AgentConfig`.
 
 Each field defines a flag of `prime agent start`, an environment variable, a key of `prime.toml`, an entry of the
-sample and a row of docs/configuration.md (`sources.py`). A new setting is one new field, and a check in `_faults` if
-some of its values are invalid.
+sample and a row of docs/reference/settings.md (`sources.py`). A new setting is one new field, and a check in
+`_faults` if some of its values are invalid.
 """
 
 from __future__ import annotations
@@ -240,7 +240,7 @@ class AgentConfig:
     database: str = _setting(
         "",
         kinds.URL,
-        "Database that receives the final states of runs, the same on all agents: docs/database.md.",
+        "Database that receives the final states of runs, the same on all agents: docs/reference/database.md.",
         example=DATABASE_EXAMPLE,
     )
     secret_key: str = _setting(

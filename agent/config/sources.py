@@ -298,5 +298,5 @@ def reference() -> Iterator[str]:
         default = (
             "required" if setting.default is MISSING else f"`{setting.default_text}`" if setting.default_text else ""
         )
-        links = re.sub(r"docs/(\w+\.md)", r"[\1](\1)", setting.help)
+        links = re.sub(r"docs/([\w/-]+\.md)", r"[\1](../\1)", setting.help)
         yield f"| `{setting.key}` | {default} | {links} |"

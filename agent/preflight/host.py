@@ -79,7 +79,7 @@ def local_tasks(settings: LoadedSettings) -> Iterator[Finding]:
         find_parent(enable=False)
     except NoCgroups as error:
         text = "memory limits of local tasks would be measured, not enforced by the kernel"
-        yield Finding("cgroups", f"{text}: {error}; see docs/hosts.md", Level.NOTE)
+        yield Finding("cgroups", f"{text}: {error}; see docs/executors.md", Level.NOTE)
     if os.statvfs(nearest_existing(config.data_dir / ATTEMPTS)).f_flag & os.ST_NOEXEC:
         text = "is mounted with noexec, so tasks cannot run their own programs; mount it with exec"
         yield Finding(settings.where("data_dir"), f"{config.data_dir} {text}")

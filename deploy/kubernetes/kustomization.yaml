@@ -1,4 +1,4 @@
-# Three agents in the namespace `prime`. Create cluster.key and bootstrap.token first: docs/install.md.
+# Three agents in the namespace `prime`. Create cluster.key and bootstrap.token first: docs/kubernetes.md.
 # For further agents that follow the demand, add `components: [ephemeral]`: docs/scaling.md.
 # Tasks of the executor `process` can read the keys. For several teams, apply ../teams/kubernetes.
 apiVersion: kustomize.config.k8s.io/v1beta1

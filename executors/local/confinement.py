@@ -1,4 +1,4 @@
-"""What a local attempt gets differently if its namespace has a policy (docs/isolation.md)."""
+"""What a local attempt gets differently if its namespace has a policy (docs/policy.md)."""
 
 from __future__ import annotations
 

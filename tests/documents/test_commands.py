@@ -150,12 +150,12 @@ def test_what_a_document_tells_to_type_is_typed_by_a_test(document: Path) -> Non
         assert any(f'"{name}"' in one.read_text() for one in FOLLOWERS)
 
 
-@pytest.mark.parametrize("name", ["docs/install.md", "docs/recovery.md"])
+@pytest.mark.parametrize("name", ["install", "docker", "kubernetes", "backup", "upgrading"])
 def test_of_a_page_that_is_typed_in_parts_none_is_left_out(name: str) -> None:
-    parts = re.split(r"^##+ (.+)\n", (ROOT / name).read_text(), flags=re.MULTILINE)[1:]
+    parts = re.split(r"^##+ (.+)\n", (ROOT / "docs" / f"{name}.md").read_text(), flags=re.MULTILINE)[1:]
     shown = [heading for heading, text in zip(parts[::2], parts[1::2], strict=True) if commands_of(text)]
     tests = "".join(one.read_text() for one in FOLLOWERS)
-    assert len(shown) > 4
+    assert len(shown) > 1
     assert [heading for heading in shown if f'"{heading}"' not in tests] == []
 
 

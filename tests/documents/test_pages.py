@@ -77,8 +77,8 @@ def stop(agent: "an agent"):
 
 
 def test_every_alert_has_its_runbook() -> None:
-    runbooks = re.findall(r"runbook: docs/monitoring.md#(\w+)", monitoring.ALERTS.read_text())
-    text = (ROOT / "docs" / "monitoring.md").read_text().lower()
+    runbooks = re.findall(r"runbook: docs/reference/alerts.md#(\w+)", monitoring.ALERTS.read_text())
+    text = (ROOT / "docs" / "reference" / "alerts.md").read_text().lower()
     assert [f"### {one}" for one in runbooks] == re.findall(r"### prime\w+", text)
 
 
@@ -90,7 +90,7 @@ def test_every_code_of_a_refusal_is_told_of() -> None:
 
 
 def test_every_metric_that_is_told_of_is_one() -> None:
-    pages = ("operations", "troubleshooting", "security", "secrets", "notifications")
+    pages = ("monitoring", "troubleshooting", "sizing", "disk", "notifications", "reference/limits")
     texts = [(ROOT / "docs" / f"{name}.md").read_text() for name in pages]
     assert {name for text in texts for name in _METRIC.findall(text)} <= MEASURES.keys()
 

@@ -18,8 +18,9 @@ Part = Callable[[str], str]
 """The part's text as it stands -> as it should be."""
 
 DOCUMENTS: Final[Mapping[str, Mapping[str, Part]]] = {
-    "docs/configuration.md": {"settings": settings.settings},
-    "docs/monitoring.md": {"alerts": monitoring.alerts, "metrics": monitoring.metrics},
+    "docs/reference/settings.md": {"settings": settings.settings},
+    "docs/reference/alerts.md": {"alerts": monitoring.alerts},
+    "docs/reference/metrics.md": {"metrics": monitoring.metrics},
     "docs/reference/sql.md": {"databases": databases.table},
     "docs/reference/access.md": {"keys": keys.table("access")},
     "docs/reference/api.md": {"routes": api.routes, "codes": api.codes, "types": api.types},

@@ -1,4 +1,4 @@
-"""Alerts and metrics, for docs/monitoring.md."""
+"""Alerts and metrics, for docs/reference."""
 
 from __future__ import annotations
 

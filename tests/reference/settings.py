@@ -1,4 +1,4 @@
-"""The table of an agent's settings, for docs/configuration.md."""
+"""The table of an agent's settings, for docs/reference/settings.md."""
 
 from __future__ import annotations
 

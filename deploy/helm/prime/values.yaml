@@ -1,4 +1,4 @@
-# The release's name is that of the StatefulSet and of the service for users. docs/helm.md shows an installation.
+# The release's name is that of the StatefulSet and of the service for users. docs/kubernetes.md shows an installation.
 image:
   repository: ""  # required: your image of prime
   tag: ""  # default: the version of the chart
@@ -10,7 +10,7 @@ keysSecret: prime-keys
 # Existing namespaces for the pods of the executor `kubernetes`. The agents get permissions only there.
 taskNamespaces: [jobs]
 
-# prime.toml of all agents (docs/configuration.md). A change restarts them one by one.
+# prime.toml of all agents (docs/reference/settings.md). A change restarts them one by one.
 settings: |
   executors = ["kubernetes", "process"]
   log-max = "10Gi"

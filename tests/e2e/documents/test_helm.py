@@ -1,4 +1,4 @@
-"""`make helm`: installs the chart as docs/helm.md says on a real Kubernetes, and upgrades it. It needs root."""
+"""`make helm`: installs the chart as docs/kubernetes.md says on a real Kubernetes, and upgrades it. It needs root."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ import pytest
 
 from agent import __version__
 from tests.e2e.documents.kubernetes import fill_image
-from tests.e2e.documents.reader import Shell, document, follow
+from tests.e2e.documents.reader import Shell, document, follow, section
 from tests.kubernetes_cluster import load
 
 ROOT = Path(__file__).parents[3]
@@ -48,7 +48,8 @@ def write_image(archive: Path, tags: list[str]) -> None:
 
 
 def test_the_chart_is_installed_and_upgraded_and_keeps_its_runs(cluster: Path, tmp_path: Path) -> None:
-    install, _, upgrade = document("docs/helm.md").partition("## Upgrade")
+    install = section(document("docs/kubernetes.md"), "Install with Helm")
+    upgrade = section(document("docs/upgrading.md"), "On Kubernetes")
     (tmp_path / "deploy").symlink_to(ROOT / "deploy")
     write_image(tmp_path / "image.tar", [__version__, "next"])
     with (tmp_path / "image.tar").open("rb") as image:

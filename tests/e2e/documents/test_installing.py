@@ -1,4 +1,4 @@
-"""Each way to install prime, on a machine that has none: as docs/install.md tells."""
+"""Each way to install prime, on a machine that has none: as docs/install.md and docs/docker.md tell."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from tests.e2e.documents.reader import IN_CLONE, Shell, document, follow, sectio
 pytestmark = [pytest.mark.walk, pytest.mark.timeout(900)]  # packages are fetched, and images made
 
 INSTALL: Final = document("docs/install.md")
+UPGRADING: Final = document("docs/upgrading.md")
 PROGRAM: Final = "usr/local/bin/prime"
 GO: Final = "/var/lib/prime/go"
 
@@ -54,7 +55,7 @@ def test_by_pip_as_a_service_whose_tasks_outlive_a_restart(start_machine: Start,
     follow(section(INSTALL, "pip"), shell)
     follow(section(INSTALL, "As a service: systemd"), shell)
     run = begin_task(machine)
-    follow(section(INSTALL, "A new release"), shell)
+    follow(section(UPGRADING, "Steps"), shell)
     end_task(machine, run)
 
 
@@ -80,5 +81,6 @@ def test_as_an_image_and_three_agents_of_it(start_machine: Start, open_terminal:
     machine.install()
     machine.run("scripts/base-image")
     shell = open_terminal(machine)
-    for one in ("An image", "Three agents with Compose", "In containers"):
-        follow(section(INSTALL, one), shell)
+    for one in ("An image", "Three agents with Compose"):
+        follow(section(document("docs/docker.md"), one), shell)
+    follow(section(UPGRADING, "With Compose"), shell)

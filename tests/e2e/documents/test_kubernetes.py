@@ -21,6 +21,8 @@ from tests.waiting import until
 
 pytestmark = [pytest.mark.walk, pytest.mark.timeout(600)]
 
+PAGE: Final = document("docs/kubernetes.md")
+
 # The first item in a pod waits for the file `last`, and the others for `go`.
 WAITS: Final = """\
 echo item-began
@@ -37,8 +39,9 @@ def test_agents_on_kubernetes_run_tasks_as_pods(
     machine.install()
     kubernetes.connect(machine, cluster)
     terminal = open_terminal(machine)
-    with kubernetes.following(section(document("docs/install.md"), "Kubernetes"), machine, terminal):
-        follow(document("docs/kubernetes.md"), terminal)
+    with kubernetes.following(section(PAGE, "Install without Helm") + section(PAGE, "Connect"), machine, terminal):
+        for part in ("Run a task as a pod", "Maintain nodes"):
+            follow(section(PAGE, part), terminal)
 
 
 # -- the autoscaler --------------------------------------------------------------------------------------------------
@@ -94,7 +97,7 @@ def test_the_autoscaler_adds_agents_for_work_that_they_can_take_and_removes_them
     machine.run("sed", "-i", 's/cpu: "1"/cpu: 250m/', "deploy/kubernetes/ephemeral/deployment.yaml")  # a small node
     machine.run("sed", "-i", r"s/\(WindowSeconds:\) [0-9]*/\1 0/", "deploy/kubernetes/ephemeral/autoscaler.yaml")
     terminal = open_terminal(machine)
-    follow(section(document("docs/install.md"), "Kubernetes").partition("```console beside")[0], terminal)
+    follow(section(PAGE, "Install without Helm"), terminal)
     follow(section(document("docs/scaling.md"), "On Kubernetes"), terminal)  # still without an adapter
     token = machine.run("cat", "deploy/kubernetes/bootstrap.token").strip()
 

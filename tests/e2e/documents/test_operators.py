@@ -17,6 +17,7 @@ pytestmark = [pytest.mark.timeout(1200)]
 
 TARGETS: Final = "localhost:9090/api/v1/targets"
 KEYS: Final = "## The cluster's key"  # of docs/secrets.md; the part before it is typed with tokens
+BY_HAND: Final = "The agents wait for their cluster"  # of docs/troubleshooting.md
 Open = Callable[..., Shell]
 
 
@@ -29,9 +30,9 @@ def test_a_cluster_is_founded_changed_and_looked_after(start_machine: Start, ope
     follow(founding, *three)
     follow(text.replace(founding, ""), *three, fourth)
 
-    follow(document("docs/operations.md"), *three)
-    follow(document("docs/troubleshooting.md"), *three)
-    follow(document("docs/clocks.md"), *three)
+    follow(document("docs/sizing.md"), *three)
+    text = document("docs/troubleshooting.md")
+    follow(text.replace(section(text, BY_HAND), ""), *three)
     text = document("docs/secrets.md").partition(KEYS)[2]
     step = section(text, "Changing the key")
     follow(text.replace(step, ""), *three)
@@ -53,13 +54,12 @@ def test_a_cluster_is_saved_restored_recovered_and_founded_by_hand(start_machine
     follow(section(document("docs/cluster.md"), "Three agents"), *shells)
     kept = "prime secret list --project shop"
     assert first.run(f"printf secret | prime secret set KEPT --project shop; {kept}")[0] == 0
-    text = document("docs/recovery.md")
+    text = document("docs/backup.md")
     follow(section(text, "Save"), *shells)
-    rehearsal = document("docs/rehearsal.md")
-    follow(section(rehearsal, "Rehearse"), first)
+    follow(section(text, "Rehearse"), first)
     follow(section(text, "Restore"), *shells)
     for part in ("Resume", "Delete the copy"):
-        follow(section(rehearsal, part), first)
+        follow(section(text, part), first)
     follow(section(text, "The first start"), *shells)
     assert "KEPT" in others[0].run(kept)[1]
 
@@ -74,7 +74,7 @@ def test_a_cluster_is_saved_restored_recovered_and_founded_by_hand(start_machine
     for one in shells:
         one.run("systemctl start prime")
     until(lambda: "waits for its cluster" in first.run("prime agent ready")[1], "the first one waits")
-    follow(section(text, "Init"), *shells)
+    follow(section(document("docs/troubleshooting.md"), BY_HAND), *shells)
     for one in others:
         assert one.run("prime agent ready --wait")[0] == 0
 
@@ -112,5 +112,5 @@ def scraped(machine: Machine) -> dict[str, str]:
 def test_settings_are_checked_shown_and_tried(start_machine: Start, open_terminal: Open) -> None:
     machine = start_machine()
     machine.install()
-    follow(document("docs/configuration.md"), open_terminal(machine))
-    follow(document("docs/hosts.md"), open_terminal(machine))
+    follow(document("docs/reference/settings.md"), open_terminal(machine))
+    follow(section(document("docs/install.md"), "Check the host"), open_terminal(machine))

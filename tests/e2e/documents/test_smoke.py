@@ -25,10 +25,9 @@ def test_a_cluster_is_founded_saved_and_given_a_first_token(
 ) -> None:
     shells = [open_terminal(machine) for machine in hosts(3, start_machine)]
     follow(section(document("docs/cluster.md"), "Three agents"), *shells)
-    follow(section(document("docs/operations.md"), "Backup"), *shells)
-    assert shells[0].run("printf secret | prime secret set KEPT --project shop")[0] == 0
-    follow(section(document("docs/recovery.md"), "Save"), *shells)
-    before_tokens, heading, _ = document("docs/security.md").partition("## Tokens")
+    follow(document("docs/secrets.md").partition("\n## ")[0], *shells)
+    follow(section(document("docs/backup.md"), "Save"), *shells)
+    before_tokens, heading, _ = document("docs/security.md").partition("\n## Tokens")
     assert heading
     follow(before_tokens, *shells)
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import subprocess
+import sys
 
 import pytest
 
@@ -19,3 +21,10 @@ def test_a_tool_does_what_its_page_shows(page: str) -> None:
         follow(document(page).partition("## Chaos tests")[0], shell)
     finally:
         shell.close()
+
+
+@pytest.mark.walk
+def test_the_benchmark_of_consensus_gives_a_row() -> None:
+    words = ["--only=prime", "--loop=asyncio", "--seconds=0.2", "--repeats=1", "--kills=1"]
+    command = [sys.executable, "-m", "scripts.bench_consensus", *words]
+    assert "fsync, CURVE; asyncio |" in subprocess.check_output(command, cwd=ROOT, text=True)
