@@ -160,7 +160,7 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
         Metric("prime_namespace_slots", "The `slots` in the policy of a namespace.", ("scope",)),
         Metric(
             "prime_namespace_slots_taken",
-            "Open attempts by `project/namespace`, if there is a policy. `*` adds up those that it does not name.",
+            "Running attempts by `project/namespace`, if there is a policy. `*` adds up those that it does not name.",
             ("scope",),
         ),
         Metric("prime_namespace_instances_ready", "Instances that are ready to start, likewise.", ("scope",)),
@@ -197,7 +197,7 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
         ),
         Metric(
             "prime_ticks_open",
-            "Open ticks, as in `prime problems`: failed, cancelled, missed, upstream_failed, overdue, blocked, "
+            "Missing ticks, as in `prime problems`: failed, cancelled, missed, upstream_failed, overdue, blocked, "
             "repairing.",
             ("kind",),
         ),

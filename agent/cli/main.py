@@ -30,7 +30,7 @@ COMMANDS: Final = {
     "schema": ("agent.cli.commands.schema:schema", "Print the JSON Schema of job files, for editors"),
     "open": ("agent.cli.commands.open:open_console", "Open the web console in the browser"),
     "backfill": ("agent.cli.commands.backfill:backfill", "Load the data of past days, in order"),
-    "repair": ("agent.cli.commands.repair:repair", "Run the open ticks again, in order"),
+    "repair": ("agent.cli.commands.repair:repair", "Run the missing ticks again, in order"),
     "replay": ("agent.cli.commands.replay:replay", "Run a job again for past ticks"),
     "event": ("agent.cli.commands.notification:event", "Undelivered notifications"),
     "secret": ("agent.cli.commands.catalog:secret", "Secrets for templates"),

@@ -72,7 +72,7 @@ def test_stale_ticks_do_not_point_to_a_later_failure(applied: Prime, folder: Pat
     assert ("1 tick stale" in shown, "first, as" in shown) == (True, False)
     runs = applied("run", "list", "--job", "sums", "-o", "json").json()["runs"]
     explained = applied("run", "explain", next(run["id"] for run in runs if "01-04T" in run["scheduled_at"])).out
-    assert ("--stale" in explained, "1 open tick" in explained) == (True, True)
+    assert ("--stale" in explained, "1 missing tick" in explained) == (True, True)
 
 
 def test_a_repair_that_has_waited_for_a_replay_says_to_repair_again(
@@ -94,7 +94,7 @@ def test_a_plan_counts_ticks_under_way_apart_and_has_one_row_for_like_reasons(
         {"project": "p", "job": "b", "scheduled_at": at, "why": f"a {at} is left out", "under_way": False}
         for at in days
     ]
-    busy = {"project": "p", "job": "c", "scheduled_at": TICK, "why": "its run is at work", "under_way": True}
+    busy = {"project": "p", "job": "c", "scheduled_at": TICK, "why": "it is running", "under_way": True}
     plan = {"total": 0, "ticks": [], "notes": [], "under_way_total": 1}
     show_plan(plan | {"left_out": [*left, busy], "left_out_total": 4, "open_total": 3}, "repair")
     out, err = capsys.readouterr()
@@ -103,7 +103,7 @@ def test_a_plan_counts_ticks_under_way_apart_and_has_one_row_for_like_reasons(
     assert "leaves out 3 ticks" in err
     show_plan(plan | {"left_out": [busy], "left_out_total": 1, "open_total": 0}, "repair")
     out, err = capsys.readouterr()
-    assert (out, err.splitlines()[0]) == ("", "nothing to repair: no selected tick is open")
+    assert (out, err.splitlines()[0]) == ("", "nothing to repair: no selected tick is missing")
 
 
 def test_a_root_cause_of_several_ticks_is_not_named_by_its_last(capsys: pytest.CaptureFixture[str]) -> None:
@@ -146,7 +146,7 @@ def test_a_failed_repair_ends_with_its_successes_also_for_one_that_only_waits(ap
     assert [applied("replay", "create", name, TICK, "--wait").code for name in ("left", "right")] == [1, 1]
     failed = applied("repair", "--yes", "--wait")
     assert (failed.code, "0 of 2 ticks succeeded" in failed.out) == (1, True)
-    assert "below" not in applied("replay", "list", "-p", folder.parent.name).out
+    assert "downstream" not in applied("replay", "list", "-p", folder.parent.name).out
 
     gate.unlink()
     first = applied("repair", "--yes", "-o", "json").json()["repair"]["id"]

@@ -34,7 +34,7 @@ def made(ask: Prime, *words: str) -> Any:
 def test_a_replay_from_its_plan_to_its_second_round(daily: Prime, tmp_path: Path) -> None:
     plan = made(daily, "2024-01-01", "2024-01-03", "--dry-run")
     assert (plan.code, plan.out.count(" run ")) == (0, 3)
-    assert "3 ticks: 3 would be run, 0 passed by" in plan.err
+    assert "3 ticks: 3 would be run, 0 skipped" in plan.err
     assert daily("replay", "list", "-p", tmp_path.name).out.splitlines()[1:] == []
     done = made(daily, "2024-01-01", "2024-01-03", "--wait", "--parallel", "2")
     assert done.code == 1, done.err
@@ -106,7 +106,7 @@ def test_what_depends_on_it_runs_again_with_it(daily: Prime, folder: Path, tmp_p
     done = made(daily, "2024-01-01", "2024-01-02", "--downstream", "--wait")
     assert (done.code, "ended: 4 success; running: none" in done.out) == (0, True), done
     assert f"{tmp_path.name}/below" in done.out
-    assert f"{tmp_path.name}/daily and 1 below" in daily("replay", "list", "--job", "below").out
+    assert f"{tmp_path.name}/daily and 1 downstream" in daily("replay", "list", "--job", "below").out
 
 
 def test_the_config_of_its_runs_can_be_given(applied: Prime) -> None:

@@ -1,7 +1,8 @@
 """Texts that `apply` writes into rows. They are part of the replicated state, so these tests hold them word by word.
 
 Agents of two releases apply the same log. If they wrote other words, their tables would differ, and the consistency
-check would stop agents. A new text needs a command with a new feature level (`codec.py`).
+check would stop agents. Change a text only while the newest feature level is unreleased: the archives in
+`agent/runtable/released` keep the words of the earlier levels.
 """
 
 from __future__ import annotations
@@ -119,7 +120,7 @@ MAY_GO_ON = "the agent a1 is lost, and the work may go on there"
         (lose_until_the_time_out, [f"{LOST}, and the work may go on there"]),
         (lose_and_cancel, [LOST, "cancel, with its teardown, assumed stopped"]),
         (skip_by_exit_code, ["exit code 99 means that there was nothing to do"]),
-        (block_until_the_time_out, ["it waited in vain: no secret S", "no secret S"]),
+        (block_until_the_time_out, ["it was still blocked: no secret S", "no secret S"]),
         (mark_all, ["mark all unfinished success"]),
         (
             restore,
@@ -130,40 +131,36 @@ MAY_GO_ON = "the agent a1 is lost, and the work may go on there"
         ),
         (
             beside(Overlap.SKIP),
-            ["the job j may have 1 run at a time, and run o0 has its place (overlap: skip)"],
+            ["the job j may have 1 run at a time, and run o0 is active (overlap: skip)"],
         ),
         (
             beside(Overlap.QUEUE, 5),
             [
-                "no place was free in time: the job j may have 5 runs at a time, and runs o0, o1, o2 and 2 more have "
-                "theirs"
+                "it waited too long for its concurrency limit: the job j may have 5 runs at a time, and runs o0, o1, "
+                "o2 and 2 more are active"
             ],
         ),
     ],
 )
-def test_the_texts_of_a_run_are_those_of_earlier_releases(
-    driver: Driver, act: Callable[[Driver], None], expected: list[str]
-) -> None:
+def test_the_texts_of_a_run_are_fixed(driver: Driver, act: Callable[[Driver], None], expected: list[str]) -> None:
     act(driver)
     assert texts(driver.run()) == expected
 
 
-def test_the_text_of_a_run_that_waits_behind_another_is_that_of_earlier_releases(driver: Driver) -> None:
+def test_the_text_of_a_run_that_waits_behind_another_is_fixed(driver: Driver) -> None:
     beside(Overlap.QUEUE)(driver)
     assert texts(driver.run("r2")) == [
-        "no place was free in time: the job j may have 1 run at a time, and run o0 has its place; before it 1 waits as "
-        "well"
+        "it waited too long for its concurrency limit: the job j may have 1 run at a time, and run o0 is active; "
+        "before it 1 waits as well"
     ]
 
 
-def test_the_text_of_a_run_that_a_newer_one_cancels_is_that_of_earlier_releases(driver: Driver) -> None:
+def test_the_text_of_a_run_that_a_newer_one_cancels_is_fixed(driver: Driver) -> None:
     beside(Overlap.CANCEL_PREVIOUS)(driver)
     assert texts(driver.run("o0")) == ["cancel, as run r1 of the job was accepted (overlap: cancel_previous)"]
 
 
-def test_the_texts_of_notifications_are_those_of_earlier_releases(
-    driver: Driver, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_texts_of_notifications_are_fixed(driver: Driver, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(notification_delivery, "ENDPOINT_EVENTS_MAX", 3)
     slas = tuple(NotificationRule(EventKind.SLA_MISS, "hook", name, name, 1000) for name in ("", "bq2bq"))
     driver.submit(wants=(*slas, NotificationRule(EventKind.FAILURE, "hook", "f")))

@@ -53,9 +53,9 @@ class DismissBody(s.Request, frozen=True):
 
     - `problems`: ids of groups. It means their roots and the ticks that nothing else holds up, or their stale ticks.
       `project` and `namespace` narrow these ticks. `jobs` and a period are refused, and `stale` without stale ticks.
-    - `namespace`, `jobs`: their open ticks.
+    - `namespace`, `jobs`: their missing ticks.
     - `since`, `until`: only ticks in this period, both included.
-    - `stale`: the ticks that are stale because of these ticks, in place of open ones.
+    - `stale`: the ticks that are stale because of these ticks, instead of missing ones.
     - `seen`: the `index` of the list that the user has seen. A newer result of one of the ticks refuses the request.
     - `runs`: in place of ticks, these failed runs of events. `events`: all those of `namespace` or `jobs`.
     """
@@ -103,7 +103,7 @@ async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
 
 async def _dismiss(request: web.Request, sent: DismissBody) -> DismissalView:
     service = context_of(request).service
-    await service.queries.catch_up("list of open ticks that is certainly the newest")
+    await service.queries.catch_up("list of missing ticks that is certainly the newest")
     wanted = DismissRequest(
         problems=sent.problems,
         project=sent.project,
@@ -125,7 +125,7 @@ ROUTES: Final = (
         method="GET",
         path="/api/v1/problems",
         name="listProblems",
-        summary="Open and stale ticks by their cause, with what they block and the command that repairs them",
+        summary="Missing and stale ticks by their cause, with what they block and the command that repairs them",
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_list,
@@ -135,7 +135,7 @@ ROUTES: Final = (
         method="POST",
         path="/api/v1/problems/dismiss",
         name="dismissTicks",
-        summary="Declare that open or stale ticks, or failed events, need no repair",
+        summary="Declare that missing or stale ticks, or failed events, need no repair",
         role=Role.OPERATOR,
         scope=Within.FILTERED,
         handler=_dismiss,

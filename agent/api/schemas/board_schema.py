@@ -56,7 +56,7 @@ class JobStateView(View, frozen=True):
     - `state`: the most urgent of these. `failed`, `upstream_failed`: the last run ended like this, and its tick has
       not succeeded since. `late`: a tick has had no run for 5 minutes, or a run that can start has not started for 5
       minutes. `waiting`: a run waits for dependencies. `running`, `queued`. Otherwise the state of the last run,
-      `disabled` for a disabled schedule, or `none`. An open tick of any age sets the state too. A missed or
+      `disabled` for a disabled schedule, or `none`. A missing tick of any age sets the state too. A missed or
       overdue one gives `late`. A job that only backfills or replays have run has `success` once a tick has succeeded.
     - `open_ticks`: their number, as in `GET /api/v1/problems`.
     - `failures`: how many of its last runs have failed in a row, at most 20.
@@ -104,7 +104,7 @@ class OverviewQuery(ReadQuery, frozen=True):
 class TroubleView(View, frozen=True):
     """A job that needs attention.
 
-    - `kind`: `failed`, `upstream_failed`, `cancelled`, `late`, `waiting` for an open tick, or `running` again.
+    - `kind`: `failed`, `upstream_failed`, `cancelled`, `late`, `waiting` for a missing tick, or `running` again.
     - `run`: null if the tick has no run.
     - `instance`: the instance that failed or cannot start, "" for the run itself.
     - `output`: the last line of the failed attempt's stderr, or of its stdout if stderr is empty. "" if not available.
@@ -165,8 +165,8 @@ class NextTickView(View, frozen=True):
 class FailedJobView(View, frozen=True):
     """The failures of a job in the last 24 hours. `run` is the newest. `output` is as in `TroubleView`.
 
-    - `recovered`: it is well, and none of these ticks is open or dismissed.
-    - `dismissed`: it has no open tick, but one of these was dismissed and lacks its data.
+    - `recovered`: it is well, and none of these ticks is missing or dismissed.
+    - `dismissed`: it has no missing tick, but one of these was dismissed and lacks its data.
     """
 
     project: str

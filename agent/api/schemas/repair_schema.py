@@ -19,7 +19,7 @@ JobName = Annotated[str, msgspec.Meta(min_length=1, max_length=441)]
 
 
 class RepairRangeBody(Request, frozen=True):
-    """The open and stale ticks of a job from `first` to `last`, both included."""
+    """The missing and stale ticks of a job from `first` to `last`, both included."""
 
     project: Name
     job: Name
@@ -51,12 +51,12 @@ class BackfillBody(Request, frozen=True):
 
 
 class RepairBody(Request, frozen=True):
-    """A request to run open ticks and the open ticks below them, with the jobs as they are applied now.
+    """A request to run missing ticks and the missing ticks downstream of them, with the jobs as they are applied now.
 
     It selects the ticks of `jobs`, `ranges`, `problems` and `ticks` together. Without these it selects all.
 
     - `jobs`, `except`: `job` or `project/job`, with `*` for any characters. No tick of an excepted job runs.
-    - `upstream`, `downstream`: also select the jobs above or below `jobs`.
+    - `upstream`, `downstream`: also select the jobs upstream or downstream of `jobs`.
     - `backfill`: select the ticks of these jobs that have the data of some days and no success, and no others. It
       excludes `problems`, `ranges`, `ticks`, `since`, `until` and `match`.
     - `problems`: ids of problems and of groups of stale ticks.
@@ -126,7 +126,7 @@ class LeftOutTickView(View, frozen=True):
 
     - `include`: what includes it: `stale`, `older`, or `name` for an entry in `ticks`. Null if nothing does.
     - `ends_run`: its waiting run is ended as `upstream_failed`, because the repair would let it begin.
-    - `under_way`: it is neither open nor stale, and other work runs it.
+    - `under_way`: it is neither missing nor stale, and other work runs it.
     """
 
     project: str
@@ -147,7 +147,7 @@ class RepairPlanView(View, frozen=True):
     """What a repair does. Each list has at most the first 10,000 ticks, with the jobs in the order of dependencies.
 
     - `total`, `jobs`: the number of ticks that it runs, and of their jobs.
-    - `open_total`, `under_way_total`: how many of `left_out_total` are open or stale now, and `under_way`.
+    - `open_total`, `under_way_total`: how many of `left_out_total` are missing or stale now, and `under_way`.
     - `older_total`, `stale_total`: how many of them `older` and `stale` would include, alone or with the other.
     - `done_total`: how many ticks of a backfill have succeeded already.
     - `others`: the ids of unfinished repairs and replays that have some of the selected ticks.
@@ -172,7 +172,7 @@ class RepairView(View, frozen=True):
 
     - `replays`: their ids. The first is that of the repair. Cancel and resume of one act on all.
     - `passed`: the number of ticks that got no run.
-    - `blocked`: how many of these still need one, mostly because a tick above them has failed again.
+    - `blocked`: how many of these still need one, mostly because an upstream tick has failed again.
     - `backfill`: null if it is no backfill.
     """
 

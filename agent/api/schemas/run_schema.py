@@ -115,7 +115,7 @@ class RetryBody(Request, frozen=True):
     - `only_failed`: keep the results of instances that succeeded.
     - `assume_stopped`, `reason`: as in `CancelBody`.
     - `downstream`: also retry the runs of the same pipeline that wait for this one. For the run of a tick: repair the
-      open ticks below it, and without `only_failed` the successful ones too.
+      missing downstream ticks, and without `only_failed` the successful ones too.
     - `latest`: create a new run for the same time, with the job, plugins and variables that are applied now. It takes
       the place of this run, and the ticks that this run has held up follow.
     - `params`, `config`: with `latest`, values to change, as in `RunBody`. The others are those of this run.
@@ -282,7 +282,7 @@ class RunView(View, frozen=True):
     - `via`: the agent that received the request.
     - `deadline_at`: null until the run begins.
     - `pipeline`, `replay`: their ids, null if the run belongs to none.
-    - `repeats`: the ended run whose place it has taken, with a newer job. Null if there is none.
+    - `repeats`: the ended run that it replaces, with a newer job. Null if there is none.
     - `notifications`: of a test: what would have been sent.
     """
 
@@ -443,7 +443,7 @@ class AssetsAnswer(View, frozen=True):
 class ExplanationView(View, frozen=True):
     """Why an instance is in its state (P11).
 
-    - `stalled`: the state of its open attempt cannot be seen, because of its agent or its engine.
+    - `stalled`: the state of its running attempt cannot be seen, because of its agent or its engine.
     """
 
     instance: str

@@ -28,7 +28,7 @@ def show_plan(plan: dict[str, Any], kind: str) -> None:
     if plan.get("done_total"):
         formatting.note(f"loaded already: {count(plan['done_total'], 'tick')}; --again runs these too")
     if plan["under_way_total"]:
-        formatting.note(f"not open, and under way without a {kind}: {count(plan['under_way_total'], 'tick')}")
+        formatting.note(f"not missing, and under way without a {kind}: {count(plan['under_way_total'], 'tick')}")
     show_applied(plan)
 
 
@@ -44,7 +44,7 @@ def _summary(plan: dict[str, Any], kind: str) -> str:
         return f"{count(plan['total'], 'tick')} of {count(plan['jobs'], 'job')} to run{left}"
     if plan["open_total"] or (kind == "backfill" and excluded(plan)):
         return f"nothing to run: the plan leaves out {left_out}"
-    return "nothing to run" if kind == "backfill" else "nothing to repair: no selected tick is open"
+    return "nothing to run" if kind == "backfill" else "nothing to repair: no selected tick is missing"
 
 
 def _what(tick: dict[str, Any]) -> str:

@@ -131,7 +131,7 @@ def _show(response: dict[str, Any]) -> None:
         return
     click.echo(_result(started))
     if excluded(response["plan"]) and not response["duplicate"]:
-        rest = "the plan above says why" if started.get("backfill") else "`prime problems` shows what is still open"
+        rest = "the plan above says why" if started.get("backfill") else "`prime problems` shows what is still missing"
         formatting.note(f"the plan leaves out {count(excluded(response['plan']), 'tick')}; {rest}")
 
 

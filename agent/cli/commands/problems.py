@@ -59,7 +59,7 @@ _HAPPENED: Final = {
 @choice_options
 @click.option("--problem", help="Show one problem with all its jobs.", metavar="ID")
 @click.option("-L", "--limit", default=10, show_default=True, type=click.IntRange(1, 200), help="Problems, at most.")
-@click.option("--check", is_flag=True, help="Exit with code 1 if a tick is open or an event has failed.")
+@click.option("--check", is_flag=True, help="Exit with code 1 if a tick is missing or an event has failed.")
 @format_option
 @click.pass_context
 def problems(context: click.Context, /, *, check: bool, **selection: Any) -> None:
@@ -142,8 +142,8 @@ def _summary(response: Json) -> str:
     stale = f"; {count(response['stale_ticks'], 'stale tick')}" if response["stale_ticks"] else ""
     events = f"; {count(response['failed_event_count'], 'failed event')}" if response.get("failed_event_count") else ""
     if not response["open_ticks"]:
-        return f"no open ticks{stale}{events}"
-    ticks, jobs = count(response["open_ticks"], "open tick"), count(response["open_jobs"], "job")
+        return f"no missing ticks{stale}{events}"
+    ticks, jobs = count(response["open_ticks"], "missing tick"), count(response["open_jobs"], "job")
     return f"{count(response['problem_count'], 'problem')}: {ticks} in {jobs}{stale}{events}"
 
 
@@ -271,7 +271,7 @@ def show_outlook(outlook: Json | None) -> None:
         click.echo(f"note: {formatting.cell(text)}")
     if others := outlook.get("other_open_ticks"):
         job = _Names(with_project=True).one(others)
-        click.echo(f"its job has {count(others['count'], 'open tick')}: `prime problems --job {job}`")
+        click.echo(f"its job has {count(others['count'], 'missing tick')}: `prime problems --job {job}`")
     if expected(outlook):
         click.echo(f"this run {expected(outlook)}")
 
@@ -325,7 +325,7 @@ def _show_dismissed_events(response: Json, *, dry_run: bool) -> None:
 
 def _show_dismissed(response: Json, *, dry_run: bool) -> None:
     if not response["ticks"]:
-        click.echo("no such ticks are open or stale; nothing was dismissed")
+        click.echo("no such ticks are missing or stale; nothing was dismissed")
         return
     rows = [
         (f"{one['project']}/{one['job']}", one["kind"], one["count"], one["first"], one["last"])
@@ -338,7 +338,8 @@ def _show_dismissed(response: Json, *, dry_run: bool) -> None:
     if response["unfinished"]:
         formatting.note(
             f"note: not ended yet: {count(response['unfinished'], 'tick')}; they may still run, and a failure or a "
-            "cancel opens a tick again. To prevent that, stop a catch-up and cancel the runs, and then dismiss"
+            "cancel makes them missing again. To prevent that, stop a catch-up and cancel the runs, and then dismiss"
         )
     if response["still_blocked"]:
-        formatting.note(f"note: still open below: {count(response['still_blocked'], 'tick')}; see `prime problems`")
+        ticks = count(response["still_blocked"], "tick")
+        formatting.note(f"note: still missing downstream: {ticks}; see `prime problems`")

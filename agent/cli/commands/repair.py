@@ -33,11 +33,11 @@ if TYPE_CHECKING:
 @goals.goal_options
 @online
 def repair(client: Client, project: str | None, problem: Sequence[str], tick: Sequence[str], **options: Any) -> None:
-    """Run open ticks again, and the open ticks below them, with the jobs as they are applied now.
+    """Run missing ticks again, and the missing ticks downstream of them, with the jobs as they are applied now.
 
-    JOB is a name or a pattern such as 'ingest.*'. Without JOB, --problem and --tick it selects all open ticks. It shows
-    its plan and asks. The plan also lists the ticks that it leaves out because their runs could damage data, each with
-    the option that includes it.
+    JOB is a name or a pattern such as 'ingest.*'. Without JOB, --problem and --tick it selects all missing ticks. It
+    shows its plan and asks. The plan also lists the ticks that it leaves out because their runs could damage data, each
+    with the option that includes it.
     """
     here, is_named = project or job_of("")[0], options["jobs"] or problem or tick  # these can be of other projects
     body = {

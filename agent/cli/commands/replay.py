@@ -134,7 +134,7 @@ def _show_plan(plan: dict[str, Any]) -> None:
             tick["scheduled_at"],
             tick["window"]["start"],
             tick["window"]["end"],
-            "run" if tick["run"] else "pass by",
+            "run" if tick["run"] else "skip",
             tick["why"],
         )
         for tick in plan["ticks"]
@@ -143,7 +143,7 @@ def _show_plan(plan: dict[str, Any]) -> None:
     runs = sum(tick["run"] for tick in plan["ticks"])
     extent = "" if len(rows) == plan["total"] else f", the first {len(rows)} are shown"
     ticks = "1 tick" if plan["total"] == 1 else f"{plan['total']} ticks"
-    formatting.note(f"{ticks}{extent}: {runs} would be run, {len(rows) - runs} passed by")
+    formatting.note(f"{ticks}{extent}: {runs} would be run, {len(rows) - runs} skipped")
     show_applied(plan)
     if plan["refused"]:
         formatting.note(f"note: an agent would refuse this replay now: {plan['refused']}")
@@ -191,7 +191,7 @@ def _show_replays(response: dict[str, Any], *, filtered: bool) -> None:
 def _jobs(replay: dict[str, Any]) -> str:
     """Return the first job of a replay and the number of others. Those of a repair need not depend on the first."""
     first, others = f"{replay['project']}/{replay['job']}", len(replay["jobs"]) - 1
-    return f"{first} and {others} {'more' if replay['repair'] else 'below'}" if others > 0 else first
+    return f"{first} and {others} {'more' if replay['repair'] else 'downstream'}" if others > 0 else first
 
 
 def _ended(progress: dict[str, Any]) -> int:
@@ -308,7 +308,7 @@ def _show(response: dict[str, Any]) -> None:
         *(["waits for dependencies"] if replay["check_dependencies"] else []),
     ]
     formatting.table(
-        ["JOB", "FROM", "TO", "TICKS", "RUNS", "PASSED BY", "ENDED"],
+        ["JOB", "FROM", "TO", "TICKS", "RUNS", "SKIPPED", "ENDED"],
         [
             (
                 f"{job['project']}/{job['job']}",

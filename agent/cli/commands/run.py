@@ -276,9 +276,11 @@ def cancel(client: Client, run_id: str, teardown: bool, reason: str, assume_stop
 @run_argument
 @click.option("--all", "everything", is_flag=True, help="Retry successful instances too.")
 @click.option(
-    "--downstream", is_flag=True, help="Also run the open ticks, or the failed runs of its pipeline, below it."
+    "--downstream",
+    is_flag=True,
+    help="Also run the missing downstream ticks, or the failed downstream runs of its pipeline.",
 )
-@click.option("--latest", is_flag=True, help="Start a new run in its place, with the job as it is applied now.")
+@click.option("--latest", is_flag=True, help="Replace it with a new run, with the job as it is applied now.")
 @click.option(
     "--config", multiple=True, help="With --latest: change a value of the task's config.", metavar="NAME=VALUE"
 )
@@ -418,7 +420,7 @@ def mark(
     """Set the result of all unfinished instances of a run, including hooks. Running attempts are stopped first.
 
     A run that has ended without success can be marked as success with --reason, and what waits for it goes on.
-    A successful run with bad data can be marked as failed with --reason, and the ticks below it become stale.
+    A successful run with bad data can be marked as failed with --reason, and its downstream ticks become stale.
     """
     pipelines.only_runs(run_id, "mark")
     body = {"instance": instance, "state": state, "assume_stopped": assume_stopped}

@@ -124,7 +124,7 @@ const choice = (name, legend, chosen, all) =>
 /** @param {string} legend @param {Run[]} runs those whose job has changed */
 const specChoice = (legend, runs) =>
   choice("spec", legend, runs.some(hasWritten) ? "own" : "applied", [
-    ["applied", "Use the applied spec", "A new run takes the place of the old one, and repeats what has succeeded"],
+    ["applied", "Use the applied spec", "A new run replaces the old one, and repeats what has succeeded"],
     ["own", "Use the spec that the run had", "Without the changes. What has succeeded stays"],
   ]);
 /** @param {Spec} spec @param {boolean} applied whether the applied spec is used */

@@ -23,7 +23,7 @@ const CELLS = {
   stale: ["≠", "stale"],
   running: ["▸", "running or waiting"],
   unloaded: ["○", "never loaded"],
-  gap: ["–", "no data, not open"],
+  gap: ["–", "no data, no repair needed"],
   none: ["·", "no tick is due"],
 };
 /** @type {Record<string, Place>} */
@@ -237,7 +237,7 @@ export default function days() {
       const [state, { ticks, open, stale, unloaded }] = [stateOf(one), one];
       const counts = [
         ticks > 1 && count(ticks, "tick"),
-        open && `${open} open`,
+        open && `${open} missing`,
         stale && `${stale} stale`,
         unloaded && `${unloaded} never loaded`,
       ];

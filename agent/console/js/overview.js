@@ -131,7 +131,7 @@ function verdict(data, problems, all, more, paused) {
   const shown = jobs.length > SHOWN + 2 ? jobs.slice(0, SHOWN) : jobs;
   const hidden = troubled - (problems?.open_jobs ?? 0) - shown.length;
   const open = problems?.open_ticks
-    ? `${count(problems.problem_count, "problem")}, ${count(problems.open_ticks, "open tick")}`
+    ? `${count(problems.problem_count, "problem")}, ${count(problems.open_ticks, "missing tick")}`
     : "";
   const click = () => repair("Repair all problems", { project: session.project }, closedIds(problems?.problems ?? []));
   return el(

@@ -204,7 +204,14 @@ export const problemLines = (answer) =>
         el("p", {}, count(foreign || one.roots[0].closed ? one.blocked_ticks : total, "tick")),
         el("p", { class: "quiet small" }, "since ", time(one.since)),
       ),
-      actions(one.id, foreign ? `the ticks below ${name}` : name, answer, repairable && mend, one.roots, one.blocks),
+      actions(
+        one.id,
+        foreign ? `the ticks downstream of ${name}` : name,
+        answer,
+        repairable && mend,
+        one.roots,
+        one.blocks,
+      ),
     );
   });
 
@@ -232,7 +239,7 @@ export const staleLines = (answer) =>
       el("div", { class: "since" }, el("p", {}, count(one.stale_ticks, "tick"))),
       actions(
         one.id,
-        `the ticks below ${fullName(one)}`,
+        `the ticks downstream of ${fullName(one)}`,
         answer,
         (title) => repair(title, { ...selection(one, answer), stale: true }),
         one.ticks,
@@ -330,7 +337,7 @@ function dismiss(id, name, { project, index: seen }) {
         el("b", {}, `Closes ${count(ticks, "tick")} of ${count(jobs, "job")} without a run.`),
         " Their data stays missing or stale, and a missing tick meets no dependency.",
         unfinished > 0 && el("p", {}, `Unfinished ticks (${unfinished}) may still run. A failure opens them again.`),
-        still_blocked > 0 && el("p", {}, `Ticks below them that stay open: ${still_blocked}.`),
+        still_blocked > 0 && el("p", {}, `Downstream ticks that stay missing: ${still_blocked}.`),
       ];
     },
     act: async (form) => {

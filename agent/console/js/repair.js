@@ -277,7 +277,7 @@ export function repair(title, selection, closed = []) {
           el(
             "p",
             { class: "quiet" },
-            `Not open, and under way without a ${kind.toLowerCase()}: ${count(plan.under_way_total, "tick")}.`,
+            `Not missing, and under way without a ${kind.toLowerCase()}: ${count(plan.under_way_total, "tick")}.`,
           ),
         ended.length > 0 &&
           el("p", {}, `Ends the waiting runs of ${named(ended)} as upstream failed, so that they do not begin.`),

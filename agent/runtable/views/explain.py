@@ -114,8 +114,8 @@ def _explanation(
     since = timestamp(unproven_end.since_ms)
     why = (
         f"attempt {attempt.number} on {attempt.agent} cannot be proven to have ended, since {since}: "
-        f"{unproven_end.error}. It stays open because its work may still run. The agent keeps stopping it until its "
-        "end is proven"
+        f"{unproven_end.error}. It stays unfinished because its work may still run. The agent keeps stopping it "
+        "until its end is proven"
     )
     return Explanation(name, instance.state, why, instance.since_ms, None, stalled=True)
 
@@ -313,7 +313,7 @@ def _what_goes_first(table: Table, run: Run) -> str:
     """Return for what a repair holds a new tick."""
     plan = replay.plan if (replay := table.rows.replays.get(run.claimed)) else None
     is_awaited = plan and plan.repair and plan.position(run.project, run.job) in plan.repair.awaited
-    return "first runs older ticks of the job" if is_awaited else "has an older tick of the job at work"
+    return "first runs older ticks of the job" if is_awaited else "is running an older tick of the job"
 
 
 def _why_pending(table: Table, run: Run, instance: Instance) -> str:
@@ -341,7 +341,7 @@ def _why_pending(table: Table, run: Run, instance: Instance) -> str:
 
 
 def _why_no_place(instance: Instance) -> str:
-    return f"for one of the {instance.plan.active_max} places of behavior.max_active_steps"
+    return f"for the concurrency limit of {instance.plan.active_max} (behavior.max_active_steps)"
 
 
 def _why_not_assigned(table: Table, need: SchedulingKey, key: InstanceKey, silent: Container[str]) -> str:

@@ -28,7 +28,7 @@ _NO_RUN: Final = {
     NoRun.DISABLED: "no run, because its schedule has been disabled",
     NoRun.MISSED: "no run, because it was missed",
     NoRun.FORGOTTEN: "no known result: it is forgotten, because the job's tick record has reached its limit",
-    NoRun.SUPERSEDED: "a later success in its place (behavior.needs_ticks: latest)",
+    NoRun.SUPERSEDED: "a later success that replaces it (behavior.needs_ticks: latest)",
 }
 
 _NEVER_GIVEN: Final = frozenset({NoRun.DISABLED, NoRun.MISSED, NoRun.FORGOTTEN})
@@ -160,7 +160,7 @@ def _why(gate: Gate, awaited: list[Awaited]) -> str:
     repeatable = gate.plan.on_failure is OnFailure.WAIT and (
         gate.plan.replay or any(run.state in _BAD for run in awaited)
     )
-    after = "; a failed run can still be repeated, as `prime repair` does with open ticks" if repeatable else ""
+    after = "; a failed run can still be repeated, as `prime repair` does with missing ticks" if repeatable else ""
     if after and gate.plan.replay:
         after += f", unless replay {gate.plan.replay} has created it"
     return f"waits: {progress}{rule}" + (after if gate.plan.kind is GateKind.TICKS else "")
@@ -186,7 +186,7 @@ def _progress(gate: Gate, awaited: list[Awaited]) -> str:
     missed = [run.scheduled_at_ms or 0 for run in lacking]
     if missed:
         progress += f"; `{replay_command(awaited[0].job, min(missed), max(missed))}` runs what was missed"
-        progress += ", as `prime repair` does with open ticks"
+        progress += ", as `prime repair` does with missing ticks"
     return progress
 
 

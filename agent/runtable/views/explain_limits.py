@@ -20,12 +20,12 @@ HOLDERS_MAX: Final = 3  # in one message
 def why_held(table: Table, run: Run) -> str:
     """Explain a held run: the limit, and the active runs."""
     if run.lends:
-        return f"its dependencies are met, and it waits for the place that it has lent: {describe_limit(table, run)}"
+        return f"its dependencies are met, and it waits for its concurrency limit: {describe_limit(table, run)}"
     ending = "; those are being cancelled" if run.overlap is Overlap.CANCEL_PREVIOUS else ""
     active = [table.rows.runs[run_id] for run_id in table.concurrency.active(job_of(run))]
     shared = len(active) > run.max_active and any(other.lends for other in active)
-    lent = "; a run that waits for its dependencies shares its place with earlier and retried runs" if shared else ""
-    return f"waits for its place: {describe_limit(table, run)}{ending}{lent}"
+    lent = "; older and retried runs can start while a run waits for its dependencies" if shared else ""
+    return f"waits for its concurrency limit: {describe_limit(table, run)}{ending}{lent}"
 
 
 def why_no_room(table: Table, need: SchedulingKey, key: InstanceKey) -> str | None:

@@ -47,7 +47,7 @@ def describe_past(table: Table, run: Run, before: Before | None) -> str:
     without = f"To go on without it: `prime run import {job} --at {at} --state success`"
     if before.row is None:
         what = _WITHOUT_RUN.get(before.state) or f"ended as {ENDED_AS.get(before.state, before.state)}"
-        ways = f"`prime replay create {job} {at}` runs it, as does `prime repair` if it is open"
+        ways = f"`prime replay create {job} {at}` runs it, as does `prime repair` if it is missing"
         return f"{subject} {what}. {ways}. {without}"
     first_id, first = _first_cause(table, before.run_id, before.row)
     return (

@@ -71,7 +71,7 @@ def explain_repair(table: Table, parts: Sequence[Replay]) -> ReplayExplanation:
         return ReplayExplanation(why if failed or blocked else "none of its ticks needs a run any more", ended_ms)
     runs = [run for part in parts for run in unfinished(table, part)]
     if not runs:
-        return ReplayExplanation(_FULL if _is_full(table) else "creates its next run when the work above it has ended")
+        return ReplayExplanation(_FULL if _is_full(table) else "creates its next run when its upstream work has ended")
     cancelled = "" if cancelled_by is None else f"is being cancelled by {cancelled_by}: "
     why = f"{cancelled}waits for {_names(runs)} to end (at most {parts[0].plan.parallel} at once)"
     return ReplayExplanation(why, min(run.created_at_ms for run in runs))

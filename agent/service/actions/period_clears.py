@@ -86,7 +86,7 @@ class PeriodClears:
             self._catalog.job(request.project, request.job)  # raises a Refusal that suggests a name
         if len(found) > RUNS_MAX:
             text = f"expected a period with at most {RUNS_MAX} runs, got {len(found)}; clear a part of it at a time"
-            raise Refusal("too_large", f"{text}, or use `prime repair` for open ticks", 413)
+            raise Refusal("too_large", f"{text}, or use `prime repair` for missing ticks", 413)
         return [await self._of_tick(request, TickClear(*each), rights) for each in found]
 
     async def clear(self, request: PeriodClear, caller: Caller) -> tuple[int, Sequence[TickClear]]:
@@ -98,7 +98,9 @@ class PeriodClears:
         planned = await self.plan(request, caller.rights)
         chosen = [Chosen(each.run, each.names) for each in planned if each.run is not None and each.names]
         if not chosen:
-            text = "none of the runs in this period can be cleared; see --dry-run, or use `prime repair` for open ticks"
+            text = (
+                "none of the runs in this period can be cleared; see --dry-run, or use `prime repair` for missing ticks"
+            )
             raise Refusal("nothing_to_clear", text, 409)
         unproven = [run.id for run, _names in chosen if any(instance.unproven for instance in run.instances)]
         if unproven and not caller.assume_stopped:

@@ -73,8 +73,8 @@ def _refuse_two_of_a_tick(runs: Sequence[Run]) -> None:
     newest: dict[tuple[str, str, int], str] = {}
     for run in sorted(runs, key=lambda run: run.created_at_ms, reverse=True):
         if (other := newest.setdefault((run.project, run.job, run.scheduled_at_ms), run.id)) != run.id:
-            text = f"run {other} has taken the place of run {run.id}: leave the older one out"
-            raise Refusal("run_replaced", f"{text}, or run the open ticks with {repair_command(run)}", 409)
+            text = f"run {other} has replaced run {run.id}: leave the older one out"
+            raise Refusal("run_replaced", f"{text}, or run the missing ticks with {repair_command(run)}", 409)
 
 
 def as_named_now(context: Context, run: Run) -> Run:
@@ -127,7 +127,7 @@ def refuse_unfinished(run: Run) -> None:
         if run.only_waits and run.origin in TICK_ORIGINS:
             text += f", or give it the applied job with {_tick_command(run)}"
         else:
-            text += f"; {repair_command(run)} runs the ticks that are open"
+            text += f"; {repair_command(run)} runs the missing ticks"
         raise Refusal("run_not_final", text, 409)
 
 
@@ -140,12 +140,13 @@ def refuse_unchangeable(context: Context, run: Run) -> None:
         raise Refusal("external", f"{text}, or run its tick here with `{replay}`", 409)
     newest = successor(context.replica.table, run)
     if newest is not None:
-        text = f"run {newest} has taken the place of run {run.id}, whose spec may be older: use that run"
-        raise Refusal("run_replaced", f"{text}, or {repair_command(run)} for the ticks that are still open", 409)
+        text = f"run {newest} has replaced run {run.id}, whose spec may be older: use that run"
+        raise Refusal("run_replaced", f"{text}, or {repair_command(run)} for the ticks that are still missing", 409)
     state = state_of(context.replica.table, run.project, run.job, run.scheduled_at_ms)
     if run.origin in TICK_ORIGINS and run.state in RUN_UNSUCCESSFUL and state is TickState.SUCCESS:
         text = f"the tick of run {run.id} has succeeded since, in a run that is no longer known"
-        raise Refusal("run_replaced", f"{text}; `prime replay create` runs it again, `prime repair` open ticks", 409)
+        advice = "`prime replay create` runs it again, and `prime repair` runs missing ticks"
+        raise Refusal("run_replaced", f"{text}; {advice}", 409)
 
 
 def refuse_unproven(run: Run, caller: Caller) -> None:

@@ -47,9 +47,9 @@ class Day(msgspec.Struct, frozen=True):
 class DayCell(msgspec.Struct, frozen=True):
     """The past ticks of a job on one day.
 
-    - `state`: the first that applies: `missing` (a tick is open), `stale`, `running`, `gap` (a tick has no data and
-      needs no repair), `complete`, `none` (the job had no tick here).
-    - `ticks`: the number of all ticks. `open`, `stale`: how many of them are so.
+    - `state`: the first that applies: `missing` (a tick needs a repair), `stale`, `running`, `gap` (a tick has no
+      data and needs no repair), `complete`, `none` (the job had no tick here).
+    - `ticks`: the number of all ticks. `open`, `stale`: how many of them are missing, and stale.
     - `unloaded`: how many are from before the schedule began here and have had no run, although the job needs all its
       ticks. They count as a `gap`, and a backfill loads them. For a job whose schedule has ended, only `by=data` counts
       ticks from before the schedule began here.

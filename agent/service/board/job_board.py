@@ -41,7 +41,7 @@ JobKey = tuple[str, str]
 
 
 class JobState(StrEnum):
-    """The state of a job, the most urgent first: of its open ticks, its unfinished runs and its last ended one."""
+    """The state of a job, the most urgent first: of its missing ticks, its unfinished runs and its last ended one."""
 
     FAILED = "failed"
     UPSTREAM_FAILED = "upstream_failed"

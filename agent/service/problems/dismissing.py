@@ -65,8 +65,8 @@ class DismissalView(msgspec.Struct, frozen=True, kw_only=True):
     """What was dismissed, or would be.
 
     - `dismissed`: one entry for each job, at most 100 of `jobs`.
-    - `unfinished`: how many of the `ticks` have not ended. They are open again if they end without a success.
-    - `still_blocked`: open ticks that the dismissed ones hold up. A dismissal meets no dependency.
+    - `unfinished`: how many of the `ticks` have not ended. They are missing again if they end without a success.
+    - `still_blocked`: missing ticks that the dismissed ones hold up. A dismissal meets no dependency.
     - `index`: the log index of the dismissal; in a dry run that of the list, for `seen`.
     - `runs`: the failed runs of events.
     """
@@ -99,7 +99,7 @@ class Dismissing:
             survey = await self._problems.complete(request.problems, readable)
             roots = [root for root in survey.census.stale_by if stale_id(root) in request.problems]
             if request.stale and not roots and any(each in survey.groups for each in request.problems):
-                raise Refusal("invalid", "stale: expected ids of stale ticks, got a problem with open ticks", 422)
+                raise Refusal("invalid", "stale: expected ids of stale ticks, got a problem with missing ticks", 422)
             chosen = await paced(_of_groups(survey, request.problems))
         else:
             survey = await self._problems.survey(await self._problems.newest_index(), reach=readable)

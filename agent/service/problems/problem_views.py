@@ -18,11 +18,11 @@ class JobTicksView(msgspec.Struct, frozen=True, kw_only=True):
     """Some ticks of a job: `count` of those from `first` to `last`. The other keys describe the last one.
 
     - `kind`: `failed`, `cancelled`, `missed`, `upstream_failed`, `overdue` (unfinished after its deadline), `blocked`
-      (it waits for an open tick, or for a closed one without a success), `repairing` (it runs again), `stale`, or
-      `unfinished` (not open).
+      (it waits for a missing tick, or for a closed one without a success), `repairing` (it runs again), `stale`, or
+      `unfinished` (not missing).
     - `state`: as in the job's tick record.
     - `run`: null if it has none, or none is known.
-    - `closed`: it has no success and is not open, but holds up open ticks.
+    - `closed`: it has no success and does not count as missing, but holds up missing ticks.
     - `changed`: the applied job differs from that of its run. Only for the first roots of a problem.
     - `expected_end`: null without enough history, or if it waits for something outside the cluster.
     - `if_repaired`: that end assumes a repair that starts now.
@@ -57,7 +57,7 @@ class DeadlineView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
-    """The ticks that have one cause (`roots`), and the open ticks that they hold up (`blocks`).
+    """The ticks that have one cause (`roots`), and the missing ticks that they hold up (`blocks`).
 
     The lists have one entry for each job, the selected jobs first, and are cut. The numbers are of the whole.
 
@@ -103,9 +103,9 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
-    """The ticks that are stale because one job above them ran again, or was marked as failed. `ticks` is cut.
+    """The ticks that are stale because one upstream job ran again, or was marked as failed. `ticks` is cut.
 
-    - `command`: repairs the ticks of the selected jobs, the stale ticks above them, and the root's marked ticks.
+    - `command`: repairs the ticks of the selected jobs, their stale upstream ticks, and the root's marked ticks.
     - `narrowed`: the group has other jobs too, and `command` need not repair them.
     - `advice`: what to know before typing `command`.
     """
@@ -150,7 +150,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
       and `stale_count` are their numbers before the limit.
     - `unread`: failed ticks whose cause is still being read. Their groups can change; ask again.
     - `index`: the log index that the report includes.
-    - `notes`: about lost or silent agents for which runs of the selected jobs wait, open or not, and about
+    - `notes`: about lost or silent agents for which runs of the selected jobs wait, missing or not, and about
       selected jobs that get no more runs because the job that they run after is gone.
     - `failed_events`: the newest of the `failed_event_count` failed runs of events of the selected jobs.
     """
@@ -190,10 +190,10 @@ class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):
 class OutlookView(msgspec.Struct, frozen=True, kw_only=True):
     """Where the trouble of a run begins, and when it will probably end.
 
-    - `roots`: at most 5 of `root_count`. A run that has failed is its own root while its tick is open. A stale tick is
-      its own root too, once for each job whose data has changed.
+    - `roots`: at most 5 of `root_count`. A run that has failed is its own root while its tick is missing. A stale tick
+      is its own root too, once for each job whose data has changed.
     - `expected_end`, `if_repaired`: as in `JobTicksView`. Null for a run that has ended.
-    - `other_open_ticks`: for a successful run, the open ticks of its job. Null if there are none.
+    - `other_open_ticks`: for a successful run, the missing ticks of its job. Null if there are none.
     """
 
     roots: list[RootCauseView]

@@ -295,7 +295,7 @@ def _for_closed(finder: OpenTickFinder, nodes: Sequence[Node]) -> Remedy:
     if finder.is_superseded(ticks.key, ticks.last_ms):
         why = "a later tick has succeeded, so no repair runs this one; a mark ends only the waits for one tick"
         return Remedy(give_up, advice=[*_choice_of_needs(finder, nodes), why])
-    advice = f"the tick is not open; to go on without its data: `{give_up}`"
+    advice = f"no repair runs this tick; to go on without its data: `{give_up}`"
     return Remedy(replay_command(ticks.key, ticks.first_ms, ticks.last_ms), advice=[advice])
 
 
@@ -305,7 +305,7 @@ def _choice_of_needs(finder: OpenTickFinder, nodes: Sequence[Node]) -> list[str]
     names = listed(sorted(key for key in keys if not finder.table.rows.schedules[key].terms.supersedes))
     ways = [
         f"if each run of {names} replaces all data, applying `behavior.needs_ticks: latest` there ends all waits",
-        "if each loads its own part, `behavior.needs_ticks: all` opens these ticks for a repair",
+        "if each loads its own part, `behavior.needs_ticks: all` lets a repair run these ticks",
     ]
     return ways if names else []
 
@@ -329,7 +329,7 @@ def _warn_of_old_runs(remedy: Remedy, graph: WaitGraph, roots: Sequence[Node], b
         yield
     if old:
         risk = f"waiting runs of {listed(sorted({*old.values()}))} would write after later ticks"
-        advice = f"if each replaces all data, first cancel them ({listed(list(old))}), and dismiss what stays open"
+        advice = f"if each replaces all data, first cancel them ({listed(list(old))}), and dismiss what is left"
         remedy.advice.insert(0, f"{risk}; {advice}")
 
 

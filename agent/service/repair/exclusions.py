@@ -94,7 +94,7 @@ class Exclusions:
             return
         tick.leave(*reason)
         if lacking and tick.left in {LeftOut.STALE, LeftOut.OLDER, LeftOut.NAMED}:
-            tick.why += " once the ticks above it have fresh data"
+            tick.why += " once its upstream ticks have fresh data"
         if tick.left in ELSEWHERE:
             tick.stalled = self._is_stalled(case, lacking=bool(lacking))
         elif self.is_renewed(tick):
@@ -158,7 +158,7 @@ class Exclusions:
             return None
         if has_failed(run):
             return LeftOut.RUNNING, f"its run {run.id} cannot succeed any more; repair again when it has ended"
-        return LeftOut.RUNNING, "its run is at work"
+        return LeftOut.RUNNING, "it is running"
 
     def _replays_with(self, tick: PlannedTick, run: Run | None) -> Iterator[Replay]:
         """Yield the unfinished replays that have a tick or its run. A repair has it until its job's part ends."""
@@ -324,7 +324,9 @@ class Exclusions:
             before_ms = missing_past(self._table, *tick.key, tick.tick_ms, previous_ms)
             if before_ms is not None and not self._may_succeed(*tick.key, before_ms):
                 missing = (*tick.key, before_ms)
-        return None if missing is None else (LeftOut.BELOW, f"it would wait in vain: {self._advice(tick, missing)}")
+        return (
+            None if missing is None else (LeftOut.BELOW, f"its input would not arrive: {self._advice(tick, missing)}")
+        )
 
     def _shut_by(self, gate: GatePlan) -> Tick | None:
         """Return an awaited tick because of which a gate cannot open, or None."""

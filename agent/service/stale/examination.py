@@ -68,7 +68,9 @@ class Examination:
         try:
             await self._examine(key, result)
         except ValueError as error:  # such as a former time zone that this host does not know
-            log.warning("the stale ticks below a job cannot be computed", extra={"job": key, "error": str(error)})
+            log.warning(
+                "the stale downstream ticks of a job cannot be computed", extra={"job": key, "error": str(error)}
+            )
         self.through += 1
         return True
 

@@ -246,7 +246,7 @@ class Replays:
 
 def _conflict_text(code: str, name: str) -> str:
     named = {
-        "replay_overlap": f": {name}; wait for it, cancel it, or use `prime repair` for the other open ticks",
+        "replay_overlap": f": {name}; wait for it, cancel it, or use `prime repair` for the other missing ticks",
         "run_in_range": f": {name}; wait for it, cancel it, or use `prime repair`, which takes over waiting runs",
     }
     return REFUSALS[code] + named.get(code, "")

@@ -74,7 +74,7 @@ def test_a_new_tick_waits_for_the_one_run_of_a_repair_that_is_at_work(latest: tu
     driver.repair(repaired("a", 0, 1, at_once=1), ordered=(0,), latest=latest)
     assert driver.lead() == ["a0"]
     _ = driver.ran("source", 11) if gated else new_tick(driver)
-    assert mentions(driver.why(run_id="new"), "r-1", "at work")
+    assert mentions(driver.why(run_id="new"), "r-1", "running an older tick")
     assert not driver.run("new").begun, "it would write at the same time, and perhaps first"
     assert mentions(driver.why(run_id="new"), "r-1", "older")
     driver.finish("a0")

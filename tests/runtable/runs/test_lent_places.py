@@ -69,7 +69,7 @@ def test_later_runs_stay_in_the_queue_and_a_full_queue_does_not_refuse_the_retry
     driver.say(c.SetLimits(driver.now_ms, Limits(held_max=1)))
     give(driver, 3)
     assert driver.retry("s1").ok
-    assert mentions(driver.why(run_id="s3"), "s1", "s2", "shares")
+    assert mentions(driver.why(run_id="s3"), "s1", "s2", "retried runs can start")
     driver.go("file", run_id="s1")
     driver.go("bq2bq", run_id="s1")
     assert (driver.run("s1").state, held(driver)) == (RunState.SUCCESS, ["s3"])
@@ -82,7 +82,7 @@ def test_a_run_whose_place_is_in_use_when_its_command_succeeds_is_the_first_in_t
     driver.go("file", run_id="s1")
     meet(driver, "s2")
     assert driver.states("s2") == {"file": InstanceState.SUCCESS, "bq2bq": InstanceState.PENDING}
-    assert mentions(driver.why("bq2bq", "s2"), "s1", "lent")
+    assert mentions(driver.why("bq2bq", "s2"), "s1", "dependencies are met", "concurrency limit")
     assert late_from_ms(driver.run("s2")) == driver.now_ms + LATE_MS
     driver.table = Table.load([driver.table.dump()])
     assert held(driver) == ["s2", "s3"]
