@@ -118,6 +118,8 @@ if TYPE_CHECKING:
         retries: int = ...,
         for_each: Iterable[Any] = ...,
         args: Mapping[str, Any] = ...,
+        reads: Sequence[str] = ...,
+        writes: Sequence[str] = ...,
         **keys: Any,
     ) -> Callable[[_Function], _Function]: ...
 
@@ -137,6 +139,7 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         retries: how often a failed attempt is repeated.
         for_each: the function is called for each of these values, with the argument `item`.
         args: constants for the function's arguments, as JSON can hold them.
+        reads, writes: the names of tables. A job waits for the jobs that write what it reads.
         keys: any top-level key of a job.yaml.
     """
 

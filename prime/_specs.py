@@ -23,7 +23,7 @@ _SCHEDULE: Final = {"cron": "interval", "start": "start_date"}
 _SHORT: Final = {*_SCHEDULE, "after", "needs", "window", "timezone", "retries", "for_each", "args", "assets"}
 _KEYS: Final = {
     *("version", "name", "owner", "description", "schedule", "behavior", "task", "hooks", "labels", "dependencies"),
-    *("metadata", "params", "files", "inputs", "trigger", "api", "steps"),
+    *("metadata", "params", "files", "inputs", "trigger", "api", "steps", "reads", "writes"),
 }
 """The top-level keys of a job.yaml."""
 _Spec = dict[str, Any]

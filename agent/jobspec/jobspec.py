@@ -273,6 +273,7 @@ class StepSpec(TaskSpec):
         instance: the name of the step.
         decides: False = later steps see its failure, but the run does not.
         pool, priority_weight: "" and None = those of the job.
+        reads, writes: templates of the names of tables, which count as those of the job.
     """
 
     instance: str
@@ -282,6 +283,8 @@ class StepSpec(TaskSpec):
     decides: bool = True
     pool: str = ""
     priority_weight: int | None = None
+    reads: tuple[str, ...] | UnsetType = UNSET
+    writes: tuple[str, ...] | UnsetType = UNSET
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -473,3 +476,5 @@ class JobSpec:
     trigger: TriggerSpec | UnsetType = UNSET
     inputs: tuple[str, ...] | UnsetType = UNSET  # the upstream jobs whose outputs its attempts get
     api: bool | UnsetType = UNSET  # True: its attempts may read and start runs
+    reads: tuple[str, ...] | UnsetType = UNSET  # templates of the names of tables, besides those that plugins find
+    writes: tuple[str, ...] | UnsetType = UNSET

@@ -20,7 +20,7 @@ from agent.jobspec.intervals import interval_of
 from agent.jobspec.job_checks import relocate
 from agent.jobspec.render.compile import Compiled, compile_instance
 from agent.jobspec.render.for_each import items_of
-from agent.jobspec.render.resources import Resources, joined, run_resources
+from agent.jobspec.render.resources import Resources, run_resources, with_declared
 from agent.jobspec.render.template_context import rfc3339
 from agent.jobspec.template_lookups import Masked, TaskOutputs
 from agent.jobspec.ticks import next_tick
@@ -216,7 +216,7 @@ class Compilation:
             assets, task = self._job.source.file.assets, self._instance(name)
             return run_resources(self._bundle, task, self._case.at, self._secrets, assets, self._outputs(name))
 
-        return joined(list(map(of, tasks_of(self._bundle.job))))
+        return with_declared(self._bundle, list(map(of, tasks_of(self._bundle.job))), self._case.at)
 
     def _ticks(self, count: int) -> list[str]:
         """Return the first ticks from the time of the test on: as many as expected, and at least one."""

@@ -1,4 +1,4 @@
-"""The marks in the names of tables that stand for more than one name."""
+"""The names of tables: their short form, and the marks that stand for more than one name."""
 
 from __future__ import annotations
 
@@ -6,3 +6,8 @@ from typing import Final
 
 DATE: Final = "*"  # a number that changes with the scheduled time
 WILDCARD: Final = "…"  # any text
+
+
+def whole_name(name: str, project: str) -> str:
+    """Return the name of a resource. One without `://` is that of a table which the project's `sql` jobs write."""
+    return name if "://" in name else f"sql://{project}/{name}"

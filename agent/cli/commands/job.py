@@ -492,7 +492,7 @@ def compile_(
     With the same options as for `job run` it shows what that run would find.
     """
     from agent.jobspec.instances import tasks_of
-    from agent.jobspec.render.resources import run_resources
+    from agent.jobspec.render.resources import run_resources, with_declared
     from agent.jobspec.render.template_context import rfc3339
     from agent.jobspec.template_lookups import MASK, Masked
     from agent.project import offline_checks
@@ -510,7 +510,7 @@ def compile_(
         task = compiled
         if compiled.instance not in tasks_of(bundle.job):
             task = checked(folder, lambda: offline_checks.compile_job(bundle, job, moment))
-        resources = run_resources(bundle, task, moment, Masked(), job.file.assets)
+        resources = with_declared(bundle, [run_resources(bundle, task, moment, Masked(), job.file.assets)], moment)
         formatting.show_json(
             {
                 "job": name,

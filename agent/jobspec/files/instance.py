@@ -35,7 +35,7 @@ EXECUTOR: Final = re.compile(r"[a-z][a-z0-9_\-]*")
 def read_task(reader: Reader, version: int) -> TaskSpec:
     """Read a job's `task`. `version` is the job's and selects the rules of the window; 0 = unknown."""
     task = TaskSpec(**task_keys(reader, "name"), window=task_window(reader, version))
-    reader.close()
+    reader.close(dict.fromkeys(("reads", "writes"), "the top level of the job"))
     return task
 
 

@@ -26,6 +26,7 @@ from agent.jobspec.files.node_reader import CHARACTERS, Reader, Reading
 from agent.jobspec.files.retry import read_job_retry
 from agent.jobspec.files.schedule_dates import read_date
 from agent.jobspec.files.steps import read_work
+from agent.jobspec.files.tables import read_tables
 from agent.jobspec.files.trigger import with_trigger
 from agent.jobspec.jobspec import (
     COMMAND_EVERY_S,
@@ -205,6 +206,8 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         files=_files(reader) or UNSET,
         inputs=tuple(dict.fromkeys(reader.strings("inputs"))) or UNSET,
         api=reader.boolean("api", False) or UNSET,
+        reads=read_tables(reader, "reads"),
+        writes=read_tables(reader, "writes"),
     )
     for key in ("asset", "notify"):
         reader.find(key)

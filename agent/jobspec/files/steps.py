@@ -10,6 +10,7 @@ from typing import Final
 from agent.jobspec.files.instance import INSTANCE_NAME, read_task, task_keys, task_window
 from agent.jobspec.files.node_reader import CHARACTERS, Reader
 from agent.jobspec.files.retry import read_hook_retry
+from agent.jobspec.files.tables import read_tables
 from agent.jobspec.jobspec import STEPS_MAX, StepSpec, TaskSpec, TriggerRule
 from agent.jobspec.yaml_document import nearest
 
@@ -43,6 +44,8 @@ def _step(name: str, reader: Reader) -> StepSpec:
         decides=reader.boolean("decides", True),
         pool=reader.string("pool", ""),
         priority_weight=reader.integer("priority_weight", None, minimum=-(2**31)),
+        reads=read_tables(reader, "reads"),
+        writes=read_tables(reader, "writes"),
     )
     if step.trigger_rule is not None and not step.after:
         reader.problem("trigger_rule", "it judges the steps in `after`, and there are none; name them")

@@ -16,9 +16,10 @@ from agent.jobspec.bundle import Bundle, spec_of
 from agent.jobspec.errors import Problem, Severity, SpecError
 from agent.jobspec.files.asset_parsers import NAME_CHARACTERS_MAX, RUN_VALUE, Read, Sources, sources_of
 from agent.jobspec.instances import plugin_key, task_path, tasks_of
-from agent.jobspec.jobspec import HookSpec, TaskSpec
+from agent.jobspec.jobspec import HookSpec, StepSpec, TaskSpec
 from agent.jobspec.render import for_each
 from agent.jobspec.render.compile import STEPS_MAX, Compiled, raw_config, render_instance, spec_file
+from agent.jobspec.render.declared_tables import Named, declared_tables, declares_tables
 from agent.jobspec.template import Budget
 from agent.jobspec.template.errors import ValueRefused
 from agent.jobspec.template_lookups import MASK, TaskOutputs
@@ -73,11 +74,15 @@ def run_resources(
     The arguments are those of `lasting_resources`, and the `outputs` of the run's instances if they are known.
     """
     found, trials = resources_of(bundle, task), _Trials(bundle, task.instance, secrets, assets, outputs)
-    items = trials.items(at)
-    if not items:
-        return found
-    each = (trials.resources(at, item) or Resources() for item in items)
-    return replace(found, sources=tuple(sorted({source for one in each for source in one.sources})))
+    if items := trials.items(at):
+        each = (trials.resources(at, item) or Resources() for item in items)
+        found = replace(found, sources=tuple(sorted({source for one in each for source in one.sources})))
+    return found
+
+
+def with_declared(bundle: Bundle, tasks: Sequence[Resources], at: datetime) -> Resources:
+    """Return the `run_resources` of the task or all steps together with the `reads` and `writes` of that run."""
+    return joined([_of_names(declared_tables(bundle, at).tables.values()), *tasks])
 
 
 def tried_resources(
@@ -92,8 +97,9 @@ def tried_resources(
 def job_resources(
     bundle: Bundle, tasks: Sequence[Compiled], at: datetime, secrets: Mapping[str, str], assets: Mapping[str, bytes]
 ) -> Resources:
-    """Return the `lasting_resources` of the rendered task, or of all rendered steps together."""
-    return joined([lasting_resources(bundle, task, at, secrets, assets) for task in tasks])
+    """Return the `lasting_resources` of the rendered task, or of all rendered steps, with `reads` and `writes`."""
+    declared = [_lasting_declared(bundle, at)] if declares_tables(bundle.job) else []
+    return joined([*declared, *(lasting_resources(bundle, task, at, secrets, assets) for task in tasks)])
 
 
 def joined(steps: Sequence[Resources]) -> Resources:
@@ -241,6 +247,30 @@ class _Trials:
         return bool(sources.unknown or RUN_VALUE.search(destination) or self.branches_by_item(sources))
 
 
+# -- reads and writes --------------------------------------------------------------------------------------------------
+
+
+def _lasting_declared(bundle: Bundle, at: datetime) -> Resources:
+    """Return the tables in `reads` and `writes`, with `*` for the dates that change."""
+    tables, problems = declared_tables(bundle, at)
+    dated = [key for key, table in tables.items() if _DATE.search(table.name)]
+    later = declared_tables(bundle, at + _LATER).tables if dated else {}
+    for key in filter(later.__contains__, dated):
+        tables[key] = tables[key]._replace(name=_lasting_name(tables[key].name, [later[key].name]))
+    return replace(_of_names(tables.values()), problems=problems)
+
+
+def _of_names(tables: Collection[Named]) -> Resources:
+    written = list(dict.fromkeys(table.name for table in tables if table.is_written))
+    reads = sorted({Read(table.name, any_case=table.is_short) for table in tables if not table.is_written})
+    return Resources(
+        destination=written[0] if written else "",
+        sources=tuple(sorted({read.name for read in reads})),
+        destinations=tuple(sorted(written)) if len(written) > 1 else (),
+        reads=tuple(reads),
+    )
+
+
 # -- for_each ----------------------------------------------------------------------------------------------------------
 
 
@@ -293,7 +323,7 @@ def _unknown_names(trials: _Trials, found: Resources, sources: Sources, *, value
     """Yield warnings about tables whose names exist only in a run. sources: those of the trial."""
     bundle, path = trials.bundle, task_path(trials.spec)
     writes = RUN_VALUE.search(found.destination) is not None
-    for file, line, word in sources.hidden if not bundle.job.dependencies else ():
+    for file, line, word in () if bundle.job.dependencies or _names_reads(bundle, trials.spec) else sources.hidden:
         text = f"prime cannot see which tables {word} reads; {_NAME_THEM}, or put /* @ignoreupstream */ before {word}"
         yield Problem(file, line, 1, "", text, Severity.WARNING) if file else _warning(bundle, f"{path}.config", text)
     if trials.spec.for_each is not None and not values_known:
@@ -314,6 +344,10 @@ def _unknown_names(trials: _Trials, found: Resources, sources: Sources, *, value
         yield Problem(file, 1, 1, "", text, Severity.WARNING) if file else _warning(bundle, f"{path}.config", text)
     if writes:
         yield _warning(bundle, plugin_key(path), f"the table that it writes is not known before a run; {_NAME_IT}")
+
+
+def _names_reads(bundle: Bundle, task: TaskSpec) -> bool:
+    return bool(bundle.job.reads or (isinstance(task, StepSpec) and task.reads))
 
 
 def _warning(bundle: Bundle, key: str, text: str) -> Problem:

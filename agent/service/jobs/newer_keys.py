@@ -12,6 +12,7 @@ import msgspec
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import ParamType
 from agent.jobspec.python_calls import calls_function
+from agent.jobspec.render.declared_tables import declares_tables
 from agent.jobspec.render.notifications import targets_of
 from agent.runtable import levels
 from agent.runtable.rows.notification_rows import EventKind
@@ -49,6 +50,8 @@ def _newer_keys(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
         yield "the key inputs"
     if calls_function(blob.job):
         yield "a Python function"
+    if declares_tables(blob.job):
+        yield "reads or writes"
     if blob.job.trigger:
         yield "the key trigger"
     if any(target.on == EventKind.PROBLEM for target in targets_of(blob.job)):
