@@ -22,6 +22,7 @@ from tests.e2e.documents.machine import Machine, impossible, without_machines
 from tests.e2e.documents.reader import Shell
 from tests.e2e.ports import free_range
 from tests.kubernetes_cluster import NoCluster, own_cluster, without_cluster
+from tests.plugins.real_packages import CACHE
 from tests.waiting import until
 
 ROOT: Final = Path(__file__).parents[3]
@@ -65,10 +66,12 @@ def agents(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Agents]:
     port = ports[0]
     urls = [f"http://127.0.0.1:{each}" for each in ports]
     paths = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-    environment = {**os.environ, "PATH": paths, "PRIME_HOST": ",".join(urls), "NO_COLOR": "1", "COLUMNS": "200"}
+    cached = {**os.environ, "PRIME_PYTHON_CACHE": str(CACHE)}
+    environment = {**cached, "PATH": paths, "PRIME_HOST": ",".join(urls), "NO_COLOR": "1", "COLUMNS": "200"}
     said = folder.parent / "dev.txt"
     with said.open("wb") as out:
-        dev = subprocess.Popen([*PROGRAM, "dev", "--http", f"127.0.0.1:{port}"], cwd=folder, stdout=out, stderr=out)
+        command = [*PROGRAM, "dev", "--http", f"127.0.0.1:{port}"]
+        dev = subprocess.Popen(command, cwd=folder, env=cached, stdout=out, stderr=out)
     try:
         until(lambda: _is_applied(dev, said), "the project is applied", timeout_s=STARTED_S)
         for url in urls:
@@ -83,12 +86,6 @@ def agents(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Agents]:
 def shell(agents: Agents) -> Iterator[Shell]:
     """A terminal in the examples."""
     yield from _terminal(agents, agents.examples)
-
-
-@pytest.fixture
-def beside_examples(agents: Agents) -> Iterator[Shell]:
-    """A terminal in the folder that has the examples, as a clone's first one has."""
-    yield from _terminal(agents, agents.examples.parent)
 
 
 @pytest.fixture

@@ -25,7 +25,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-IN_CLONE: Final = "Then in an empty folder"  # where a page leaves the clone
+IN_CLONE: Final = "## Start a project"  # where the tutorial leaves the clone
 _BLOCK: Final = re.compile(
     r"^```(?:console|(?P<saved>yaml|toml|ini|python|sql))(?: (?P<where>\S+))?\n"
     r"(?(saved)(?:#|--) (?P<more>add to )?(?P<file>\S+)\n)(?P<text>.*?)^```$",

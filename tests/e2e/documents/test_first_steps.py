@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
-from tests.e2e.documents.conftest import Agents
 from tests.e2e.documents.reader import IN_CLONE, Shell, document, follow, section
+from tests.e2e.ports import free_ports
 
 pytestmark = [pytest.mark.timeout(600)]
 
-README_USE = "Use them in another one"
+README_USE = "Use it in another terminal"
 
 
-def test_the_readme_uses_agents_that_run(beside_examples: Shell, agents: Agents) -> None:
+def test_the_readme_uses_agents_that_run(empty: Shell) -> None:
     readme = document("README.md")
     job = readme.partition("```console")[0]
-    text = job + section(readme, "Install it").partition(README_USE)[2]
-    assert "localhost:9100" in text
-    follow(text.replace("localhost:9100", agents.address), beside_examples)
+    follow(job + section(readme, "Install it").partition(README_USE)[2], empty)
 
 
-def test_the_tutorial_does_what_it_shows(empty: Shell) -> None:
-    follow(document("docs/tutorial.md").partition(IN_CLONE)[2], empty)
+def test_the_tutorial_builds_backfills_and_repairs_a_pipeline(empty: Shell, tmp_path: Path) -> None:
+    (port,) = free_ports(1)
+    text = document("docs/tutorial.md").partition(IN_CLONE)[2]
+    follow(text.replace("/tmp/cafe", str(tmp_path / "data")).replace("8899", str(port)), empty)
