@@ -76,7 +76,10 @@ class Client:
             raise ValueError(f"expected addresses such as https://10.0.0.1:9100, got {hosts!r}")
         token, file = token or os.environ.get("PRIME_TOKEN", ""), os.environ.get("PRIME_TOKEN_FILE")
         self._token = "" if api else (token or (Path(file).read_text() if file else "")).strip()
-        self._tls = ssl.create_default_context(cafile=ca or os.environ.get("PRIME_CA") or None)
+        if any(host.startswith("https://") for host in self._hosts):
+            self._tls = ssl.create_default_context(cafile=ca or os.environ.get("PRIME_CA") or None)
+        else:  # reading the system's certificates takes longer than a request
+            self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self._patience_s, self._current = patience_s, 0
         self.project = project
 

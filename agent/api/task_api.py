@@ -32,7 +32,10 @@ from agent.api.server.routing import (
     read_query,
 )
 from agent.errors import Refusal
+from agent.jobspec.bundle import timing_bundle
+from agent.jobspec.intervals import interval_of
 from agent.jobspec.render.printed_params import unquoted
+from agent.jobspec.timing.window import Interval
 from agent.runtable.rows.catalog_rows import Job, Role, tested_project
 from agent.runtable.rows.grant_rows import Grant
 from agent.runtable.rows.model import Run
@@ -43,9 +46,11 @@ from agent.store.history import RunFilter
 from agent.util.pacing import in_slices
 from agent.util.shares import Shares
 from agent.util.text import listed
-from agent.util.timestamps import moment
+from agent.util.timestamps import milliseconds, moment
 
 NO_ATTEMPT: Final = "no attempt on this agent has this capability"
+_TASK: Final = "task:"  # before the name of such a caller
+_EVER: Final = 2**62  # milliseconds
 _OWN: Final[ContextVar[Run]] = ContextVar("own run")
 _PUBLIC: Final = {route.name: route for route in runs.ROUTES}
 
@@ -59,16 +64,27 @@ class StartBody(s.Request, frozen=True):
 
 
 class StatesQuery(s.ReadQuery, frozen=True):
-    """A page of a job's runs, newest first."""
+    """A page of a job's runs, newest first. `since` (included) and `until` (excluded) limit their scheduled time."""
 
+    since: s.Moment | None = None
+    until: s.Moment | None = None
     limit: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 50
     cursor: Annotated[str, msgspec.Meta(min_length=1)] | None = None
 
 
 class StateView(s.View, frozen=True):
-    """The state of a run, and those of its instances by name."""
+    """The state of a run, and those of its instances by name.
 
+    - `id`: null for a run of another namespace.
+    - `by_task`: whether a task has started it.
+    - `window`: null if it is not available.
+    """
+
+    id: str | None
     scheduled_at: datetime
+    origin: str
+    by_task: bool
+    window: r.RunWindowView | None
     state: str
     instances: dict[str, str]
 
@@ -135,7 +151,7 @@ def _own_run(request: web.Request) -> Run:
 def _caller(own: Run, role: Role) -> Caller:
     """Return the caller for a run's attempts. All runs of a job share their request keys (P2)."""
     grant = Grant(role, tested_project(own.project) or own.project, own.namespace)
-    return Caller(f"task:{own.namespace}/{own.job}", f"task:{own.job}/{own.id}", Rights.of([grant]))
+    return Caller(f"{_TASK}{own.namespace}/{own.job}", f"{_TASK}{own.job}/{own.id}", Rights.of([grant]))
 
 
 def _beyond(what: str) -> Refusal:
@@ -213,17 +229,40 @@ async def _list(request: web.Request, asked: r.RunsQuery) -> r.RunsAnswer:
 
 async def _states(request: web.Request, asked: StatesQuery) -> StatesAnswer:
     await _catch_up(request)
-    _job(request)
-    like = RunFilter(project=_OWN.get().project, job=request.match_info["job"])
+    job = _job(request)
+    span = range(
+        milliseconds(asked.since) if asked.since else -_EVER, milliseconds(asked.until) if asked.until else _EVER
+    )
+    like = RunFilter(project=_OWN.get().project, job=request.match_info["job"], scheduled_ms=span)
     async with request.app[runs.LISTS].place(auth.caller(request).principal):
         page = await context_of(request).service.queries.page(like, asked.limit, asked.cursor)
-    states = [_state(run) async for run in in_slices(page.runs)]
+    states = [_state(run, await _window(request, job, run)) async for run in in_slices(page.runs)]
     return StatesAnswer(runs=states, next_cursor=page.next_cursor)
 
 
-def _state(run: Run) -> StateView:
-    instances = {each.plan.name: each.state.value for each in run.instances}
-    return StateView(scheduled_at=moment(run.scheduled_at_ms), state=run.state.value, instances=instances)
+async def _window(request: web.Request, job: Job, run: Run) -> Interval | None:
+    """Return the window of a run. One that another scheduler has reported gets that of the applied job."""
+    service = context_of(request).service
+    if run.bundle:
+        return (await service.queries.inputs(run))[1]
+    presets = service.context.replica.table.rows.projects[run.project].presets
+    bundle = timing_bundle((await service.catalog.job_blob(job)).job, run.project, job.namespace, presets)
+    try:
+        return interval_of(bundle, moment(run.scheduled_at_ms))
+    except ValueError:
+        return None
+
+
+def _state(run: Run, window: Interval | None) -> StateView:
+    return StateView(
+        id=run.id if run.namespace == _OWN.get().namespace else None,
+        scheduled_at=moment(run.scheduled_at_ms),
+        origin=run.origin.value,
+        by_task=run.requested_by.startswith(_TASK),
+        window=None if window is None else r.RunWindowView(start=window.start, end=window.end),
+        state=run.state.value,
+        instances={each.plan.name: each.state.value for each in run.instances if not each.dropped},
+    )
 
 
 ROUTES: Final = (

@@ -272,6 +272,7 @@ class StepSpec(TaskSpec):
     Attributes:
         instance: the name of the step.
         decides: False = later steps see its failure, but the run does not.
+        upstream_failed_exit_code: the exit code with which it reports that a step before it has failed.
         pool, priority_weight: "" and None = those of the job.
         reads, writes: templates of the names of tables, which count as those of the job.
     """
@@ -281,6 +282,7 @@ class StepSpec(TaskSpec):
     trigger_rule: TriggerRule | None = None
     retry: HookRetrySpec | UnsetType = UNSET
     decides: bool = True
+    upstream_failed_exit_code: int | None = None
     pool: str = ""
     priority_weight: int | None = None
     reads: tuple[str, ...] | UnsetType = UNSET

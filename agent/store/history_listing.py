@@ -19,7 +19,8 @@ Namespaces: TypeAlias = tuple[tuple[str, str], ...]
 class RunFilter:
     """Filter for listed runs; None accepts any.
 
-    since_ms (inclusive) and until_ms (exclusive) limit the creation time.
+    since_ms (inclusive) and until_ms (exclusive) limit the creation time, and `scheduled_ms` the scheduled time in
+    the same way.
     """
 
     project: str | None = None
@@ -30,6 +31,7 @@ class RunFilter:
     since_ms: int | None = None
     until_ms: int | None = None
     within: Namespaces | None = None
+    scheduled_ms: range | None = None
 
 
 def within_term(within: Namespaces) -> tuple[str, list[str]]:
@@ -80,6 +82,9 @@ def select(sql: sqlite3.Connection, filter: RunFilter, limit: int, cursor: str |
         if bound is not None:
             terms.append(term)
             values.append(bound)
+    if filter.scheduled_ms is not None:
+        terms.append("scheduled_at_ms >= ? AND scheduled_at_ms < ?")
+        values += filter.scheduled_ms.start, filter.scheduled_ms.stop
     if filter.within is not None:
         term, names = within_term(filter.within)
         terms.append(term)

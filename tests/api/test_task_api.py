@@ -108,3 +108,22 @@ async def test_p8_a_test_and_its_tested_project_do_not_reach_each_other(tmp_path
             assert (await task.ask(f"runs?project={project}"))[0] == 403
             assert (await task.ask(f"projects/{project}/jobs/asks/states"))[0] == 403
             assert [(await task.ask(f"projects/{each}/jobs/asks/runs", {}))[0] for each in (own, project)] == [202, 403]
+
+
+@in_loop
+async def test_states_are_found_by_their_scheduled_time_and_have_their_window(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        await apply(agent, "asks", api=True)
+        task = {"name": "container", "executor": "mock", "config": CONFIG, "window": {"preset": "incremental"}}
+        await apply(agent, "daily", task=task, schedule={"start_date": "2024-01-01", "interval": "0 2 * * *"})
+        asking, path = await running(agent, "asks"), "projects/p/jobs/daily"
+        for day in (2, 3):
+            report = {"scheduled_at": f"2024-01-0{day}T02:00:00Z", "state": "success"}
+            await agent.ok("POST", f"/api/v1/{path}/imported", report)
+        for day in (4, 5):
+            await asking.ask(f"{path}/runs", {"scheduled_at": f"2024-01-0{day}T02:00:00Z"})
+        _status, found = await asking.ask(f"{path}/states?since=2024-01-03T02:00:00Z&until=2024-01-05T02:00:00Z")
+        assert sorted((run["window"]["start"], run["origin"], run["by_task"]) for run in found["runs"]) == [
+            ("2024-01-02T02:00:00Z", "external", False),
+            ("2024-01-03T02:00:00Z", "manual", True),
+        ]

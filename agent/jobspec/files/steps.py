@@ -42,6 +42,7 @@ def _step(name: str, reader: Reader) -> StepSpec:
         trigger_rule=reader.choice("trigger_rule", TriggerRule, None),
         retry=read_hook_retry(reader),
         decides=reader.boolean("decides", True),
+        upstream_failed_exit_code=reader.integer("upstream_failed_exit_code", None, minimum=1, maximum=255),
         pool=reader.string("pool", ""),
         priority_weight=reader.integer("priority_weight", None, minimum=-(2**31)),
         reads=read_tables(reader, "reads"),

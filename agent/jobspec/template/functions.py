@@ -135,6 +135,14 @@ def _join(spend: Spend, separator: str, values: list[object] | tuple[object, ...
     return separator.join(values)
 
 
+def _with_prefix(spend: Spend, prefix: str, values: Value) -> dict[str, object]:
+    """Return the entries of a map whose keys begin with a text. It reads no other value, which may be a secret."""
+    if not isinstance(values, Mapping):
+        raise ValueRefused("expected a map, such as .secret")
+    spend(steps=len(values))
+    return {key: values[key] for key in values if key.startswith(prefix)}
+
+
 def _moved(change: str, value: int) -> int:
     """Return a changed day or month: `+2` and `-2` move it, `2` sets it, and "" does not change it."""
     if not change:
@@ -352,6 +360,7 @@ FUNCTIONS: Mapping[str, Function] = {
     "toJson": Function(to_json, (Type.ANY,), pays=True),
     "shellQuote": Function(shell_quote, (Type.ANY,), pays=True),
     "sqlQuote": Function(sql_quote, (Type.ANY,), pays=True),
+    "withPrefix": Function(_with_prefix, (Type.STRING, Type.ANY), pays=True),
     AND: Function(_last, (Type.REFLECT,), Type.REFLECT),
     OR: Function(_last, (Type.REFLECT,), Type.REFLECT),
     "not": Function(lambda value: not truth(value), (Type.REFLECT,)),

@@ -214,6 +214,7 @@ class InstancePlan(FrozenRow, frozen=True):
         item_of, item: of such an instance: the name of its task, and its value as JSON.
         decides: False = later steps see its failure, but the run and its hooks do not.
         active_max: of a task or an item: it starts only while fewer of these are unfinished and not pending; 0 = any.
+        upstream_failed_exit_code: the exit code that ends the instance as upstream_failed.
     """
 
     name: str
@@ -238,6 +239,7 @@ class InstancePlan(FrozenRow, frozen=True):
     item: str = ""
     decides: bool = True
     active_max: Count = 0
+    upstream_failed_exit_code: Count | None = None
 
     @property
     def in_job(self) -> str:

@@ -105,9 +105,9 @@ def result(
         return InstanceState.SKIPPED, None, "its list has no values"
     failed = [item for item, state in zip(items, states, strict=True) if state in INSTANCE_UNSUCCESSFUL]
     if failed:
-        stopped = all(item.state is InstanceState.CANCELLED for item in failed)
+        ends = {item.state for item in failed}
         names = listed([item.plan.name for item in failed], SHOWN)
         message = f"{len(failed)} of {len(items)} items did not succeed: {names}"
-        return InstanceState.CANCELLED if stopped else InstanceState.FAILED, failed[0].reason, message
+        return ends.pop() if len(ends) == 1 else InstanceState.FAILED, failed[0].reason, message
     skipped = all(state is InstanceState.SKIPPED for state in states)
     return (InstanceState.SKIPPED if skipped else InstanceState.SUCCESS), None, ""

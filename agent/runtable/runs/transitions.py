@@ -25,6 +25,7 @@ ALLOWED: dict[S, frozenset[S]] = {
             S.SUCCESS,  # its agent reports a success (its start may come late or never), or an operator marked it
             S.FAILED,  # as above, or the queue time-out, or its workspace is lost
             S.SKIPPED,  # its agent reports an exit code that means skipped
+            S.UPSTREAM_FAILED,  # or one that means this
             S.UP_FOR_RETRY,  # its agent reports a failure, and a retry is left
             S.SCHEDULED,  # the attempt was lost before it started
             S.CANCELLED,
@@ -37,6 +38,7 @@ ALLOWED: dict[S, frozenset[S]] = {
             S.SUCCESS,
             S.FAILED,
             S.SKIPPED,
+            S.UPSTREAM_FAILED,
             S.UP_FOR_RETRY,
             S.SCHEDULED,  # the attempt was lost through no fault of its own: it is run again at once
             S.CANCELLED,
@@ -59,6 +61,7 @@ ALLOWED: dict[S, frozenset[S]] = {
             S.SUCCESS,  # its agent reports a success, or an operator marked it
             S.FAILED,  # as above, or the run's time-out
             S.SKIPPED,  # its agent reports an exit code that means skipped
+            S.UPSTREAM_FAILED,  # or one that means this
             S.UP_FOR_RETRY,  # its agent reports a failure, and a retry is left
             S.CANCELLED,  # an operator states that the work has ended, or its agent reports that it was stopped
         }

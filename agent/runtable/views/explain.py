@@ -260,7 +260,7 @@ def _why_final(run: Run, instance: Instance) -> str:
     shut_by = run.shut_by
     if shut_by is not None and not instance.attempts and not instance.reason:
         return f"not started: {gate_sentence(shut_by)}"
-    if instance.state is InstanceState.UPSTREAM_FAILED:
+    if instance.state is InstanceState.UPSTREAM_FAILED and not instance.message:
         return f"not started: {_by_rule(run, instance)}"
     if instance.state is InstanceState.SKIPPED and not instance.message:
         return "nothing failed" if instance.plan.kind is InstanceKind.FAIL else f"skipped: {_by_rule(run, instance)}"

@@ -32,8 +32,9 @@ async def refuse_newer_keys(context: Context, blobs: Iterable[JobBlob]) -> None:
 def _newer_keys(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
     """Yield the name of each thing in a job that the previous release lacks."""
     texts = (msgspec.json.encode(blob.job), *assets)
-    if any(b"sqlQuote" in text for text in texts):
-        yield "the template function sqlQuote"
+    for function in ("sqlQuote", "withPrefix"):
+        if any(function.encode() in text for text in texts):
+            yield f"the template function {function}"
     if blob.job.steps:
         yield "steps"
     if blob.job.behavior.max_active_steps:

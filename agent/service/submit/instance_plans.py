@@ -69,6 +69,7 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned) -> InstancePla
         at_once=_at_once(spec),
         decides=planned.decides,
         active_max=bundle.job.behavior.max_active_steps or 0,
+        upstream_failed_exit_code=spec.upstream_failed_exit_code if isinstance(spec, StepSpec) else None,
     )
 
 

@@ -26,6 +26,7 @@ async def test_a_job_that_the_previous_release_cannot_render_waits_for_the_last_
             job_yaml("new", "dependencies: [{job: hello}]\ninputs: [hello]\n"),
             job_yaml("new", "trigger: {webhook: {secret: HOOK}}\n"),
             job_yaml("new", PRIME_CALL="x"),
+            job_yaml("new", ALL='{{ withPrefix "A" .proj }}'),
             job_yaml("new", "api: true\n"),
             job_yaml("new", "writes: [raw.orders]\n"),
             job_yaml("new", "schedule: {start_date: 2024-01-01T06:20}\n"),

@@ -262,5 +262,6 @@ async def test_p8_a_task_has_few_routes_and_of_another_team_only_states(tmp_path
         assert set(served["ads"]) == {"submitRun", "listRuns", "showRun", "waitForRun", "runOutputs", "listStates"}
         assert MARKER in served["ads"]["runOutputs"].text
         assert set(served["pay"]) == {"listRuns", "listStates"}
-        first = {"scheduled_at": TICK, "state": "failed", "instances": {"container": "failed"}}
-        assert json.loads(served["pay"]["listStates"].text)["runs"][-1] == first
+        first = json.loads(served["pay"]["listStates"].text)["runs"][-1]
+        assert first.keys() == {"id", "scheduled_at", "origin", "by_task", "window", "state", "instances"}
+        assert (first["id"], first["scheduled_at"], first["instances"]) == (None, TICK, {"container": "failed"})

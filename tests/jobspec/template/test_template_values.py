@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import math
 import subprocess
+from collections import UserDict
 from datetime import UTC, datetime
 
 import pytest
@@ -135,3 +136,17 @@ def test_p12_a_value_that_contains_itself_is_refused() -> None:
     with pytest.raises(TemplateError) as error:
         render("{{toJson .v}}", {"v": value})
     assert error.value.key == "toJson"
+
+
+def test_with_prefix_reads_only_the_entries_that_it_returns() -> None:
+    read = []
+
+    class Noting(UserDict):
+        def __getitem__(self, name: str) -> str:
+            read.append(name)
+            return super().__getitem__(name)
+
+    context = {"secret": Noting({"DB_A": "1", "OTHER": "2"})}
+    assert (render('{{ toJson (withPrefix "DB_" .secret) }}', context), read) == ('{"DB_A":"1"}', ["DB_A"])
+    with pytest.raises(TemplateError, match="expected a map"):
+        render('{{ withPrefix "a" .rows }}', CONTEXT)

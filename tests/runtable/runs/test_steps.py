@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from agent.runtable import commands as c
-from agent.runtable.rows.model import InstanceKind
+from agent.runtable.rows.model import InstanceKind, Reason, RetryPolicy, TriggerRule
 from tests.runtable.builders import Driver, hook, task
 
 
@@ -36,3 +37,12 @@ def test_a_draining_agent_gets_no_next_step(driver: Driver) -> None:
     assert driver.say(c.AgentDraining(driver.now_ms, "a1", True)).ok
     driver.end("a")
     assert driver.instance("b").attempts == []
+
+
+@pytest.mark.parametrize(("code", "state"), [(97, "upstream_failed"), (1, "up_for_retry")])
+def test_a_step_reports_the_failure_of_an_earlier_one_with_an_exit_code(driver: Driver, code: int, state: str) -> None:
+    judge = replace(task("a"), upstream_failed_exit_code=97, retry=RetryPolicy(count=1))
+    driver.submit(judge, replace(task("b", ("a",)), trigger_rule=TriggerRule.ALL_DONE))
+    driver.go("a", Reason.EXIT_CODE, exit_code=code)
+    assert driver.instance("a").state == state
+    assert ("exit code 97 means that a step before it has failed" in driver.why("a")) == (code == 97)
