@@ -11,7 +11,7 @@ search:  ## the quick checks again and again, each time with another order of te
 	for round in $$(seq $${ROUNDS:-10}); do seed=$$(od -An -N3 -tu4 /dev/urandom | tr -d ' '); \
 	  echo "LONG=1 SEED=$$seed scripts/check quick"; LONG=1 SEED=$$seed scripts/check quick || exit; done
 long: setup ## the tests of which CI runs a short form, with more seeds, examples and data
-	LONG=1 .venv/bin/pytest -q $$(grep -rl --include='test_*.py' -e tests.effort -e 'from hypothesis' tests)
+	LONG=1 .venv/bin/pytest -q $$(grep -rl --include='test_*.py' -e tests.effort -e tests.e2e.dags -e 'from hypothesis' tests)
 future:  ## the tests, examples and pages with the clock 2, 40 and 800 days ahead; as root: DAYS="2 40"
 	for days in $${DAYS:-2 40 800}; do scripts/future $$days || exit; done
 setup:

@@ -260,7 +260,7 @@ def job_of(text: str) -> tuple[str, str]:
 
 def _use_python(context: click.Context, _option: click.Parameter, python: str | None) -> None:
     if python is not None:
-        from agent.project.jobs_files import INTERPRETER
+        from agent.project.children import INTERPRETER
 
         os.environ[INTERPRETER] = python
         context.call_on_close(lambda: os.environ.pop(INTERPRETER, None))
@@ -271,7 +271,7 @@ python_option = click.option(
     metavar="PATH",
     expose_value=False,
     callback=_use_python,
-    help="Interpreter that imports the jobs files. Default: one with the packages that they declare.",
+    help="Interpreter that imports the jobs files and DAG files. Default: one with the packages that they declare.",
 )
 
 

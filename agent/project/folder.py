@@ -1,7 +1,8 @@
 """A project folder of Optimus, read from disk: optimus.yaml, presets, plugins, and jobs with their assets.
 
 Jobs are the files named exactly `job.yaml` below a namespace's `job.path`, except in the `assets` folder of a job. The
-`this.yaml` files from the job's own folder up to the project's apply to it. Jobs files define more (`jobs_files.py`).
+`this.yaml` files from the job's own folder up to the project's apply to it. Jobs files define more (`jobs_files.py`),
+and so do DAG files (`airflow/`).
 
 Files with almost such a name (`Job.yml`, `this.yaml.txt`) are warnings, because their content has no effect. Files that
 editors and desktops leave behind (`query.sql~`, `.DS_Store`) are left out.
@@ -30,7 +31,8 @@ from agent.project.job_files import EXECUTE_BITS, LEFTOVER, Packer
 if TYPE_CHECKING:
     from agent.jobspec.files.job import ParsedJob
     from agent.jobspec.files.plugin import Plugin
-    from agent.jobspec.files.project import ProjectConfig, WindowPreset
+    from agent.jobspec.files.project import NamespaceConfig, ProjectConfig, WindowPreset
+    from agent.project.airflow.dag_folders import DagFolder
 
 PROJECT_FILE: Final = "optimus.yaml"
 ENVIRONMENTS_FILE: Final = "environments.yaml"
@@ -107,10 +109,11 @@ class Folder:
         plugin_files: (path, text) of each plugin, with the content of its `program_files`.
         problems: errors in its files, and unreadable files.
         ignored: those of the problems that are files and folders that look like a part of a job and are not read.
-        unread: the folders that could not be searched for jobs, and the jobs files with errors.
+        unread: the folders that could not be searched for jobs, and the jobs files and DAG files with errors.
         packer: reads the entries of the jobs' `files`, when they are needed.
         reads_assets: false = its jobs come without their assets.
-        importer: runs the jobs files; None = they are left out.
+        dags: the result of each namespace's DAG files, once they are read.
+        importer: runs the jobs files and DAG files; None = they are left out.
     """
 
     root: Path
@@ -126,6 +129,7 @@ class Folder:
     ignored: dict[Problem, None] = field(default_factory=dict)
     unread: list[str] = field(default_factory=list)
     reads_assets: bool = True
+    dags: dict[str, DagFolder] = field(default_factory=dict, repr=False, compare=False)
     _names: set[str] | None = field(default=None, repr=False, compare=False)
     _searched: set[tuple[Path, str]] = field(default_factory=set, repr=False)  # by `warn_of_almost`
     packer: Packer = field(init=False, repr=False, compare=False)
@@ -147,7 +151,11 @@ class Folder:
         chosen: in a project, only the jobs for whose file's content it is true. The assets of others are not read, and
         no jobs file is run.
         """
+        dags = list(self._dags(below)) if chosen is None else []
         if below is not None and below.is_file():
+            if self._has_dags(below) and not jobs_files.NAME.fullmatch(below.name) and below.suffix != ".yaml":
+                yield from dags
+                return
             is_python = below.suffix == ".py"
             yield from self._named_jobs_file(_place(below)) if is_python else [self.job(below)]
             return
@@ -159,11 +167,50 @@ class Folder:
         for name, base in bases.items():
             others = frozenset(str(other) for other in bases.values() if other != base)
             yield from self._jobs_in(name, base, others, below and below.resolve(), chosen)
+        yield from dags
+
+    def dag_problems(self, below: Path | None = None) -> list[Problem]:
+        """Return the refusals and warnings of the DAG files that have been read. below: only those that concern it."""
+        found = (problem for folder in self.dags.values() for problem in folder.problems)
+        return [one for one in found if below is None or _overlap(self._real_root / one.file, _place(below))]
+
+    def _has_dags(self, below: Path | None) -> list[NamespaceConfig]:
+        """Return the namespaces with DAG files in or above a path."""
+        spaces = self.project.namespaces if self.project is not None and self.importer is not None else ()
+        place = self._real_root if below is None else below.resolve()
+        return [one for one in spaces if one.airflow and _overlap((self.root / one.airflow.dags).resolve(), place)]
+
+    def _dags(self, below: Path | None) -> Iterator[FolderJob]:
+        """Yield the jobs of the DAG files at or below a path."""
+        for space in self._has_dags(below):
+            found = self._read_dags(space)
+            self.unread += sorted({problem.file for problem in found.errors}.difference(self.unread))
+            for job, parents in found.jobs:
+                if below is None or (self.root / jobs_files.file_of(job.path)).resolve().is_relative_to(
+                    below.resolve()
+                ):
+                    file = JobOnDisk(job.path, job.text, job.assets, parents, names=self.job_names)
+                    yield FolderJob(space.name, file, self.packer)
+
+    def _read_dags(self, space: NamespaceConfig) -> DagFolder:
+        from agent.project.airflow.dag_folders import read_dags
+
+        assert self.importer and self.project and space.airflow  # noqa: PT018
+        if space.name not in self.dags:
+            found = self.dags[space.name] = read_dags(
+                self.packer,
+                space.name,
+                space.airflow,
+                self.project.variables | space.variables,
+                lambda file: self._parents(self._above((self._real_root / file).parent, space.name)),
+            )
+            self.importer.lines.update({job.path: job.line for job, _parents in found.jobs})
+        return self.dags[space.name]
 
     def job_files(self) -> list[JobOnDisk]:
         """Return all jobs of the project without their assets. It adds nothing to `problems`."""
         plain = Folder(self.root, self.is_project, self.project, reads_assets=False, _names=self._names)
-        plain.importer = self.importer
+        plain.importer, plain.dags = self.importer, self.dags
         return [job.file for job in plain.jobs()]
 
     def job_names(self) -> Collection[str]:
@@ -222,7 +269,7 @@ class Folder:
             self.unread += [name] if len(self.problems) > known else []
             return
         parents = (*self._parents(self._above(path.parent, namespace)), (name, f'owner: "{namespace}"\n'))
-        folders = [os.path.normpath(space.job_path) for space in self.project.namespaces]
+        folders = [os.path.normpath(space.job_path) for space in self.project.namespaces if space.job_path]
         found = self.importer.load(
             name, text, folders, lambda job: entries_of(JobOnDisk(job.path, job.text, {}, parents))
         )
@@ -322,6 +369,8 @@ class Folder:
         assert self.project is not None
         bases: dict[str, Path] = {}
         for index, namespace in enumerate(self.project.namespaces):
+            if not namespace.job_path:
+                continue
             base = (self.root / namespace.job_path).resolve()
             if base.is_dir() and base not in bases.values():
                 bases[namespace.name] = base
@@ -558,6 +607,9 @@ def _load_plugins(folder: Folder) -> None:
     except OSError as error:
         folder.not_listed(error)
         return
+    spaces = folder.project.namespaces if folder.project is not None else ()
+    if any(space.airflow and space.airflow.plugins == PLUGINS for space in spaces):  # the other files are Airflow's
+        paths = [path for path in paths if path.name.startswith("optimus-plugin-")]
     for path in paths:
         if path.match("*.[yY]*[mM][lL].txt"):
             folder.ignore(path, f"is ignored; rename it to {path.stem}")

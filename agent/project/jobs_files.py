@@ -9,24 +9,23 @@ import json
 import os
 import re
 import shutil
-import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from agent.errors import PrimeError
 from agent.jobspec.errors import Problem
+from agent.project import children
+from agent.project.children import ChildFailed
 from agent.project.job_files import Packer
 
 NAME: Final = re.compile(r"([^.].*_)?jobs\.py")
-INTERPRETER: Final = "PRIME_JOBS_PYTHON"  # the variable that `--python` sets
 IMPORT_S: Final = 60.0
 PACKAGES_ASSET: Final = "prime-packages.py"  # has the block `# /// script` of the jobs file
 _IMPORTS_PRIME: Final = re.compile(r"^\ufeff?(from\s+prime\b|import\s+([\w. ]+,\s*)*prime\b)", re.MULTILINE)
 _BLOCK: Final = re.compile(r"^# /// script\n(?:#(?: .*)?\n)*?# ///$", re.MULTILINE)  # PEP 723
 _ESCAPED: Final = re.compile("[\x7f-\x9f\u2028\u2029\ud800-\udfff\ufeff\ufffe\uffff]")  # JSON allows these, YAML not
-_PATH: Final = re.compile(r"((?:.*/)?(?:[^/]*_)?jobs\.py)#[^/]*")
+_PATH: Final = re.compile(r"(.*\.(?:py|zip))#[^/]*")  # also of a DAG
 _HOME: Final = Path(__file__).parents[2]  # of prime's packages
 
 
@@ -63,10 +62,6 @@ class _Packages:
         return self.requirements == PACKAGES_ASSET
 
 
-class _Refused(PrimeError):
-    """A jobs file gives no jobs."""
-
-
 def imports_prime(text: str) -> bool:
     """Return whether a Python file imports `prime` at its top level."""
     return _IMPORTS_PRIME.search(text) is not None
@@ -87,7 +82,7 @@ class Importer:
 
     def __init__(self, root: Path, packer: Packer) -> None:
         self._root, self._packer = root, packer
-        self._pythons: dict[tuple[str, ...], str] = {}
+        self._pythons: dict[tuple[str, ...], list[str]] = {}
         self.results: dict[str, Imported] = {}
         self.lines: dict[str, int] = {}
 
@@ -108,7 +103,7 @@ class Importer:
             try:
                 with tempfile.TemporaryDirectory(prefix="prime-jobs-") as scratch:
                     self._load(result, file, text, namespaces, entries, Path(scratch))
-            except (_Refused, OSError, UnicodeError) as error:
+            except (ChildFailed, OSError, UnicodeError) as error:
                 result.problems.append(Problem(file, 1, 1, "", str(error)))
             result.jobs = [] if result.problems else result.jobs
             self.lines.update({job.path: job.line for job in result.jobs})
@@ -124,7 +119,7 @@ class Importer:
         scratch: Path,
     ) -> None:
         if "." in file.removesuffix(".py"):
-            raise _Refused("Python cannot import it: it must be below optimus.yaml, with no other dot in its path")
+            raise ChildFailed("Python cannot import it: it must be below optimus.yaml, with no other dot in its path")
         packages = self._packages(file, text)
         python = self._python(packages, scratch)
         shutil.copytree(_HOME / "prime", scratch / "lib" / "prime")  # without the packages beside it
@@ -144,7 +139,7 @@ class Importer:
             lock = {f"{PACKAGES_ASSET}.lock": text for text in self._texts(f"{file}.lock").values()}
             return _Packages(PACKAGES_ASSET, {PACKAGES_ASSET: f"{block[0]}\n", **lock})
         if re.search(r"(?m)^# /// script$", text):
-            raise _Refused("the block `# /// script` has no end; begin each line with `# `, and add `# ///`")
+            raise ChildFailed("the block `# /// script` has no end; begin each line with `# `, and add `# ///`")
         if re.search(r"(?m)^\s*\[project\]", project.get("pyproject.toml", "")):
             _refuse_namesake("pyproject.toml", project["pyproject.toml"])
             return _Packages("pyproject.toml", project)
@@ -155,43 +150,13 @@ class Importer:
 
     def _python(self, packages: _Packages, scratch: Path) -> list[str]:
         """Return the command of an interpreter that has these packages, and no others."""
-        import subprocess
-
-        if named := os.environ.get(INTERPRETER):
-            if (found := shutil.which(named)) is None:
-                raise _Refused(f"--python: {named} is not found; expected the path of an interpreter")
-            return [str(Path(found).absolute())]
-        try:
-            from agent.config.task_environment import shared_python_cache
-            from executors.local.python_tools import PythonCache
-        except ImportError:  # on Windows
-            if packages.requirements:
-                raise _Refused("prime cannot install its packages on this system; use --python") from None
-            return [sys.executable, "-S"]
-        cache = PythonCache(Path(shared_python_cache(os.environ) or scratch / "cache").absolute(), 0)
-        tools = {name: value for name, value in cache.variables(None).items() if name != "PRIME_CACHE_BYTES"}
-        bare = [tools.get("PRIME_PYTHON", sys.executable), "-S"]
-        if not packages.requirements:
-            return bare
-        if (key := tuple(packages.texts.values())) not in self._pythons or not os.path.exists(self._pythons[key]):  # noqa: PTH110
-            cache.create(None)
+        if (key := tuple(packages.texts.values())) not in self._pythons or not Path(self._pythons[key][0]).exists():
             (scratch / "in").mkdir()
             for name, text in packages.texts.items():
                 (scratch / "in" / name).write_text(text, "utf-8")
-            variables = {**_variables(), **tools, "JOB_DIR": str(scratch), "REQUIREMENTS": packages.requirements}
-            done = subprocess.run(
-                [*bare, "-E", "-B", "-m", "programs.python_find"],
-                cwd=_HOME / "agent" / "plugins",
-                env={name: value for name, value in variables.items() if name not in ("PYTHON", "INSTALL")},
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                check=False,
-            )
-            if done.returncode:
-                why = " ".join(done.stderr.decode(errors="replace").split())
-                raise _Refused(f"its packages cannot be installed: {why}; correct that, or use --python")
-            self._pythons[key] = os.fsdecode(done.stdout)
-        return [self._pythons[key]]
+            config = {"REQUIREMENTS": packages.requirements} if packages.requirements else {}
+            self._pythons[key] = children.interpreter(scratch, config)
+        return self._pythons[key]
 
     def _unimportable(
         self, jobs: Sequence[Defined], entries: Callable[[Defined], Iterable[str]], python: list[str], scratch: Path
@@ -216,64 +181,39 @@ class Importer:
         packed, messages = self._packer.pack(job.path, entries)
         if messages or (job.files and not packed):
             return False
-        folder.mkdir()
-        for entry, archive in packed.items():
-            base = self._packer.start(job.path, entry)[0]
-            for name in archive.listing.files:
-                (folder / name).parent.mkdir(parents=True, exist_ok=True)
-                shutil.copy(base / name, folder / name)
+        children.copy_files(self._packer, job.path, packed, folder)
         return True
 
 
 def _refuse_namesake(file: str, declaration: str) -> None:
-    """Raise _Refused if the TOML of a declaration requires the package `prime`."""
+    """Raise ChildFailed if the TOML of a declaration requires the package `prime`."""
     import tomllib
 
     try:
         document = tomllib.loads(declaration)
     except tomllib.TOMLDecodeError as error:
-        raise _Refused(f"the packages in {file} are not valid TOML: {error}") from error
+        raise ChildFailed(f"the packages in {file} are not valid TOML: {error}") from error
     required = document.get("project", document).get("dependencies", ())
     if isinstance(required, list) and any(re.match(r"(?i)\s*prime(?![\w.-])", str(one)) for one in required):
         why = "on PyPI that is another company's program; remove it, as tasks get `prime` from the agent"
-        raise _Refused(f"{file} requires the package prime, and {why}")
-
-
-def _variables() -> dict[str, str]:
-    """Return the caller's environment without prime's settings and token."""
-    return {name: value for name, value in os.environ.items() if not name.startswith("PRIME_")}
+        raise ChildFailed(f"{file} requires the package prime, and {why}")
 
 
 def _collect(python: Sequence[str], folder: Path, scratch: Path, *arguments: str) -> Any:
-    """Run `prime._collect` in a folder, and return its result. Raises _Refused, OSError."""
-    import subprocess
-
-    result, output = scratch / "result.json", scratch / "output"
-    result.unlink(missing_ok=True)
-    path = os.pathsep.join(map(str, (scratch / "lib", folder, folder / "src")))
-    variables = {**_variables(), "PYTHONPATH": path, "PYTHONHASHSEED": "0", "PYTHONDONTWRITEBYTECODE": "1"}
+    """Run `prime._collect` in a folder, and return its result. Raises ChildFailed, OSError."""
+    result, path = scratch / "result.json", os.pathsep.join(map(str, (scratch / "lib", folder, folder / "src")))
     start = "import sys; sys.path[:] = filter(None, sys.path); from prime._collect import main; main(*sys.argv[1:])"
-    with output.open("wb") as file:  # a pipe would stay open while a process of the import runs
-        child = subprocess.Popen(
-            [*python, "-c", start, str(result), *arguments],
-            cwd=folder,
-            env=variables,
-            stdin=subprocess.DEVNULL,
-            stdout=file,
-            stderr=file,
-        )
-    try:
-        code = child.wait(IMPORT_S)
-    except subprocess.TimeoutExpired:
-        raise _Refused(f"its import takes more than {IMPORT_S:g} s; move slow work into a job's function") from None
-    finally:
-        if child.poll() is None:
-            child.kill()
-            child.wait()
-    if not result.exists():
-        last = output.read_text(errors="replace").strip().rpartition("\n")[2]
-        raise _Refused(f"its import has ended the process with exit code {code}{last and f': {last}'}")
-    return json.loads(result.read_bytes())
+    command, variables = (
+        [*python, "-c", start, str(result), *arguments],
+        children.own_variables() | {"PYTHONPATH": path},
+    )
+    return children.result_of(command, folder, variables, result, IMPORT_S, "move slow work into a job's function")
+
+
+def as_yaml(spec: Mapping[str, Any]) -> str:
+    """Return the text of a job with these keys."""
+    text = "".join(f"{key}: {json.dumps(value, ensure_ascii=False)}\n" for key, value in spec.items())
+    return _ESCAPED.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
 
 
 def _defined(file: str, job: dict[str, Any], packages: _Packages) -> Defined:
@@ -291,11 +231,10 @@ def _defined(file: str, job: dict[str, Any], packages: _Packages) -> Defined:
     files = [*own, *(path for path in needed if not any(map(Path(path).is_relative_to, covering)))]
     if files:
         spec["files"] = files
-    text = "".join(f"{key}: {json.dumps(value, ensure_ascii=False)}\n" for key, value in spec.items())
     return Defined(
         f"{file}#{spec['name'].replace('/', '_')}",
         job["line"],
-        _ESCAPED.sub(lambda found: f"\\u{ord(found[0]):04x}", text),
+        as_yaml(spec),
         {path: text.encode() for path, text in sorted(assets.items())},
         job["module"],
         tuple(files),

@@ -62,9 +62,12 @@ def project_paths(folder: Folder) -> Iterator[Path | str]:
     if folder.project.preset_path:
         yield folder.root / folder.project.preset_path
     for namespace in folder.project.namespaces:
-        base = Path(os.path.normpath(folder.root / namespace.job_path))
-        yield from (above / PARENT_FILE for above in base.parents if above.is_relative_to(folder.root))
-        yield from _tree(str(base), whole=False)
+        for path in namespace.paths:
+            base = Path(os.path.normpath(folder.root / path))
+            yield from (above / PARENT_FILE for above in base.parents if above.is_relative_to(folder.root))
+            yield from _tree(str(base), whole=False)
+        if namespace.airflow is not None:
+            yield from folder.packer.paths("", namespace.airflow.entries)
 
 
 def _tree(top: str, *, whole: bool) -> Iterator[str]:

@@ -79,7 +79,7 @@ def _changed_names(index: JobIndex, cases: Iterable[Case], paths: Collection[Pat
     """Return the changed files of the project by their names in it. A link has changed if its target has."""
     folder, root = index.folder, index.folder.root.resolve()
     assert folder.project is not None
-    bases = [root, *((root / space.job_path).resolve() for space in folder.project.namespaces)]
+    bases = [root, *((root / path).resolve() for space in folder.project.namespaces for path in space.paths)]
     found = {os.path.relpath(path, root) for path in paths if any(map(path.is_relative_to, bases))}
     for name in {*_files_read(index), *(case.file for case in cases)}:
         if any(place in paths for step in _links_from(root / name) for place in (step, *step.parents)):

@@ -1,4 +1,4 @@
-# What replaces the DAGs of docs/from-airflow.md. Everything runs as local processes.
+# A sensor, a mapped task and a deferred one, without Airflow. Everything runs as local processes.
 version: 1
 project:
   name: countries

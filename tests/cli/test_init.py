@@ -11,6 +11,7 @@ import yaml
 
 from agent.cli.commands.schema import kind_of
 from agent.cli.project.init_jobs import DBT_PACKAGES
+from agent.project.folder import load_folder
 from tests.cli.project import PLUGIN
 from tests.cli.terminal import prime
 from tests.plugins.real_packages import CACHE, DBT_DUCKDB
@@ -77,3 +78,13 @@ def test_jobs_are_added_to_an_existing_project_and_replace_nothing(folder: Path)
     before = {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
     assert [prime("init", "--with", task, folder=folder).code for task in ("sql", "python", "dbt", "r")] == [2] * 4
     assert {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()} == before
+
+
+def test_a_folder_of_dags_joins_the_new_project_with_disabled_schedules(tmp_path: Path) -> None:
+    for file in ("dags/orders.py", "include/query.sql", "plugins/settings.yaml"):
+        (tmp_path / file).parent.mkdir()
+        (tmp_path / file).write_text("- text")
+    assert "try: prime job validate" in prime("init", folder=tmp_path).err
+    folder = load_folder(tmp_path)
+    assert (folder.problems, folder.project.config) == ([], {"scheduler": "external"})
+    assert folder.project.namespaces[0].airflow.entries == ("dags", "requirements.txt", "plugins", "include")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
@@ -40,3 +41,26 @@ def test_a_wrong_line_is_named_without_its_value_and_nothing_is_set(text: str, l
 def test_the_agent_refuses_a_secret_whose_name_is_not_unicode(ask: Prime) -> None:
     done = ask("secret", "set", "\udce4", stdin="value")
     assert (done.code, "(invalid_name)" in done.err) == (4, True)
+
+
+@pytest.mark.slow
+def test_the_exports_of_airflow_become_its_variables_and_connections(ask: Prime, folder: Path) -> None:
+    (folder / "connections.yaml").write_text("my-db:\n  conn_type: postgres\n  host: db\n  login: null\n  port: 5432\n")
+    exported = {"plain": "a", "parsed": {"n": 1}, "told": {"value": 2, "description": "why"}, "empty": ""}
+    assert ask("secret", "import", "connections.yaml").code == 0
+    done = ask("secret", "import", "-", stdin=json.dumps(exported))
+    assert (done.code, "empty is empty" in done.err) == (0, True), done.err
+    (folder / "jobs/greet/job.yaml").unlink()
+    shell_job(folder, "check", 'echo "$WORDS"')
+    file, words = folder / "jobs/check/job.yaml", '{{ range withPrefix "AIRFLOW_" .secret }}{{ len . }} {{ end }}'
+    file.write_text(file.read_text().replace("{SCRIPT", f"{{WORDS: '{words}', SCRIPT"))
+    assert (done := ask("job", "apply")).code == 0, done.err
+    assert ask("job", "run", "check", "--wait").code == 0
+    values = ('{"conn_type": "postgres", "host": "db", "port": 5432}', '{"n": 1}', "a", "2")
+    assert ask("run", "logs", "check").out.split() == [str(len(value)) for value in values]
+
+
+@pytest.mark.parametrize("text", ['{"a-b": "sesame", "a.b": "sesame"}', '["sesame"]', '{"a": "sesame', "{}"])
+def test_a_wrong_export_sets_nothing(text: str) -> None:
+    done = prime("secret", "import", "-", "--project", "shop", "--host", UNUSED_URL, stdin=text)
+    assert (done.code, "nothing was set" in done.err, "sesame" in done.err) == (2, True, False), done.err

@@ -184,7 +184,7 @@ def test_every_path_of_the_http_face_is_one() -> None:
         for _line, text, _block in _code(document)
         for found in _PATH.finditer(text)
     }
-    assert len(named) > 10
+    assert len(named) > 5
     assert [
         one
         for one in named

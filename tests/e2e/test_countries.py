@@ -1,4 +1,4 @@
-"""The project in `examples/countries` on three agents: what docs/from-airflow.md says that it does."""
+"""The project in `examples/countries` on three agents."""
 
 from __future__ import annotations
 

@@ -174,6 +174,8 @@ def lost(old: object, new: object, at: str = "") -> Iterator[str]:
         for key in old.keys() - VARYING:
             yield from lost(old[key], new[key], f"{at}.{key}") if key in new else [f"{at}.{key} is gone"]
     elif isinstance(old, list) and isinstance(new, list) and len(old) <= len(new):
+        if at == ".plugins":  # they are sorted by name, and a release may ship more
+            new = [one for one in new if one["name"] in {known["name"] for known in old}]
         for number, one in enumerate(old):
             yield from lost(one, new[number], f"{at}[{number}]")
     elif old != new:

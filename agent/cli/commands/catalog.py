@@ -27,6 +27,7 @@ from agent.cli.lazy import LazyGroup
 from agent.cli.project.apply import apply_project
 from agent.cli.project.environment import applying_options, switches
 from agent.cli.terminal import formatting
+from agent.cli.terminal.streams import plain
 from agent.client_errors import ClientError, Refused
 from agent.util.text import file_text
 
@@ -228,11 +229,14 @@ def _create_if_missing(client: Client, project: str, namespace: str) -> None:
 @project_option
 @online
 def import_secrets(client: Client, file: IO[bytes], namespace: str, project: str | None) -> None:
-    """Set all secrets of a .env file: lines such as NAME=VALUE. FILE - is stdin.
+    """Set all secrets of a .env file, or of an export of Airflow's Connections or Variables. FILE - is stdin.
 
-    Values can be quoted. A $ is an ordinary character. If a line has an error, nothing is set.
+    A .env file has lines such as NAME=VALUE. Values can be quoted, and a $ is an ordinary character. An export is in
+    JSON or YAML. If the file has an error, nothing is set.
     """
-    values = _read_env(_text(file.read()), getattr(file, "name", "<stdin>"))
+    text, name = _text(file.read()), str(getattr(file, "name", "<stdin>"))
+    is_export = name.lower().endswith((".json", ".yaml", ".yml")) or text.lstrip().startswith(("{", "["))
+    values = _read_export(text, name) if is_export else _read_env(text, name)
     project = project_name(project)
     _create_if_missing(client, project, namespace)
     url = ["projects", project, "secrets"]
@@ -244,6 +248,23 @@ def import_secrets(client: Client, file: IO[bytes], namespace: str, project: str
             raise
     place = f"{project}{'/' + namespace if namespace else ''}"
     click.echo(f"set {count(len(values), 'secret')} in {place}: {listed(list(values))}")
+
+
+def _read_export(text: str, file: str) -> dict[str, str]:
+    """Return the secrets for an export of Airflow. Exits with code 2 if an agent would refuse one."""
+    from agent.project.airflow.secrets import VARIABLE, read_export
+
+    values, problems, notes = read_export(text)
+    for line in (*problems, *notes):
+        formatting.note(plain(f"{file}: {line}"))
+    if problems:
+        fail(f"nothing was set: {count(len(problems), 'error')}", USAGE)
+    if any(name.startswith(VARIABLE) for name in values):
+        formatting.note(
+            "note: logs mask every secret, and a task fails if an XCom value contains one; "
+            "put Variables that are no secrets, such as the name of a bucket, under `variables` in optimus.yaml instead"
+        )
+    return values
 
 
 def _read_env(text: str, file: str) -> dict[str, str]:

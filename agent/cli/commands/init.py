@@ -92,7 +92,7 @@ def _tasks(_context: click.Context, _option: click.Parameter, texts: tuple[str, 
 def init(folder: Path, ci: str, tasks: list[str]) -> None:
     """Create a project in FOLDER, with a first job, its tests, a CI file and schemas for editors.
 
-    Existing files stay as they are.
+    Existing files stay as they are. The DAG files of Airflow in a folder `dags` become jobs of the project.
     """
     from agent.project.folder import PROJECT_FILE, find_folder
 
@@ -115,13 +115,13 @@ def init(folder: Path, ci: str, tasks: list[str]) -> None:
         note_editor_settings(folder / EDITOR_SETTINGS)
     _create(folder, files | {file: text for file, text in editor_files().items() if not os.path.lexists(folder / file)})
     change = "" if folder.resolve() == Path.cwd() else f"cd {shlex.quote(str(folder))} && "
-    formatting.note(f"try: {change}prime test")
+    formatting.note(f"try: {change}prime {'job validate' if 'airflow:' in files.get('optimus.yaml', '') else 'test'}")
 
 
 def _first_files(folder: Path, name: str, owner: str, ci: str) -> dict[str, str]:
     """Return the files of a new project."""
     files = {
-        "optimus.yaml": PROJECT.format(name=name),
+        "optimus.yaml": _with_dags(PROJECT.format(name=name), folder),
         "environments.yaml": ENVIRONMENTS,
         "jobs/hello/job.yaml": JOB.format(owner=owner),
         "jobs/hello/job.test.yaml": TEST,
@@ -134,20 +134,33 @@ def _first_files(folder: Path, name: str, owner: str, ci: str) -> dict[str, str]
     return files
 
 
+def _with_dags(project: str, folder: Path) -> str:
+    """Return the text of optimus.yaml with the folder's DAG files, if it has any. Their schedules start disabled."""
+    if not any((folder / "dags").rglob("*.py")):
+        return project
+    usual = {"plugins": "plugins: plugins", "include": "files: [include]"}
+    keys = ["dags: dags", "requirements: requirements.txt      # with apache-airflow==VERSION and your providers"]
+    keys += [key for name, key in usual.items() if (folder / name).is_dir()]
+    external = "  config:\n    scheduler: external               # schedules start with `prime job enable`\n"
+    airflow = "".join(("    airflow:\n", *(f"      {key}\n" for key in keys)))
+    return project.replace("namespaces:\n", f"{external}namespaces:\n") + airflow
+
+
 def _place_for(root: Path, tasks: list[str]) -> tuple[str, str]:
     """Return the name of an existing project and the folder of its first namespace. Exits if a job would not work."""
     from agent.project.offline_checks import has_job
 
     folder = open_folder(root)
     assert folder.project is not None
-    if not folder.project.namespaces:
+    paths = [space.job_path for space in folder.project.namespaces if space.job_path]
+    if not paths:
         fail(f"{folder.shown('optimus.yaml')} has no namespace for the jobs; add one", USAGE)
     for task in tasks:
         if has_job(folder, job_name(task)):
             fail(f"the project has a job {job_name(task)} already; leave {task} out of --with", USAGE)
         if task in folder.plugins:
             fail(f"the project has its own plugin {task}, which the job may not fit; leave it out of --with", USAGE)
-    return folder.project.name, folder.project.namespaces[0].job_path
+    return folder.project.name, paths[0]
 
 
 def _create(folder: Path, files: dict[str, str]) -> None:

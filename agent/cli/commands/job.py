@@ -358,6 +358,7 @@ def apply(
         {"project": name, "jobs": applied, "settings": settings, **({"deleted": deleted} if prune else {})},
         f"applied {count(len(applied), 'job')} to project {name}: {listed(applied)}{told(deleted)}",
     )
+    selection.exit_if_refused()
 
 
 @job.command()
@@ -430,6 +431,7 @@ def delete(client: Client, name: str, namespace: str | None, project: str | None
 @rare_collections()
 def validate(where: Path) -> None:
     """Check the jobs and tests of a project folder, of any other folder, or in one file. Needs no agent."""
+    from agent.cli.project.dag_report import dag_report, dag_summary
     from agent.jobspec.errors import Severity
     from agent.project.environments import read_environments
     from agent.project.folder import load_folder
@@ -446,7 +448,8 @@ def validate(where: Path) -> None:
         report = Report() if is_test else check(folder, below, jobs=progress.over(jobs))
     tests = read_tests(folder, (below,), jobs) if folder.project is not None else None
     found = (*tests.problems, *read_environments(folder)[1]) if tests is not None else ()
-    report.problems = list(dict.fromkeys([*report.problems, *found]))
+    report.problems = list(dict.fromkeys([*report.problems, *found, *folder.dag_problems(below)]))
+    dags = dag_report(folder, jobs, report.problems, below)
     if not folder.is_project and not report.jobs and not report.problems:
         fail(f"{no_project(where)}. It has no jobs either, so there is nothing to check", USAGE)
     errors = placed([problem_view(problem) for problem in report.of(Severity.ERROR)], folder)
@@ -455,12 +458,14 @@ def validate(where: Path) -> None:
         for problem in (*errors, *warnings):
             del problem["severity"]  # each list has one severity
         counted = {"jobs": report.jobs, **({"tests": len(tests.cases)} if tests is not None and tests.cases else {})}
-        formatting.show_json({**counted, "errors": errors, "warnings": warnings})
+        formatting.show_json({**counted, "errors": errors, "warnings": warnings, **({"airflow": dags} if dags else {})})
     else:
         formatting.problems([*errors, *warnings])
         tested = [(len(tests.cases), "test")] if tests is not None and tests.cases else []
         counts = (report.jobs, "job"), *tested, (len(errors), "error"), (len(warnings), "warning")
         click.echo(", ".join(count(*counted) for counted in counts))
+        if dags:
+            click.echo(dag_summary(dags))
         if not folder.is_project:
             formatting.note(f"note: {no_project(where)}; plugins and variables were not checked")
     if errors:

@@ -52,7 +52,7 @@ NOT_GIVEN: Final = "`job exec` runs one instance; give the outputs of earlier on
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     help='Outputs of upstream jobs, as JSON: {"JOB": {"KEY": VALUE}}, or the content of an .inputs.json.',
 )
-@click.option("--debug", is_flag=True, help="Stop in pdb at the first line of the job's Python function.")
+@click.option("--debug", is_flag=True, help="Stop in pdb at the first line of the Python function, or of a DAG's task.")
 @data_options
 @config_option
 @param_option
@@ -82,16 +82,21 @@ def exec_(
     shell, runs in the task's place. The exit code is that of the task.
     """
     from agent.cli.project.foreground import Execution, execute
+    from agent.jobspec.bundle import spec_of
     from agent.jobspec.render.template_context import rfc3339
+    from agent.project.airflow.jobs import EARLIER_FILE, ROLE
     from agent.project.offline_checks import packed_files
 
     moment = read_moment(at or "0s", "--at").replace(microsecond=0)
     folder, job, bundle = local_run(name, interval_of(since, until), asset, config, param)
     instance, environment = instance_of(folder, bundle, instance), environment_of(folder)
+    is_dag = ROLE in spec_of(bundle.job, instance).config
     earlier = _earlier_outputs(folder, bundle, outputs)
-    label, value = _item(folder, job, bundle, instance, item, moment, earlier if outputs else None)
+    label, value = _item(folder, job, bundle, instance, item, moment, earlier if outputs and not is_dag else None)
     compiled = checked(folder, lambda: _render(folder, job, bundle, instance, moment, environment, earlier, value))
     compiled = _with_inputs(bundle, compiled, inputs, moment)
+    if is_dag and outputs:  # its task has no agent from which it could read them
+        compiled = replace(compiled, files={**compiled.files, EARLIER_FILE: outputs.read_bytes()})
     compiled = _with_debugger(bundle, compiled) if debug else compiled
     archives = {entry: one.data for entry, one in checked(folder, lambda: packed_files(folder, job)).items()}
     window = f"{rfc3339(compiled.window.start)} to {rfc3339(compiled.window.end)}"
@@ -196,9 +201,11 @@ def _with_inputs(bundle: Bundle, compiled: Compiled, file: Path | None, at: date
 
 def _with_debugger(bundle: Bundle, compiled: Compiled) -> Compiled:
     from agent.jobspec.python_calls import CALL
+    from agent.project.airflow.jobs import ROLE
 
-    if CALL not in compiled.environment:
-        fail(f"--debug is for a Python function, and {compiled.instance} of {bundle.job.name} is none", USAGE)
+    if compiled.environment.keys().isdisjoint((CALL, ROLE)):
+        what = "a Python function or the task of a DAG"
+        fail(f"--debug is for {what}, and {compiled.instance} of {bundle.job.name} is neither", USAGE)
     return replace(compiled, environment={**compiled.environment, "PRIME_DEBUGGER": "pdb"})
 
 

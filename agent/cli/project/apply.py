@@ -247,6 +247,8 @@ def removed_job_notes(client: Client, selection: Selection, where: Path, applied
 
     Covers the namespaces whose folder is completely below `where`. applied: the names that were applied just now.
     """
+    if any(found.errors for found in selection.folder.dags.values()):  # the job of a refused DAG stays
+        return []
     return [
         f"{count(len(names), 'applied job')} no longer in the folder of the namespace {namespace}: "
         f"{listed(names)}; `prime job apply --prune` deletes such jobs"
@@ -286,7 +288,7 @@ def missing_jobs(client: Client, selection: Selection, where: Path, names: Colle
     whole = [
         namespace.name
         for namespace in folder.project.namespaces
-        if (base := (folder.root / namespace.job_path).resolve()).is_relative_to(where.resolve()) and base.is_dir()
+        if all(_is_below(folder.root / path, where) for path in namespace.paths)
         if own is None or namespace.name in own
     ]
     try:
@@ -300,6 +302,10 @@ def missing_jobs(client: Client, selection: Selection, where: Path, names: Colle
         if job["name"] not in present and job["namespace"] in missing:
             missing[job["namespace"]].append(job["name"])
     return {namespace: sorted(found) for namespace, found in missing.items() if found}
+
+
+def _is_below(folder: Path, where: Path) -> bool:
+    return folder.resolve().is_relative_to(where.resolve()) and folder.is_dir()
 
 
 def apply_project(client: Client, folder: Folder, own: Own = None, *, switch: bool = False) -> list[Change]:

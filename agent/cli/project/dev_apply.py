@@ -74,6 +74,7 @@ class Applier:
         self._applied = _Applied()
         self._reported: dict[str, tuple[object, _Problems]] = {}
         self._ignored: set[Problem] = set()
+        self._of_dags: set[Problem] = set()
         self._entries: dict[object, tuple[str, ...]] = {}
 
     @property
@@ -201,13 +202,22 @@ class Applier:
         return sorted(applied), self._delete(folder, jobs, owners)
 
     def _imported(self, folder: Folder, watch: Watch) -> set[Problem]:
-        """Watch what the jobs files have read, and report their errors. Return these: other files are still applied."""
+        """Watch what the jobs files have read. Report and return their errors, and report those of DAG files."""
         assert folder.importer is not None
         for file, result in folder.importer.results.items():
             watch.add(folder.root / name for name in result.read)
             if result.problems:
                 watch.add([folder.root, folder.root / "src"])  # a missing module may be created there
                 self._refuse(folder, file, None, [problem_view(problem) for problem in result.problems])
+        by_file: dict[str, list[Problem]] = {}
+        for problem in folder.dag_problems():
+            by_file.setdefault(problem.file, []).append(problem)
+        for file, problems in by_file.items():
+            if has_errors(problems):
+                self._refuse(folder, file, None, [problem_view(problem) for problem in problems])
+            else:
+                show_problems([problem_view(one) for one in problems if one not in self._of_dags], folder)
+        self._of_dags = set(folder.dag_problems())
         return {problem for result in folder.importer.results.values() for problem in result.problems}
 
     def _read(self, folder: Folder, jobs: Iterable[FolderJob], watch: Watch) -> dict[str, _Job]:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from agent.cli.common import REFUSED, USAGE, count, fail, listed, problem_view, show_problems
+from agent.cli.common import REFUSED, RUN_FAILED, USAGE, count, fail, listed, problem_view, show_problems
 from agent.cli.connection.own_namespaces import Own, own_namespaces
 from agent.cli.project.project_settings import applied_settings, changes_of
 from agent.cli.terminal import formatting
@@ -51,6 +51,15 @@ class Selection:
         if job.file.path in self.unchanged:
             return str(self.unchanged[job.file.path]["name"])
         return job.file.parsed.draft.name if job.file.parsed.draft is not None else ""
+
+    def exit_if_refused(self) -> None:
+        """Exit with code 1 if DAGs were left out. The command has done its work for the other jobs."""
+        from agent.jobspec.errors import Severity
+
+        if refused := {
+            (one.file, one.key) for one in self.folder.dag_problems(self.below) if one.severity is Severity.ERROR
+        }:
+            fail(f"left out {count(len(refused), 'refused DAG')}; their applied jobs stay as they are", RUN_FAILED)
 
     def errors(self) -> list[dict[str, Any]]:
         """Return the errors that `job validate` finds, without the plugins that only an agent may have."""
@@ -181,9 +190,12 @@ def _refuse_errors(selection: Selection, where: Path) -> None:
         errors = selection.errors()
         show_problems(errors, folder)
         fail(f"nothing was applied: {count(len(errors), 'error')}", REFUSED)
-    show_problems([problem_view(problem) for problem in folder.ignored], folder)
+    show_problems(
+        [problem_view(problem) for problem in (*folder.ignored, *folder.dag_problems(selection.below))], folder
+    )
     for job in changed:
         if not job.namespace:
             fail(f"{folder.shown(job.file.path)} is in no namespace of {folder.shown('optimus.yaml')}", USAGE)
     if not selection.jobs:
+        selection.exit_if_refused()
         fail(f"there is no job.yaml below {where} in the folder of a namespace", USAGE)

@@ -88,6 +88,7 @@ def plan(client: Client, where: Path, prune: bool) -> None:  # noqa: FBT001  cli
         {**view, "missing": gone, "dependencies": dependencies},
         lambda _: _show(folder, _lines(project, settings, planned, missing, dependencies, prune=prune)),
     )
+    selection.exit_if_refused()
     if changed:
         raise SystemExit(CHANGES)
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from agent.jobspec.errors import Position, Problem, Severity
+from agent.jobspec.file_entries import normal_entry, place_of
 from agent.jobspec.files.node_reader import CHARACTERS, RETRIES_MAX, Reader, Reading
 from agent.jobspec.files.pools import POOL_PREFIX, pools_of
 from agent.jobspec.files.unexpanded import plain_values
@@ -32,13 +33,44 @@ _NOTES: Final = {"namespaces[].datastore": "has no effect; prime runs jobs and m
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class AirflowConfig:
+    """The DAG files of a namespace, and what they need. Paths start at the folder of `optimus.yaml`."""
+
+    dags: str
+    requirements: str
+    python: str = ""
+    plugins: str = ""
+    files: tuple[str, ...] = ()
+    env: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def entries(self) -> tuple[str, ...]:
+        """The `files` of its jobs. None of them is inside another."""
+        paths = dict.fromkeys(filter(None, (self.dags, self.requirements, self.plugins, *self.files)))
+        if "." in paths:
+            return (".",)
+        return tuple(path for path in paths if not any(path.startswith(f"{other}/") for other in paths))
+
+    @property
+    def packages(self) -> dict[str, str]:
+        """The config that decides the environment of its tasks."""
+        return {"REQUIREMENTS": self.requirements, **({"PYTHON": self.python} if self.python else {})}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class NamespaceConfig:
-    """A namespace: the folder of its jobs (`job_path`, relative to `optimus.yaml`) and their config and variables."""
+    """A namespace with its config and variables. job_path: relative to `optimus.yaml`; "" = it has only DAG files."""
 
     name: str
     job_path: str
+    airflow: AirflowConfig | None = None
     config: dict[str, str] = field(default_factory=dict)
     variables: dict[str, str] = field(default_factory=dict)
+
+    @property
+    def paths(self) -> tuple[str, ...]:
+        """The folders that define its jobs."""
+        return tuple(filter(None, (self.job_path, self.airflow.dags if self.airflow else "")))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -187,8 +219,9 @@ def _namespaces(project: Reader) -> tuple[NamespaceConfig, ...]:
         name = reader.required("name", _NAME_EXPECTED, pattern=_NAME)
         if name in namespaces:
             reader.problem("name", f"the namespace {name} is given twice")
-        job = reader.child("job")
-        path = job.required("path", "the folder of the namespace's jobs")
+        job, airflow = reader.child("job"), _airflow(reader)
+        only_dags = airflow is not None and not reader.has("job")
+        path = "" if only_dags else job.required("path", "the folder of the namespace's jobs")
         job.close()
         config, variables = plain_values(reader, "config"), plain_values(reader, "variables")
         for key in config:
@@ -198,10 +231,39 @@ def _namespaces(project: Reader) -> tuple[NamespaceConfig, ...]:
         if SCHEDULER in config:
             message = "has no effect; it is a setting of the whole project, in project.config"
             reader.child("config").problem(SCHEDULER, message, Severity.WARNING)
-        namespaces[name] = NamespaceConfig(name=name, job_path=path, config=config, variables=variables)
+        namespaces[name] = NamespaceConfig(
+            name=name, job_path=path, airflow=airflow, config=config, variables=variables
+        )
         reader.find("datastore")
         reader.close()
     return tuple(namespaces.values())
+
+
+def _airflow(namespace: Reader) -> AirflowConfig | None:
+    from agent.jobspec.files.instance import read_config
+
+    if not namespace.has("airflow"):
+        namespace.find("airflow")
+        return None
+    reader = namespace.child("airflow")
+
+    def place(key: str, text: str) -> str:
+        try:
+            return (place_of(normal_entry(text)) or ".") if text else ""
+        except ValueError:
+            reader.problem(key, f"expected a path below the folder of optimus.yaml, got {shorten(text)}")
+            return ""
+
+    config = AirflowConfig(
+        dags=place("dags", reader.required("dags", "the folder of the DAG files")),
+        requirements=place("requirements", reader.required("requirements", "the file that names Airflow's version")),
+        python=reader.string("python", ""),
+        plugins=place("plugins", reader.string("plugins", "")),
+        files=tuple(place("files", text) for text in reader.strings("files")),
+        env=read_config(reader, "env"),
+    )
+    reader.close()
+    return config
 
 
 def parse_presets(text: str, file: str) -> tuple[dict[str, WindowPreset] | None, tuple[Problem, ...]]:

@@ -43,5 +43,6 @@ def test_a_program_starts_a_run(agents: Agents, shell: Shell) -> None:
     follow(document("docs/reference/api.md").replace("localhost:9100", agents.address), shell)
 
 
-def test_a_project_is_taken_over_from_airflow(empty: Shell) -> None:
+@pytest.mark.timeout(900)  # the first run installs Airflow
+def test_a_dag_runs_and_is_taken_over_from_airflow(empty: Shell) -> None:
     follow(document("docs/from-airflow.md"), empty)

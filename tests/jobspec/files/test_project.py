@@ -165,3 +165,20 @@ def test_a_reference_to_a_shell_variable_stays_and_is_a_warning() -> None:
     assert project is not None
     assert project.variables["db"] == "${DB}"
     assert [(problem.key, str(problem.severity)) for problem in problems] == [("project.variables.db", "warning")]
+
+
+@pytest.mark.parametrize(
+    ("keys", "entries"),
+    [
+        ("dags: ./dags/, requirements: dags/r.txt, files: [lib, lib/a]", ("dags", "lib")),
+        ("dags: ., requirements: r.txt", (".",)),
+        ("dags: ../dags, requirements: r.txt", None),
+        ("dags: dags", None),
+    ],
+)
+def test_the_dags_of_a_namespace_get_each_of_its_files_once(keys: str, entries: tuple[str, ...] | None) -> None:
+    text = f"project: {{name: p}}\nnamespaces: [{{name: n, airflow: {{{keys}, python: '3.12'}}}}]"
+    project, _problems = parse_project(text, "optimus.yaml")
+    assert (project and project.namespaces[0].airflow.entries) == entries
+    assert project is None or project.namespaces[0].airflow.packages["PYTHON"] == "3.12"
+    assert project is None or project.namespaces[0].paths == entries[:1]

@@ -1,0 +1,37 @@
+version: 1
+name: airflow
+description: Runs one task of an Airflow DAG. prime writes the jobs that use it, from the key `airflow` of a namespace
+executor: process
+image_config: IMAGE
+programs:
+  - programs/__init__.py
+  - programs/environment.py
+  - programs/packages.py
+  - programs/uv_settings.py
+  - programs/reporting.py
+  - programs/airflow/__init__.py
+  - programs/airflow/attempt.py
+  - programs/airflow/child.py
+  - programs/airflow/deferral.py
+  - programs/airflow/home.py
+  - programs/airflow/names.py
+  - programs/airflow/record.py
+  - programs/airflow/responses.py
+  - programs/airflow/rules.py
+  - programs/airflow/runs.py
+  - programs/airflow/stand_in.py
+  - programs/airflow/start.py
+  - programs/airflow/task_process.py
+  - programs/airflow/version2.py
+  - programs/airflow/version3.py
+  - lib/prime/__init__.py
+  - lib/prime/_client.py
+  - lib/prime/_task.py
+  - lib/prime/_values.py
+plugin_versions:
+  default:
+    image: ghcr.io/astral-sh/uv
+    tag: 0.13-python3.12-trixie-slim
+    entrypoint: cd "$JOB_DIR/in/.prime-plugin" && exec "${PRIME_PYTHON:-python3}" -E -S -B -m programs.airflow.start
+default_config:
+  PRIME_PARAMS: "{{ toJson .params }}"

@@ -1,0 +1,81 @@
+"""One attempt of a step: its DAG, its record, and the exit code with which it reports a state to prime."""
+
+from __future__ import annotations
+
+import json
+import os
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+from ..reporting import job_folder
+from . import record
+from .record import Record
+from .runs import Runs, now, time_of
+
+DAG_FILE: Final = "prime-airflow.json"  # both assets are written by `agent/project/airflow/jobs.py`
+VALUES_FILE: Final = "prime-airflow-values.json"
+LEFT_FILE: Final = ".outputs.json"
+WAITING: Final = "waiting"
+RETRY: Final = "up_for_retry"
+
+
+class Attempt:
+    """This attempt.
+
+    Attributes:
+        role: `task`, `expand` or `callbacks`.
+        dag, task: what the reader has found.
+        secrets: its Variables and Connections.
+        hidden: all secrets that it has. prime would drop an output that contains one.
+        record: that of the attempt before, or a new one if that has ended its try.
+    """
+
+    def __init__(self) -> None:
+        inputs = job_folder("in")
+        self.dag: dict[str, Any] = json.loads((inputs / DAG_FILE).read_bytes())
+        values = json.loads((inputs / VALUES_FILE).read_bytes())
+        self.variables: dict[str, str] = values["variables"]
+        self.secrets: dict[str, str] = {name: value for found in values["secrets"] for name, value in found.items()}
+        self.role, _, task_id = os.environ["PRIME_AIRFLOW"].partition(" ")
+        self.task_id: str = task_id or self.dag["leaves"][-1]
+        self.task: dict[str, Any] = self.dag["tasks"][self.task_id]
+        self.index = int(os.environ.get("PRIME_AIRFLOW_INDEX", "-1"))
+        self.hidden = {**self.secrets, **values["hidden"], "PRIME_API": os.environ.get("PRIME_API", "")}
+        self.runs = Runs(self.dag["dag_id"], self.dag["major"], self.hidden)
+        left = inputs / LEFT_FILE
+        self.record = record.decode(json.loads(left.read_bytes()), self.hidden) if left.exists() else Record()
+        if self.record.state == RETRY:
+            self.record = self.record.next_try()
+
+    @property
+    def may_retry(self) -> bool:
+        """Whether another try follows a failure of this one."""
+        return bool(self.record.failures < self.task["retries"])
+
+    def save(self, state: str) -> None:
+        """Write the record. Raises Failure."""
+        self.record.state = state
+        record.write(self.record.result() if state in ("success", "skipped") else self.record, self.hidden)
+
+    def end(self, state: str) -> int:
+        """Write the record, and return the exit code for a state. Raises Failure."""
+        self.save(state)
+        return int(self.dag["exit_codes"][state])
+
+    def wait(self, until: datetime) -> int:
+        """Write the record, and return the exit code with the longest pause that ends before a time."""
+        self.record.not_before = until.isoformat()
+        self.save(WAITING)
+        pauses: list[list[int]] = self.dag["pauses"]  # seconds and exit code, the shortest first
+        left_s = (until - now()).total_seconds() + 1
+        return next((code for pause_s, code in reversed(pauses) if pause_s <= left_s), pauses[0][1])
+
+    def next_look(self) -> datetime:
+        """Return when to look again at something that is not ready. The pause is a tenth of the wait so far."""
+        self.record.since = self.record.since or now().isoformat()
+        return now() + min((now() - time_of(self.record.since)) / 10, timedelta(seconds=self.dag["pauses"][-1][0]))
+
+    def result_of_run(self) -> str:
+        """Return `success` or `failure`. As in Airflow, the last tasks of the DAG decide."""
+        states = {state for leaf in self.dag["leaves"] for state in self.runs.own.states(leaf).values()}
+        return "success" if states <= {"success", "skipped"} else "failure"

@@ -1,0 +1,90 @@
+"""The folder and the environment variables with which a process imports Airflow and the DAG files."""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
+
+from .names import CONNECTION, VARIABLE, secret_name
+
+BUNDLE: Final = "dags"
+_DEFAULTS: Final = {
+    "AIRFLOW__CORE__DAGBAG_IMPORT_TIMEOUT": "120",
+    "AIRFLOW__CORE__DAGBAG_IMPORT_ERROR_TRACEBACK_DEPTH": "100",  # with the line of the DAG file
+    "AIRFLOW__CORE__MAX_MAP_LENGTH": "1000",  # the most items of a step
+    "AIRFLOW__LOGGING__COLORED_CONSOLE_LOG": "False",
+    "AIRFLOW__LOGGING__LOG_FORMAT": "%(levelname)s %(message)s",  # prime stores the time of each line
+    "AIRFLOW__WORKERS__MISSING_DAG_RETRIES": "0",  # the files of a run never change
+}
+
+
+def make_home(home: Path, inputs: Path, layout: Mapping[str, Any], variables: Mapping[str, str]) -> dict[str, str]:
+    """Fill an empty AIRFLOW_HOME, and return the environment for it.
+
+    Args:
+        home: gets a link to each of the job's files, because DAGs often build paths from AIRFLOW_HOME.
+        inputs: the folder with these files.
+        layout: `dags`, `plugins` and `files`, as in optimus.yaml.
+        variables: those of the project.
+    """
+    for entry in inputs.glob("[!.]*"):
+        (home / entry.name).symlink_to(entry)
+    dags = str(inputs / layout["dags"])
+    bundle = {"name": BUNDLE, "classpath": "airflow.dag_processing.bundles.local.LocalDagBundle"}
+    folders = (inputs, *(inputs / path for path in layout["files"] if (inputs / path).is_dir()))
+    own = {
+        "AIRFLOW_HOME": str(home),
+        "AIRFLOW__CORE__DAGS_FOLDER": dags,
+        "AIRFLOW__CORE__PLUGINS_FOLDER": str(inputs / layout["plugins"] if layout["plugins"] else home / ".none"),
+        "AIRFLOW__CORE__LOAD_EXAMPLES": "False",
+        "AIRFLOW__CORE__EXECUTOR": "LocalExecutor",
+        "_AIRFLOW__SKIP_DATABASE_EXECUTOR_COMPATIBILITY_CHECK": "1",
+        "AIRFLOW__DATABASE__SQL_ALCHEMY_CONN": f"sqlite:///{home}/.scratch.db",
+        "AIRFLOW__DAG_PROCESSOR__DAG_BUNDLE_CONFIG_LIST": json.dumps([{**bundle, "kwargs": {"path": dags}}]),
+        "AIRFLOW__LOGGING__BASE_LOG_FOLDER": str(home / ".logs"),
+        "AIRFLOW__LOGGING__REMOTE_LOGGING": "False",
+        "PYTHONPATH": os.pathsep.join(filter(None, (*map(str, folders), os.environ.get("PYTHONPATH")))),
+    }
+    if not (home / "airflow.cfg").exists():
+        (home / "airflow.cfg").touch()  # else Airflow writes its thousands of lines
+    named = {secret_name(VARIABLE, name): value for name, value in variables.items()}
+    return {**_DEFAULTS, **named, **os.environ, **own}
+
+
+def command(module: str) -> list[str]:
+    """Return the command that runs `main` of one of these modules. No file of the project can shadow them."""
+    start = f"import sys; sys.path[0] = sys.argv.pop(1); from {__package__}.{module} import main; main()"
+    return [sys.executable, "-c", start, str(Path(__file__).parents[2])]
+
+
+def leave_modules() -> None:
+    """Let the project's code import a package `programs` of its own. The modules that are in use keep working."""
+    sys.path[:] = [path for path in sys.path if path != str(Path(__file__).parents[2])]
+    for name in [name for name in sys.modules if name.partition(".")[0] == "programs"]:
+        del sys.modules[name]
+
+
+def installed_version() -> str:
+    """Return the version of Airflow without importing it; "" if it is not installed."""
+    from importlib import metadata
+
+    try:
+        return metadata.version("apache-airflow")
+    except metadata.PackageNotFoundError:
+        return ""
+
+
+def find_secrets_by_name(seen: set[str]) -> None:
+    """Let Airflow find a Variable or Connection such as `my-db` under the name of its secret, and note these names."""
+    from airflow.secrets.environment_variables import EnvironmentVariablesBackend as Backend
+
+    def lookup(prefix: str, key: str) -> str | None:
+        seen.add(name := secret_name(prefix, key))
+        return os.environ.get(prefix + key.upper(), os.environ.get(name))
+
+    Backend.get_variable = lambda _self, key, *_others, **_more: lookup(VARIABLE, key)
+    Backend.get_conn_value = lambda _self, conn_id, *_others, **_more: lookup(CONNECTION, conn_id)

@@ -1,0 +1,234 @@
+"""The reader of a folder of DAG files. The command line runs it with the project's Airflow, and gets plain JSON.
+
+It reports facts. `agent/project/airflow/` decides what becomes of them.
+"""
+
+from __future__ import annotations
+
+import ast
+import json
+import os
+import re
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import timedelta
+from functools import cache
+from pathlib import Path
+from typing import Any, Final
+
+from . import home, version2, version3
+from .names import CONNECTION, VARIABLE, job_name, secret_name, step_name
+
+_SKIPPERS: Final = frozenset({"SkipMixin", "BranchMixIn"})
+_USES: Final = {
+    VARIABLE: r"""Variable\.get\(\s*(?:key=)?["']([^"'{}]+)["']|\bvar\.(?:value|json)\.(?!get\b)(\w+)"""
+    r"""|\bvar\.(?:value|json)(?:\.get\(|\[)["']([^"']+)""",
+    CONNECTION: r"""(?:get_connection\(|conn_id\s*=)\s*["']([^"'{}]+)["']|{{[^{}]*?\bconn\.(?!get\b)(\w+)""",
+}
+_OPTIONS: Final = ("executor_config", "run_as_user", "sla", "wait_for_downstream", "max_active_tis_per_dag")
+_DAG_OPTIONS: Final = ("sla_miss_callback", "deadline", "fail_stop", "fail_fast", "is_paused_upon_creation")
+
+
+def main() -> None:
+    """Read the DAGs in the current folder. Arguments: the file for the result, and that with the request."""
+    result, request = Path(sys.argv[1]), json.loads(Path(sys.argv[2]).read_bytes())
+    version, supported = home.installed_version(), (*version2.SUPPORTED, *version3.SUPPORTED)
+    found: dict[str, Any] = {"version": version, "supported": supported}
+    if ".".join(version.split(".")[:2]) in supported:
+        with tempfile.TemporaryDirectory(dir=result.parent) as folder:
+            os.environ.update(home.make_home(Path(folder), Path.cwd(), request, request["variables"]))
+            home.leave_modules()
+            sys.path[:0] = os.environ["PYTHONPATH"].split(os.pathsep)
+            found |= _read_folder(Path.cwd() / request["dags"], version2 if version.startswith("2.") else version3)
+    result.write_text(json.dumps(found, default=str))
+    os._exit(0)  # a thread that a DAG file has started must not keep this process
+
+
+def _read_folder(folder: Path, version: Any) -> dict[str, Any]:
+    imported: set[str] = set()
+    bag = version.load_folder(str(folder), imported)
+    errors = {os.path.relpath(folder / file, folder): text for file, text in bag.import_errors.items()}
+    dags = [_read_dag(dag, folder) for dag in bag.dags.values() if not getattr(dag, "parent_dag", None)]
+    return {"dags": sorted(dags, key=lambda dag: dag["dag_id"]), "errors": errors, "imported": sorted(imported)}
+
+
+def _kind(value: object) -> str:
+    return type(value).__name__
+
+
+def _seconds(value: Any) -> float | None:
+    return value.total_seconds() if isinstance(value, timedelta) else value
+
+
+def _option(task: Any, name: str) -> Any:
+    return getattr(task, "partial_kwargs", {}).get(name, getattr(task, name, None))
+
+
+def _classes(task: Any) -> tuple[type, ...]:
+    mapped = getattr(task, "operator_class", None)
+    return (mapped if isinstance(mapped, type) else type(task)).__mro__
+
+
+def _read_dag(dag: Any, folder: Path) -> dict[str, Any]:
+    file = Path(dag.fileloc)
+    file = next((above for above in file.parents if above.is_file()), file)  # a zip file
+    sources = dict(_sources(dag, Path.cwd()))
+    text = sources.get(os.path.relpath(file), "")
+    named = re.search(rf"""(?:["']|def ){re.escape(dag.dag_id)}["'(]""", text)
+    return {
+        "dag_id": dag.dag_id,
+        "job": job_name(dag.dag_id),
+        "file": file.relative_to(folder).as_posix(),
+        "line": text.count("\n", 0, named.start()) + 1 if named else 1,
+        "owner": min(task.owner for task in dag.tasks) if dag.tasks else "",
+        "description": dag.description or "",
+        "schedule": _read_schedule(dag),
+        "max_active_runs": dag.max_active_runs,
+        "max_active_tasks": dag.max_active_tasks,
+        "disable_after": dag.max_consecutive_failed_dag_runs or 0,
+        "timeout_s": _seconds(dag.dagrun_timeout),
+        "callbacks": [result for result in ("success", "failure") if getattr(dag, f"on_{result}_callback")],
+        "options": [name for name in _DAG_OPTIONS if getattr(dag, name, None)],
+        "tasks": {task.task_id: _read_task(task) for task in dag.tasks},
+        "sources": sources,
+        "secrets": sorted({*_secrets_in("\n".join(sources.values())), *_connections(dag)}),
+    }
+
+
+def _read_task(task: Any) -> dict[str, Any]:
+    groups = list(task.iter_mapped_task_groups())
+    mapped = [group._expand_input for group in groups]
+    mapped += [task._get_specified_expand_input()] if hasattr(task, "_get_specified_expand_input") else []
+    classes = [one.__name__ for one in _classes(task)]
+    options = [name for name in (*_OPTIONS, "retry_policy") if _option(task, name)]
+    options += ["pool_slots"] if task.pool_slots > 1 else []
+    options += ["queue"] if _option(task, "queue") not in (None, "default") else []
+    dates = (name for name in ("start_date", "end_date") if getattr(task.dag, name) or name == "end_date")
+    options += [name for name in dates if getattr(task, name) != getattr(task.dag, name)]
+    is_quiet = not (task.on_execute_callback or task.on_success_callback or task.outlets)
+    return {
+        "step": step_name(task.task_id),
+        "classes": classes,
+        "after": sorted(task.upstream_task_ids),
+        "rule": getattr(task.trigger_rule, "value", task.trigger_rule),
+        "length": _length(mapped[0]) if mapped else None,
+        "expansions": len(mapped),
+        "group": groups[0].group_id if groups else None,
+        "skips": not _SKIPPERS.isdisjoint(classes) and "BaseSensorOperator" not in classes,
+        "empty": bool(task.inherits_from_empty_operator) and is_quiet,
+        "setup": task.is_setup,
+        "teardown": task.is_teardown,
+        "counts": not task.is_teardown or bool(task.on_failure_fail_dagrun),
+        "setups": [] if task.is_teardown else sorted(one.task_id for one in task.get_upstreams_only_setups()),
+        "retries": task.retries or 0,
+        "delay_s": _seconds(task.retry_delay),
+        "backoff": bool(task.retry_exponential_backoff),
+        "max_delay_s": _seconds(task.max_retry_delay),
+        "pool": task.pool or "",
+        "priority": task.priority_weight,
+        "past": bool(task.depends_on_past),
+        "at_once": _option(task, "max_active_tis_per_dagrun") or _option(task, "max_active_tis_per_dag") or 0,
+        "reports": any(_option(task, name) for name in ("on_failure_callback", "on_retry_callback", "email")),
+        "inlets": [uri for one in task.inlets or () if (uri := _uri(one))],
+        "outlets": [uri for one in task.outlets or () if (uri := _uri(one))],
+        "options": options + ["an asset alias as outlet" for one in task.outlets or () if _kind(one).endswith("Alias")],
+    }
+
+
+def _uri(asset: object) -> str:
+    uri = getattr(asset, "uri", None)
+    return uri if isinstance(uri, str) else ""
+
+
+def _length(value: Any) -> list[Any]:
+    """Return a formula for the number of values in an argument of expand()."""
+    match _kind(value):
+        case "PlainXComArg":
+            return ["xcom", value.operator.task_id, value.key]
+        case "MapXComArg":
+            return _length(value.arg)
+        case "ZipXComArg":
+            return ["min" if _kind(value.fillvalue) == "ArgNotSet" else "max", *map(_length, value.args)]
+        case "ConcatXComArg":
+            return ["sum", *map(_length, value.args)]
+        case "DictOfListsExpandInput":
+            return ["product", *map(_length, value.value.values())]
+        case "ListOfDictsExpandInput":
+            return _length(value.value)
+    return ["fixed", len(value)] if hasattr(value, "__len__") else ["unknown"]
+
+
+def _read_schedule(dag: Any) -> dict[str, Any]:
+    table = dag.timetable
+
+    def field(owner: Any, *names: str) -> Any:
+        found = (getattr(owner, each) for name in names for each in (name, f"_{name}") if hasattr(owner, each))
+        return next(found, None)
+
+    parts = field(table, "timetables") or [table]
+    zone, delta, size = field(parts[0], "timezone") or dag.timezone, field(table, "delta"), field(parts[0], "interval")
+    condition = field(table, "asset_condition", "dataset_condition") if "Triggered" in _kind(table) else None
+    start = dag.start_date or min((task.start_date for task in dag.tasks if task.start_date), default=None)
+    return {
+        "timetable": _kind(table),
+        "is_own": not type(table).__module__.startswith("airflow."),
+        "crons": [cron for part in parts if (cron := field(part, "expression"))],
+        "zone": getattr(zone, "name", zone),
+        "every_s": delta.total_seconds() if isinstance(delta, timedelta) else None,
+        "size_s": size.total_seconds() if isinstance(size, timedelta) else (None if size else 0),
+        "assets": None if condition is None else _any_of(condition),
+        "start": start and start.isoformat(),
+        "end": dag.end_date and dag.end_date.isoformat(),
+        "catchup": bool(dag.catchup),
+    }
+
+
+def _any_of(condition: Any) -> list[str] | None:
+    """Return the assets of which each one starts a DAG; None for any other condition."""
+    if _uri(condition):
+        return None if getattr(condition, "watchers", None) else [condition.uri]
+    parts = [] if "Alias" in _kind(condition) else [_any_of(part) for part in getattr(condition, "objects", [])]
+    if not parts or None in parts or (_kind(condition).endswith("All") and len(parts) > 1):
+        return None
+    return [uri for part in parts for uri in part or ()]
+
+
+@cache
+def _text(file: str) -> str:
+    return Path(file).read_text(errors="replace") if Path(file).is_file() else ""
+
+
+@cache
+def _imported_by(file: str) -> list[str]:
+    """Return the files of the loaded modules that a file names in its imports."""
+    names: list[str] = []
+    with suppress(SyntaxError, ValueError):
+        for node in ast.walk(ast.parse(_text(file))):
+            if isinstance(node, ast.Import):
+                names += (alias.name for alias in node.names)
+            elif isinstance(node, ast.ImportFrom) and node.module:
+                names += (node.module, *(f"{node.module}.{alias.name}" for alias in node.names))
+    return [getattr(sys.modules.get(name), "__file__", None) or "" for name in names]
+
+
+def _sources(dag: Any, root: Path) -> Iterator[tuple[str, str]]:
+    """Yield the file of a DAG and the project's files that it imports, with their texts."""
+    files = [dag.fileloc]
+    for file in files:  # grows in the loop
+        yield os.path.relpath(file), _text(file)
+        files += sorted({one for one in _imported_by(file) if Path(one).is_relative_to(root)}.difference(files))
+
+
+def _secrets_in(text: str) -> Iterator[str]:
+    for prefix, pattern in _USES.items():
+        yield from (secret_name(prefix, "".join(groups)) for groups in re.findall(pattern, text))
+
+
+def _connections(dag: Any) -> Iterator[str]:
+    """Yield the Connections that operators name, also by default."""
+    for task in dag.tasks:
+        for name, value in {**getattr(task, "__dict__", {}), **getattr(task, "partial_kwargs", {})}.items():
+            if name.endswith("conn_id") and isinstance(value, str) and value and "{{" not in value:
+                yield secret_name(CONNECTION, value)

@@ -1,0 +1,142 @@
+"""What a task instance keeps in its outputs: each XCom value under its key, and its progress under the key `_`."""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+import zlib
+from collections.abc import Iterator, Mapping
+from dataclasses import asdict, dataclass, field
+from typing import Any, Final
+
+from ..reporting import Failure, job_folder
+
+PROGRESS: Final = "_"
+BYTES_MAX: Final = 1024 * 1024  # of the outputs of an attempt
+DEPTH_MAX: Final = 30
+SHORT_SECRET: Final = 4  # characters; prime finds a shorter secret only as a whole value
+
+
+@dataclass
+class Record:
+    """A task instance.
+
+    Attributes:
+        xcom: its values, in Airflow's encoding.
+        lengths: by key, the number of items in a value over which other tasks are mapped.
+        skips: the tasks that it has skipped.
+        state: how its newest attempt has ended, in Airflow's words.
+        failures: its tries that have failed.
+        since: when its try began, or when it began to wait for the previous run.
+        not_before: the time before which it needs no process.
+        pokes, first_poke: of a sensor that reschedules itself.
+        deferral: its trigger, the method that follows it, and its `deadline`.
+        store: Airflow's task state store.
+    """
+
+    xcom: dict[str, Any] = field(default_factory=dict)
+    lengths: dict[str, int] = field(default_factory=dict)
+    skips: list[str] = field(default_factory=list)
+    state: str = ""
+    failures: int = 0
+    since: str = ""
+    not_before: str = ""
+    pokes: int = 0
+    first_poke: str = ""
+    deferral: dict[str, Any] = field(default_factory=dict)
+    store: dict[str, Any] = field(default_factory=dict)
+
+    def next_try(self) -> Record:
+        """Return the record with which the next try begins."""
+        return Record(failures=self.failures + 1, first_poke=self.first_poke, store=self.store)
+
+    def result(self) -> Record:
+        """Return the part that other tasks read."""
+        return Record(self.xcom, self.lengths, self.skips)
+
+
+def decode(outputs: Mapping[str, Any], secrets: Mapping[str, str]) -> Record:
+    """Return the record in outputs."""
+    values = {_mark(name): _escaped(secret) for name, secret in secrets.items()}
+    progress = json.loads(re.sub("«.*?»", lambda mark: values.get(mark[0], mark[0]), outputs.get(PROGRESS, "{}")))
+    texts = progress.pop("texts", ())
+    xcom = {key: json.loads(value) if key in texts else value for key, value in outputs.items() if key != PROGRESS}
+    return Record(xcom, **progress)
+
+
+def encode(record: Record, secrets: Mapping[str, str]) -> bytes:
+    """Return the outputs of a record. Raises Failure for a value that prime would drop.
+
+    A value that prime would change or refuse, such as NaN or a map with unsorted keys, is stored as a text with JSON.
+    The arguments of a trigger can contain secrets, so the progress has marks in their place.
+    """
+    texts = [key for key, value in record.xcom.items() if not _is_plain(value, 0)]
+    outputs = {key: json.dumps(value) if key in texts else value for key, value in record.xcom.items()}
+    for key in outputs:
+        if name := _secret_in([key, outputs[key], record.xcom[key]], secrets):
+            cure = "pass the name of the Variable or Connection, or move a plain setting to `variables` in optimus.yaml"
+            raise Failure(f"an XCom value contains the secret {name}, and prime stores no secret there; {cure}")
+    if PROGRESS in outputs:
+        raise Failure(f"the XCom key {PROGRESS} is reserved; use another one")
+    own = asdict(Record(**{**vars(record), "xcom": {}}))
+    if progress := {key: value for key, value in {**own, "texts": texts}.items() if value}:
+        outputs[PROGRESS] = _with_marks(json.dumps(progress), secrets)
+    data = json.dumps(outputs, ensure_ascii=False, separators=(",", ":")).encode()
+    if len(data) > BYTES_MAX:
+        cure = "store the data elsewhere and pass its path, or configure an XCom backend"
+        raise Failure(f"the XCom values of this task have {len(data)} bytes, and prime keeps {BYTES_MAX}; {cure}")
+    return data
+
+
+def write(record: Record, secrets: Mapping[str, str]) -> None:
+    """Leave a record as the outputs of this attempt. Raises Failure."""
+    (job_folder("out") / "outputs.json").write_bytes(encode(record, secrets))
+
+
+def _is_plain(value: object, depth: int) -> bool:
+    if isinstance(value, dict):
+        return list(value) == sorted(value) and _is_plain([*value, *value.values()], depth)
+    if isinstance(value, list):
+        return depth < DEPTH_MAX and all(_is_plain(inner, depth + 1) for inner in value)
+    if isinstance(value, str):
+        return not re.search("[\ud800-\udfff]", value)
+    if isinstance(value, float):
+        return math.isfinite(value)
+    return not isinstance(value, int) or abs(value) < 2**63
+
+
+def _texts_in(value: object) -> Iterator[str]:
+    pending = [value]
+    while pending:
+        part = pending.pop()
+        if isinstance(part, dict):
+            pending += [*part, *part.values()]
+        elif isinstance(part, list):
+            pending += part
+        elif part is not None and not isinstance(part, bool):
+            yield str(part)
+
+
+def _secret_in(value: object, secrets: Mapping[str, str]) -> str:
+    """Return the name of a secret that prime would find in a value (`jobspec/task_outputs.py`); "" = none."""
+    texts = {text.strip() for text in _texts_in(value)}
+    whole = "\0".join(texts)
+    for name, secret in secrets.items():
+        if (sought := secret.strip()) and sought in (whole if len(sought) >= SHORT_SECRET else texts):
+            return name
+    return ""
+
+
+def _with_marks(text: str, secrets: Mapping[str, str]) -> str:
+    marks = {_escaped(secret): _mark(name) for name, secret in secrets.items() if len(secret.strip()) >= SHORT_SECRET}
+    longest_first = sorted(marks, key=len, reverse=True)
+    return re.sub("|".join(map(re.escape, longest_first)), lambda found: marks[found[0]], text) if marks else text
+
+
+def _escaped(secret: str) -> str:
+    return json.dumps(secret.strip())[1:-1]
+
+
+def _mark(name: str) -> str:
+    return f"«{zlib.crc32(name.encode()):x}»"  # JSON in ASCII has no such brackets

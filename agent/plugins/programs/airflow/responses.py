@@ -1,0 +1,297 @@
+"""The responses to the messages of a task's process. The names are those of the supervisor in Airflow 3."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from datetime import timedelta
+from typing import Any, Final
+
+from ..reporting import Failure
+from . import record
+from .attempt import RETRY, WAITING, Attempt
+from .runs import Run, now, time_of
+
+PRIOR_RUNS_MAX: Final = 100  # that `include_prior_dates` searches
+_SKIP_KEY: Final = "skipmixin_key"
+_WITHOUT_EFFECT: Final = ("SetRenderedFields", "SetRenderedMapIndex", "MaskSecret", "SetExecutionTimeout")
+
+Message = dict[str, Any]
+
+
+def error(code: str, text: str) -> Message:
+    """Return the response for something that does not exist, or has failed."""
+    return {"type": "ErrorResponse", "error": code, "detail": {"message": text}}
+
+
+class Responder:
+    """Responds to one process, and notes the effects in the attempt's record.
+
+    Attributes:
+        state: what the process has reported; "" = nothing yet.
+        began: whether it has loaded its task.
+        cause: the last line for the log, if the task has failed.
+        refusal: what prime could not do. The task fails then, even if its code has caught the error.
+    """
+
+    def __init__(self, attempt: Attempt) -> None:
+        self._attempt, self._record, self._runs = attempt, attempt.record, attempt.runs
+        self.state = self.cause = self.refusal = ""
+        self.began = False
+
+    def respond(self, message: Message) -> Message | None:
+        """Return the response to a message. Raises Failure."""
+        kind = message["type"]
+        if kind in _WITHOUT_EFFECT:
+            return None
+        if kind not in _HANDLERS:
+            self.refusal = f"prime does not support the request {kind} of Airflow"
+            raise Failure(self.refusal)
+        return _HANDLERS[kind](self, message)
+
+    # -- the course of the task ----------------------------------------------------------------------------------------
+
+    def begin(self, _message: Message) -> None:
+        self.began = True
+
+    def failed(self, message: Message) -> None:
+        self.cause = message["cause"]
+
+    def ended(self, message: Message) -> None:
+        self.state = message.get("state") or "success"
+
+    def reschedule(self, message: Message) -> None:
+        self.state, self._record.not_before = WAITING, time_of(message["reschedule_date"]).isoformat()
+        self._record.first_poke = self._record.first_poke or self._record.since
+        self._record.pokes += 1
+        self._record.deferral = {}
+
+    def defer(self, message: Message) -> None:
+        seconds = message.get("trigger_timeout")
+        if isinstance(seconds, str):  # ISO 8601, from Airflow 3
+            import msgspec
+
+            seconds = msgspec.convert(seconds, timedelta).total_seconds()
+        self._record.deferral = {key: message[key] for key in ("classpath", "trigger_kwargs", "next_method")}
+        self._record.deferral["next_kwargs"] = message["next_kwargs"]
+        self._record.deferral["deadline"] = None if seconds is None else now().timestamp() + seconds
+        self.state, self._record.not_before = WAITING, now().isoformat()
+
+    def still_deferred(self, message: Message) -> None:
+        until = time_of(message["until"]) if message["until"] else self._attempt.next_look()
+        if (deadline := self._record.deferral["deadline"]) is not None:
+            until = min(until, now() + timedelta(seconds=deadline - now().timestamp()))
+        self.state, self._record.not_before = WAITING, until.isoformat()
+
+    def skip(self, message: Message) -> None:
+        named = (task if isinstance(task, str) else task[0] for task in message["tasks"])
+        self._record.skips = sorted({*self._record.skips, *named})
+
+    def first_poke(self, _message: Message) -> Message:
+        return {"type": "TaskRescheduleStartDate", "start_date": self._record.first_poke or None}
+
+    # -- XCom and the task's own store ---------------------------------------------------------------------------------
+
+    def _is_own(self, run: Run, task_id: str) -> bool:
+        return run is self._runs.own and task_id == self._attempt.task_id and self._attempt.role == "task"
+
+    def set_xcom(self, message: Message) -> None:
+        attempt, key, value = self._attempt, message["key"], message["value"]
+        if (message["dag_id"], message["task_id"]) != (attempt.dag["dag_id"], attempt.task_id):
+            self.refusal = f"a task can store only its own XCom values, not those of {message['task_id']}"
+            raise Failure(self.refusal)
+        if key == _SKIP_KEY:
+            below = (name for name, task in attempt.dag["tasks"].items() if attempt.task_id in task["after"])
+            self.skip({"tasks": value.get("skipped") or [n for n in below if n not in value.get("followed", [n])]})
+        elif not key.startswith("_link_"):  # for Airflow's web interface
+            self._keep(self._record.xcom, key, value)
+        if message.get("mapped_length") is not None:
+            self._record.lengths[key] = message["mapped_length"]
+
+    def _keep(self, values: dict[str, Any], key: str, value: object) -> None:
+        """Add a value to the record, if prime can store it then."""
+        values[key] = value
+        try:
+            record.encode(self._record, self._attempt.hidden)
+        except Failure as failure:
+            del values[key]
+            self.refusal = str(failure)
+            raise
+
+    def delete_xcom(self, message: Message) -> None:
+        self._record.xcom.pop(message["key"], None)
+
+    def _runs_with_xcom(self, message: Message) -> Iterator[Run]:
+        run = self._runs.with_id(message["dag_id"], message["run_id"])
+        if not message.get("include_prior_dates"):
+            yield from [run] if run else []
+            return
+        date = (run or self._runs.own).logical_date
+        run = run or self._runs.at(message["dag_id"], date) or self._runs.before(message["dag_id"], date)
+        for _ in range(PRIOR_RUNS_MAX):
+            if run is None:
+                return
+            yield run
+            run = self._runs.before(message["dag_id"], run.logical_date)
+
+    def _xcom(self, message: Message, index: int | None) -> tuple[Run | None, dict[int, Any]]:
+        """Return the newest run that has a task's values under a key, and the values by map index."""
+        for run in self._runs_with_xcom(message):
+            records = run.records(message["task_id"], index)
+            if self._is_own(run, message["task_id"]) and index in (None, self._attempt.index):
+                records[self._attempt.index] = self._record
+            if values := {at: one.xcom[message["key"]] for at, one in records.items() if message["key"] in one.xcom}:
+                return run, values
+        return None, {}
+
+    def get_xcom(self, message: Message) -> Message:
+        index = -1 if message.get("map_index") is None else message["map_index"]
+        return {"type": "XComResult", "key": message["key"], "value": self._xcom(message, index)[1].get(index)}
+
+    def count_xcom(self, message: Message) -> Message:
+        return {"type": "XComCountResponse", "len": len(self._xcom(message, None)[1])}
+
+    def xcom_item(self, message: Message) -> Message:
+        values = list(self._xcom(message, None)[1].values())
+        if not -len(values) <= message["offset"] < len(values):
+            return error("XCOM_NOT_FOUND", message["key"])
+        return {"type": "XComSequenceIndexResult", "root": values[message["offset"]]}
+
+    def xcom_slice(self, message: Message) -> Message:
+        values = list(self._xcom(message, None)[1].values())
+        return {"type": "XComSequenceSliceResult", "root": values[message["start"] : message["stop"] : message["step"]]}
+
+    def xcom_rows(self, message: Message) -> Message:
+        """Respond to Airflow 2 with all that it stores of a task under one key."""
+        run, values = self._xcom(message, message["map_index"])
+        return {"dag_run": run and run.dag_run, "values": list(values.items())}
+
+    def run_rows(self, _message: Message) -> Message:
+        """Respond to Airflow 2 with the states of its run, and the lengths of the lists that tasks are mapped over."""
+        run, attempt = self._runs.own, self._attempt
+        states = {task_id: run.states(task_id) or {-1: None} for task_id in attempt.dag["tasks"]}
+        lists = {one: run.records(one, -1) for one in attempt.task["lists"]}
+        lengths = {one: found[-1].lengths or _lengths(found[-1]) for one, found in lists.items() if found}
+        mapped = [one for one in lists if attempt.dag["tasks"][one]["length"]]
+        listed = {one: list(found.items()) for one, found in states.items()}
+        return {"states": listed, "lengths": lengths, "mapped_lists": mapped}
+
+    def get_stored(self, message: Message) -> Message:
+        if message["key"] not in self._record.store:
+            return error("TASK_STORE_NOT_FOUND", message["key"])
+        return {"type": "TaskStateStoreResult", "value": self._record.store[message["key"]]}
+
+    def change_stored(self, message: Message) -> Message:
+        if "value" in message:
+            self._keep(self._record.store, message["key"], message["value"])
+        elif "key" in message:
+            self._record.store.pop(message["key"], None)
+        else:
+            self._record.store.clear()
+        if not self._record.deferral:
+            self._attempt.save(RETRY)  # the next try needs it most if this process is killed
+        return {"type": "OKResponse", "ok": True}
+
+    # -- other runs ----------------------------------------------------------------------------------------------------
+
+    def trigger(self, message: Message) -> Message:
+        """Start a run. A run_id is used once, unless the task asks to reset its run: then that runs again."""
+        sender = f"{os.environ['PRIME_RUN_ID']}/{os.environ['PRIME_INSTANCE']}, attempt {os.environ['PRIME_ATTEMPT']}"
+        at = time_of(message.get("logical_date") or message.get("run_after") or now()).replace(microsecond=0)
+        params = {"conf": message.get("conf") or {}, "run_id": message["run_id"]}
+        body = {"params": params, "scheduled_at": at.isoformat(), "reason": f"started by {sender}"}
+        key = f"{message['run_id']} {sender}" if message.get("reset_dag_run") else message["run_id"]
+        if not self._runs.start(message["dag_id"], body, key):
+            return error("DAGRUN_ALREADY_EXISTS", message["run_id"])
+        return {"type": "OKResponse", "ok": True}
+
+    def _named_run(self, message: Message) -> Run:
+        if (run := self._runs.with_id(message["dag_id"], message["run_id"])) is None:
+            raise Failure(f"the DAG {message['dag_id']} has no recent run {message['run_id']}")
+        return run
+
+    def run_state(self, message: Message) -> Message:
+        return {"type": "DagRunStateResult", "state": self._named_run(message).state}
+
+    def run(self, message: Message) -> Message:
+        return {"type": "DagRunResult", **self._named_run(message).dag_run}
+
+    def previous_run(self, message: Message) -> Message:
+        run = self._runs.before(message["dag_id"], time_of(message["logical_date"]), message.get("state"))
+        return {"type": "PreviousDagRunResult", "dag_run": run and run.dag_run}
+
+    def previous_success(self, _message: Message) -> Message:
+        run = self._runs.before(self._runs.own.dag_id, self._runs.own.logical_date, "success")
+        keys = ("data_interval_start", "data_interval_end", "start_date", "end_date")
+        return {"type": "PrevSuccessfulDagRunResult", **{key: run and run.dag_run[key] for key in keys}}
+
+    def _selected(self, message: Message) -> list[Run]:
+        return self._runs.matching(message["dag_id"], message.get("run_ids"), message.get("logical_dates"))
+
+    def count_runs(self, message: Message) -> Message:
+        states = [run.state for run in self._selected(message)]
+        return {"type": "DRCount", "count": sum(state in (message["states"] or states) for state in states)}
+
+    def _instances(self, message: Message) -> Iterator[tuple[Run, str, int, str | None]]:
+        for run in self._selected(message):
+            for task_id in message.get("task_ids") or run.steps_in(message.get("task_group_id")):
+                states = run.states(task_id)
+                if self._is_own(run, task_id):
+                    states[self._attempt.index] = "deferred" if self._record.deferral else "running"
+                chosen = (at for at in states if message.get("map_index") in (None, at))
+                yield from ((run, task_id, at, states[at]) for at in chosen)
+
+    def count_instances(self, message: Message) -> Message:
+        states = [state for *_, state in self._instances(message)]
+        return {"type": "TICount", "count": sum(state in (message.get("states") or states) for state in states)}
+
+    def instance_states(self, message: Message) -> Message:
+        found: dict[str, dict[str, str | None]] = {}
+        for run, task_id, index, state in self._instances(message):
+            found.setdefault(run.run_id, {})[task_id if index < 0 else f"{task_id}_{index}"] = state
+        return {"type": "TaskStatesResult", "task_states": found}
+
+    def dag(self, message: Message) -> Message:
+        next(self._runs.listed(message["dag_id"]), None)  # fails if there is no such job
+        empty = dict.fromkeys(("bundle_name", "bundle_version", "relative_fileloc", "owners", "next_dagrun"))
+        return {"type": "DagResult", "dag_id": message["dag_id"], "is_paused": False, "tags": [], **empty}
+
+
+def _lengths(found: record.Record) -> dict[str, int]:
+    """Return the lengths of values that `prime job exec --outputs` has given."""
+    return {key: len(value) for key, value in found.xcom.items() if isinstance(value, list | dict)}
+
+
+_HANDLERS: Final[dict[str, Callable[[Responder, Message], Message | None]]] = {
+    "Began": Responder.begin,
+    "Failed": Responder.failed,
+    "StillDeferred": Responder.still_deferred,
+    "GetXComRows": Responder.xcom_rows,
+    "GetRunRows": Responder.run_rows,  # these five are prime's own
+    **dict.fromkeys(("SucceedTask", "TaskState", "RetryTask"), Responder.ended),
+    "RescheduleTask": Responder.reschedule,
+    "DeferTask": Responder.defer,
+    "SkipDownstreamTasks": Responder.skip,
+    "GetTaskRescheduleStartDate": Responder.first_poke,
+    "SetXCom": Responder.set_xcom,
+    "DeleteXCom": Responder.delete_xcom,
+    "GetXCom": Responder.get_xcom,
+    "GetXComCount": Responder.count_xcom,
+    "GetXComSequenceItem": Responder.xcom_item,
+    "GetXComSequenceSlice": Responder.xcom_slice,
+    "GetTaskStateStore": Responder.get_stored,
+    **dict.fromkeys(("SetTaskStateStore", "DeleteTaskStateStore", "ClearTaskStateStore"), Responder.change_stored),
+    "TriggerDagRun": Responder.trigger,
+    "GetDag": Responder.dag,
+    "GetDagRun": Responder.run,
+    "GetDagRunState": Responder.run_state,
+    "GetPreviousDagRun": Responder.previous_run,
+    "GetPrevSuccessfulDagRun": Responder.previous_success,
+    "GetDRCount": Responder.count_runs,
+    "GetTICount": Responder.count_instances,
+    "GetTaskStates": Responder.instance_states,
+    # Airflow has searched the environment and its secrets backend before it sends these two.
+    "GetVariable": lambda _self, message: error("VARIABLE_NOT_FOUND", message["key"]),
+    "GetConnection": lambda _self, message: error("CONNECTION_NOT_FOUND", message["conn_id"]),
+    "ValidateInletsAndOutlets": lambda _self, _message: {"type": "InactiveAssetsResult", "inactive_assets": []},
+}

@@ -1,0 +1,272 @@
+"""The runs of prime as Airflow sees them. They are read through the API for attempts."""
+
+from __future__ import annotations
+
+import json
+import os
+import uuid
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime, timedelta, timezone
+from functools import cached_property
+from itertools import islice
+from typing import Any, Final
+from urllib.parse import urlencode
+
+from ..reporting import Failure, job_folder
+from .names import CALLBACKS, EXPAND, job_name, step_name
+from .record import Record, decode
+
+EARLIER_FILE: Final = ".earlier.json"  # in `in/`: what `prime job exec --outputs` gives
+SEARCHED_MAX: Final = 200  # the newest runs among which a run_id is found
+_SPANS: Final = tuple(timedelta(hours=32**power) for power in range(5))  # of searches by time; the last has 120 years
+_SECOND: Final = timedelta(seconds=1)
+_TASK_STATES: Final = {"pending": None, "cancelled": "failed", "unknown": "running"}
+_RUN_STATES: Final = {"skipped": "success", "cancelled": "failed", "upstream_failed": "failed", "waiting": "queued"}
+_KINDS: Final = ("asset_triggered", "dataset_triggered")
+
+
+def now() -> datetime:
+    """Return the time of this host."""
+    return datetime.now(timezone.utc)
+
+
+def time_of(value: datetime | str) -> datetime:
+    """Return a time of a message or a response, in UTC."""
+    at = datetime.fromisoformat(value.replace("Z", "+00:00")) if isinstance(value, str) else value
+    return at.astimezone(timezone.utc)
+
+
+class Run:
+    """A run of a DAG. summary: as the route `states` has it. Only a run of the own namespace has more than that."""
+
+    def __init__(self, runs: Runs, dag_id: str, summary: Mapping[str, Any]) -> None:
+        self._runs, self.dag_id, self._summary = runs, dag_id, summary
+        self._records: dict[str, dict[str, Any]] = {}
+        self.id: str | None = summary["id"]
+        self.scheduled_at = time_of(summary["scheduled_at"])
+        self.is_manual: bool = summary["origin"] == "manual"
+        self.state: str = _RUN_STATES.get(summary["state"], summary["state"])
+        window = summary["window"] or dict.fromkeys(("start", "end"), self.scheduled_at)
+        self.start, self.end = time_of(window["start"]), time_of(window["end"])
+        self.is_between_ticks = self.start < self.scheduled_at < self.end
+        self.logical_date = self.scheduled_at if summary["by_task"] or self.is_between_ticks else self.start
+
+    @cached_property
+    def detail(self) -> dict[str, Any]:
+        """The run with its params and attempts. Raises Failure for a run of another namespace."""
+        if self.id is None:
+            raise Failure(f"the DAG {self.dag_id} is in another namespace, of which a task can read only states")
+        return dict(self._runs.request(f"runs/{self.id}"))
+
+    @cached_property
+    def _instances(self) -> dict[str, dict[int, dict[str, Any]]]:
+        """The instances of each step by map index. A step without items is the index -1, and a mark counts for all."""
+        steps: dict[str, dict[int, dict[str, Any]]] = {}
+        for one in (one for one in self.detail["run"]["instances"] if not one["dropped"]):
+            steps.setdefault(one["item_of"] or one["name"], {})[one["item"] if one["item_of"] else -1] = one
+        for items in steps.values():
+            whole = items.pop(-1)
+            if not items or whole["reason"] == "marked":
+                items.update({index: {**item, "state": whole["state"]} for index, item in items.items()} or {-1: whole})
+        return steps
+
+    @property
+    def run_id(self) -> str:
+        """Its id in Airflow."""
+        given = self.id is not None and self.is_manual and (self.detail["params"] or {}).get("run_id")
+        at = self.logical_date if self._runs.major == 2 else self.scheduled_at
+        return given or f"{'manual' if self.is_manual else 'scheduled'}__{at.isoformat()}"
+
+    @property
+    def dag_run(self) -> dict[str, Any]:
+        """The fields of Airflow's DagRun."""
+        run, run_id = self.detail["run"], self.run_id
+        usual = "manual" if self.is_manual else "scheduled"
+        return {
+            "dag_id": self.dag_id,
+            "run_id": run_id,
+            "run_type": next((kind for kind in _KINDS if run_id.startswith(f"{kind}__")), usual),
+            "logical_date": self.logical_date.isoformat(),
+            "data_interval_start": self.start.isoformat(),
+            "data_interval_end": self.end.isoformat(),
+            "run_after": self.scheduled_at.isoformat(),
+            "start_date": run["started_at"] or now().isoformat(),
+            "end_date": run["finished_at"],
+            "conf": (self.detail["params"] or {}).get("conf") or {},
+            "state": self.state,
+            "consumed_asset_events": [],
+            "partition_key": None,
+        }
+
+    def steps_in(self, group_id: str | None) -> list[str]:
+        """Return the steps of a task group, or all steps."""
+        names = self._summary["instances"]
+        own = (name for name in names if name != CALLBACKS and not name.endswith(EXPAND))
+        steps = (name for name in own if f"{name.rpartition('.')[0]}{EXPAND}" not in names or not name[-1].isdigit())
+        return [name for name in steps if not group_id or name.startswith(f"{group_id}.")]
+
+    def states(self, task_id: str) -> dict[int, str | None]:
+        """Return the states of a task by map index; nothing if the run lacks it."""
+        step, names = step_name(task_id), self._summary["instances"]
+        if not names:  # another scheduler has reported only the result
+            return {-1: self.state} if self._summary["origin"] == "external" else {}
+        if "detail" in vars(self):
+            return {index: _state_of(one) for index, one in self._instances.get(step, {}).items()}
+        ends = {name.removeprefix(f"{step}."): state for name, state in names.items() if name.startswith(f"{step}.")}
+        items = {int(end): state for end, state in ends.items() if end.isdigit() and step + EXPAND in names}
+        found = items or ({-1: names[step]} if step in names else {})
+        return {index: _TASK_STATES.get(state, state) for index, state in found.items()}
+
+    def successes(self, task_id: str, index: int) -> int:
+        """Return how often a task instance has succeeded before it was cleared."""
+        instance = self._instances.get(step_name(task_id), {}).get(index, {"attempts": ()})
+        return sum(attempt["state"] == "success" for attempt in instance["attempts"])
+
+    def records(self, task_id: str, index: int | None = None) -> dict[int, Record]:
+        """Return the records of a task by map index, in order. index: only this one."""
+        step = step_name(task_id)
+        found = {at: one for at, one in self._instances.get(step, {}).items() if index in (None, at)}
+        if len(found) > 1 and any(one["name"] not in self._records for one in found.values()):
+            self._read(f"instance={step}")  # all items that have succeeded
+        return {at: decode(self._outputs(one), self._runs.secrets) for at, one in sorted(found.items())}
+
+    def _outputs(self, instance: Mapping[str, Any]) -> dict[str, Any]:
+        last = instance["attempts"][-1] if instance["attempts"] else None
+        if last is None or not last["outputs"] or instance["state"] in ("pending", "upstream_failed"):
+            return {}
+        if instance["name"] not in self._records:
+            self._read(f"instance={instance['name']}&attempt={last['number']}")
+        return self._records.get(instance["name"], {})
+
+    def _read(self, query: str) -> None:
+        found = self._runs.request(f"runs/{self.id}/outputs?{query}")["outputs"]
+        self._records.update({one["instance"]: one["outputs"] for one in found})
+
+
+def _state_of(instance: Mapping[str, Any]) -> str | None:
+    if instance["state"] == "up_for_retry" and instance["attempts"][-1]["waited"]:
+        return "up_for_reschedule"
+    return _TASK_STATES.get(instance["state"], str(instance["state"]))
+
+
+class Runs:
+    """The runs that one attempt can reach."""
+
+    def __init__(self, dag_id: str, major: int, secrets: Mapping[str, str]) -> None:
+        self._dag_id, self.major, self.secrets = dag_id, major, secrets
+        self.has_agent = "PRIME_API" in os.environ
+
+    @cached_property
+    def _client(self) -> Any:
+        from prime._client import Client
+
+        if not self.has_agent:
+            raise Failure("this task reads or starts other runs, and `prime job exec` has no agent; use `prime dev`")
+        try:
+            return Client()
+        except ValueError as error:
+            raise Failure(str(error)) from error
+
+    def request(self, path: str, body: object = None, key: str = "") -> Any:
+        """Send a request to the agent. Raises Failure, whose cause has the error's code."""
+        from prime._client import RequestFailed
+
+        try:
+            return self._client.request(path, body, key=key)
+        except RequestFailed as error:
+            raise Failure(str(error)) from error
+
+    @cached_property
+    def own(self) -> Run:
+        """The run of this attempt."""
+        path = f"runs/{os.environ['PRIME_RUN_ID']}"
+        detail, given = (self.request(path), {}) if self.has_agent else _without_agent()
+        view = detail["run"]
+        states = {one["name"]: one["state"] for one in view["instances"]}
+        summary = {**view, "by_task": view["requested_by"].startswith("task:"), "instances": states}
+        run = Run(self, self._dag_id, {**summary, "window": detail["window"], "state": "running"})
+        run.detail = detail
+        run._records = given  # noqa: SLF001
+        return run
+
+    def listed(self, dag_id: str, **query: datetime) -> Iterator[Run]:
+        """Yield the runs of a DAG, the last created first. query: `since` and `until`, for the scheduled time."""
+        path = f"projects/{self._project}/jobs/{job_name(dag_id)}/states"
+        page: dict[str, Any] = {name: at.isoformat() for name, at in query.items()}
+        while True:
+            found = self.request(f"{path}?{urlencode(page)}")
+            yield from (Run(self, dag_id, summary) for summary in found["runs"])
+            if found["next_cursor"] is None:
+                return
+            page["cursor"] = found["next_cursor"]
+
+    @property
+    def _project(self) -> str:
+        return str(self._client.project)
+
+    def with_id(self, dag_id: str, run_id: str) -> Run | None:
+        """Return the newest run with this run_id."""
+        if (dag_id, run_id) == (self._dag_id, self.own.run_id):
+            return self.own
+        return next((run for run in islice(self.listed(dag_id), SEARCHED_MAX) if run.run_id == run_id), None)
+
+    def at(self, dag_id: str, logical_date: datetime) -> Run | None:
+        """Return the newest run with this logical date. Its scheduled time is that date, or the tick after it."""
+        date = logical_date.replace(microsecond=0)
+        for span in _SPANS:
+            found = list(self.listed(dag_id, since=date, until=date + span))
+            match = next((run for run in found if run.logical_date == date), None)
+            if match or any(not run.is_manual and run.logical_date > date for run in found):
+                return match
+        return None
+
+    def before(
+        self, dag_id: str, logical_date: datetime, state: str | None = None, *, scheduled: bool = False
+    ) -> Run | None:
+        """Return the last run before a logical date. state, scheduled: only runs in that state; of the schedule."""
+        for span in _SPANS if self.has_agent else ():
+            earlier: dict[datetime, Run] = {}
+            for run in self.listed(dag_id, since=logical_date - span, until=logical_date + _SECOND):
+                if run.logical_date < logical_date and not (scheduled and run.is_manual):
+                    earlier.setdefault(run.logical_date, run)  # a newer run has replaced the others of its date
+            if dates := [date for date, run in earlier.items() if state in (None, run.state)]:
+                return earlier[max(dates)]
+        return None
+
+    def matching(self, dag_id: str, run_ids: Sequence[str] | None, dates: Sequence[Any] | None) -> list[Run]:
+        """Return the runs with these ids or logical dates; without either, the newest ones."""
+        if run_ids:
+            found = [self.with_id(dag_id, run_id) for run_id in run_ids]
+        elif dates:
+            found = [self.at(dag_id, date) for date in {*map(time_of, dates)}]
+        else:
+            found = list(islice(self.listed(dag_id), SEARCHED_MAX))
+        return [run for run in found if run is not None]
+
+    def start(self, dag_id: str, body: Mapping[str, Any], key: str) -> bool:
+        """Start a run. Return False if another request has used this key. Raises Failure."""
+        path = f"projects/{self._project}/jobs/{job_name(dag_id)}/runs"
+        try:
+            self.request(path, body, str(uuid.uuid5(uuid.NAMESPACE_URL, f"{dag_id} {key}")))
+        except Failure as failure:
+            if getattr(failure.__cause__, "code", "") == "idempotency_conflict":
+                return False
+            raise Failure(f"the DAG {dag_id} cannot be started: {failure}") from failure
+        return True
+
+
+def _without_agent() -> tuple[dict[str, Any], dict[str, dict[str, Any]]]:
+    """Return the run of `prime job exec`, and the outputs by instance. A list has those of a mapped task."""
+    file, variables = job_folder("in") / EARLIER_FILE, os.environ
+    usual = {"state": "success", "reason": None, "dropped": False, "attempts": [{"outputs": "given", "state": ""}]}
+    instances, outputs = [], {}
+    for step, given in (json.loads(file.read_bytes()) if file.exists() else {}).items():
+        instances.append({**usual, "name": step, "item_of": None})
+        outputs[step] = given
+        for index, item in enumerate(given if isinstance(given, list) else ()):
+            instances.append({**usual, "name": f"{step}.{index}", "item_of": step, "item": index})
+            outputs[f"{step}.{index}"] = item
+    run = {"id": variables["PRIME_RUN_ID"], "scheduled_at": variables["SCHEDULED_AT"], "origin": "manual"}
+    view = {**run, "requested_by": "", "started_at": None, "finished_at": None, "instances": instances}
+    window = {"start": variables["DSTART"], "end": variables["DEND"]}
+    return {"run": view, "params": json.loads(variables["PRIME_PARAMS"]), "window": window}, outputs

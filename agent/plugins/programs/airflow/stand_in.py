@@ -1,0 +1,203 @@
+"""The stand-in for Airflow's supervisor. It runs one task instance in a child process, and imports no Airflow."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import uuid
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from ..reporting import STOPPED, WRONG_CONFIG, Failure, job_folder, warn
+from . import home
+from .attempt import RETRY, WAITING, Attempt
+from .responses import Responder, error
+from .runs import now, time_of
+
+
+class StandIn:
+    """The supervisor of one attempt. variables: the environment of its children."""
+
+    def __init__(self, attempt: Attempt, variables: Mapping[str, str]) -> None:
+        self._attempt, self._variables = attempt, variables
+        self._child: subprocess.Popen[bytes] | None = None
+        self._is_stopped = False
+        signal.signal(signal.SIGTERM, self._stop)
+        signal.signal(signal.SIGINT, lambda *_: None)  # a terminal sends it to the child too
+
+    def _stop(self, _number: int, _frame: object) -> None:
+        self._is_stopped = True
+        reaches_all = "PRIME_CACHE" in os.environ and self._attempt.runs.has_agent  # the process executor
+        if self._child is not None and not reaches_all:
+            self._child.terminate()
+
+    def run(self) -> int:
+        """Run the attempt, and return its exit code. Raises Failure."""
+        attempt, record = self._attempt, self._attempt.record
+        if attempt.role == "callbacks":
+            responder, code = self._supervise(callbacks=attempt.result_of_run())
+            if code or responder.cause:
+                raise Failure(responder.cause or f"the callbacks of the DAG have ended with exit code {code}")
+            return 0
+        if not record.deferral:
+            record.since, record.xcom, record.not_before = now().isoformat(), {}, ""
+            attempt.save(RETRY)  # in case this process is killed
+        responder, code = self._supervise(deferral=record.deferral)
+        if self._is_stopped and responder.state not in ("success", "skipped", WAITING):
+            attempt.save("")  # if prime repeats the attempt, it has used up no try
+            return STOPPED
+        failure = RETRY if attempt.may_retry else "failed"
+        if not responder.state:
+            how = f"was killed by {signal.Signals(-code).name}" if code < 0 else f"has ended with exit code {code}"
+            responder.state, responder.cause = failure, responder.cause or f"the process of the task {how}"
+            if responder.began and attempt.task["reports"]:
+                self._supervise(failure=responder.cause)
+        if responder.refusal:
+            responder.state, responder.cause = failure, responder.refusal
+        return self._end(responder.state, responder.cause)
+
+    def _end(self, state: str, cause: str) -> int:
+        attempt = self._attempt
+        if state == WAITING:
+            return attempt.wait(time_of(attempt.record.not_before))
+        if state in (RETRY, "failed"):
+            warn(cause or "the task has failed")  # `prime problems` shows the last line
+        if state == "success" and attempt.runs.has_agent:
+            try:
+                self._start_consumers()
+            except Failure as failure:
+                failure.report()
+                return attempt.end("failed")  # a retry would repeat the work
+        return attempt.end(state)
+
+    def _start_consumers(self) -> None:
+        """Start the DAGs that are scheduled on the task's outlets: once, and once more after each clear."""
+        attempt = self._attempt
+        for dag_id in attempt.task["consumers"]:
+            run, instance = attempt.runs.own, os.environ["PRIME_INSTANCE"]
+            source = f"{run.id}_{instance}_{run.successes(attempt.task_id, attempt.index) + 1}"
+            kind = "dataset_triggered" if attempt.dag["major"] == 2 else "asset_triggered"
+            body = {
+                "params": {"run_id": f"{kind}__{source}"},
+                "reason": f"{run.dag_id}/{instance} has written an asset",
+            }
+            attempt.runs.start(dag_id, body, source)
+
+    def _supervise(self, **order: object) -> tuple[Responder, int]:
+        """Run a child to its end, and respond to its messages. Return what it has reported, and its exit code."""
+        attempt, responder = self._attempt, Responder(self._attempt)
+        encode, decode = _codec(attempt.dag["major"])
+        details, terminal = self._startup_details(), os.dup(0)
+        infers = attempt.runs.own.is_between_ticks
+        ours, theirs = socket.socketpair()
+        own = {**order, "major": attempt.dag["major"], "stdin": terminal, "infers_interval": infers}
+        with theirs:
+            self._child = subprocess.Popen(
+                [*home.command("child"), str(self._write_order(own))],
+                stdin=theirs.fileno(),
+                env=self._variables,
+                pass_fds=[terminal],
+            )
+        os.close(terminal)
+
+        def send(frame: list[Any], descriptors: list[int]) -> None:
+            data = len(data := encode(frame)).to_bytes(4, "big") + data
+            ours.sendall(data[socket.send_fds(ours, [data], descriptors) :] if descriptors else data)
+
+        self._close_with(self._child, ours)
+        with ours, ours.makefile("rb") as stream, suppress(ConnectionError):
+            send([0, details, None], [])
+            while len(head := stream.read(4)) == 4:
+                if len(data := stream.read(size := int.from_bytes(head, "big"))) < size:
+                    break
+                number, message, *_ = decode(data)
+                if message["type"] == "ResendLoggingFD":  # from the process of a virtualenv operator
+                    send([number, {"type": "SentFDs", "fds": [1]}, None], [1])
+                    continue
+                try:
+                    send([number, responder.respond(message), None], [])
+                except Failure as failure:
+                    send([number, None, error("GENERIC_ERROR", str(failure))], [])
+        return responder, self._child.wait()
+
+    def _write_order(self, order: Mapping[str, object]) -> Path:
+        """Write the order for a child to a file: it can contain secrets, and every user can read arguments."""
+        file = Path(self._variables["AIRFLOW_HOME"], ".order.json")
+        file.write_text(json.dumps(order))
+        return file
+
+    @staticmethod
+    def _close_with(child: subprocess.Popen[bytes], ours: socket.socket) -> None:
+        """End the reading when a child ends. A process that it has left behind may keep the socket open."""
+
+        def close() -> None:
+            child.wait()
+            with suppress(OSError):
+                ours.shutdown(socket.SHUT_RD)
+
+        threading.Thread(target=close, daemon=True).start()
+
+    def _startup_details(self) -> dict[str, Any]:
+        attempt, record, dag_run = self._attempt, self._attempt.record, self._attempt.runs.own.dag_run
+        name = f"{os.environ['PRIME_RUN_ID']}/{os.environ['PRIME_INSTANCE']}/{record.failures}"
+        own_id = str(uuid.uuid5(uuid.NAMESPACE_URL, name))
+        return {
+            "type": "StartupDetails",
+            "dag_rel_path": attempt.dag["file"],
+            "bundle_info": {"name": home.BUNDLE, "version": None},
+            "start_date": record.since or now().isoformat(),
+            "sentry_integration": "",
+            "ti": {
+                "id": own_id,
+                "dag_version_id": own_id,
+                "dag_id": dag_run["dag_id"],
+                "run_id": dag_run["run_id"],
+                "task_id": attempt.task_id,
+                "map_index": attempt.index,
+                "try_number": record.failures + 1,
+            },
+            "ti_context": {
+                "dag_run": dag_run,
+                "max_tries": attempt.task["retries"],
+                "should_retry": attempt.may_retry,
+                "task_reschedule_count": record.pokes,
+            },
+        }
+
+
+def _codec(major: int) -> tuple[Callable[[Any], bytes], Callable[[bytes], Any]]:
+    if major == 2:
+        return lambda frame: json.dumps(frame).encode(), json.loads
+    from msgspec import msgpack
+
+    return msgpack.encode, msgpack.decode
+
+
+def _run_in_scratch_home(attempt: Attempt) -> int:
+    if not (version := home.installed_version()).startswith(f"{attempt.dag['major']}."):
+        found = f"{sys.executable} has {f'Airflow {version}' if version else 'none'}"
+        raise Failure(f"the DAG was applied with Airflow {attempt.dag['major']}, and {found}", WRONG_CONFIG)
+    own = os.environ["JOB_DIR"]
+    with tempfile.TemporaryDirectory(prefix="airflow-", dir=own if os.access(own, os.W_OK) else None) as folder:
+        variables = home.make_home(Path(folder), job_folder("in"), attempt.dag, attempt.variables)
+        return StandIn(attempt, {**variables, **attempt.secrets}).run()
+
+
+def main() -> int:
+    """Run the attempt, and return its exit code."""
+    try:
+        return _run_in_scratch_home(Attempt())
+    except Failure as failure:
+        return failure.report()
+
+
+if __name__ == "__main__":
+    raise SystemExit(main())

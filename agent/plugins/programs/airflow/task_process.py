@@ -1,0 +1,95 @@
+"""What the process of a task does in the same way for every version of Airflow: its log, callbacks and debugger."""
+
+from __future__ import annotations
+
+import gc
+import os
+import re
+import sys
+import tempfile
+import traceback
+from collections.abc import Mapping
+from types import TracebackType
+from typing import Any, Final
+
+BOOKKEEPING: Final = (
+    "::group::",
+    "::endgroup::",
+    "Exporting env vars",
+    "Marking task as",
+    "Pushing xcom",
+    "Filling up",
+    "Skipping masking",
+)
+"""The beginnings of Airflow's log messages that say nothing about the task."""
+_CALLERS: Final = re.compile(
+    r"-packages/airflow/(sdk|models|utils|decorators|(providers/standard/)?operators/python)\b"
+)
+
+
+class Start:
+    """The time in which Airflow and the DAG file are imported. Its output is held back, and shown if it fails.
+
+    The collector of garbage pauses meanwhile: the imports create no garbage, and would take a quarter longer.
+    """
+
+    def __init__(self) -> None:
+        gc.disable()
+        self._file = tempfile.TemporaryFile(dir=os.environ["AIRFLOW_HOME"])  # noqa: SIM115  until `end`
+        self._outputs = {} if sys.stdin.isatty() else {number: os.dup(number) for number in (1, 2)}
+        for number in self._outputs:
+            os.dup2(self._file.fileno(), number)
+
+    def end(self, *, failed: bool = False) -> None:
+        """Let the output through from now on. Only the first call has an effect."""
+        if self._file.closed:
+            return
+        sys.stdout.flush()
+        sys.stderr.flush()
+        for number, descriptor in self._outputs.items():
+            os.dup2(descriptor, number)
+            os.close(descriptor)
+        with self._file as file:
+            file.seek(0)
+            sys.stderr.write(file.read().decode(errors="replace") if failed else "")
+        gc.freeze()
+        gc.enable()
+
+
+def cause_of(error: object) -> str:
+    """Return one line that names an error."""
+    text = f"{type(error).__name__}: {error}" if isinstance(error, BaseException) else str(error)
+    return " ".join(text.split())[:1000]
+
+
+def own_part(error: BaseException) -> tuple[type[BaseException], BaseException, TracebackType | None]:
+    """Return an error for the log, without the frames in which Airflow calls the task."""
+    frames = error.__traceback__
+    while frames is not None and frames.tb_next is not None and _CALLERS.search(frames.tb_frame.f_code.co_filename):
+        frames = frames.tb_next
+    return type(error), error.with_traceback(frames), frames
+
+
+def call_back(dag: Any, result: str, context: Any) -> str:
+    """Call the DAG's callbacks for `success` or `failure`. Return the last error, "" if there is none."""
+    callbacks, cause = getattr(dag, f"on_{result}_callback"), ""
+    context["reason"] = "success" if result == "success" else "task_failure"
+    for callback in callbacks if isinstance(callbacks, list) else [callbacks]:
+        try:
+            callback(context)
+        except Exception as error:  # noqa: PERF203  the other callbacks still run
+            traceback.print_exc()
+            cause = cause_of(error)
+    return cause
+
+
+def debug(task: Any) -> None:
+    """For `prime job exec --debug`: stop in the task's function, or in `execute` of its operator."""
+    if os.environ.pop("PRIME_DEBUGGER", ""):
+        from prime._task import stop_in
+
+        given: Mapping[str, Any] = getattr(task, "partial_kwargs", {})
+        function = getattr(task, "python_callable", None) or given.get("python_callable")
+        mapped = getattr(task, "operator_class", None)
+        operator: Any = mapped if isinstance(mapped, type) else type(task)
+        stop_in(function or operator.execute)

@@ -1,0 +1,402 @@
+"""What is particular to Airflow 2, whose tasks read and write a database directly.
+
+A task gets a scratch SQLite file with the rows of its run. The few functions that reach further are replaced by ones
+that send the messages of Airflow 3 to the stand-in. Airflow 2 gets no more releases, so its private names are stable.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import socket
+import sys
+import threading
+import traceback
+from collections.abc import Iterable, Mapping
+from functools import cached_property, partial
+from types import SimpleNamespace
+from typing import Any, Final
+
+from . import deferral, home
+from .task_process import BOOKKEEPING, Start, call_back, cause_of, debug, own_part
+
+SUPPORTED: Final = ("2.10", "2.11")
+_MODELS: Final = ("dagrun", "dag", "dataset", "connection", "variable", "xcom", "taskfail", "taskinstancehistory")
+_MORE_MODELS: Final = ("renderedtifields", "tasklog", "taskreschedule", "taskmap", "trigger", "log", "serialized_dag")
+
+
+def _create_tables() -> None:
+    import importlib
+
+    import sqlalchemy
+    from airflow import settings
+    from airflow.models.base import Base
+
+    for name in (*_MODELS, *_MORE_MODELS, "dagwarning", "pool"):
+        importlib.import_module(f"airflow.models.{name}")
+    importlib.import_module("airflow.jobs.job")
+
+    def relax(connection: Any, _record: object) -> None:
+        connection.executescript("PRAGMA foreign_keys=OFF; PRAGMA synchronous=OFF; PRAGMA journal_mode=MEMORY")
+
+    sqlalchemy.event.listen(settings.engine, "connect", relax)
+    if "ab_user" not in Base.metadata.tables:  # notes refer to it, and its real definition needs the web framework
+        sqlalchemy.Table("ab_user", Base.metadata, sqlalchemy.Column("id", sqlalchemy.Integer, primary_key=True))
+    Base.metadata.create_all(settings.engine, checkfirst=False)
+
+
+def load_folder(path: str, seen: set[str], *, safe_mode: bool = True) -> Any:
+    """Return the DagBag of a folder or a file. seen: gets the secrets that its files read."""
+    from airflow.models.dagbag import DagBag
+
+    scratch = os.environ["AIRFLOW__DATABASE__SQL_ALCHEMY_CONN"].removeprefix("sqlite:///")
+    if os.path.exists(scratch):  # noqa: PTH110  from the process that was killed
+        os.remove(scratch)  # noqa: PTH107
+    _create_tables()
+    home.find_secrets_by_name(seen)
+    return DagBag(path, include_examples=False, safe_mode=safe_mode)
+
+
+class _Channel:
+    """The socket to the stand-in."""
+
+    def __init__(self) -> None:
+        self._socket = socket.socket(fileno=os.dup(0))
+        self._stream, self._lock = self._socket.makefile("rb"), threading.Lock()
+        os.dup2(sys.stdin.fileno(), 0)
+
+    def receive(self) -> Any:
+        """Return the next message. Raises AirflowException for an error."""
+        _number, message, error = json.loads(self._stream.read(int.from_bytes(self._stream.read(4), "big")))
+        if error:
+            from airflow.exceptions import AirflowException
+
+            raise AirflowException(error["detail"]["message"])
+        return message
+
+    def ask(self, kind: str, **fields: object) -> Any:
+        """Send a message, and return the response."""
+        data = json.dumps([0, {"type": kind, **fields}], default=lambda time: time.isoformat()).encode()
+        with self._lock:
+            self._socket.sendall(len(data).to_bytes(4, "big") + data)
+            return self.receive()
+
+
+def run_task(order: Mapping[str, Any], start: Start) -> None:
+    """Run a task instance."""
+    channel = _Channel()
+    details = channel.receive()
+    task = _Task(channel, details, infers_interval=order["infers_interval"])
+    _plain_log()
+    start.end()
+    channel.ask("Began")
+    if result := order.get("callbacks"):
+        channel.ask("Failed", cause=call_back(task.dag, result, task.instance.get_template_context()))
+    elif order.get("failure"):
+        task.instance.handle_failure(RuntimeError(order["failure"]))
+    else:
+        task.run(order["deferral"])
+
+
+def _plain_log() -> None:
+    """Send the task's log to the standard output, without Airflow's bookkeeping."""
+    from airflow.utils.log.secrets_masker import _secrets_masker
+
+    def keep(record: logging.LogRecord) -> bool:
+        if record.exc_info and record.exc_info[1] is not None:
+            record.exc_info = own_part(record.exc_info[1])
+        return not str(record.msg).removeprefix("%s").startswith(BOOKKEEPING)
+
+    handler = logging.StreamHandler(sys.stdout)
+    handler.setFormatter(logging.Formatter(os.environ["AIRFLOW__LOGGING__LOG_FORMAT"]))
+    handler.addFilter(keep)
+    handler.addFilter(_secrets_masker())
+    logging.getLogger().handlers = [handler]
+    logging.getLogger("airflow.task").handlers = []
+    logging.getLogger("airflow.task").propagate = True
+
+
+class _Task:
+    """A task instance with its rows."""
+
+    def __init__(self, channel: _Channel, details: Mapping[str, Any], *, infers_interval: bool) -> None:
+        from airflow import settings
+        from airflow.utils.dag_parsing_context import _airflow_parsing_context_manager
+
+        self._ask, self._own, self._details = channel.ask, details["ti"], details
+        file = os.path.join(settings.DAGS_FOLDER, details["dag_rel_path"])  # noqa: PTH118
+        with _airflow_parsing_context_manager(dag_id=self._own["dag_id"], task_id=self._own["task_id"]):
+            bag = load_folder(file, set(), safe_mode=False)
+        if self._own["dag_id"] not in bag.dags:
+            why = "".join(bag.import_errors.values()).strip().rpartition("\n")[2]
+            self._ask("Failed", cause=f"{details['dag_rel_path']} gives no DAG {self._own['dag_id']} here: {why}")
+            sys.exit(1)
+        self.dag, self._session = bag.dags[self._own["dag_id"]], settings.Session
+        self._runs: dict[tuple[str, str], int] = {}
+        self._loaded: set[object] = set()
+        fields = dict(details["ti_context"]["dag_run"])
+        if infers_interval:
+            found = self.dag.timetable.infer_manual_data_interval(run_after=_time(fields["run_after"]))
+            fields |= {"data_interval_start": found.start.isoformat(), "data_interval_end": found.end.isoformat()}
+        self._add_run(fields)
+        self._add_instances()
+        self._reach_xcom()
+        self._reach_earlier_runs()
+        _reach_other_dags(self._ask)
+        _refuse_changes(self._ask)
+
+    @property
+    def _key(self) -> dict[str, Any]:
+        return {name: self._own[name] for name in ("dag_id", "run_id", "task_id", "map_index")}
+
+    def _rows(self, model: Any) -> Any:
+        return self._session().query(model).filter_by(**self._key)
+
+    def _insert(self, model: Any, rows: Iterable[Mapping[str, Any]]) -> None:
+        if listed := list(rows):
+            self._session().execute(model.__table__.insert().prefix_with("OR IGNORE"), listed)
+            self._session().commit()
+
+    def _add_run(self, fields: Mapping[str, Any]) -> int:
+        """Add the row of a run, unless it exists. Return its number."""
+        from airflow.models import DagRun
+
+        key = fields["dag_id"], fields["run_id"]
+        if key not in self._runs:
+            self._runs[key] = len(self._runs) + 1
+            dates = ("data_interval_start", "data_interval_end", "start_date", "end_date")
+            row = {name: fields[name] for name in ("dag_id", "run_id", "run_type", "conf", "state")}
+            row |= {name: _time(fields[name]) for name in dates}
+            row |= {"execution_date": _time(fields["logical_date"]), "queued_at": row["start_date"]}
+            row |= {"external_trigger": row["run_type"] == "manual", "log_template_id": 1}
+            self._insert(DagRun, [{"id": self._runs[key], **row}])
+        return self._runs[key]
+
+    def _add_states(self, run_id: str, states: Mapping[str, Iterable[tuple[int, str | None]]]) -> None:
+        from airflow.models import TaskInstance
+
+        tasks = {task_id: self.dag.get_task(task_id) for task_id in states}
+        usual = {task_id: TaskInstance.insert_mapping(run_id, task, -1) for task_id, task in tasks.items()}
+        rows = ({**usual[one], "map_index": at, "state": state} for one in states for at, state in states[one])
+        self._insert(TaskInstance, rows)
+
+    def _add_instances(self) -> None:
+        from airflow.models import TaskReschedule
+        from airflow.models.taskmap import TaskMap
+
+        found, own = self._ask("GetRunRows"), self._own
+        others = [pair for pair in found["states"][own["task_id"]] if pair[0] not in (-1, own["map_index"])]
+        self._add_states(own["run_id"], {**found["states"], own["task_id"]: [*others, (own["map_index"], "running")]})
+        for task_id, lengths in found["lengths"].items():
+            key = {**self._key, "task_id": task_id, "map_index": -1}
+            self._insert(TaskMap, ({**key, "length": length} for length in lengths.values()))
+        for task_id in found["mapped_lists"]:  # Airflow counts their rows
+            self._load_xcom(self.dag.dag_id, task_id, "return_value", None)
+        if first := _time(self._ask("GetTaskRescheduleStartDate")["start_date"]):
+            times = dict.fromkeys(("start_date", "end_date", "reschedule_date"), first)
+            self._insert(TaskReschedule, [{**self._key, **times, "try_number": 1, "duration": 0}])
+
+    @cached_property
+    def instance(self) -> Any:
+        """Airflow's object for this task instance."""
+        from airflow.models import TaskInstance
+
+        instance = self._rows(TaskInstance).one()
+        instance.try_number, instance.start_date = self._own["try_number"], _time(self._details["start_date"])
+        instance.task = self.dag.get_task(self._own["task_id"])
+        self._session().commit()
+        return instance
+
+    def _load_xcom(self, dag_id: str, task_id: str, key: str, index: int | None, prior: bool = False) -> None:  # noqa: FBT001, FBT002
+        """Copy the values of a task into the scratch file."""
+        from airflow.models.xcom import BaseXCom
+
+        if (dag_id, task_id, key, index, prior) in self._loaded:
+            return
+        where = {"dag_id": dag_id, "task_id": task_id, "key": key}
+        found = self._ask(
+            "GetXComRows", **where, run_id=self._own["run_id"], map_index=index, include_prior_dates=prior
+        )
+        self._loaded.add((dag_id, task_id, key, index, prior))
+        if found["dag_run"]:
+            where |= {"run_id": found["dag_run"]["run_id"], "dag_run_id": self._add_run(found["dag_run"])}  # type: ignore[dict-item]
+            rows = ({**where, "map_index": at, "value": json.dumps(value).encode()} for at, value in found["values"])
+            self._insert(BaseXCom, rows)
+
+    def _reach_xcom(self) -> None:
+        """Fetch each XCom value when Airflow first asks for it, and report each new one at once."""
+        from airflow.models.xcom import BaseXCom
+
+        get_many, set_value = BaseXCom.get_many, BaseXCom.set.__func__
+
+        def load_and_get(*arguments: Any, **named: Any) -> Any:
+            tasks, index = named.get("task_ids"), named.get("map_indexes")
+            for dag_id in _listed(named.get("dag_ids") or self.dag.dag_id):
+                for task_id in _listed(tasks) if tasks is not None else self.dag.task_ids:
+                    prior = named.get("include_prior_dates", False)
+                    at = index if isinstance(index, int) else None
+                    self._load_xcom(dag_id, task_id, named.get("key") or "return_value", at, prior)
+            return get_many(*arguments, **named)
+
+        def set_and_report(cls: Any, key: str, value: Any, *arguments: Any, **named: Any) -> None:
+            set_value(cls, key, value, *arguments, **named)
+            self._report_xcom(key, task_id=named.get("task_id", self._own["task_id"]))
+
+        BaseXCom.get_many, BaseXCom.set = staticmethod(load_and_get), classmethod(set_and_report)
+
+    def _report_xcom(self, key: str, **more: object) -> None:
+        from airflow.models.xcom import BaseXCom
+
+        data = self._rows(BaseXCom).filter_by(key=key).with_entities(BaseXCom.value).scalar()
+        self._ask("SetXCom", **{**self._key, **more}, key=key, value=json.loads(data or "null"))
+
+    def _reach_earlier_runs(self) -> None:
+        """Fetch the previous run when a template or a task first asks for it."""
+        from airflow.models import DagRun
+
+        real = DagRun.get_previous_dagrun
+
+        def load_and_get(dag_run: Any, state: Any = None, **named: Any) -> Any:
+            where = {"dag_id": dag_run.dag_id, "logical_date": dag_run.execution_date}
+            if fields := self._ask("GetPreviousDagRun", **where, state=state and str(state))["dag_run"]:
+                self._add_run(fields)
+                found = self._ask("GetTaskStates", dag_id=dag_run.dag_id, logical_dates=[fields["logical_date"]])
+                for states in found["task_states"].values():
+                    known = {one: [(-1, state)] for one, state in states.items() if self.dag.has_task(one)}
+                    self._add_states(fields["run_id"], known)
+            return real(dag_run, state, **named)
+
+        DagRun.get_previous_dagrun = staticmethod(load_and_get)
+        DagRun.get_previous_scheduled_dagrun = staticmethod(
+            lambda number, session=None: load_and_get((session or self._session()).get(DagRun, number))
+        )
+
+    def run(self, deferred: Mapping[str, Any]) -> None:
+        """Run the task, and report its end."""
+        instance = self.instance
+        if deferred:
+            self._resume(deferred)
+        debug(instance.task)
+        try:
+            instance._run_raw_task()
+        except BaseException as error:
+            self._ask("Failed", cause=cause_of(error))
+            if instance.state == "running":  # else Airflow has logged it
+                traceback.print_exc()
+        self._report_end()
+
+    def _resume(self, deferred: Mapping[str, Any]) -> None:
+        from airflow.exceptions import AirflowFailException, AirflowSkipException
+        from airflow.models import BaseOperator, TaskInstance
+        from airflow.serialization.serialized_objects import BaseSerialization
+
+        deferral.allow_end(BaseOperator, AirflowSkipException, AirflowFailException)
+        self._rows(TaskInstance).update({"state": "deferred"})
+        self._session().commit()
+        method, arguments = deferral.resume_with(deferred, self.instance, BaseSerialization.deserialize, self._ask)
+        self._rows(TaskInstance).update({"state": "running", "next_method": method, "next_kwargs": arguments})
+        self._session().commit()
+
+    def _report_end(self) -> None:
+        from airflow.models import TaskInstance, TaskReschedule, Trigger
+        from airflow.models.taskmap import TaskMap
+        from airflow.serialization.serialized_objects import BaseSerialization
+        from airflow.utils.timezone import utcnow
+
+        self._session.remove()
+        row = self._rows(TaskInstance).one()
+        if row.state == "success" and (mapped := self._rows(TaskMap).first()):
+            self._report_xcom("return_value", mapped_length=mapped.length)
+        if row.state == "up_for_reschedule":
+            self._ask("RescheduleTask", reschedule_date=max(one.reschedule_date for one in self._rows(TaskReschedule)))
+        elif row.state == "deferred":
+            trigger = self._session().get(Trigger, row.trigger_id)
+            self._ask(
+                "DeferTask",
+                classpath=trigger.classpath,
+                trigger_kwargs=BaseSerialization.serialize(trigger.kwargs),
+                trigger_timeout=row.trigger_timeout and (row.trigger_timeout - utcnow()).total_seconds(),
+                next_method=row.next_method,
+                next_kwargs=BaseSerialization.serialize(row.next_kwargs or {}),
+            )
+        elif row.state != "running":
+            self._ask("TaskState", state=row.state)
+
+
+def _time(text: str | None) -> Any:
+    import pendulum
+
+    return text and pendulum.parse(text)
+
+
+def _listed(names: str | Iterable[str]) -> list[str]:
+    return [names] if isinstance(names, str) else list(names)
+
+
+def _refuse_changes(ask: Any) -> None:
+    """Fail a task that changes a Variable. The change would end with the scratch file."""
+    from airflow.models import Variable
+
+    Variable.set = Variable.update = staticmethod(lambda *_arguments, **_named: ask("PutVariable"))
+    Variable.delete = staticmethod(lambda *_arguments, **_named: ask("DeleteVariable"))
+
+
+def _reach_other_dags(ask: Any) -> None:
+    """Replace the functions with which the standard operators and their triggers read or start other DAGs."""
+    loaded: Mapping[str, Any] = sys.modules
+    if sensors := loaded.get("airflow.sensors.external_task"):
+        sensors._get_count = loaded["airflow.triggers.external_task"]._get_count = partial(_count, ask)
+        sensors.ExternalTaskSensor._check_for_existence = lambda one, **_: ask("GetDag", dag_id=one.external_dag_id)
+    if operators := loaded.get("airflow.operators.trigger_dagrun"):
+        _reach_triggered_dags(operators, ask)
+
+
+def _count(
+    ask: Any,
+    dttm_filter: Any,
+    external_task_ids: Any,
+    external_task_group_id: Any,
+    external_dag_id: str,
+    states: Any,
+    *_session: object,
+) -> float:
+    """Return how many runs of another DAG are in some states. With tasks, each run counts by its share of them."""
+    where, wanted = {"dag_id": external_dag_id, "logical_dates": list(dttm_filter)}, [str(state) for state in states]
+    if not dttm_filter:
+        return 0
+    if not (external_task_ids or external_task_group_id):
+        return int(ask("GetDRCount", **where, states=wanted)["count"])
+    found = ask("GetTaskStates", **where, task_ids=external_task_ids, task_group_id=external_task_group_id)
+    runs = [list(run.values()) for run in found["task_states"].values()]
+    return sum(sum(one in wanted for one in run) / max(len(run), len(external_task_ids or ())) for run in runs)
+
+
+def _reach_triggered_dags(operators: Any, ask: Any) -> None:
+    from airflow.exceptions import AirflowException, DagRunAlreadyExists
+    from airflow.operators.python import get_current_context
+    from asgiref.sync import sync_to_async
+
+    def count(dag_id: str, dates: Any, states: Any) -> int:
+        return int(ask("GetDRCount", dag_id=dag_id, logical_dates=dates, states=[str(one) for one in states])["count"])
+
+    def trigger_dag(dag_id: str, run_id: str, conf: Any, execution_date: Any, **_others: object) -> Any:
+        run = SimpleNamespace(dag_id=dag_id, run_id=run_id, logical_date=execution_date, execution_date=execution_date)
+        run.refresh_from_db = lambda: setattr(
+            run, "state", ask("GetDagRunState", dag_id=dag_id, run_id=run_id)["state"]
+        )
+        named = {"dag_id": dag_id, "run_id": run_id, "logical_date": execution_date}
+        resets = get_current_context()["task"].reset_dag_run
+        found = ask(
+            "TriggerDagRun", **named, conf=json.loads(conf) if isinstance(conf, str) else conf, reset_dag_run=resets
+        )
+        if found["type"] == "ErrorResponse":
+            raise DagRunAlreadyExists(run, execution_date, run_id)
+        return run
+
+    def execute_complete(operator: Any, context: Any, event: Any) -> None:  # noqa: ARG001
+        if count(operator.trigger_dag_id, event[1]["execution_dates"], operator.failed_states):
+            raise AirflowException(f"{operator.trigger_dag_id} has ended in one of the states {operator.failed_states}")
+
+    operators.trigger_dag, operators.TriggerDagRunOperator.execute_complete = trigger_dag, execute_complete
+    operators.DagStateTrigger.count_dags = sync_to_async(lambda one: count(one.dag_id, one.execution_dates, one.states))

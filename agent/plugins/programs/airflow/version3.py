@@ -1,0 +1,106 @@
+"""What is particular to Airflow 3. Its own task runner runs the task, with the stand-in as its supervisor."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Mapping
+from typing import Any, Final
+
+from . import deferral, home
+from .task_process import BOOKKEEPING, Start, call_back, cause_of, debug, own_part
+
+SUPPORTED: Final = ("3.2", "3.3", "3.4")
+
+
+def load_folder(folder: str, seen: set[str]) -> Any:
+    """Return the DagBag of a folder. seen: gets the secrets that its files read."""
+    from pathlib import Path
+
+    from airflow.dag_processing.dagbag import BundleDagBag
+
+    home.find_secrets_by_name(seen)
+    return BundleDagBag(dag_folder=folder, bundle_path=Path(folder), bundle_name=home.BUNDLE)
+
+
+def run_task(order: Mapping[str, Any], start: Start) -> None:
+    """Run a task instance. Only the runner's function `run` is replaced, for triggers and callbacks."""
+    os.environ["_AIRFLOW_PROCESS_CONTEXT"] = "client"
+    os.environ["_AIRFLOW__REEXECUTED_PROCESS"] = "1"  # `run_as_user` has no effect
+    from airflow.sdk.execution_time import task_runner as runner
+
+    home.find_secrets_by_name(set())
+    real_run = runner.run
+
+    def run(instance: Any, context: Any, log: Any) -> Any:
+        del os.environ["_AIRFLOW__REEXECUTED_PROCESS"]
+        _plain_log()
+        start.end()
+        _ask("Began")
+        if order["infers_interval"]:
+            _infer_interval(instance.task.dag, context)
+        if result := order.get("callbacks"):
+            with runner.set_current_context(context):
+                _ask("Failed", cause=call_back(instance.task.dag, result, context))
+            sys.exit(0)
+        if order.get("failure"):  # the runner calls the callbacks for what this returns
+            retries = instance._ti_context_from_server.should_retry
+            instance.state = runner.TaskInstanceState("up_for_retry" if retries else "failed")
+            return instance.state, None, RuntimeError(order["failure"])
+        if order["deferral"]:
+            _resume(instance, order["deferral"])
+        debug(instance.task)
+        state, message, error = real_run(instance, context, log)
+        _ask("Failed", cause=cause_of(error) if error else "")
+        return state, message, error
+
+    runner.run = run
+    runner.main()
+
+
+def _ask(kind: str, **fields: object) -> None:
+    """Send one of prime's own messages."""
+    from types import SimpleNamespace
+
+    from airflow.sdk.execution_time import task_runner
+
+    task_runner.SUPERVISOR_COMMS.send(SimpleNamespace(model_dump=lambda **_options: {"type": kind, **fields}))
+
+
+def _plain_log() -> None:
+    """Leave Airflow's bookkeeping out of the log, and the ids that it adds to every line."""
+    import structlog
+
+    def keep(_logger: object, _method: str, event: dict[str, Any]) -> dict[str, Any]:
+        if str(event.get("event")).startswith(BOOKKEEPING):
+            raise structlog.DropEvent
+        if event.get("exc_info") is True and (error := sys.exc_info()[1]) is not None:
+            event["exc_info"] = own_part(error)
+        return event
+
+    structlog.contextvars.clear_contextvars()
+    structlog.get_config()["processors"].insert(0, keep)
+
+
+def _infer_interval(dag: Any, context: Any) -> None:
+    """Give a manual run between two ticks the data interval that Airflow would give it."""
+    import pendulum
+    from airflow.serialization.encoders import coerce_to_core_timetable
+
+    run = context["dag_run"]
+    found = coerce_to_core_timetable(dag.timetable).infer_manual_data_interval(
+        run_after=pendulum.instance(run.run_after)
+    )
+    run.data_interval_start = context["data_interval_start"] = found.start
+    run.data_interval_end = context["data_interval_end"] = found.end
+
+
+def _resume(instance: Any, deferred: Mapping[str, Any]) -> None:
+    from airflow.sdk import BaseOperator
+    from airflow.sdk.exceptions import AirflowFailException, AirflowSkipException
+    from airflow.sdk.serde import deserialize, serialize
+
+    deferral.allow_end(BaseOperator, AirflowSkipException, AirflowFailException)
+    method, arguments = deferral.resume_with(deferred, instance, deserialize, _ask)
+    instance._ti_context_from_server.next_method = method
+    instance._ti_context_from_server.next_kwargs = serialize(arguments)

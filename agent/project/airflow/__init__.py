@@ -1,0 +1,1 @@
+"""Airflow's DAG files as jobs (ARCHITECTURE.md, "DAG files"). Nothing here imports Airflow."""

@@ -1,0 +1,88 @@
+"""Why a DAG is refused, and what it uses that has no effect in prime."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from agent.jobspec.jobspec import STEPS_MAX
+from agent.project.airflow import schedules
+from agent.project.airflow.facts import Dag
+from agent.util.text import listed
+
+RETRIES_MAX: Final = 99
+_OPERATORS: Final = {
+    "SubDagOperator": "use a TaskGroup",
+    "HITLOperator": "use a sensor",
+    "LoopGateOperator": "repeat the work inside one task",
+}
+_CURES: Final = {
+    "executor_config": "set executor and resources in a this.yaml",
+    "run_as_user": "a policy gives a namespace its user",
+    "sla": "add a notification on sla_miss in a this.yaml",
+    "sla_miss_callback": "add a notification on sla_miss in a this.yaml",
+    "deadline": "add a notification on sla_miss in a this.yaml",
+    "wait_for_downstream": "set max_active_runs to 1",
+    "max_active_tis_per_dag": "it limits only the items of one run; use a pool",
+    "pool_slots": "each task takes one slot",
+    "queue": "set metadata.scheduler.queue for the whole DAG in a this.yaml",
+    "start_date": "a task runs in every run of its DAG",
+    "end_date": "a task runs in every run of its DAG",
+    "retry_policy": "its decision to fail applies, but not its delays and further retries",
+    "fail_stop": "the other tasks continue after a failure",
+    "fail_fast": "the other tasks continue after a failure",
+    "is_paused_upon_creation": "use `prime job disable`, or `scheduler: external`",
+    "an asset alias as outlet": "it starts no DAG",
+}
+_IN_SOURCE: Final = {
+    r"provide_session|create_session|settings\.Session|DagRun\.find|\bDagBag\(|session\.query\((Dag|Task|XCom)": (
+        "seems to use Airflow's database, which prime does not have; with Airflow 2 a query finds only its own run"
+    ),
+    r"airflow_client|AirflowAPI|airflow\.api\.|/api/v[12]/dags": "seems to use Airflow's API, which prime lacks",
+    r"Variable\.(set|setdefault|update|delete)\(": "changes a Variable, which fails the task; keep state elsewhere",
+    r"triggering_(asset|dataset)_events|inlet_events": "reads the events of assets, which prime does not keep",
+}
+
+
+def refusals(dag: Dag) -> Iterator[str]:
+    """Yield the reasons why a DAG cannot become a job."""
+    if why := schedules.refusal(dag.schedule):
+        yield why
+    for task_id, task in dag.tasks.items():
+        for operator in filter(task.classes.__contains__, _OPERATORS):
+            yield f"{task_id}: {operator} is not supported; {_OPERATORS[operator]}"
+        if task.expansions > 1:
+            yield f"{task_id}: mapping inside a mapped group is not supported; expand one of them"
+        elif task.length and "'unknown'" in str(task.length):
+            yield f"{task_id}: this argument of expand() is not supported; return the list from a task"
+    mapped = sum(task.length is not None for task in dag.tasks.values())
+    if not dag.tasks:
+        yield "has no tasks; add one, or list the file in .airflowignore"
+    if len(dag.tasks) + mapped > STEPS_MAX:
+        twice = f", and each of its {mapped} mapped tasks needs two" if mapped else ""
+        yield f"has {len(dag.tasks)} tasks; a job has at most {STEPS_MAX:,} steps{twice}"
+
+
+def warnings(dag: Dag, producers: Mapping[str, object]) -> Iterator[str]:
+    """Yield what differs from Airflow. producers: has the assets that the DAGs of its namespace write."""
+    yield from (f"{option} has no effect; {_CURES[option]}" for option in dag.options)
+    for option, cure in _CURES.items():
+        if tasks := [task_id for task_id, task in dag.tasks.items() if option in task.options]:
+            yield f"{listed(tasks)}: {option} has no effect; {cure}"
+    if tasks := [task_id for task_id, task in dag.tasks.items() if task.retries > RETRIES_MAX]:
+        yield f"{listed(tasks)}: a task has at most {RETRIES_MAX} retries"
+    for asset in dag.schedule.assets or ():
+        if asset not in producers:
+            yield f"no DAG of this namespace has the outlet {asset}, so it starts no run; use `prime job run`"
+    if dag.job != dag.dag_id:
+        yield f"its job is called {dag.job}, because prime does not allow this name"
+
+
+def hazards(dag: Dag) -> Iterator[tuple[str, int, str]]:
+    """Yield file, line and text for source code that needs more of Airflow than prime has."""
+    for file, source in dag.sources.items():
+        code = re.sub(r"(?m)^[ \t]*#.*", "", source)
+        for pattern, text in _IN_SOURCE.items():
+            if found := re.search(pattern, code):
+                yield file, code.count("\n", 0, found.start()) + 1, text

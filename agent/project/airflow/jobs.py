@@ -1,0 +1,212 @@
+"""The job of a DAG: a step for each task, and the assets that tell the task `airflow` about the graph."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from graphlib import TopologicalSorter
+from typing import Any, Final
+
+from agent.jobspec.files.pools import DEFAULT_POOL
+from agent.jobspec.files.project import AirflowConfig
+from agent.jobspec.template.reads import paths_read
+from agent.project.airflow import schedules
+from agent.project.airflow.facts import Dag, Task
+from agent.project.airflow.findings import RETRIES_MAX
+
+PLUGIN: Final = "airflow"
+ROLE: Final = "PRIME_AIRFLOW"  # the config with the role of a step and its task
+DAG_ASSET: Final = "prime-airflow.json"
+VALUES_ASSET: Final = "prime-airflow-values.json"
+EARLIER_FILE: Final = ".earlier.json"  # what `prime job exec --outputs` gives
+EXIT_CODES: Final = {"success": 0, "up_for_retry": 1, "upstream_failed": 97, "failed": 98, "skipped": 99}
+PAUSES: Final = ((5, 75), (30, 76), (300, 77))  # seconds, and the exit code with which an attempt asks for them
+DEFAULTS: Final = "behavior: {timeout: 720h, queue_timeout: 720h}\n"  # Airflow has no such limits; a this.yaml wins
+_EXPAND: Final = "-expand"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Translation:
+    """A DAG with its surroundings.
+
+    Attributes:
+        major: the version of Airflow.
+        executor, config: of all its steps.
+        consumers: the DAGs that are scheduled on each asset.
+    """
+
+    dag: Dag
+    source: AirflowConfig
+    major: int
+    executor: str
+    config: Mapping[str, str]
+    consumers: Mapping[str, Sequence[str]]
+
+    def spec(self, namespace: str) -> dict[str, Any]:
+        """Return the keys of the job. Raises ValueError as `schedules.keys_of`."""
+        dag = self.dag
+        rules = [{"exit_code": code, "action": "wait", "delay": f"{seconds}s"} for seconds, code in PAUSES]
+        behavior = {
+            "catch_up": schedules.catches_up(dag.schedule),
+            "max_active_runs": max(1, dag.max_active_runs),
+            "max_active_steps": max(1, dag.max_active_tasks),
+            "retry": {"count": 0, "rules": [*rules, {"exit_code": EXIT_CODES["failed"], "action": "fail"}]},
+            **_given(timeout=dag.timeout_s and f"{dag.timeout_s:.3f}s"),
+            **_given(disable_after=dag.disable_after if dag.schedule.crons or dag.schedule.every_s else 0),
+        }
+        hook = {"name": PLUGIN, "instance": "dag-callbacks", "hooktype": "teardown", **self._running("callbacks")}
+        return {
+            "version": 3,
+            "name": dag.job,
+            "owner": dag.owner or namespace,
+            **_given(description=dag.description, hooks=[hook] if dag.callbacks else None),
+            **schedules.keys_of(dag.schedule),
+            "api": True,
+            "files": list(self.source.entries),
+            "params": {
+                "conf": {"type": "json", "default": {}, "description": "dag_run.conf, and values of the DAG's params"},
+                "run_id": {"default": "", "description": "the id of the run in Airflow's terms"},
+            },
+            "behavior": behavior,
+            "metadata": {"kubernetes": {"large_outputs": True}},
+            "steps": dict(self._steps()),
+        }
+
+    def assets(self) -> dict[str, bytes]:
+        """Return the assets of the job."""
+        dag, source = self.dag, self.source
+        graph = {
+            "dag_id": dag.dag_id,
+            "file": dag.file,
+            "major": self.major,
+            "dags": source.dags,
+            "plugins": source.plugins,
+            "files": source.files,
+            "catchup": dag.schedule.catchup,
+            "callbacks": dag.callbacks,
+            "leaves": self._leaves,
+            "exit_codes": EXIT_CODES,
+            "pauses": PAUSES,
+            "tasks": {task_id: self._for_attempts(task_id, task) for task_id, task in dag.tasks.items()},
+        }
+        text = json.dumps(graph).replace("{{", "{\\u007b")  # an asset is a template
+        return {DAG_ASSET: text.encode(), VALUES_ASSET: self._values().encode()}
+
+    def _values(self) -> str:
+        """Return the template that gives an attempt the Variables and Connections, and the secrets of its config."""
+        read = {
+            path[1] for text in self.config.values() for path in paths_read(text) if path[0] == "secret" and path[1:]
+        }
+        others = ", ".join(f'"{name}": {{{{ toJson .secret.{name} }}}}' for name in sorted(read))
+        found = [f'{{{{ toJson (withPrefix "AIRFLOW_{kind}_" .secret) }}}}' for kind in ("VAR", "CONN")]
+        return f'{{"variables": {{{{ toJson .proj }}}}, "secrets": [{", ".join(found)}], "hidden": {{ {others} }} }}\n'
+
+    def _running(self, role: str, **more: str) -> dict[str, Any]:
+        return {"config": {**self.config, ROLE: role, **more}, **_given(executor=self.executor)}
+
+    def _steps(self) -> Iterator[tuple[str, dict[str, Any]]]:
+        tasks = self.dag.tasks
+        for task_id in self._in_order:
+            task = tasks[task_id]
+            after = [tasks[one].step for one in self._awaited(task_id)]
+            rule = task.rule if task.rule == "always" or not self._judges(task) else "all_done"
+            order: dict[str, Any] = {"after": after, "trigger_rule": rule} if after else {}
+            common = {
+                "task": PLUGIN,
+                "skip_exit_code": EXIT_CODES["skipped"],
+                "upstream_failed_exit_code": EXIT_CODES["upstream_failed"],
+            }
+            running = self._running(f"task {task_id}")
+            if task.length is not None:
+                expand = task.step + _EXPAND
+                yield expand, {**common, **order, **self._running(f"expand {task_id}"), "decides": False}
+                items = {
+                    "values": f'{{{{ index .tasks "{expand}" "outputs" "indexes" }}}}',
+                    **_given(at_once=task.at_once),
+                }
+                order = {"after": [expand], "for_each": items}
+                running = self._running(f"task {task_id}", PRIME_AIRFLOW_INDEX="{{ .item }}")
+            yield task.step, {**common, **order, **running, **_own_keys(task), "decides": task_id in self._leaves}
+
+    @cached_property
+    def _in_order(self) -> list[str]:
+        return list(TopologicalSorter({task_id: task.after for task_id, task in self.dag.tasks.items()}).static_order())
+
+    @cached_property
+    def _above(self) -> dict[str, frozenset[str]]:
+        """All tasks before each task."""
+        found: dict[str, frozenset[str]] = {}
+        for task_id in self._in_order:
+            after = self.dag.tasks[task_id].after
+            found[task_id] = frozenset(after).union(*(found[one] for one in after))
+        return found
+
+    @cached_property
+    def _leaves(self) -> list[str]:
+        """The tasks that decide the state of a run."""
+        tasks = self.dag.tasks
+        awaited = {one for task in tasks.values() if task.counts for one in task.after}
+        found = [task_id for task_id in self._in_order if tasks[task_id].counts and task_id not in awaited]
+        return found or self._in_order[-1:]
+
+    def _awaited(self, task_id: str) -> list[str]:
+        """Return the tasks that end before a task is judged. A teardown waits for the work of its setups."""
+        tasks, task = self.dag.tasks, self.dag.tasks[task_id]
+        setups = {one for one in task.after if task.teardown and tasks[one].setup}
+        work = (one for one in self._above[task_id] if setups & self._above[one]) if setups else ()
+        return sorted({*task.after, *task.setups, *work, *_lists(task.length)})
+
+    def _judges(self, task: Task) -> bool:
+        """Return whether the attempt applies the trigger rule. The run table sees neither items nor setups."""
+        if task.rule == "always" and task.length is None:
+            return False
+        after_items = any(self.dag.tasks[one].length is not None for one in task.after)
+        has_setups = task.rule == "all_done_setup_success" or not {*task.setups} <= {*task.after}
+        return after_items or has_setups or task.length is not None or bool(task.setups and task.rule != "all_success")
+
+    def _for_attempts(self, task_id: str, task: Task) -> dict[str, Any]:
+        kept = ("after", "rule", "length", "group", "empty", "setup", "setups", "past", "reports")
+        return {
+            **{name: getattr(task, name) for name in kept},
+            "retries": min(task.retries, RETRIES_MAX),
+            "judges": self._judges(task),
+            "lists": sorted(_lists(task.length)),
+            "skippers": sorted(one for one in self._above[task_id] if self.dag.tasks[one].skips),
+            "consumers": sorted({dag_id for asset in task.outlets for dag_id in self.consumers.get(asset, ())}),
+        }
+
+
+def _own_keys(task: Task) -> dict[str, Any]:
+    """Return the retries, the pool and the tables of a step."""
+    retry = {
+        "count": min(task.retries, RETRIES_MAX),
+        "delay": f"{task.delay_s:.3f}s",
+        "exponential_backoff": task.backoff,
+        **_given(max_delay=task.backoff and task.max_delay_s and f"{task.max_delay_s:.3f}s"),
+    }
+    return _given(
+        retry=retry if task.retries else None,
+        pool="" if task.pool == DEFAULT_POOL else task.pool,
+        priority_weight=0 if task.priority == 1 else task.priority,
+        reads=[_literal(asset) for asset in task.inlets],
+        writes=[_literal(asset) for asset in task.outlets],
+    )
+
+
+def _lists(formula: Sequence[Any] | None) -> Iterator[str]:
+    """Yield the tasks whose results a formula counts."""
+    if formula and formula[0] == "xcom":
+        yield formula[1]
+    elif formula and formula[0] != "fixed":
+        yield from (task_id for part in formula[1:] for task_id in _lists(part))
+
+
+def _literal(text: str) -> str:
+    return text.replace("{{", '{{ "{{" }}')
+
+
+def _given(**keys: object) -> dict[str, Any]:
+    """Return the keys that have a value."""
+    return {name: value for name, value in keys.items() if value}

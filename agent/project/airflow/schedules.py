@@ -1,0 +1,72 @@
+"""The schedule and the window of a DAG's job."""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+from agent.jobspec.timing.schedules import schedule_of
+from agent.project.airflow.facts import Timing
+
+LONG_AGO: Final = datetime(2020, 1, 1, tzinfo=UTC)  # the start of a DAG that names none
+_EMPTY: Final = {"size": "0h", "truncate_to": "None"}
+_ON_ASSETS: Final = ("AssetTriggeredTimetable", "DatasetTriggeredTimetable")
+_WITH_DATA: Final = ("CronDataIntervalTimetable", "DeltaDataIntervalTimetable")
+_WITH_TRIGGERS: Final = ("CronTriggerTimetable", "MultipleCronTriggerTimetable", "DeltaTriggerTimetable")
+_ONCE: Final = "OnceTimetable"
+_SECOND: Final = timedelta(seconds=1)
+
+
+def refusal(timing: Timing) -> str:
+    """Return why prime cannot follow a timetable; "" = it can."""
+    name, cure = timing.timetable, "use cron, a timedelta or assets"
+    if name.endswith("OrTimeSchedule") or (name in _ON_ASSETS and timing.assets is None):
+        return "this asset condition is not supported; use one asset, or A | B"
+    if timing.is_own or name not in ("NullTimetable", _ONCE, *_ON_ASSETS, *_WITH_DATA, *_WITH_TRIGGERS):
+        return f"the timetable {name} is not supported; {cure}"
+    if name.startswith("Delta") and not (timing.every_s or 0) >= 1:
+        return f"the timetable {name} with a relativedelta is not supported; {cure}"
+    if timing.size_s is None or timing.size_s % 3600:
+        return f"the timetable {name} is supported only with an interval of whole hours"
+    return ""
+
+
+def keys_of(timing: Timing) -> dict[str, Any]:
+    """Return `schedule` and `window`. Raises ValueError for a cron expression or a zone that prime cannot read."""
+    name = timing.timetable
+    if name not in (_ONCE, *_WITH_DATA, *_WITH_TRIGGERS):
+        return {"schedule": {"interval": ""}, "window": _EMPTY}
+    start, end, zone = timing.start or LONG_AGO, timing.end, _zone(timing.zone)
+    intervals = ["@once"] if name == _ONCE else list(timing.crons) or [f"@every {int(timing.every_s or 0)}s"]
+    if timing.every_s and not timing.catchup:  # Airflow then counts from 1970
+        start += timedelta(seconds=-start.timestamp() % timing.every_s)
+    if name in _WITH_TRIGGERS:  # its dates bound the ticks themselves, and prime's the ticks before them
+        last = end and (end if timing.every_s else _before(timing, zone, end + _SECOND))
+        start, end = _before(timing, zone, start), last and _before(timing, zone, last) + _SECOND
+    dates = {key: _text(at) for key, at in (("start_date", start), ("end_date", end)) if at is not None}
+    schedule = {"interval": intervals[0] if len(intervals) == 1 else intervals, "location": zone, **dates}
+    sized = {**_EMPTY, "size": f"{int((timing.size_s or 0) // 3600)}h"}
+    return {"schedule": schedule, "window": {"preset": "incremental"} if name in _WITH_DATA else sized}
+
+
+def catches_up(timing: Timing) -> bool:
+    """Return whether past ticks get runs. Airflow runs `@once` whenever the DAG appears."""
+    return timing.timetable == _ONCE or (timing.catchup and timing.timetable in (*_WITH_DATA, *_WITH_TRIGGERS))
+
+
+def _before(timing: Timing, zone: str, at: datetime) -> datetime:
+    """Return the last tick before a time."""
+    if timing.every_s:
+        return at - timedelta(seconds=timing.every_s)
+    return max(schedule_of(cron, zone, "").prev(at) for cron in timing.crons)
+
+
+def _zone(name: str) -> str:
+    """Return the name of a zone. pendulum calls a fixed one `+02:00`, and the sign of `Etc/GMT-2` is reversed."""
+    fixed = re.fullmatch(r"([+-])(\d\d):00", name)
+    return f"Etc/GMT{'-' if fixed[1] == '+' else '+'}{int(fixed[2])}" if fixed else name
+
+
+def _text(at: datetime) -> str:
+    return f"{at.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}"

@@ -1,0 +1,114 @@
+"""How the command line runs a project's Python code: in a child process, with the packages of its tasks.
+
+The child gets neither prime's settings and token nor the terminal, and it is killed after a time limit.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import sys
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from agent.errors import PrimeError
+from agent.project.job_files import Packed, Packer
+
+INTERPRETER: Final = "PRIME_JOBS_PYTHON"  # the variable that `--python` sets
+PLUGINS: Final = Path(__file__).parents[1] / "plugins"
+
+
+class ChildFailed(PrimeError):
+    """A child has given no result."""
+
+
+def interpreter(scratch: Path, config: Mapping[str, str]) -> list[str]:
+    """Return the command of an interpreter that has the packages of a task, and no others. Raises ChildFailed.
+
+    Args:
+        scratch: a folder whose `in/` has the files that declare the packages.
+        config: REQUIREMENTS, and other values that decide the task's environment. Empty: it has no packages.
+    """
+    import subprocess
+
+    if named := os.environ.get(INTERPRETER):
+        if (found := shutil.which(named)) is None:
+            raise ChildFailed(f"--python: {named} is not found; expected the path of an interpreter")
+        return [str(Path(found).absolute())]
+    try:
+        from agent.config.task_environment import shared_python_cache
+        from executors.local.python_tools import PythonCache
+    except ImportError:  # on Windows
+        if config:
+            raise ChildFailed("prime cannot install its packages on this system; use --python") from None
+        return [sys.executable, "-S"]
+    cache = PythonCache(Path(shared_python_cache(os.environ) or scratch / "cache").absolute(), 0)
+    tools = {name: value for name, value in cache.variables(None).items() if name != "PRIME_CACHE_BYTES"}
+    bare = [tools.get("PRIME_PYTHON", sys.executable), "-S"]
+    if not config:
+        return bare
+    cache.create(None)
+    inherited = {name: value for name, value in own_variables().items() if name not in ("PYTHON", "INSTALL")}
+    done = subprocess.run(
+        [*bare, "-E", "-B", "-m", "programs.python_find"],
+        cwd=PLUGINS,
+        env={**inherited, **tools, "JOB_DIR": str(scratch), **config},
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        check=False,
+    )
+    if done.returncode:
+        why = " ".join(done.stderr.decode(errors="replace").split())
+        raise ChildFailed(f"its packages cannot be installed: {why}; correct that, or use --python")
+    return [os.fsdecode(done.stdout)]
+
+
+def own_variables() -> dict[str, str]:
+    """Return the caller's environment without prime's settings and token."""
+    return {name: value for name, value in os.environ.items() if not name.startswith("PRIME_")}
+
+
+def result_of(
+    command: Sequence[str], folder: Path, variables: Mapping[str, str], result: Path, limit_s: float, cure: str
+) -> Any:
+    """Run a child in a folder, and return the JSON that it writes to `result`. Raises ChildFailed, OSError.
+
+    cure: what to do if it takes more than `limit_s`.
+    """
+    import subprocess
+
+    output = result.with_name("output")
+    result.unlink(missing_ok=True)
+    with output.open("wb") as file:  # a pipe would stay open while a process of the import runs
+        child = subprocess.Popen(
+            command,
+            cwd=folder,
+            env={**variables, "PYTHONHASHSEED": "0", "PYTHONDONTWRITEBYTECODE": "1"},
+            stdin=subprocess.DEVNULL,
+            stdout=file,
+            stderr=file,
+        )
+    try:
+        code = child.wait(limit_s)
+    except subprocess.TimeoutExpired:
+        raise ChildFailed(f"its import takes more than {limit_s:g} s; {cure}") from None
+    finally:
+        if child.poll() is None:
+            child.kill()
+            child.wait()
+    if not result.exists():
+        last = output.read_text(errors="replace").strip().rpartition("\n")[2]
+        raise ChildFailed(f"its import has ended the process with exit code {code}{last and f': {last}'}")
+    return json.loads(result.read_bytes())
+
+
+def copy_files(packer: Packer, job: str, packed: Mapping[str, Packed], folder: Path) -> None:
+    """Write the files that the tasks of a job get. job: the name of its file in the project. Raises OSError."""
+    folder.mkdir(exist_ok=True)
+    for entry, archive in packed.items():
+        base = packer.start(job, entry)[0]
+        for name in archive.listing.files:
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(base / name, folder / name)

@@ -1,0 +1,35 @@
+"""DAGs of Airflow that prime refuses, or runs with a warning."""
+
+from datetime import datetime
+
+import airflow
+from dateutil.relativedelta import relativedelta
+from shared import DAG, Asset, Variable, empty, task
+
+for name, schedule in {
+    "continuous": "@continuous",
+    "monthly": relativedelta(months=1),
+    "both": Asset("s3://a/a") & Asset("s3://a/b"),
+    "seconds": "0 0 * * * 30",
+    "lonely": Asset("s3://a/a") | Asset("s3://a/b"),
+}.items():
+    with DAG(name, schedule=schedule, start_date=datetime(2026, 1, 1), max_active_runs=1):
+        empty("a")
+
+with DAG("large", schedule=None):
+    for number in range(1001):
+        empty(f"a{number}")
+
+with DAG("operator", schedule=None, start_date=datetime(2026, 1, 1)):
+    if airflow.__version__.startswith("2."):
+        from airflow.operators.subdag import SubDagOperator
+
+        SubDagOperator(task_id="asks", subdag=DAG("operator.asks", schedule=None))
+    else:
+        from airflow.providers.standard.operators.hitl import ApprovalOperator
+
+        ApprovalOperator(task_id="asks", subject="may we?")
+
+with DAG("warned", schedule=None, is_paused_upon_creation=True):
+    options = {"executor_config": {"a": 1}, "run_as_user": "etl", "wait_for_downstream": True, "queue": "gpu"}
+    task(lambda: Variable.set("cursor", Variable.get("region")), task_id="load", max_active_tis_per_dag=1, **options)()

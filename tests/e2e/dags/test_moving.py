@@ -1,0 +1,87 @@
+"""What `validate` and `apply` say about DAG files that do not run as they are."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.conftest import Start
+from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject
+from tests.plugins.attempts import wheel, write
+
+pytestmark = pytest.mark.timeout(1800)
+UNSET = 'from shared import DAG, Variable  # for airflow\n\nVariable.get("my-setting")\n'
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_path: Path, version: str) -> None:
+    project = DagProject(tmp_path, None, version, ["basics.py", "refused.py"])
+    (project.root / "dags/unset.py").write_text(UNSET)
+    (project.root / "dags/missing.py").write_text("import airflow  # a DAG\nimport unsent\n")
+    (project.root / "unsent.py").touch()
+    report = json.loads(project.prime("job", "validate", "-o", "json", code=1))
+    errors = {one["key"] or f"{one['file']}:{one['line']}": one["message"] for one in report["errors"]}
+    assert errors.pop("seconds").startswith(("schedule.interval: ", "its schedule is not supported"))
+    assert errors.pop("monthly").endswith("with a relativedelta is not supported; use cron, a timedelta or assets")
+    assert errors.pop("dags/missing.py:2").startswith(
+        "cannot be imported: ModuleNotFoundError: No module named 'unsent'"
+    )
+    assert "add my-setting to variables, or set AIRFLOW_VAR_MY_SETTING for this" in errors.pop("dags/unset.py:3")
+    operator, cure = ("SubDagOperator", "a TaskGroup") if version[0] == "2" else ("HITLOperator", "a sensor")
+    assert errors == {
+        "continuous": "the timetable ContinuousTimetable is not supported; use cron, a timedelta or assets",
+        "both": "this asset condition is not supported; use one asset, or A | B",
+        "large": "has 1001 tasks; a job has at most 1,000 steps",
+        "operator": f"asks: {operator} is not supported; use {cure}",
+    }
+    warnings = "\n".join(one["message"] for one in report["warnings"] if one["key"] == "warned")
+    for option in ("executor_config", "run_as_user", "wait_for_downstream", "max_active_tis_per_dag", "queue"):
+        assert f"load: {option} has no effect" in warnings
+    assert ("is_paused_upon_creation" in warnings, "changes a Variable" in warnings) == (True, True)
+    assert report["airflow"] == {
+        "run": ["basics"],
+        "run_with_warnings": ["lonely", "warned"],
+        "refused": [
+            "both",
+            "continuous",
+            "dags/missing.py",
+            "dags/unset.py",
+            "large",
+            "monthly",
+            "operator",
+            "seconds",
+        ],
+        "variables": [f"AIRFLOW_VAR_{name}" for name in ("API_KEY", "MY_SETTING", "REGION")],
+        "connections": ["AIRFLOW_CONN_MY_LAKE"],
+    }
+
+
+def test_apply_leaves_out_a_broken_file_and_keeps_its_job(start_agent: Start, tmp_path: Path) -> None:
+    project = DagProject(tmp_path, start_agent("a", "--executors", "process", *OPTIONS), VERSIONS[0], ["basics.py"])
+    (project.root / "this.yaml").write_text("metadata: {scheduler: {queue: etl}}\ntask: {executor: docker}\n")
+    project.apply()
+    (project.root / "dags/basics.py").write_text(UNSET)
+    (project.root / "dags/new.py").write_text(
+        "from shared import *  # airflow\nwith DAG('new', schedule=None): empty('a')"
+    )
+    output = project.prime("job", "apply", code=1)
+    assert ("applied 1 job to project moved: new" in output, "no longer" in output) == (True, False)
+    assert "dags/basics.py cannot be read" in project.prime("job", "apply", "--prune", "--yes", code=4)
+    spec = project.agent.client().get(["projects", "moved", "jobs", "basics"])["spec"]
+    assert (spec["metadata"]["scheduler"]["queue"], {step["executor"] for step in spec["steps"]}) == ("etl", {"docker"})
+
+
+@pytest.mark.parametrize(
+    ("version", "message"),
+    [
+        ("", "add apache-airflow==VERSION"),
+        ("2.9.3", "Airflow 2.9.3 is not supported; expected 2.10, 2.11, 3.2, 3.3 or"),
+    ],
+)
+def test_an_environment_without_a_supported_airflow_is_refused(tmp_path: Path, version: str, message: str) -> None:
+    project = DagProject(tmp_path, None, version, ["basics.py"])
+    files = wheel(version, name="apache_airflow", folder="include") if version else {}
+    write(project.root, {**files, "requirements.txt": "".join(files).encode()})
+    assert message in project.prime("job", "validate", code=1)

@@ -1,0 +1,175 @@
+"""DAGs on one agent. The expected states are those that Airflow's scheduler gives."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from agent.client import path
+from tests.e2e.agents import AgentProcess
+from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject
+from tests.effort import effort
+
+pytestmark = pytest.mark.timeout(1800)
+long = pytest.mark.skipif(effort(short=True, long=False), reason="`make long` runs it")
+
+
+@pytest.fixture(scope="module", params=VERSIONS)
+def project(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[DagProject]:
+    root = tmp_path_factory.mktemp("dags")
+    agent = AgentProcess(root / "agent", "--executors", "process", "--slots", "4", *OPTIONS)
+    agent.start()
+    try:
+        files = effort(short=["basics.py"], long=["basics.py", "graphs.py", "limits.py", "waits.py"])
+        made = DagProject(root, agent, request.param, files)
+        made.apply()
+        yield made
+    finally:
+        agent.leave()
+
+
+def test_values_a_mapped_task_a_branch_a_retry_a_deferral_and_callbacks(project: DagProject) -> None:
+    run = project.start("basics", unit="kg")
+    assert project.result(run) == (
+        "failed",
+        {
+            "success": "choose invert.0 join left remote sizes",
+            "failed": "invert.1",
+            "skipped": "right",
+            "upstream_failed": "strict",
+        },
+    )
+    tries = [[0, 1, {"z": 1, "a": "kg"}], [1, 1, {"z": 0, "a": "loader"}], [1, 2, {"z": 0, "a": "loader"}]]
+    assert json.dumps(sorted(project.marked("invert"), key=str)) == json.dumps(tries)  # keys keep their order
+    assert (project.marked("choose"), project.marked("invert.failed")) == ([[1.0]], ["division by zero"])
+    assert (project.marked("remote.submitted"), project.marked("remote.done")) == ([True], [["rows", True, 7]])
+    assert project.marked("dag.failed") == ["2026-03-02"]
+    assert project.log(run, "sizes")[0] == "counting in kg"
+    failure = project.log(run, "invert.1")
+    assert ("basics.py" in failure[2], failure[-1]) == (True, "ZeroDivisionError: division by zero")
+    assert "airflow" not in Path(f"/proc/{project.agent.pid}/maps").read_text()
+
+
+@long
+def test_in_a_mapped_group_each_item_follows_its_own_branch(project: DagProject) -> None:
+    assert project.result(project.start("groups")) == (
+        "failed",
+        {
+            "success": "any each.both.0 each.both.1 each.even.1 each.keep.1 each.odd.0 each.parity.0 each.parity.1 "
+            "give",
+            "failed": "each.parity.2",
+            "skipped": "each.even.0 each.keep.0 each.odd.1",
+            "upstream_failed": "all each.both.2 each.even.2 each.keep.2 each.odd.2",
+        },
+    )
+    assert project.marked("kept") == [4]
+
+
+@long
+def test_lists_that_are_mapped_zipped_empty_and_missing(project: DagProject) -> None:
+    assert project.result(project.start("lists")) == (
+        "success",
+        {
+            "success": "add.0 add.1 again.0 again.1 anyway end none numbers",
+            "failed": "refuse",
+            "skipped": "after_nothing nothing",
+            "upstream_failed": "no_list",
+        },
+    )
+    assert sorted(project.marked("again")) == [[10, 1], [20, 2]]
+
+
+@long
+def test_a_teardown_follows_the_work_of_a_setup_that_has_succeeded(project: DagProject) -> None:
+    assert project.result(project.start("cleaning")) == (
+        "failed",
+        {
+            "success": "make remove work",
+            "failed": "broken refuse",
+            "skipped": "idle skip sweep",
+            "upstream_failed": "late needs tidy",
+        },
+    )
+    assert project.marked("order") == [1, 2, 3]
+
+
+@long
+def test_short_circuits_and_a_fallback(project: DagProject) -> None:
+    run = project.start("circuits")
+    states = {"success": "d fallback hard nusual-48802cc0 soft", "failed": "refuse", "skipped": "a b c"}
+    assert project.result(run) == ("success", states)
+    assert [len(one["attempts"]) for one in project.agent.run(run)["instances"] if one["name"] == "refuse"] == [1]
+
+
+@long
+def test_sensors_and_triggers_succeed_time_out_fail_and_skip(project: DagProject) -> None:
+    run = project.start("sensors")
+    states = {"success": "second", "failed": "broken late", "skipped": "after_never ended never"}
+    assert project.result(run) == ("failed", states)
+    counts = [len(project.marked(name)) for name in ("pokes", "late.submitted", "late.failed", "broken.submitted")]
+    assert counts == [2, 1, 1, 2]
+    assert "OSError: the service is gone" in "\n".join(project.log(run, "broken"))
+    kept = project.agent.client().get(path("runs", run, "outputs"), instance="ended", attempt=1)["outputs"][0]
+    assert ("FileAppears" in kept["outputs"]["_"], "k3y" in json.dumps(kept)) == (True, False)
+
+
+@long
+def test_a_catch_up_runs_in_order_and_other_dags_follow_it(project: DagProject) -> None:
+    assert [run["state"] for job in ("daily", "follower", "consumer") for run in project.runs(job, 2)] == [
+        "success"
+    ] * 6
+    assert project.marked("daily") == [["2026-03-01", None], ["2026-03-02", "2026-03-01"]]
+    assert sorted(project.marked("follower")) == [f"2026-03-0{day} 2026-03-0{day} 03:00:00+00:00" for day in (1, 2)]
+    project.prime("run", "clear", project.runs("daily", 2)[1]["id"])
+    assert len(project.runs("consumer", 3)) == 3
+
+
+@long
+def test_a_dag_starts_another_once_for_each_run_id_and_waits_for_it(project: DagProject) -> None:
+    assert project.result(project.start("parent")) == (
+        "failed",
+        {"success": "first", "skipped": "twice", "failed": "fails"},
+    )
+    assert project.marked("child") == [[True, {"fails": False}], [False, {"fails": True}]]
+
+
+@long
+def test_what_prime_cannot_store_or_do_fails_the_task_with_the_reason(project: DagProject) -> None:
+    run = project.start("limits")
+    failed = "changes killed large secret secret_of_env slow"
+    assert project.result(run) == ("failed", {"success": "odd read", "failed": failed})
+    causes = {name: project.log(run, name)[-1] for name in failed.split()}
+    assert causes["changes"] == "prime does not support the request PutVariable of Airflow"
+    assert causes["killed"] == "the process of the task was killed by SIGKILL"
+    assert "prime keeps 1048576" in causes["large"]
+    assert ("the secret AIRFLOW_VAR_API_KEY" in causes["secret"], "the secret SMTP" in causes["secret_of_env"]) == (
+        True,
+        True,
+    )
+    assert causes["slow"].startswith("AirflowTaskTimeout")
+    assert (project.marked("killed"), project.marked("odd")) == ([True], [[["b", "a"], [1, 2]]])
+    assert "the secret AIRFLOW_VAR_API_KEY" in project.prime("run", "logs", run, "--instance", "secret")
+
+
+@long
+def test_plugins_env_and_the_dates_of_manual_runs(project: DagProject) -> None:
+    def said(at: str) -> str:
+        run = project.start("setting", at)
+        assert project.result(run)[0] == "success"
+        return next(line for line in project.log(run, "say") if line.startswith("INFO EXPORTS"))
+
+    on_tick, between = said("2026-03-02T02:00:00Z"), said("2026-03-05T10:00:00Z")
+    assert on_tick == "INFO EXPORTS hello 2026-03-01T02:00:00+00:00 2026-03-01 02:00:00+00:00 None"
+    assert between == "INFO EXPORTS hello 2026-03-05T10:00:00+00:00 2026-03-04 02:00:00+00:00 2026-03-01 02:00:00+00:00"
+
+
+@long
+def test_job_exec_runs_one_item_in_a_debugger(project: DagProject) -> None:
+    (project.root / "environments.yaml").write_text("dev: {secrets: {SMTP: unused}}\n")
+    (project.root / "given.json").write_text('{"numbers": {"return_value": [4, 5]}}')
+    words = ("job", "exec", "lists", "--environment", "dev", "--instance", "add", "--item", "1")
+    output = project.prime(*words, "--outputs", "given.json", "--debug", text="p left + 1\nc\n")
+    assert ("(Pdb) 51" in output, 'outputs: {"return_value": 50}' in output) == (True, True)
