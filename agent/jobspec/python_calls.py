@@ -1,4 +1,4 @@
-"""What agents know of a task that calls a Python function. The package `prime` writes and runs such tasks."""
+"""What agents know of a task that calls a Python function, or runs a task of Airflow."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Final
 from agent.jobspec.jobspec import JobSpec, RetryAction, RetryRule, RetrySpec
 
 CALL: Final = "PRIME_CALL"  # the config that names the function
+DAG_ROLE: Final = "PRIME_AIRFLOW"  # the config with the role of a DAG's step, and its task
 NO_RETRY: Final = 65  # the exit code after `prime.Fail`
 
 

@@ -420,7 +420,11 @@ class AssetsView(View, frozen=True):
 
 
 class OutputsView(View, frozen=True):
-    """The outputs of an attempt for later instances of its run. `note` has the reason if some were rejected."""
+    """The outputs of an attempt for later instances of its run.
+
+    - `attempt`: 0 if a repair has kept the instance from an earlier run.
+    - `note`: the reason if some were rejected.
+    """
 
     instance: str
     attempt: int

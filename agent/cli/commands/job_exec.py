@@ -83,14 +83,15 @@ def exec_(
     """
     from agent.cli.project.foreground import Execution, execute
     from agent.jobspec.bundle import spec_of
+    from agent.jobspec.python_calls import DAG_ROLE
     from agent.jobspec.render.template_context import rfc3339
-    from agent.project.airflow.jobs import EARLIER_FILE, ROLE
+    from agent.project.airflow.jobs import EARLIER_FILE
     from agent.project.offline_checks import packed_files
 
     moment = read_moment(at or "0s", "--at").replace(microsecond=0)
     folder, job, bundle = local_run(name, interval_of(since, until), asset, config, param)
     instance, environment = instance_of(folder, bundle, instance), environment_of(folder)
-    is_dag = ROLE in spec_of(bundle.job, instance).config
+    is_dag = DAG_ROLE in spec_of(bundle.job, instance).config
     earlier = _earlier_outputs(folder, bundle, outputs)
     label, value = _item(folder, job, bundle, instance, item, moment, earlier if outputs and not is_dag else None)
     compiled = checked(folder, lambda: _render(folder, job, bundle, instance, moment, environment, earlier, value))
@@ -200,10 +201,9 @@ def _with_inputs(bundle: Bundle, compiled: Compiled, file: Path | None, at: date
 
 
 def _with_debugger(bundle: Bundle, compiled: Compiled) -> Compiled:
-    from agent.jobspec.python_calls import CALL
-    from agent.project.airflow.jobs import ROLE
+    from agent.jobspec.python_calls import CALL, DAG_ROLE
 
-    if compiled.environment.keys().isdisjoint((CALL, ROLE)):
+    if compiled.environment.keys().isdisjoint((CALL, DAG_ROLE)):
         what = "a Python function or the task of a DAG"
         fail(f"--debug is for {what}, and {compiled.instance} of {bundle.job.name} is neither", USAGE)
     return replace(compiled, environment={**compiled.environment, "PRIME_DEBUGGER": "pdb"})

@@ -11,13 +11,13 @@ from typing import Any, Final
 
 from agent.jobspec.files.pools import DEFAULT_POOL
 from agent.jobspec.files.project import AirflowConfig
+from agent.jobspec.python_calls import DAG_ROLE
 from agent.jobspec.template.reads import paths_read
 from agent.project.airflow import schedules
 from agent.project.airflow.facts import Dag, Task
 from agent.project.airflow.findings import RETRIES_MAX
 
 PLUGIN: Final = "airflow"
-ROLE: Final = "PRIME_AIRFLOW"  # the config with the role of a step and its task
 DAG_ASSET: Final = "prime-airflow.json"
 VALUES_ASSET: Final = "prime-airflow-values.json"
 EARLIER_FILE: Final = ".earlier.json"  # what `prime job exec --outputs` gives
@@ -104,7 +104,7 @@ class Translation:
         return f'{{"variables": {{{{ toJson .proj }}}}, "secrets": [{", ".join(found)}], "hidden": {{ {others} }} }}\n'
 
     def _running(self, role: str, **more: str) -> dict[str, Any]:
-        return {"config": {**self.config, ROLE: role, **more}, **_given(executor=self.executor)}
+        return {"config": {**self.config, DAG_ROLE: role, **more}, **_given(executor=self.executor)}
 
     def _steps(self) -> Iterator[tuple[str, dict[str, Any]]]:
         tasks = self.dag.tasks

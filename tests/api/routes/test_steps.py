@@ -140,3 +140,15 @@ async def test_a_problem_and_an_alert_name_the_step_that_has_failed_the_run(tmp_
         shown = {one["name"]: (one["after"], one["decides"]) for one in explained["run"]["instances"]}
         assert (shown["api"], shown["load"]) == (([], False), (["a"], True))
         assert "api" not in explained["explanations"][-1]["why"]
+
+
+@in_loop
+async def test_a_repair_keeps_the_finished_steps_of_a_changed_dag_and_shows_their_outputs(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        own = {"PRIME_AIRFLOW": "task"}
+        await ran(house, graph(a=step(config=own), b=step("a", query="broken", config=own)))
+        house.written.clear()
+        await house.apply(graph(a=step(query="v2", config=own), b=step("a", config=own)))
+        assert ((await house.repair())["state"], taken(house)) == ("success", ["b"])
+        found = await house.agent.ok("GET", f"/api/v1/runs/{(await house.run('dag'))['id']}/outputs")
+        assert [(one["instance"], one["attempt"]) for one in found["outputs"]] == [("a", 0), ("b", 1)]

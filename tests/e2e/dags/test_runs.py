@@ -15,6 +15,20 @@ from tests.effort import effort
 
 pytestmark = pytest.mark.timeout(1800)
 long = pytest.mark.skipif(effort(short=True, long=False), reason="`make long` runs it")
+MENDED = """\
+from datetime import datetime
+from shared import DAG, mark, task  # for airflow
+
+with DAG("mended", schedule="@once", start_date=datetime(2026, 1, 1)):
+    numbers = task(lambda: mark("mended", "list") and [1, 2], task_id="numbers")()
+
+    @task
+    def load(number):
+        assert number != WRONG
+        return mark("mended", number) and number
+
+    task(lambda values: mark("mended", list(values)), task_id="total")(load.expand(number=numbers))
+"""
 
 
 @pytest.fixture(scope="module", params=VERSIONS)
@@ -173,3 +187,15 @@ def test_job_exec_runs_one_item_in_a_debugger(project: DagProject) -> None:
     words = ("job", "exec", "lists", "--environment", "dev", "--instance", "add", "--item", "1")
     output = project.prime(*words, "--outputs", "given.json", "--debug", text="p left + 1\nc\n")
     assert ("(Pdb) 51" in output, 'outputs: {"return_value": 50}' in output) == (True, True)
+
+
+@long
+def test_a_repair_runs_the_corrected_item_with_the_values_of_the_kept_tasks(project: DagProject) -> None:
+    file = project.root / "dags/mended.py"
+    file.write_text(MENDED.replace("WRONG", "2"))
+    project.prime("job", "apply")
+    assert project.runs("mended", 1)[0]["state"] == "failed"
+    file.write_text(MENDED.replace("WRONG", "None"))
+    project.prime("job", "apply")
+    project.prime("repair", "mended", "--yes", "--wait")
+    assert project.marked("mended") == ["list", 1, 2, [1, 2]]

@@ -6,6 +6,7 @@ import json
 import os
 import sys
 from collections.abc import Mapping
+from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
@@ -68,6 +69,7 @@ def leave_modules() -> None:
         del sys.modules[name]
 
 
+@cache
 def installed_version() -> str:
     """Return the version of Airflow without importing it; "" if it is not installed."""
     from importlib import metadata

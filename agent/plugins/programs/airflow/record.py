@@ -51,6 +51,11 @@ class Record:
         """Return the record with which the next try begins."""
         return Record(failures=self.failures + 1, first_poke=self.first_poke, store=self.store)
 
+    def length(self, key: str) -> int | None:
+        """Return the number of items in a value. Outputs from a test or `prime job exec` have no `lengths`."""
+        value = self.xcom.get(key)
+        return self.lengths.get(key, len(value) if isinstance(value, list | dict) else None)
+
     def result(self) -> Record:
         """Return the part that other tasks read."""
         return Record(self.xcom, self.lengths, self.skips)

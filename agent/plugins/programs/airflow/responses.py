@@ -10,6 +10,7 @@ from typing import Any, Final
 from ..reporting import Failure
 from . import record
 from .attempt import RETRY, WAITING, Attempt
+from .home import installed_version
 from .runs import Run, now, time_of
 
 PRIOR_RUNS_MAX: Final = 100  # that `include_prior_dates` searches
@@ -149,7 +150,8 @@ class Responder:
         return {"type": "XComResult", "key": message["key"], "value": self._xcom(message, index)[1].get(index)}
 
     def count_xcom(self, message: Message) -> Message:
-        return {"type": "XComCountResponse", "len": len(self._xcom(message, None)[1])}
+        kind = "XComLengthResponse" if installed_version().startswith("3.2.") else "XComCountResponse"
+        return {"type": kind, "len": len(self._xcom(message, None)[1])}
 
     def xcom_item(self, message: Message) -> Message:
         values = list(self._xcom(message, None)[1].values())
@@ -171,7 +173,7 @@ class Responder:
         run, attempt = self._runs.own, self._attempt
         states = {task_id: run.states(task_id) or {-1: None} for task_id in attempt.dag["tasks"]}
         lists = {one: run.records(one, -1) for one in attempt.task["lists"]}
-        lengths = {one: found[-1].lengths or _lengths(found[-1]) for one, found in lists.items() if found}
+        lengths = {one: found[-1].length("return_value") for one, found in lists.items() if found}
         mapped = [one for one in lists if attempt.dag["tasks"][one]["length"]]
         listed = {one: list(found.items()) for one, found in states.items()}
         return {"states": listed, "lengths": lengths, "mapped_lists": mapped}
@@ -257,11 +259,6 @@ class Responder:
         return {"type": "DagResult", "dag_id": message["dag_id"], "is_paused": False, "tags": [], **empty}
 
 
-def _lengths(found: record.Record) -> dict[str, int]:
-    """Return the lengths of values that `prime job exec --outputs` has given."""
-    return {key: len(value) for key, value in found.xcom.items() if isinstance(value, list | dict)}
-
-
 _HANDLERS: Final[dict[str, Callable[[Responder, Message], Message | None]]] = {
     "Began": Responder.begin,
     "Failed": Responder.failed,
@@ -276,7 +273,7 @@ _HANDLERS: Final[dict[str, Callable[[Responder, Message], Message | None]]] = {
     "SetXCom": Responder.set_xcom,
     "DeleteXCom": Responder.delete_xcom,
     "GetXCom": Responder.get_xcom,
-    "GetXComCount": Responder.count_xcom,
+    **dict.fromkeys(("GetXComCount", "GetNumberXComs"), Responder.count_xcom),  # the second in 3.2
     "GetXComSequenceItem": Responder.xcom_item,
     "GetXComSequenceSlice": Responder.xcom_slice,
     "GetTaskStateStore": Responder.get_stored,

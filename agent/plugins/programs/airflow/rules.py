@@ -81,7 +81,8 @@ def _length_of_xcom(tasks: Tasks, task_id: str, key: str, run: Run) -> int | str
     records = run.records(task_id)
     if tasks[task_id]["length"]:
         return sum(key in record.xcom for record in records.values())
-    return records[-1].lengths.get(key, UPSTREAM_FAILED) if records else UPSTREAM_FAILED
+    found = records[-1].length(key) if records else None
+    return UPSTREAM_FAILED if found is None else found
 
 
 def blocks(previous: Run | None, task_id: str) -> bool:

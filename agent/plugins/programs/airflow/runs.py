@@ -131,12 +131,13 @@ class Run:
         return {at: decode(self._outputs(one), self._runs.secrets) for at, one in sorted(found.items())}
 
     def _outputs(self, instance: Mapping[str, Any]) -> dict[str, Any]:
-        last = instance["attempts"][-1] if instance["attempts"] else None
-        if last is None or not last["outputs"] or instance["state"] in ("pending", "upstream_failed"):
-            return {}
-        if instance["name"] not in self._records:
-            self._read(f"instance={instance['name']}&attempt={last['number']}")
-        return self._records.get(instance["name"], {})
+        name, last = instance["name"], instance["attempts"][-1] if instance["attempts"] else None
+        if name not in self._records and instance["state"] not in ("pending", "upstream_failed"):
+            if last is not None and last["outputs"]:
+                self._read(f"instance={name}&attempt={last['number']}")
+            elif last is None and instance["state"] == "success":  # a repair has kept it
+                self._read(f"instance={name}")
+        return self._records.get(name, {})
 
     def _read(self, query: str) -> None:
         found = self._runs.request(f"runs/{self.id}/outputs?{query}")["outputs"]

@@ -188,9 +188,8 @@ class _Task:
         found, own = self._ask("GetRunRows"), self._own
         others = [pair for pair in found["states"][own["task_id"]] if pair[0] not in (-1, own["map_index"])]
         self._add_states(own["run_id"], {**found["states"], own["task_id"]: [*others, (own["map_index"], "running")]})
-        for task_id, lengths in found["lengths"].items():
-            key = {**self._key, "task_id": task_id, "map_index": -1}
-            self._insert(TaskMap, ({**key, "length": length} for length in lengths.values()))
+        lengths = ({"task_id": one, "length": length} for one, length in found["lengths"].items() if length is not None)
+        self._insert(TaskMap, ({**self._key, "map_index": -1, **row} for row in lengths))
         for task_id in found["mapped_lists"]:  # Airflow counts their rows
             self._load_xcom(self.dag.dag_id, task_id, "return_value", None)
         if first := _time(self._ask("GetTaskRescheduleStartDate")["start_date"]):
