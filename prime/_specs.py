@@ -22,6 +22,7 @@ _TYPES: Final = {str: "string", int: "integer", float: "number", bool: "boolean"
 _SCHEDULE: Final = {"cron": "interval", "start": "start_date"}
 _SHORT: Final = {*_SCHEDULE, "after", "needs", "window", "timezone", "retries", "for_each", "args", "assets"}
 _KEYS: Final = {
+    *("revision", "revision_since"),
     *("version", "name", "owner", "description", "schedule", "behavior", "task", "hooks", "labels", "dependencies"),
     *("metadata", "params", "files", "inputs", "trigger", "api", "steps", "reads", "writes"),
 }

@@ -475,6 +475,8 @@ class JobSpec:
     files: tuple[str, ...] | UnsetType = (
         UNSET  # see `file_entries.py`. A job without entries is encoded without the key
     )
+    revision: int | UnsetType = UNSET  # UNSET stands for 1. Another one outdates the ticks from `revision_since` on
+    revision_since: str | UnsetType = UNSET
     trigger: TriggerSpec | UnsetType = UNSET
     inputs: tuple[str, ...] | UnsetType = UNSET  # the upstream jobs whose outputs its attempts get
     api: bool | UnsetType = UNSET  # True: its attempts may read and start runs

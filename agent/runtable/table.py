@@ -199,9 +199,11 @@ class Table:
         size = len(data) + len(key) if row is not None else 0
         # Earlier releases lack the last fields of these rows, and must agree on whether the table is full.
         if isinstance(row, Run):
-            size -= 1 + 2 * len(row.instances)
+            size -= 2 + 2 * len(row.instances)
         elif isinstance(row, Replay) and row.plan.repair is not None:
             size -= 4
+        elif isinstance(row, TickRecord):
+            size -= 1
         if isinstance(row, Row):
             self._encoded[key] = data
         else:
@@ -443,7 +445,7 @@ class Table:
 
         With the row's own key, 100,000 schedules need less memory.
         """
-        size = len(_encoder.encode(row)) + len(key) if row is not None else 0
+        size = len(_encoder.encode(row)) + len(key) - 2 if row is not None else 0  # earlier releases lack two terms
         self.schedule_changes.follow(key, row.terms.after if row is not None else "")
         self._bytes_used += size - self._schedule_sizes.pop(key, 0)
         if size:

@@ -22,6 +22,7 @@ from agent.service import Caller, JobFile
 from agent.service.jobs.dependency_plans import DependencyPlanView
 from agent.service.jobs.environments import environment_of, refuse_first
 from agent.service.jobs.unchanged_jobs import unchanged_jobs
+from agent.service.problems.revision_plans import plan_revisions
 from agent.service.tests import owns
 from agent.util.pacing import in_slices
 from agent.util.timestamps import moment
@@ -198,8 +199,10 @@ async def _plan_jobs(request: web.Request, sent: c.PlanBody) -> c.PlanView:
 
 
 async def _plan_dependencies(request: web.Request, sent: c.DependencyPlanBody) -> DependencyPlanView:
-    plans = context_of(request).service.job_plans
-    return await plans.dependencies(request.match_info["project"], sent.drafts, sent.deleted, reach(request))
+    service, project = context_of(request).service, request.match_info["project"]
+    plan = await service.job_plans.dependencies(project, sent.drafts, sent.deleted, reach(request))
+    revised = await plan_revisions(service.catalog, project, sent.drafts, reach(request))
+    return DependencyPlanView(plan.dependencies, plan.warnings + revised.warnings, revised.revisions, revised.restates)
 
 
 async def _delete_job(request: web.Request) -> s.AppliedView:

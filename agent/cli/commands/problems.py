@@ -181,7 +181,10 @@ def _problem(problem: Json, names: _Names) -> Iterator[str]:
 
 def _stale(stale: Json, names: _Names, problems: Sequence[Json]) -> Iterator[str]:
     ticks = f"{count(stale['stale_ticks'], 'tick')} {formatting.coloured('stale', 'yellow')}"
-    yield f"{ticks}: the data of {names.one(stale)} has changed or was marked as failed after they read it"
+    if stale.get("revision"):
+        yield f"{ticks}: their data is from before revision {stale['revision']} of {names.one(stale)}"
+    else:
+        yield f"{ticks}: the data of {names.one(stale)} has changed or was marked as failed after they read it"
     yield _line("jobs", names.some(stale["ticks"], stale["stale_jobs"]))
     yield from _repair(stale)
     yield from (_line("note", text) for text in stale.get("advice", ()))  # older agents do not send it

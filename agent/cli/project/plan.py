@@ -77,7 +77,7 @@ def plan(client: Client, where: Path, prune: bool) -> None:  # noqa: FBT001  cli
     note_kept(before, folder, selection.own)
     planned = _planned(client, selection)
     missing = _not_in_folder(client, selection, where)
-    dependencies = _dependencies(client, project, planned, missing if prune else {})
+    dependencies, restates = _between_jobs(client, project, planned, missing if prune else {})
     planned = sorted([*planned, *_unchanged(selection)], key=lambda job: str(job["name"]))
     changed = bool(before is None or settings or dependencies or (prune and missing)) or any(
         job["effect"] != "unchanged" for job in planned
@@ -85,7 +85,7 @@ def plan(client: Client, where: Path, prune: bool) -> None:  # noqa: FBT001  cli
     view = {"project": project, "changed": changed, "settings": settings, "jobs": planned}
     gone = [{"name": name, "namespace": namespace} for namespace, names in missing.items() for name in names]
     formatting.output(
-        {**view, "missing": gone, "dependencies": dependencies},
+        {**view, "missing": gone, "dependencies": dependencies, "restates": restates},
         lambda _: _show(folder, _lines(project, settings, planned, missing, dependencies, prune=prune)),
     )
     selection.exit_if_refused()
@@ -136,26 +136,33 @@ def _unchanged(selection: Selection) -> list[dict[str, Any]]:
         "next_tick": None,
         "schedule": None,
         "renamed_to": None,
+        "ticks_with_data": 0,
     }
     jobs = (job for job in selection.jobs if job.file.path in selection.unchanged)
-    return [{"name": selection.name_of(job), **same, "namespace": job.namespace} for job in jobs]
+    return [{"name": selection.name_of(job), **same, "namespace": job.namespace, "revision": None} for job in jobs]
 
 
-def _dependencies(
+def _between_jobs(
     client: Client, project: str, jobs: Sequence[dict[str, Any]], deleted: Mapping[str, Sequence[str]]
-) -> list[dict[str, Any]]:
-    """Return the inferred and matched dependencies that would begin or end. Takes these and the drafts out of jobs."""
+) -> tuple[list[dict[str, Any]], list[dict[str, Any]]]:
+    """Return the inferred and matched dependencies that would begin or end, and the ticks that would become stale.
+
+    It takes dependencies and drafts out of the jobs, and adds what their revisions do.
+    """
     drafts = [job.pop("draft", None) for job in jobs]
     matched = [edge for job in jobs for edge in job.pop("dependencies", ())]
     if None in drafts:
         formatting.note("note: this agent is older than the command; the plan has no inferred dependencies")
-        return []
+        return [], []
     body = {"drafts": drafts, "deleted": [name for names in deleted.values() for name in names]}
     response = client.post(["projects", project, "dependencies", "plan"], body, read_s=APPLY_S)
     for text in response["warnings"]:
         formatting.note(f"warning: {plain(text)}")
     edges = {(edge["job"], edge["on"], edge["effect"]): edge for edge in (*response["dependencies"], *matched)}
-    return list(edges.values())
+    revisions = {one.pop("job"): one for one in response.get("revisions", ())}  # an older agent sends none
+    for job in jobs:
+        job["revision"] = revisions.get(f"{project}/{job['name']}")
+    return list(edges.values()), response.get("restates", [])
 
 
 def _show(folder: Folder, lines: Iterable[str]) -> None:
@@ -202,14 +209,8 @@ def _lines(
             yield f"    this job was renamed to {job['renamed_to']}: change its file, or it runs as a second job"
         for note in (job.get("schedule") or {}).get("notes", ()):  # an older agent sends none
             yield f"    {plain(note)}"
-        for name, text in job["texts"].items():
-            lines = text.splitlines()
-            lines = lines[2:] if text.startswith("---") else lines  # the names of the two sides
-            yield f"    {plain(name)}"
-            for line in lines[:DIFF_LINES]:
-                yield f"      {line}"
-            if len(lines) > DIFF_LINES:
-                yield f"      ... {count(len(lines) - DIFF_LINES, 'more line')}, see -o json"
+        yield from _texts(job["texts"])
+        yield from _past_ticks(job)
     for namespace, names in missing.items():
         for name in names:
             fate = "would be deleted" if prune else "stays; `job apply --prune` deletes it"
@@ -232,6 +233,29 @@ def _lines(
     kind = "dependencies" if any(is_pattern(change["resource"]) for change in dependencies) else "inferred dependencies"
     inferred = f"; {kind}: {added} added, {len(dependencies) - added} removed" if dependencies else ""
     yield f"{count(len(jobs), 'job')}: {', '.join(counts)}{counted(settings)}{inferred}"
+
+
+def _texts(texts: Mapping[str, str]) -> Iterator[str]:
+    for name, text in texts.items():
+        lines = text.splitlines()
+        lines = lines[2:] if text.startswith("---") else lines  # the names of the two sides
+        yield f"    {plain(name)}"
+        for line in lines[:DIFF_LINES]:
+            yield f"      {line}"
+        if len(lines) > DIFF_LINES:
+            yield f"      ... {count(len(lines) - DIFF_LINES, 'more line')}, see -o json"
+
+
+def _past_ticks(job: Mapping[str, Any]) -> Iterator[str]:
+    """Yield what becomes of the data that a job has written."""
+    if kept := job.get("ticks_with_data"):
+        yield f"    it has {count(kept, 'tick')} with data; if that data is wrong, a new `revision` outdates it"
+    if revision := job.get("revision"):
+        below = f", and {count(revision['ticks_below'], 'tick')} of {count(revision['jobs_below'], 'downstream job')}"
+        own = f"    outdates {count(revision['ticks'], 'tick')} of {job['name']}"
+        yield own + below if revision["jobs_below"] else own
+        if revision["command"]:
+            yield f"    after the apply: {plain(revision['command'])}"
 
 
 def _values(changes: Sequence[Mapping[str, Any]]) -> Iterator[str]:

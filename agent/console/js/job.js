@@ -337,7 +337,7 @@ function pastTicks(row, record, more) {
     const state = stale ? "stale" : (TICK_STATES.find(([pattern]) => pattern.test(ticks.state))?.[1] ?? "none");
     const notes = [
       ticks.count > 1 && count(ticks.count, "tick"),
-      stale ? "the upstream data has changed since" : ticks.state !== state && ticks.why,
+      stale ? "the upstream data or the revision has changed since" : ticks.state !== state && ticks.why,
       ticks.dismissed && ticks.state !== "success" && "dismissed",
     ];
     return el(

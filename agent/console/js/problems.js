@@ -229,10 +229,10 @@ export const staleLines = (answer) =>
         el(
           "p",
           { class: "soft" },
-          "Read data of ",
+          one.revision ? `From before revision ${one.revision} of ` : "Read data of ",
           projectMark(one),
           may("viewer", one) ? el("a", { href: jobPath({ ...one, name: one.job }) }, one.job) : one.job,
-          " that has changed since",
+          !one.revision && " that has changed since",
         ),
         details(one.id, one.ticks, one.stale_ticks),
       ),

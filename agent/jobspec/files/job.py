@@ -24,7 +24,7 @@ from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, rea
 from agent.jobspec.files.job_dump import dump_job
 from agent.jobspec.files.node_reader import CHARACTERS, Reader, Reading
 from agent.jobspec.files.retry import read_job_retry
-from agent.jobspec.files.schedule_dates import read_date
+from agent.jobspec.files.schedule_dates import read_date, read_day
 from agent.jobspec.files.steps import read_work
 from agent.jobspec.files.tables import read_tables
 from agent.jobspec.files.trigger import with_trigger
@@ -213,9 +213,16 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         reader.find(key)
     if not reader.has("steps") and reader.find("window") is not None:
         reader.problem("window", "has no effect here; it belongs to task.window", Severity.WARNING)
-    job = with_trigger(job, reader)
+    job = with_trigger(_with_revision(job, reader), reader)
     reader.close(_MOVED)
     return job
+
+
+def _with_revision(job: JobSpec, reader: Reader) -> JobSpec:
+    revision, since = reader.integer("revision", 1, minimum=1), read_day(reader, "revision_since")
+    if revision != 1 and not (job.schedule.interval or job.schedule.after):
+        reader.problem("revision", "has no effect; only the ticks of a schedule can become stale", Severity.WARNING)
+    return replace(job, revision=UNSET if revision == 1 else revision, revision_since=since or UNSET)
 
 
 def _files(reader: Reader) -> tuple[str, ...]:

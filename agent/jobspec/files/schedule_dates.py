@@ -1,4 +1,4 @@
-"""The reader of `start_date` and `end_date`: a day, or a time of a day."""
+"""The reader of `start_date`, `end_date` and `revision_since`: a day, or a time of a day."""
 
 from __future__ import annotations
 
@@ -10,7 +10,15 @@ from agent.jobspec.files.node_reader import Reader
 from agent.jobspec.timing.cron import load_location
 
 _DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}([T ][0-9]{2}:[0-9]{2}(:[0-9]{2})?(Z|[+-][0-9]{2}:[0-9]{2})?)?")
+_DAY: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 _EXPECTED: Final = "a date as YYYY-MM-DD, or with a time as YYYY-MM-DDTHH:MM:SS"
+
+
+def read_day(reader: Reader, key: str) -> str:
+    """Return a date without a time, "" if there is none."""
+    return (
+        read_date(reader, key, "UTC") if reader.string(key, "", pattern=_DAY, expected="a date as YYYY-MM-DD") else ""
+    )
 
 
 def read_date(reader: Reader, key: str, location: str) -> str:

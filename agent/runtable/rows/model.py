@@ -464,6 +464,7 @@ class Run(Row):
         input_changed: only set by earlier releases: an awaited tick has changed since it began.
         workspace: the folder that its instances share; None = its job wants none.
         pile_max: only the rules of 0.21.0 use it.
+        revision: that of its job in its bundle.
     """
 
     id: str
@@ -514,6 +515,7 @@ class Run(Row):
     workspace: Workspace | None = None
     input_changed: bool = False
     pile_max: Count = 0
+    revision: Count = 1
 
     def instance(self, name: str) -> Instance | None:
         """Return the instance with this name."""

@@ -42,6 +42,7 @@ class ScheduleTerms(FrozenRow, frozen=True):
         after: the job (`project/job`) whose successful ticks are the ticks of this one; "" = it has a timetable.
         deadlines: when a tick's run must be done, as in the job file (`3h`, `07:00`).
         supersedes: the file has `needs_ticks: latest`, so a success meets dependencies on the earlier ticks too.
+        revision, revision_since: as in the job file (`revisions.py`).
     """
 
     timetable: Timetable
@@ -53,6 +54,8 @@ class ScheduleTerms(FrozenRow, frozen=True):
     after: str = ""
     disable_after: Count = 0
     supersedes: bool = False
+    revision: Count = 1
+    revision_since: str = ""
 
     @property
     def scheduled(self) -> bool:

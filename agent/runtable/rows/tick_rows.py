@@ -18,6 +18,7 @@ RANGES_MAX: Final = 2000  # of one job; older ticks are forgotten (P12)
 PERIODS_MAX: Final = 100  # replaced timetables of one job; older ticks are forgotten (P12)
 NAMES_MAX: Final = 10  # former names of one job (P12)
 DISMISSED_MAX: Final = 2 * RANGES_MAX  # ranges of one job, with those between the dismissed ones (P12)
+REVISIONS_MAX: Final = 20  # former revisions of one job; the work of an older one is always stale (P12)
 ROOTS_MAX: Final = 20  # jobs because of which the ticks of one job are stale (P12)
 RESULTS_MAX: Final = 100_000  # that are not examined yet; older ones are dropped (P12)
 FOR_EVER: Final = 2**62  # a time after all times
@@ -160,6 +161,14 @@ class FormerName(FrozenRow, frozen=True):
     until_ms: int
 
 
+class FormerRevision(FrozenRow, frozen=True):
+    """A revision that a job had up to a time. since: the date from which its ticks are wrong; "" = all are."""
+
+    revision: Count
+    since: str
+    until_ms: int
+
+
 class StaleBy(FrozenRow, frozen=True):
     """The ticks of a job that are stale because a job above it has changed. root: that job, as `project/job`."""
 
@@ -182,7 +191,7 @@ class StaleEdit(FrozenRow, frozen=True):
 
 
 class TickResult(FrozenRow, frozen=True):
-    """The end of a run of a tick, which can make ticks stale or fresh.
+    """The end of a run of a tick, which can make ticks stale or fresh, or a new revision. That has the tick NEVER.
 
     Attributes:
         key: `project/job` at `at_ms`, the time of the end.
@@ -190,6 +199,7 @@ class TickResult(FrozenRow, frozen=True):
         read_index: the log index at which its task began to read; 0 = it has not done so, or only a mark says so.
         fresh: the tick cannot be stale, because it was skipped or another scheduler has run it.
         resumed: some of its work is from before an earlier end of this run, or before a change of an awaited tick.
+        outdated_since: the date from which a revision has outdated the work of the run, or all earlier work.
     """
 
     key: str
@@ -200,6 +210,7 @@ class TickResult(FrozenRow, frozen=True):
     read_index: Count
     fresh: bool
     resumed: bool = False
+    outdated_since: str | None = None
 
 
 class TickRecord(FrozenRow, frozen=True):
@@ -213,6 +224,7 @@ class TickRecord(FrozenRow, frozen=True):
         stale: ticks that have read data which has changed since.
         stale_by: the same ticks by their roots, the oldest root first.
         unfollowed: of a job with `after`: ticks that only replays or another scheduler have run. They are `due`.
+        revisions: oldest first.
     """
 
     states: Ranges = Ranges()
@@ -223,6 +235,7 @@ class TickRecord(FrozenRow, frozen=True):
     stale: Ranges = Ranges()
     stale_by: tuple[StaleBy, ...] = ()
     unfollowed: Ranges = Ranges()
+    revisions: tuple[FormerRevision, ...] = ()
 
     @property
     def at_limit(self) -> bool:

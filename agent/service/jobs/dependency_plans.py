@@ -22,9 +22,11 @@ from agent.runtable.indexes.table_claims import Claims
 from agent.runtable.rows.base_row import FrozenRow
 from agent.runtable.rows.catalog_rows import Job, JobResources
 from agent.runtable.rows.model import TableImage
+from agent.runtable.rows.schedule_rows import ScheduleTerms
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.jobs.dependencies import CROWDED, ENTANGLED, dependency_rows, is_crowded, job_key, relative_name
 from agent.service.jobs.job_validation import Scope
+from agent.service.jobs.schedule_terms import terms_of
 
 
 class _Draft(FrozenRow, frozen=True):
@@ -33,6 +35,7 @@ class _Draft(FrozenRow, frozen=True):
     name: str
     job: Job
     resources: JobResources | None
+    terms: ScheduleTerms | None = None
 
 
 _decoder: Final = msgspec.msgpack.Decoder(_Draft)
@@ -51,14 +54,34 @@ class PlannedDependencyView(msgspec.Struct, frozen=True):
     resource: str
 
 
+class PlannedRevisionView(msgspec.Struct, frozen=True):
+    """The ticks that the new revision of a job (`project/job`) would make stale, and the command that repairs them."""
+
+    job: str
+    ticks: int
+    ticks_below: int
+    jobs_below: int
+    command: str
+
+
+class RestatedView(msgspec.Struct, frozen=True):
+    """How many ticks of a job (`project/job`) all new revisions together would make stale."""
+
+    job: str
+    ticks: int
+
+
 class DependencyPlanView(msgspec.Struct, frozen=True):
     """The inferred dependencies that an apply would change, in all projects.
 
     `warnings` are about new circles, and about jobs that get no runs because the job that they run after has no ticks.
+    `revisions` and `restates` have the ticks that new revisions would make stale.
     """
 
     dependencies: list[PlannedDependencyView]
     warnings: list[str]
+    revisions: list[PlannedRevisionView] = []
+    restates: list[RestatedView] = []
 
 
 def draft_of(scope: Scope, blob: JobBlob, assets: Mapping[str, bytes], now: datetime) -> bytes:
@@ -69,7 +92,8 @@ def draft_of(scope: Scope, blob: JobBlob, assets: Mapping[str, bytes], now: date
     except (Refusal, PluginError):  # its plugin is not applied yet
         found = None
     job = Job(scope.namespace, "", "", "", spec.schedule.text, "", 0, dependency_rows(scope.project, spec))
-    return msgspec.msgpack.encode(_Draft(spec.name, job, resource_row(found) if found is not None else None))
+    resources = resource_row(found) if found is not None else None
+    return msgspec.msgpack.encode(_Draft(spec.name, job, resources, terms_of(scope.project, spec)))
 
 
 async def plan_dependencies(
@@ -130,9 +154,9 @@ def pattern_changes(project: str, applied: JobBlob | None, planned: JobBlob) -> 
     return changes
 
 
-def names_in(drafts: Sequence[bytes]) -> list[str]:
-    """Return the names of the jobs of some drafts. Raises Refusal("invalid")."""
-    return [_decode(draft).name for draft in drafts]
+def terms_in(drafts: Sequence[bytes]) -> dict[str, ScheduleTerms | None]:
+    """Return the schedules in some drafts by job; None = an older agent has made it. Raises Refusal("invalid")."""
+    return {draft.name: draft.terms for draft in map(_decode, drafts)}
 
 
 def _as_graph_reads(jobs: Mapping[str, Job], resources: Mapping[str, JobResources]) -> dict[str, object]:

@@ -34,15 +34,15 @@ from agent.service.jobs.dependency_plans import (
     DependencyPlanView,
     PlannedDependencyView,
     draft_of,
-    names_in,
     pattern_changes,
     plan_dependencies,
+    terms_in,
 )
 from agent.service.jobs.followed_jobs import all_stranded
 from agent.service.jobs.job_parser import JobParser, parser_of
 from agent.service.jobs.job_validation import Scope, invalid, scope_of
 from agent.service.jobs.name_owners import refuse_foreign_names
-from agent.service.jobs.schedule_changes import ScheduleChangeView, schedule_changes
+from agent.service.jobs.schedule_changes import ScheduleChangeView, schedule_changes, ticks_with_data
 from agent.service.jobs.schedule_status import TickFinder
 from agent.service.jobs.schedule_terms import terms_of
 from agent.service.run_diff import NO_TEXT, unified
@@ -90,6 +90,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     - `schedule`: what the change means for the job's ticks; null if it had no schedule, or they stay the same.
     - `renamed_to`: of a new job: the present name of a job that had this one's name; else null.
     - `dependencies`: those that its patterns would add or remove.
+    - `ticks_with_data`: of a changed job with the same `revision`: the ticks that keep what its old code wrote.
     - `draft`: for the plan of dependencies. Its content is not specified.
     """
 
@@ -102,6 +103,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     schedule: ScheduleChangeView | None = None
     renamed_to: str | None = None
     dependencies: list[PlannedDependencyView] = []
+    ticks_with_data: int = 0
 
 
 class JobPlans:
@@ -166,9 +168,12 @@ class JobPlans:
                     changes += await _changed_files(comparison, old, blob)
                     effect = Effect.CHANGED if changes or edges else effect
                 next_tick = self._next_tick(project, blob, before, external=external)
-                plans.append(
-                    PlannedJobView(blob.job.name, effect, changes, texts, next_tick, draft, dependencies=edges)
-                )
+                plan = PlannedJobView(blob.job.name, effect, changes, texts, next_tick, draft, dependencies=edges)
+                if effect is Effect.CHANGED:
+                    kept = ticks_with_data(self._catalog.table, project, plan.name, terms_of(project, blob.job))
+                    plan = msgspec.structs.replace(plan, ticks_with_data=kept)
+                    await asyncio.sleep(0)  # a job can have thousands of ranges
+                plans.append(plan)
         table = self._context.replica.table
         changed = await schedule_changes(table, project, jobs, scope.presets, self._context.now_ms())
         return [
@@ -189,7 +194,7 @@ class JobPlans:
         table = self._context.replica.table
         plan = await plan_dependencies(table.rows, project, drafts, deleted, reach)
         found = [one for one in await paced(all_stranded(table, reach)) if one.job[0] == project]
-        changed = {(project, name) for name in (*deleted, *await asyncio.to_thread(names_in, drafts if found else ()))}
+        changed = {(project, name) for name in (*deleted, *await asyncio.to_thread(terms_in, drafts if found else ()))}
         warnings = [
             f"{one.job[1]} gets no runs: {one.cause}" for one in found if changed.isdisjoint((one.job, one.source))
         ]
@@ -306,7 +311,7 @@ def _facts(namespace: str, blob: JobBlob) -> dict[str, Any]:
     facts = dict(_flat("", plain_job(replace(blob.job, dependencies=dependencies))))
     facts |= {f"assets/{path} executable": True for path in blob.executable}
     facts |= {"behavior.retry": OF_PROJECT} if blob.project_retry else {}
-    return {**facts, "namespace": namespace}
+    return {"revision": 1, **facts, "namespace": namespace}
 
 
 def _flat(key: str, value: Any) -> Iterator[tuple[str, Any]]:

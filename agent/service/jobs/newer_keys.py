@@ -51,13 +51,19 @@ def _newer_keys(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
         yield "the key inputs"
     if calls_function(blob.job):
         yield "a Python function"
-    if declares_tables(blob.job):
-        yield "reads or writes"
     if blob.job.trigger:
         yield "the key trigger"
     if any(target.on == EventKind.PROBLEM for target in targets_of(blob.job)):
         yield "the event problem"
     yield from _newer_params(blob)
+    yield from _newer_data_keys(blob)
+
+
+def _newer_data_keys(blob: JobBlob) -> Iterator[str]:
+    if declares_tables(blob.job):
+        yield "reads or writes"
+    if blob.job.revision or blob.job.revision_since:
+        yield "revision or revision_since"
 
 
 def _newer_params(blob: JobBlob) -> Iterator[str]:

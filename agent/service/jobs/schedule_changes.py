@@ -18,9 +18,9 @@ from agent.jobspec.timeline import BEGINNING_MS, END_MS, Part, Timeline, reachin
 from agent.leader.due_ticks import spec_of
 from agent.leader.timelines import FOLLOWED_MAX, timeline_of
 from agent.runtable.rows.schedule_rows import ScheduleTerms
-from agent.runtable.rows.tick_rows import Span, TickState
+from agent.runtable.rows.tick_rows import WROTE, Span, TickState
 from agent.runtable.table import Table
-from agent.runtable.ticks import job_names
+from agent.runtable.ticks import job_names, revisions
 from agent.runtable.ticks.schedules import key_of
 from agent.runtable.ticks.tick_record import period_of
 from agent.service.jobs.schedule_terms import terms_of
@@ -210,3 +210,19 @@ def _of_replay(ticks: TicksToReplayView) -> str:
     number = "1 past tick" if ticks.count == 1 else f"{ticks.count} past ticks"
     why = "the earlier start_date adds" if ticks.reason == "added" else "the job that it ran after has not ended"
     return f"{why} {number}, which only a replay runs: `{ticks.command}`"
+
+
+def ticks_with_data(table: Table, project: str, name: str, terms: ScheduleTerms) -> int:
+    """Return how many ticks keep their data after a change of a job; 0 if its revision changes or could do nothing."""
+    key = key_of(project, name)
+    row = table.rows.schedules.get(key)
+    if row is None or key not in table.rows.records:
+        return 0
+    if row.terms.revision != terms.revision or not revisions.has_effect(row, terms):
+        return 0
+    spans = [span for span in table.rows.records[key].states.within() if span.state in WROTE]
+    try:
+        timeline = timeline_of(table, project, name)
+        return sum(timeline.count(span.after_ms, span.through_ms) for span in spans)
+    except ValueError:  # the old schedule has a time zone that this host lacks, and the apply may correct that
+        return 0

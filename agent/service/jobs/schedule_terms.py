@@ -29,6 +29,8 @@ def terms_of(project: str, job: JobSpec) -> ScheduleTerms:
         after,
         behavior.disable_after or 0,
         behavior.needs_ticks is NeedsTicks.LATEST,
+        job.revision or 1,
+        job.revision_since or "",
     )
 
 

@@ -119,7 +119,7 @@ def _of_success(census: Census, run: Run, within: Reach) -> Steps[OutlookView | 
     shown = [
         RootCauseView(
             ticks=ticks_view(table, [one_tick(key, tick_ms, TickState.STALE)], TickState.STALE),
-            why=f"the data of {relative_name(run.project, job_of(root))} has changed since, or was marked as failed",
+            why=_why_stale(relative_name(run.project, job_of(root)), census.revision(root)),
             output="",
             problem=stale_id(root),
             command=remedy.command,
@@ -130,6 +130,12 @@ def _of_success(census: Census, run: Run, within: Reach) -> Steps[OutlookView | 
     return OutlookView(
         roots=shown, root_count=len(roots), expected_end=None, if_repaired=False, other_open_ticks=open_ticks
     )
+
+
+def _why_stale(root: str, revision: int | None) -> str:
+    if revision is not None:
+        return f"its data is from before revision {revision} of {root}"
+    return f"the data of {root} has changed since, or was marked as failed"
 
 
 def _starts(graph: WaitGraph, run: Run) -> Steps[tuple[Sequence[int], Sequence[int]]]:

@@ -103,11 +103,12 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
-    """The ticks that are stale because one upstream job ran again, or was marked as failed. `ticks` is cut.
+    """The ticks that are stale because one job ran again, was marked as failed or has a new revision. `ticks` is cut.
 
     - `command`: repairs the ticks of the selected jobs, their stale upstream ticks, and the root's marked ticks.
     - `narrowed`: the group has other jobs too, and `command` need not repair them.
     - `advice`: what to know before typing `command`.
+    - `revision`: that of the job, as long as it has ticks of an earlier one; else null.
     """
 
     id: str
@@ -120,6 +121,7 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     command: str
     narrowed: bool = False
     advice: list[str] = []
+    revision: int | None = None
 
 
 class FailedEventView(msgspec.Struct, frozen=True, kw_only=True):

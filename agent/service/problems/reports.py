@@ -294,4 +294,5 @@ def _stale(census: Census, root: str, listed: int, scope: Scope) -> Steps[v.Stal
         command=remedy.command,
         narrowed=not whole,
         advice=remedy.advice,
+        revision=census.revision(root),
     )

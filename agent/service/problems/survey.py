@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.runs import past
 from agent.runtable.ticks import job_names
 from agent.service.auth.reach import Reach
 from agent.service.problems.cause_patterns import common_patterns
@@ -41,6 +42,15 @@ class Census:
     stale: dict[str, list[Ticks]]
     stale_by: dict[str, dict[str, list[Ticks]]]
     kinds: Counter[OpenKind] = field(default_factory=Counter)
+
+    def revision(self, root: str) -> int | None:
+        """Return the revision of a root if that is why its own ticks are stale, else None."""
+        table, own = self.finder.table, self.stale_by[root].get(root)
+        former = table.rows.records[root].revisions if own and root in table.rows.records else ()
+        if not (own and former):
+            return None
+        by_past = past.is_needed(table, root) and own[0].first_ms > former[-1].until_ms
+        return None if by_past else table.rows.schedules[root].terms.revision
 
     def marked(self, root: str) -> list[Ticks]:
         """Return the open ticks of a root of stale ticks that were marked as failed. Their repair begins there."""

@@ -15,6 +15,7 @@ from itertools import takewhile
 from typing import Final
 
 from agent.jobspec.needed_ticks import needed_ticks
+from agent.jobspec.revisions import kept_through_ms
 from agent.runtable.rows.model import NEVER, FinishedRow, Origin
 from agent.runtable.rows.tick_rows import FOR_EVER, WROTE, Ranges, Span, StaleEdit, TickRecord, TickResult, TickState
 from agent.runtable.runs import past
@@ -75,6 +76,9 @@ class Examination:
         return True
 
     async def _examine(self, key: str, result: TickResult) -> None:
+        if result.tick_ms == NEVER and result.outdated_since is not None:
+            await self.outdate(key, result.outdated_since, result.at_ms)
+            return
         before = self._roots(key, (result.tick_ms,))
         now = await self._judge(key, result, before) if key in self._table.rows.records else []
         if not result.changed:
@@ -83,7 +87,7 @@ class Examination:
             roots = [*(before if before and result.read_index else (key,)), *now]
         if roots:
             visit = partial(self._reach, list(dict.fromkeys(roots)), imported=result.changed and result.fresh)
-            await self._links.walk(JobSpan(key, result.tick_ms - 1, result.tick_ms), self._has_data_after, visit)
+            await self._links.walk([JobSpan(key, result.tick_ms - 1, result.tick_ms)], self._has_data_after, visit)
 
     def _key(self, result: TickResult) -> str:
         return job_names.known_as(self._table, result.key, result.at_ms)
@@ -96,6 +100,33 @@ class Examination:
             if result is not None and (result.read_index or result.fresh):
                 self._later.setdefault(self._key(result), {})[number] = result
         self._listed = rows.results_count
+
+    # -- a new revision ----------------------------------------------------------------------------------------------
+
+    async def outdate(self, key: str, since: str, through_ms: int) -> dict[str, Ranges]:
+        """Make the ticks of a job stale from a date on, and those below them. Return them by job, even if they were."""
+        found: dict[str, Ranges] = {}
+
+        async def visit(span: JobSpan) -> list[tuple[int, int]]:
+            reached = await self._reached(span)
+            for ticks in reached:
+                await self._mark(ticks, [key])
+                if (first_ms := max(ticks.after_ms, await self._superseded_ms(span.key))) < ticks.through_ms:
+                    stale = Span(first_ms, ticks.through_ms, TickState.STALE)
+                    found[span.key] = found.get(span.key, Ranges()).put(stale)
+            return [ticks[1:] for ticks in reached]
+
+        job = await self._links.job(key)
+        if job is not None:
+            own = await visit(JobSpan(key, kept_through_ms(job.bundle.timeline, since), through_ms))
+            await self._links.walk([JobSpan(key, *span) for span in own], self._has_data_after, visit)
+        return found
+
+    async def _is_outdated(self, key: str, result: TickResult) -> bool:
+        """Return whether the run of a result has another revision than its tick needs."""
+        if result.outdated_since is None or (job := await self._links.job(key)) is None:
+            return False
+        return result.tick_ms > kept_through_ms(job.bundle.timeline, result.outdated_since)
 
     # -- the tick of a result ----------------------------------------------------------------------------------------
 
@@ -117,7 +148,7 @@ class Examination:
 
     async def _causes(self, key: str, result: TickResult, *, stale: bool) -> list[str]:
         """Return the roots of the awaited ticks that are stale, and the jobs whose ticks changed after it read them."""
-        table, roots = self._table, list[str]()
+        table, roots = self._table, [key] if await self._is_outdated(key, result) else []
         in_doubt = result.resumed and result.changed and may_have_forgotten(table, result.read_index, stale=stale)
         before = await self._past(key, result)
         for upstream in (*job_links.upstreams(table, job_of(key)), *([job_of(key)] if before else ())):
@@ -179,7 +210,11 @@ class Examination:
                 yield Span(tick_ms - 1, tick_ms, TickState.STALE), row
 
     async def _reach(self, roots: Sequence[str], span: JobSpan, *, imported: bool) -> list[tuple[int, int]]:
-        """Make those of some ticks stale that have data. Return the spans for which that is new.
+        """Make those of some ticks stale that have data. Return the spans for which that is new."""
+        return [new for ticks in await self._reached(span, imported=imported) for new in await self._mark(ticks, roots)]
+
+    async def _reached(self, span: JobSpan, *, imported: bool = False) -> list[JobSpan]:
+        """Return the whole spans of those of some ticks that have data.
 
         imported: the cause is an import. The order of two imports says nothing about that of their runs.
         """
@@ -188,12 +223,11 @@ class Examination:
         timeline, ticks = job.bundle.timeline, self._with_data(span)
         for own, row in self._ended(span) if imported else ():
             ticks = ticks.put(own._replace(state=TickState.NONE)) if row.origin is Origin.EXTERNAL else ticks
-        new = []
-        for part in parts(ticks, span.after_ms, span.through_ms):
-            if (bounds := timeline.bounds(*part)) is not None:
-                whole = JobSpan(span.key, timeline.previous_ms(bounds[0]) or part[0], bounds[1])
-                new += await self._mark(whole, roots)
-        return new
+        return [
+            JobSpan(span.key, timeline.previous_ms(bounds[0]) or part[0], bounds[1])
+            for part in parts(ticks, span.after_ms, span.through_ms)
+            if (bounds := timeline.bounds(*part)) is not None
+        ]
 
     async def _mark(self, span: JobSpan, roots: Sequence[str]) -> list[tuple[int, int]]:
         """Make ticks stale, except those that a later success has replaced. Return the spans for which that is new."""

@@ -68,7 +68,10 @@ class StaleTicks:
                     found[span.key] = found.get(span.key, Ranges()).put(part)
             return [span[1:]]
 
-        await TickLinks(table, self._read).walk(JobSpan(root, after_ms, through_ms), lambda *_span: True, visit)
+        start = JobSpan(root, after_ms, through_ms)
+        if table.rows.records.get(root, TickRecord()).revisions:  # it can be the root of its own ticks
+            await visit(start)
+        await TickLinks(table, self._read).walk([start], lambda *_span: True, visit)
         return {key: list(parts(ticks, NEVER, ticks.ends[-1])) for key, ticks in found.items() if ticks.ends}
 
     async def run_forever(self) -> None:

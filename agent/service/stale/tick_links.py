@@ -12,7 +12,8 @@ from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator
 from typing import NamedTuple
 
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.tick_rows import Ranges, Span, TickState
+from agent.runtable.rows.model import NEVER
+from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, Span, TickState
 from agent.runtable.runs import past
 from agent.runtable.table import Table
 from agent.service.jobs import job_links
@@ -38,7 +39,9 @@ def job_of(key: str) -> JobKey:
     return project, job
 
 
-def parts(ranges: Ranges, after_ms: int, through_ms: int, *, inside: bool = True) -> Iterator[tuple[int, int]]:
+def parts(
+    ranges: Ranges, after_ms: int = NEVER, through_ms: int = FOR_EVER, *, inside: bool = True
+) -> Iterator[tuple[int, int]]:
     """Yield the parts of a span that are in some ranges, or those that are not."""
     return (span[:2] for span in ranges.within(after_ms, through_ms) if (span.state is not TickState.NONE) is inside)
 
@@ -68,21 +71,21 @@ class TickLinks:
 
     async def walk(
         self,
-        start: JobSpan,
+        starts: Iterable[JobSpan],
         wanted: Callable[[str, int], bool],
         visit: Callable[[JobSpan], Awaitable[Iterable[tuple[int, int]]]],
     ) -> None:
-        """Visit the ticks of which a span is an input, then those below these, and so on. No tick is visited twice.
+        """Visit the ticks of which some spans are inputs, then those below these, and so on. No tick is visited twice.
 
         With `depends_on_past`, all later ticks of a job await a tick. They are visited as one span.
 
         Args:
-            start: the span. Its ticks are visited only if they await its first one.
+            starts: the spans. Their ticks are visited only if they await an earlier one.
             wanted: whether the ticks of a job after a time can matter. It spares the computation.
             visit: gets ticks, and returns the spans among them with which to go on.
         """
         self._spans.clear()  # later ticks may be due by now
-        table, todo, seen = self._table, deque([start]), dict[str, Ranges]()
+        table, todo, seen = self._table, deque(starts), dict[str, Ranges]()
         while todo:
             above = todo.popleft()
             own = [above.key] if past.is_needed(table, above.key) else []

@@ -25,6 +25,8 @@ async def test_a_job_that_the_previous_release_cannot_render_waits_for_the_last_
         for text in (
             job_yaml("new", "dependencies: [{job: hello}]\ninputs: [hello]\n"),
             job_yaml("new", "trigger: {webhook: {secret: HOOK}}\n"),
+            job_yaml("new", "revision: 2\n"),
+            job_yaml("new", "revision_since: 2024-01-01\n"),
             job_yaml("new", PRIME_CALL="x"),
             job_yaml("new", ALL='{{ withPrefix "A" .proj }}'),
             job_yaml("new", "api: true\n"),

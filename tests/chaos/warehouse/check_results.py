@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
 from typing import Any, Final
 
 from tests.chaos.warehouse.api import Api
@@ -10,6 +11,7 @@ from tests.chaos.warehouse.model import NEVER, Job, Model, Wrong
 from tests.chaos.warehouse.timetables import ms_of, short
 
 GREEN: Final = "what is shown as successful is in the warehouse"
+REVISED: Final = "a revision outdates its ticks"
 GAPS: Final = "each gap in the warehouse is shown"
 
 Shown = dict[tuple[str, int], Any]  # the range of the tick record, by table and tick
@@ -57,12 +59,15 @@ class Records:
             await self._check(table, tick, one["state"], (table, tick) in unfinished)
             if one["state"] == "success" and not one["stale"]:
                 self._check_fresh(model.jobs[table], tick, shown)
+            model.counts["looks at outdated ticks"] += one["state"] == "success" and is_revised(model, table, tick)
 
     def _check_fresh(self, job: Job, tick: int, shown: Shown) -> None:
         never_stale = job.paused(-NEVER, NEVER, "external", "deleted") or not all(
             spec.needs_all and (spec.needs, spec.window, spec.past) == (job.spec.needs, job.spec.window, job.spec.past)
             for _since, spec in job.versions
         )
+        if not self._model.dismissed and is_revised(self._model, job.table, tick):
+            raise Wrong(REVISED, f"{job.table}[{short(tick)}] is from an earlier revision, and is not stale", job.table)
         newer = "" if never_stale or self._model.dismissed else outdated_input(self._model, job.table, tick, shown)
         if newer:
             text = f"{job.table}[{short(tick)}] has not read the newest {newer}, and is not stale"
@@ -81,14 +86,32 @@ class Records:
             self._explained.add((table, tick, state))
 
 
+def is_revised(model: Model, table: str, tick: int) -> bool:
+    """Return whether a revision has outdated what a task has written for a tick, in whichever time zone."""
+    job, load = model.jobs[table], model.partition(table, tick).last
+    if load is None or load.vouched or job.paused(-NEVER, NEVER, "external", "deleted"):
+        return False
+    replaced = any(
+        model.partition(table, later).tried < NEVER or model.partition(table, later).since < NEVER
+        for later in model.between(table, tick, NEVER)
+    )
+    if replaced and not all(spec.needs_all for _since, spec in job.versions):
+        return False
+    oldest = min((load.versions[item] for item in load.loaded), default=NEVER)
+    specs = [spec for _since, spec in job.versions if spec.version >= oldest]
+    dates = [new.revision_since for old, new in pairwise(specs) if old.revision != new.revision]
+    return any(day is None or tick >= ms_of(f"{day}T05:00:00Z") for day in dates)
+
+
 def outdated_input(model: Model, table: str, tick: int, shown: Shown) -> str:
-    """Return a successful input that was written after a tick had read it, or ""."""
+    """Return a successful input that was written after a tick had read it, or that a revision has outdated; else ""."""
     load = model.partition(table, tick).last
     if load is None or load.vouched:
         return ""
     for item in sorted(load.loaded):
         for key, written in load.read[item].items():
             is_newer = model.partition(*key).written > written
+            is_newer |= bool(written) and shown.get(key, {}).get("stale", False) and is_revised(model, *key)
             if (
                 is_newer
                 and not model.jobs[key[0]].paused(-NEVER, NEVER, "deleted")

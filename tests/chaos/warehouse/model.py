@@ -82,6 +82,7 @@ class Load:
         ready: its command has succeeded, or an operator has said so.
         working: the number of its task's attempts that run now.
         read: for each value, when the inputs that it has read were written.
+        versions: for each value, the version of the job that has loaded it.
     """
 
     run: str
@@ -97,6 +98,7 @@ class Load:
     ready: bool = False
     working: int = 0
     read: dict[str, dict[tuple[str, int], int]] = field(default_factory=dict)
+    versions: dict[str, int] = field(default_factory=dict)
 
     def __str__(self) -> str:
         return f"{self.table}[{short(self.tick)}] (run {self.run[:6]})"

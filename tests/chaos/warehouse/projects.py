@@ -80,6 +80,8 @@ class Author:
         self._tables: list[str] = []
         self._starts: dict[str, date] = {}
         self._later = random.Random(repr(rng.getstate()))  # for later keys, so that the seeds keep their stories
+        self._revisions = random.Random(f"{rng.getstate()} revisions")
+        self._numbers = self._revisions.sample(range(2, 1000), 998)
         self._sharing = 0.7 if workspaces else 0
         self._shares = {feature: rng.choice(shares) for feature, shares in SHARES.items()}
         self._shares |= {} if followers is None else {"after": followers}
@@ -101,6 +103,12 @@ class Author:
         parts += [self._order, self._task, self._extras, lambda same: same]
         spec = replace(self._rng.choice(parts)(spec), version=spec.version + 1)
         return _valid(self._workspace(spec) if self._later.random() < 0.1 else spec)
+
+    def revised(self, spec: Spec, today: date) -> Spec:
+        """Return a version with another revision, which may be lower, or only with another date for it."""
+        rng = self._revisions
+        since = rng.choice([None, today - timedelta(days=rng.randint(0, 4))])
+        return replace(spec, revision=rng.choice([spec.revision, *[self._numbers.pop()] * 5]), revision_since=since)
 
     def _chance(self, share: float) -> bool:
         return self._rng.random() < share

@@ -46,7 +46,7 @@ class Focus:
         followers: the share of jobs with `schedule.after`.
         burst: users do many things just before the last repair; each number gives other ones. 0 = they do not.
         busy: tasks are at work when the last repair is planned.
-        varied: the seed decides about `burst` and `busy`.
+        varied: the seed decides about `burst` and `busy`. Jobs get new revisions, as in every ninth other seed.
     """
 
     days: int = 14
@@ -122,7 +122,8 @@ class Simulation:
             await Start(self.model, self._api, load).check()
 
     async def _live(self) -> None:
-        users, rng = Users(self.model, self._api, self.seed, self._focus.followers), self._rng
+        revisions = self._focus.varied or self.seed % 9 == 7
+        users, rng = Users(self.model, self._api, self.seed, self._focus.followers, revisions=revisions), self._rng
         end_ms = self.model.now() + self._focus.days * DAY
         await users.begin()
         while self.model.now() < end_ms:
@@ -135,12 +136,15 @@ class Simulation:
                     await check_results.check_repeated(self.model, self._api, users.repeated.pop())
             await self._sleep(0, 15 * MINUTE + 30 * SECOND)  # work begins and ends at full minutes
             await self._look()
-            if rng.random() < 0.1:
+            if rng.random() < 0.1 or revisions:
                 await self._check_records()
         if self._focus.burst:
             hectic = random.Random(f"{self.seed} {self._focus.burst} {self._focus.days}")
             self.tasks.failing = hectic.choice([0.1, 0.3, 0.5])
             await users.burst(hectic, partial(self._sleep, offset_ms=10 * MINUTE))
+        if revisions:  # before the last repair mends them
+            await self._sleep(1, 15 * MINUTE + 30 * SECOND)
+            await self._check_records()
         if self._sought in check_repair.RULE:
             await self._repair(users)
         await self._check_records()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from datetime import timedelta
+from datetime import date, timedelta
 from typing import Any, Final
 
 from tests.chaos.warehouse.timetables import HOUR, Timetable, moment, ms_of
@@ -61,6 +61,7 @@ class Spec:
         door: whether it has an HTTP dependency.
         for_each: `fixed` values, or those `listed` by a hook.
         steps: its task is a step, after one that prepares it and beside one that does not decide.
+        revision, revision_since: no number comes twice.
         extras: values by the path of their key, which the checks need not know.
     """
 
@@ -82,6 +83,8 @@ class Spec:
     skips: bool = False
     workspace: bool = False
     steps: bool = False
+    revision: int = 1
+    revision_since: date | None = None
     hooks: tuple[Mapping[str, Any], ...] = ()
     extras: Mapping[str, Any] = field(default_factory=dict)
 
@@ -125,6 +128,8 @@ def document(spec: Spec, names: Mapping[str, str]) -> dict[str, Any]:
         "behavior.max_active_runs": spec.limit,
         "behavior.overlap": spec.overlap,
         "behavior.workspace": spec.workspace,
+        "revision": spec.revision != 1 and spec.revision,
+        "revision_since": spec.revision_since and str(spec.revision_since),
         **spec.extras,
     }
     for path, value in optional.items():

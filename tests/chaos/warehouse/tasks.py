@@ -75,6 +75,7 @@ class Tasks:
         if spec.past and (before := model.before(load.table, load.tick)) is not None:
             inputs.append((load.table, before))
         load.read[item] = {key: model.partition(*key).written for key in inputs}
+        load.versions[item] = spec.version
         model.touch(load)
         model.unchecked[load.run] = None
         model.tell(load.table, f"{load} starts {item or 'its task'}, version {spec.version}")

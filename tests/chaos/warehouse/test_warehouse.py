@@ -96,7 +96,7 @@ def keys_of(value: object, path: str = "") -> Iterator[str]:
 
 def test_each_job_key_is_generated_or_left_out_with_a_reason() -> None:
     author = Author(random.Random(0), date(2026, 3, 2), workspaces=True)
-    specs = [author.new() for _ in range(500)]
+    specs = [author.revised(author.new(), date(2026, 3, 2)) for _ in range(500)]
     names = {spec.table: spec.table for spec in specs}
     generated = {key for spec in specs for key in keys_of(document(spec, names))}
     blocks = tuple(key for key in left_out.KEYS if key.endswith("."))

@@ -26,13 +26,14 @@ WHY: Final = {"reason": "a user wants it"}
 class Users:
     """All of them. They act one after the other. repeated: retried and cleared runs, as they were before."""
 
-    def __init__(self, model: Model, api: Api, seed: int, followers: float | None) -> None:
+    def __init__(self, model: Model, api: Api, seed: int, followers: float | None, *, revisions: bool) -> None:
         self._model, self._api, self._rng = model, api, random.Random(f"{seed} users")
         today = moment(model.now()).date()
         self._author = Author(random.Random(f"{seed} jobs"), today, workspaces=seed % 6 == 5, followers=followers)
         self._pipelines: list[str] = []
         self._has_steps = seed % 4 == 2  # then every second job has them
         self._backfills = random.Random(f"{seed} backfills")  # apart, so that a seed keeps its other choices
+        self._revisions, self._revised = random.Random(f"{seed} revisions"), 0.15 if revisions else 0
         self.repeated: list[Any] = []
         self._weights = [
             weight * random.Random(f"{seed} {action.__name__}").choice([0, 1, 1, 3])
@@ -54,6 +55,7 @@ class Users:
                 await self.resume(job)
         (action,) = self._rng.choices(list(ACTIONS), self._weights)
         await action(self)
+        await self._revise()
 
     async def burst(self, rng: random.Random, pause: Callable[[int], Awaitable[None]]) -> None:
         """Do several things that leave work unfinished. pause: waits for so many half hours."""
@@ -61,6 +63,7 @@ class Users:
         for _ in range(rng.randint(4, 12)):
             await pause(rng.randint(1, 6))
             await rng.choice(HECTIC)(self)
+            await self._revise()
             self.repeated.clear()
 
     async def stir(self, pause: Callable[[int], Awaitable[None]]) -> None:
@@ -153,6 +156,15 @@ class Users:
         """Apply another version of a job."""
         job = self._job()
         await self._apply(job, self._author.changed(job.spec))
+
+    async def _revise(self) -> None:
+        """Perhaps declare the past ticks of a job wrong."""
+        if self._revisions.random() < self._revised:
+            await asyncio.sleep(2)  # the checks of the action before see the job as it was
+            job = self._revisions.choice([job for job in self._model.jobs.values() if self._is_applied(job)])
+            spec = replace(job.spec, version=job.spec.version + 1)
+            await self._apply(job, self._author.revised(spec, moment(self._model.now()).date()))
+            self._model.counts["revisions"] += 1
 
     async def move(self) -> None:
         """Move a job to the other namespace."""
@@ -380,6 +392,7 @@ class Users:
         old = self._load(run)
         kept = {instance["item"] or "" for instance in run["instances"] if instance["name"] in names}
         new = replace(old, began=NEVER, loaded=old.loaded & kept, read=dict(old.read), ready=COMMAND in names)
+        new.versions = dict(old.versions)
         self._model.partition(old.table, old.tick).kept = new
 
     async def dismiss(self) -> None:
@@ -411,7 +424,8 @@ def _told(file: dict[str, Any]) -> dict[str, str]:
         if key not in ("name", "executor", "config")
     }
     hooks = {"hooks": [hook["instance"] for hook in file["hooks"]]} if "hooks" in file else {}
-    keys = {key: file[key] for key in ("name", "schedule", "window", "dependencies", "metadata") if key in file}
+    told = ("name", "schedule", "window", "dependencies", "metadata")
+    keys = {key: file[key] for key in (*told, "revision", "revision_since") if key in file}
     return {
         key: json.dumps(value).replace('"', "")
         for key, value in (keys | task | hooks | file.get("behavior", {})).items()

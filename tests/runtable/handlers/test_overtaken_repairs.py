@@ -161,7 +161,13 @@ def test_a_repair_takes_as_many_bytes_as_on_an_agent_that_lacks_the_newer_terms(
     run = driver.run("new")
     instances = [replace(one, plan=astuple(one.plan)[:-2]) for one in run.instances]
     assert driver.table.sizes["run/new"] == len("run/new") + len(
-        encode(astuple(replace(run, instances=instances))[:-1])
+        encode(astuple(replace(run, instances=instances))[:-2])
+    )
+    assert driver.table.sizes["record/p/a"] == len("record/p/a") + len(encode(astuple(driver.record("a"))[:-1]))
+    schedule, used = driver.table.rows.schedules["p/a"], driver.table.bytes_used
+    driver.table.drop_schedule("p/a")
+    assert used - driver.table.bytes_used == len("p/a") + len(
+        encode(replace(schedule, terms=astuple(schedule.terms)[:-2]))
     )
 
 
