@@ -11,7 +11,7 @@ import os
 import re
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import timedelta
 from functools import cache
@@ -74,7 +74,7 @@ def _classes(task: Any) -> tuple[type, ...]:
 def _read_dag(dag: Any, folder: Path) -> dict[str, Any]:
     file = Path(dag.fileloc)
     file = next((above for above in file.parents if above.is_file()), file)  # a zip file
-    sources = dict(_sources(dag, Path.cwd()))
+    sources, dates = dict(_sources(dag, Path.cwd())), _dates(dag)
     text = sources.get(os.path.relpath(file), "")
     named = re.search(rf"""(?:["']|def ){re.escape(dag.dag_id)}["'(]""", text)
     return {
@@ -84,20 +84,29 @@ def _read_dag(dag: Any, folder: Path) -> dict[str, Any]:
         "line": text.count("\n", 0, named.start()) + 1 if named else 1,
         "owner": min(task.owner for task in dag.tasks) if dag.tasks else "",
         "description": dag.description or "",
-        "schedule": _read_schedule(dag),
+        "schedule": _read_schedule(dag, dates),
         "max_active_runs": dag.max_active_runs,
         "max_active_tasks": dag.max_active_tasks,
         "disable_after": dag.max_consecutive_failed_dag_runs or 0,
         "timeout_s": _seconds(dag.dagrun_timeout),
         "callbacks": [result for result in ("success", "failure") if getattr(dag, f"on_{result}_callback")],
         "options": [name for name in _DAG_OPTIONS if getattr(dag, name, None)],
-        "tasks": {task.task_id: _read_task(task) for task in dag.tasks},
+        "tasks": {task.task_id: _read_task(task, dates) for task in dag.tasks},
         "sources": sources,
         "secrets": sorted({*_secrets_in("\n".join(sources.values())), *_connections(dag)}),
     }
 
 
-def _read_task(task: Any) -> dict[str, Any]:
+def _dates(dag: Any) -> dict[str, Any]:
+    """Return the dates between which any task of a DAG runs. `default_args` gives them only to the tasks."""
+    starts, ends = ([getattr(task, name) for task in dag.tasks] for name in ("start_date", "end_date"))
+    return {
+        "start_date": min(filter(None, starts), default=dag.start_date),
+        "end_date": max(ends) if ends and all(ends) else dag.end_date,
+    }
+
+
+def _read_task(task: Any, dates: Mapping[str, Any]) -> dict[str, Any]:
     groups = list(task.iter_mapped_task_groups())
     mapped = [group._expand_input for group in groups]
     mapped += [task._get_specified_expand_input()] if hasattr(task, "_get_specified_expand_input") else []
@@ -105,8 +114,7 @@ def _read_task(task: Any) -> dict[str, Any]:
     options = [name for name in (*_OPTIONS, "retry_policy") if _option(task, name)]
     options += ["pool_slots"] if task.pool_slots > 1 else []
     options += ["queue"] if _option(task, "queue") not in (None, "default") else []
-    dates = (name for name in ("start_date", "end_date") if getattr(task.dag, name) or name == "end_date")
-    options += [name for name in dates if getattr(task, name) != getattr(task.dag, name)]
+    options += [name for name, date in dates.items() if getattr(task, name) not in (date, None)]
     is_quiet = not (task.on_execute_callback or task.on_success_callback or task.outlets)
     return {
         "step": step_name(task.task_id),
@@ -116,7 +124,7 @@ def _read_task(task: Any) -> dict[str, Any]:
         "length": _length(mapped[0]) if mapped else None,
         "expansions": len(mapped),
         "group": groups[0].group_id if groups else None,
-        "skips": not _SKIPPERS.isdisjoint(classes) and "BaseSensorOperator" not in classes,
+        "skips": not _SKIPPERS.isdisjoint(classes),
         "empty": bool(task.inherits_from_empty_operator) and is_quiet,
         "setup": task.is_setup,
         "teardown": task.is_teardown,
@@ -160,7 +168,7 @@ def _length(value: Any) -> list[Any]:
     return ["fixed", len(value)] if hasattr(value, "__len__") else ["unknown"]
 
 
-def _read_schedule(dag: Any) -> dict[str, Any]:
+def _read_schedule(dag: Any, dates: Mapping[str, Any]) -> dict[str, Any]:
     table = dag.timetable
 
     def field(owner: Any, *names: str) -> Any:
@@ -170,7 +178,7 @@ def _read_schedule(dag: Any) -> dict[str, Any]:
     parts = field(table, "timetables") or [table]
     zone, delta, size = field(parts[0], "timezone") or dag.timezone, field(table, "delta"), field(parts[0], "interval")
     condition = field(table, "asset_condition", "dataset_condition") if "Triggered" in _kind(table) else None
-    start = dag.start_date or min((task.start_date for task in dag.tasks if task.start_date), default=None)
+    start, end = dates.values()
     return {
         "timetable": _kind(table),
         "is_own": not type(table).__module__.startswith("airflow."),
@@ -180,7 +188,7 @@ def _read_schedule(dag: Any) -> dict[str, Any]:
         "size_s": size.total_seconds() if isinstance(size, timedelta) else (None if size else 0),
         "assets": None if condition is None else _any_of(condition),
         "start": start and start.isoformat(),
-        "end": dag.end_date and dag.end_date.isoformat(),
+        "end": end and end.isoformat(),
         "catchup": bool(dag.catchup),
     }
 

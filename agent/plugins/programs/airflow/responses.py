@@ -87,6 +87,10 @@ class Responder:
     def skip(self, message: Message) -> None:
         named = (task if isinstance(task, str) else task[0] for task in message["tasks"])
         self._record.skips = sorted({*self._record.skips, *named})
+        own, tasks = self._attempt.task_id, self._attempt.dag["tasks"]
+        if others := [one for one in self._record.skips if own not in tasks.get(one, {"skippers": ()})["skippers"]]:
+            self.refusal = f"{own} cannot skip {others[0]}: only a branch or a SkipMixin can, and only tasks after it"
+            raise Failure(self.refusal)
 
     def first_poke(self, _message: Message) -> Message:
         return {"type": "TaskRescheduleStartDate", "start_date": self._record.first_poke or None}

@@ -191,7 +191,7 @@ class _Task:
         lengths = ({"task_id": one, "length": length} for one, length in found["lengths"].items() if length is not None)
         self._insert(TaskMap, ({**self._key, "map_index": -1, **row} for row in lengths))
         for task_id in found["mapped_lists"]:  # Airflow counts their rows
-            self._load_xcom(self.dag.dag_id, task_id, "return_value", None)
+            self._load_xcom(task_id)
         if first := _time(self._ask("GetTaskRescheduleStartDate")["start_date"]):
             times = dict.fromkeys(("start_date", "end_date", "reschedule_date"), first)
             self._insert(TaskReschedule, [{**self._key, **times, "try_number": 1, "duration": 0}])
@@ -207,19 +207,17 @@ class _Task:
         self._session().commit()
         return instance
 
-    def _load_xcom(self, dag_id: str, task_id: str, key: str, index: int | None, prior: bool = False) -> None:  # noqa: FBT001, FBT002
-        """Copy the values of a task into the scratch file."""
+    def _load_xcom(self, task_id: str, **query: Any) -> None:
+        """Copy the values of a task into the scratch file. query: what differs from a plain `xcom_pull`."""
         from airflow.models.xcom import BaseXCom
 
-        if (dag_id, task_id, key, index, prior) in self._loaded:
+        query = {**self._key, "task_id": task_id, "key": "return_value", "map_index": None, **query}
+        if (known := json.dumps(query, sort_keys=True)) in self._loaded:
             return
-        where = {"dag_id": dag_id, "task_id": task_id, "key": key}
-        found = self._ask(
-            "GetXComRows", **where, run_id=self._own["run_id"], map_index=index, include_prior_dates=prior
-        )
-        self._loaded.add((dag_id, task_id, key, index, prior))
+        found, where = self._ask("GetXComRows", **query), {name: query[name] for name in ("dag_id", "task_id", "key")}
+        self._loaded.add(known)
         if found["dag_run"]:
-            where |= {"run_id": found["dag_run"]["run_id"], "dag_run_id": self._add_run(found["dag_run"])}  # type: ignore[dict-item]
+            where |= {"run_id": found["dag_run"]["run_id"], "dag_run_id": self._add_run(found["dag_run"])}
             rows = ({**where, "map_index": at, "value": json.dumps(value).encode()} for at, value in found["values"])
             self._insert(BaseXCom, rows)
 
@@ -231,11 +229,12 @@ class _Task:
 
         def load_and_get(*arguments: Any, **named: Any) -> Any:
             tasks, index = named.get("task_ids"), named.get("map_indexes")
+            query = {name: named[name] for name in ("key", "run_id", "include_prior_dates") if named.get(name)}
             for dag_id in _listed(named.get("dag_ids") or self.dag.dag_id):
                 for task_id in _listed(tasks) if tasks is not None else self.dag.task_ids:
-                    prior = named.get("include_prior_dates", False)
-                    at = index if isinstance(index, int) else None
-                    self._load_xcom(dag_id, task_id, named.get("key") or "return_value", at, prior)
+                    self._load_xcom(
+                        task_id, dag_id=dag_id, map_index=index if isinstance(index, int) else None, **query
+                    )
             return get_many(*arguments, **named)
 
         def set_and_report(cls: Any, key: str, value: Any, *arguments: Any, **named: Any) -> None:

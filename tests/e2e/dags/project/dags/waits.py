@@ -6,7 +6,7 @@ from remote import Remote
 from shared import DAG, Asset, CronDataIntervalTimetable, CronTriggerTimetable, empty, mark, marks, standard, task
 
 ORDERS = Asset("s3://lake/orders")
-DAYS = {"start_date": datetime(2026, 3, 1), "end_date": datetime(2026, 3, 3), "catchup": True}
+DATES = {"start_date": datetime(2026, 3, 1), "end_date": datetime(2026, 3, 3)}
 Sensor = standard("sensors.python.PythonSensor")
 External = standard("sensors.external_task.ExternalTaskSensor")
 Start = standard("operators.trigger_dagrun.TriggerDagRunOperator")
@@ -19,7 +19,7 @@ with DAG("sensors", schedule=None):
     Remote(task_id="broken", awaited="nothing", ending="raise", retries=1, retry_delay=timedelta(0))
     Remote(task_id="ended", awaited="ended.submitted", ending="skip")
 
-with DAG("daily", schedule=CronDataIntervalTimetable("0 2 * * *", "UTC"), **DAYS):
+with DAG("daily", schedule=CronDataIntervalTimetable("0 2 * * *", "UTC"), catchup=True, **DATES):
 
     @task(depends_on_past=True, outlets=[ORDERS])
     def count(ds=None, ti=None):
@@ -29,7 +29,7 @@ with DAG("daily", schedule=CronDataIntervalTimetable("0 2 * * *", "UTC"), **DAYS
 
     count()
 
-with DAG("follower", schedule=CronTriggerTimetable("0 3 * * *", timezone="UTC"), **DAYS):
+with DAG("follower", schedule=CronTriggerTimetable("0 3 * * *", timezone="UTC"), default_args=DATES, catchup=True):
     where = {"external_dag_id": "daily", "execution_delta": timedelta(hours=1)}
     waits = External(task_id="task", external_task_id="count", mode="reschedule", poke_interval=5, **where)
     waits >> External(task_id="run", deferrable=True, poll_interval=1, **where)
