@@ -40,7 +40,7 @@ def test_a_late_report_is_repaired_from_its_root_with_the_fix(agent: AgentProces
     wait_for(agent, open_ticks=3)
     apply(agent, {"orders": f"echo fixed > {tmp_path}/orders"})
     page.goto(f"{agent.url}/ui/runs/{runs(agent, 1, job='morning')[0]['id']}")
-    expect(page.locator(".why")).to_contain_text(re.compile("Cause: orders.*no column <b>eur</b>"))
+    expect(page.locator(".why")).to_contain_text(re.compile("Cause: (p/)?orders.*no column <b>eur</b>"))
     page.goto(f"{agent.url}/ui/")
     problem = page.locator(".attention > li")
     for part in ("no column <b>eur</b>", "Blocks", "morning", "has changed since"):
