@@ -1,7 +1,7 @@
 # Each target is one command that can be typed without make.
 MAKEFLAGS += --no-print-directory # else `make pages` finds other output of make than the pages show
 INSTALL = .venv/bin/python scripts/install --editable --no-compile --extras
-.PHONY: lock release check setup quick search long future style types imports test cover demo bench bench-runs bench-records bench-problems bench-backfill bench-shop bench-python bench-masking bench-consensus kill soak chaos simulate chaos-sim warehouse warehouse-mutants mutants gossip scenarios reference interface binary binary-check audit airflow helm format docs pages release-data pictures
+.PHONY: lock release check setup quick search long future style types imports test cover demo bench bench-runs bench-records bench-problems bench-tables bench-backfill bench-shop bench-python bench-masking bench-consensus kill soak chaos simulate chaos-sim warehouse warehouse-mutants mutants gossip scenarios reference interface binary binary-check audit airflow helm format docs pages release-data pictures
 
 check:   ## everything CI runs
 	scripts/check
@@ -40,6 +40,8 @@ bench-records: setup ## the memory of tick records, and the CPU time of runs tha
 	.venv/bin/python -m tests.bench_records $(ARGS)
 bench-problems: setup ## `prime problems` with 5,000 jobs and 10,000 open ticks: ARGS="--jobs 500"
 	.venv/bin/python -m tests.bench_problems $(ARGS)
+bench-tables: setup ## the first page of `prime table list` beside `prime job list`, with 5,000 jobs: ARGS="--jobs 500"
+	.venv/bin/python -m tests.bench_tables $(ARGS)
 bench-backfill: setup ## the CPU time for each run of a backfill of 100 jobs, over 10 and 100 days: ARGS="--jobs 20"
 	.venv/bin/python -m tests.bench_backfill $(ARGS)
 bench-shop: setup ## stalls, applies, disk and costs with 5,000 jobs, beside an earlier release: ARGS="--jobs 500 --only stalls"

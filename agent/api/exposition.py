@@ -29,6 +29,7 @@ from agent.service.jobs.schedule_statistics import ScheduleStatistics
 from agent.service.problems.open_ticks import OpenKind
 from agent.service.problems.problems import Problems
 from agent.service.problems.survey import total
+from agent.service.tables.tables import Tables
 from agent.store.mirrored_rows import MirrorStatus
 from agent.util.timed_loop import TimedLoop
 from agent.worker import engine_retry
@@ -56,7 +57,7 @@ async def render(context: ApiContext) -> tuple[bytes, str]:
     replica, schedules = context.service.context.replica, context.service.schedules.statistics
     tally = await _count_runs(replica)
     await schedules.read(replica.table, replica.clock.now_ms())
-    ticks = await _ticks(context.service.problems)
+    ticks = await _ticks(context.service.problems, context.service.tables)
     scraped = _Scrape(
         [
             _family(name, values)
@@ -181,11 +182,15 @@ def _schedules(replica: Replica, schedules: ScheduleStatistics) -> Iterator[Meas
     yield "prime_ticks_missed_total", _by_label({reason: missed.get(reason, 0) for reason in MissedReason})
 
 
-async def _ticks(problems: Problems) -> list[Measurement]:
+async def _ticks(problems: Problems, tables: Tables) -> list[Measurement]:
     if not problems.available:
-        return [("prime_ticks_open", {}), ("prime_ticks_stale", {})]
+        names = "prime_ticks_open", "prime_ticks_stale", "prime_data_age_seconds", "prime_data_ages_left_out"
+        return [(name, {}) for name in names]
     census = await problems.census(share=TICKS_SHARE)
+    ages, left_out = await tables.ages(census)
     return [
+        ("prime_data_age_seconds", _by_label(ages)),
+        ("prime_data_ages_left_out", left_out),
         ("prime_ticks_open", _by_label({kind: census.kinds[kind] for kind in OpenKind})),
         ("prime_ticks_stale", sum(map(total, census.stale.values()))),
     ]

@@ -2,7 +2,7 @@
 
 Names follow Prometheus' conventions: base units, `_total` for counters. The number of
 label values is bounded: a fixed set, or the agents, executors, pools (`statistics.POOLS_MAX`), namespaces of the
-access file or routes. Runs, jobs and addresses are never labels (P12).
+access file, routes or tables (`tables.SERIES_MAX`). Runs, jobs and addresses are never labels (P12).
 """
 
 from __future__ import annotations
@@ -202,6 +202,13 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
             ("kind",),
         ),
         Metric("prime_ticks_stale", "Successful ticks whose input has changed since."),
+        Metric(
+            "prime_data_age_seconds",
+            "Time since the end of a table's complete data; +Inf if its first tick is missing or stale. At most "
+            "1,000 tables: those with missing or stale data first, then the oldest.",
+            ("table",),
+        ),
+        Metric("prime_data_ages_left_out", "Tables that are beyond that limit."),
         Metric(
             "prime_ticks_missed_total",
             "Ticks without a run: outage, late, disabled, restored, replayed, imported, ran_early, invalid, failures.",

@@ -25,6 +25,7 @@ COMMANDS: Final = {
     "job": ("agent.cli.commands.job:job", "Check, apply and run jobs"),
     "run": ("agent.cli.commands.run:run", "Show, cancel and retry runs"),
     "problems": ("agent.cli.commands.problems:problems", "Show what is wrong, and what repairs it"),
+    "table": ("agent.cli.commands.table:table", "Tables: how complete they are, and their lineage"),
     "schedule": ("agent.cli.commands.schedule:schedule", "When jobs run: states and ticks"),
     "test": ("agent.cli.commands.test:test", "Test the jobs of a project folder"),
     "schema": ("agent.cli.commands.schema:schema", "Print the JSON Schema of job files, for editors"),

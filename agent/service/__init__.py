@@ -50,6 +50,7 @@ from agent.service.submit.runs import Runs
 from agent.service.submit.scheduled_runs import ScheduledRuns
 from agent.service.submit.tick_alerts import TickAlerts
 from agent.service.submit.webhooks import Webhooks
+from agent.service.tables.tables import Tables
 from agent.service.tests import Tests
 
 __all__ = ["Accepted", "Caller", "Context", "JobBlob", "JobFile", "Page", "ReplayRequest", "RunRequest", "Service"]
@@ -90,6 +91,7 @@ class Service:
         self.tick_alerts = TickAlerts(context, self.catalog, self.runs)
         self.schedules = Schedules(context, self.catalog, self.queries)
         self.day_grids = DayGrids(context, self.catalog, self.schedules, self.problems)
+        self.tables = Tables(context, self.catalog, self.problems)
         self.outlooks = Outlooks(self.problems)
         self.alert_causes = AlertCauses(self.queries, self.problems.endings, self.outlooks)
         self.problem_alerts = ProblemAlerts(context, self.catalog, self.problems, self.tick_alerts)

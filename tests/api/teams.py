@@ -96,7 +96,15 @@ async def teams(root: Path) -> AsyncIterator[Teams]:
 
 def marked(name: str = "clicks") -> dict[str, Any]:
     """The file of a job of `ads`. It fails."""
-    return {**spec(name, MARKER, {"MOCK_EXIT_CODE": "1"}, files=["lib"]), **lib({f"{MARKER}.py": MARKER})}
+    file = spec(
+        name,
+        MARKER,
+        {"MOCK_EXIT_CODE": "1"},
+        files=["lib"],
+        reads=[f"s3://{MARKER}"],
+        writes=[f"{name}.{MARKER}", f"of.{name}"],
+    )
+    return {**file, **lib({f"{MARKER}.py": MARKER})}
 
 
 async def fill_ads(world: Teams) -> dict[str, str]:

@@ -104,6 +104,9 @@ class Tour:
         self.call("listDays", days=100, limit=500)
         self.call("listDays", days=28, by="data")
         self.call("listDays", only_problems="true")
+        self.call("listTables", only_problems="true")
+        for table in self.call("listTables", limit=500)["tables"][:3]:
+            self.call("showTable", name=table["name"])
         self.call("listRuns", limit=1000)
         self.call("listRuns", project="shop", namespace="raw", origin="manual")
         self.call("listSchedules", limit=1000)

@@ -30,7 +30,8 @@ log = logging.getLogger(__name__)
 FOLDER: Final = Path(__file__).parents[2] / "console"
 START: Final = "/ui/"
 PAGE: Final = "index.html"
-SCREENS: Final = frozenset({"", "days", "jobs", "runs", "graph", "replays", "cluster", "login"})  # how paths begin
+SCREENS: Final = frozenset({"", "days", "tables", "table", "jobs", "runs", "graph", "replays", "cluster", "login"})
+"""How the paths of screens begin."""
 TYPES: Final = {
     ".css": "text/css; charset=utf-8",
     ".html": "text/html; charset=utf-8",

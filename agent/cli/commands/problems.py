@@ -24,6 +24,7 @@ from agent.cli.common import (
 from agent.cli.completion import applied_jobs
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
+from agent.util.table_names import short_name
 
 if TYPE_CHECKING:
     from agent.client import Client
@@ -126,10 +127,10 @@ class _Names:
     """The names of jobs. They have their project in front if the output has several projects."""
 
     def __init__(self, *, with_project: bool) -> None:
-        self._with_project = with_project
+        self.with_project = with_project
 
     def one(self, entry: Json) -> str:
-        return formatting.cell(f"{entry['project']}/{entry['job']}" if self._with_project else entry["job"])
+        return formatting.cell(f"{entry['project']}/{entry['job']}" if self.with_project else entry["job"])
 
     def some(self, entries: Sequence[Json], number: int, roots: Sequence[Json] = ()) -> str:
         """Return the first of a number of names. roots: entries with other ticks, perhaps of the same jobs."""
@@ -161,6 +162,7 @@ def _problem(problem: Json, names: _Names) -> Iterator[str]:
         yield _line("jobs", names.some(problem["roots"], problem["root_jobs"]))
     if problem["blocks"]:
         yield _line("blocks", names.some(problem["blocks"], problem["blocked_jobs"], problem["roots"]))
+    yield from _tables(problem, "" if names.with_project else first["project"])
     for deadline in problem["deadlines"][:DEADLINES_MAX]:
         due = f"{'was' if deadline['passed'] else 'is'} due {when(deadline['due'])}"
         yield _line("deadline", "; ".join(filter(None, (f"{names.one(deadline)} {due}", expected(deadline)))))
@@ -186,6 +188,7 @@ def _stale(stale: Json, names: _Names, problems: Sequence[Json]) -> Iterator[str
     else:
         yield f"{ticks}: the data of {names.one(stale)} has changed or was marked as failed after they read it"
     yield _line("jobs", names.some(stale["ticks"], stale["stale_jobs"]))
+    yield from _tables(stale, "" if names.with_project else stale["project"])
     yield from _repair(stale)
     yield from (_line("note", text) for text in stale.get("advice", ()))  # older agents do not send it
     roots = (root for problem in problems for root in problem["roots"] if names.one(root) == names.one(stale))
@@ -206,6 +209,13 @@ def _event(event: Json, names: _Names) -> Iterator[str]:
 def _why(cause: Json) -> str:
     failed = "".join(f"{kind} {cause[kind]}: " for kind in ("hook", "step") if cause.get(kind))
     return f"{failed}{cause['why']}"
+
+
+def _tables(group: Json, project: str) -> Iterator[str]:
+    shown = [formatting.cell(short_name(name, project)) for name in group.get("tables", ())[:NAMES_MAX]]
+    if shown:  # older agents do not send them
+        more = group["table_count"] - len(shown)
+        yield _line("tables", ", ".join(shown) + (f" and {more} more" if more else ""))
 
 
 def _repair(group: Json) -> Iterator[str]:

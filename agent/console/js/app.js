@@ -27,6 +27,8 @@ import runs from "./runs.js";
 import "./search.js";
 import { PREFIX, pathOf, session } from "./session.js";
 import { arrive, signIn, signOutButton } from "./signin.js";
+import table from "./table.js";
+import tables from "./tables.js";
 
 /** @typedef {import("./session.js").Screen} Screen */
 
@@ -34,6 +36,8 @@ import { arrive, signIn, signOutButton } from "./signin.js";
 const SCREENS = [
   [/^\/ui\/$/, "/ui/", overview],
   [/^\/ui\/days$/, "/ui/days", days],
+  [/^\/ui\/tables$/, "/ui/tables", tables],
+  [/^\/ui\/table$/, "/ui/tables", table],
   [/^\/ui\/jobs$/, "/ui/jobs", jobs],
   [/^\/ui\/jobs\/([^/]+)\/([^/]+)$/, "/ui/jobs", job],
   [/^\/ui\/runs$/, "/ui/runs", runs],
@@ -45,6 +49,7 @@ const SCREENS = [
 const PAGES = [
   ["/ui/", "Overview"],
   ["/ui/days", "Days"],
+  ["/ui/tables", "Tables"],
   ["/ui/jobs", "Jobs"],
   ["/ui/runs", "Runs"],
   ["/ui/graph", "Graph"],
@@ -54,6 +59,7 @@ const PAGES = [
 const KEYS = {
   o: "/ui/",
   d: "/ui/days",
+  t: "/ui/tables",
   j: "/ui/jobs",
   u: "/ui/runs",
   g: "/ui/graph",

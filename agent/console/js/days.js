@@ -17,7 +17,7 @@ import { fullName, jobPath, named } from "./states.js";
 const PAGE = 100; // jobs
 const TYPING = 200; // milliseconds without a key before the agent is asked
 /** The sign and the word of each state. @type {Record<string, string[]>} */
-const CELLS = {
+export const CELLS = {
   complete: ["✓", "complete"],
   missing: ["✕", "missing"],
   stale: ["≠", "stale"],

@@ -117,9 +117,10 @@ export const reasonField = (required, help = "Kept in the audit log") =>
   );
 
 const KEYS = [
-  ["/", "Search jobs and runs"],
+  ["/", "Search jobs, tables and runs"],
   ["g o", "Overview"],
   ["g d", "Days"],
+  ["g t", "Tables"],
   ["g j", "Jobs"],
   ["g u", "Runs"],
   ["g g", "Graph"],

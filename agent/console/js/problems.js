@@ -8,6 +8,7 @@ import { done, splitBar } from "./replay-grid.js";
 import { guarded, lacks, lacksAll, may } from "./rights.js";
 import { session } from "./session.js";
 import { badge, fullName, fullyNamed, jobPath, projectMark, runPath, word } from "./states.js";
+import { firstOf, tableLink } from "./table-names.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["ProblemsAnswer"]} Answer */
@@ -65,6 +66,15 @@ function firstJobs(all, jobs) {
     jobs > some.length && ` and ${count(jobs - some.length, "more job")}`,
   ];
 }
+/** The tables that a problem affects. Older agents send none. @param {{tables?: string[], table_count: number}} one */
+const tables = ({ tables: names = [], table_count }) =>
+  names.length > 0 &&
+  el(
+    "p",
+    { class: "soft small", key: "tables" },
+    "Affects ",
+    firstOf(names.slice(0, NAMED).map(tableLink), table_count),
+  );
 /** @param {string} id @param {Ticks[]} all @param {number} total ticks, of which the agent lists the first */
 function details(id, all, total) {
   const rest = total - all.reduce((sum, one) => sum + one.count, 0);
@@ -160,6 +170,7 @@ export const problemLines = (answer) =>
         el("p", { class: "soft reason" }, one.instance && `${one.instance}: `, withOutput(one)),
         one.blocked_jobs > 0 &&
           el("p", { class: "soft small", key: "blocks" }, "Blocks ", firstJobs(one.blocks, one.blocked_jobs)),
+        tables(one),
         one.deadlines
           .slice(0, NAMED)
           .map((due) =>
@@ -234,6 +245,7 @@ export const staleLines = (answer) =>
           may("viewer", one) ? el("a", { href: jobPath({ ...one, name: one.job }) }, one.job) : one.job,
           !one.revision && " that has changed since",
         ),
+        tables(one),
         details(one.id, one.ticks, one.stale_ticks),
       ),
       el("div", { class: "since" }, el("p", {}, count(one.stale_ticks, "tick"))),

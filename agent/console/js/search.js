@@ -1,9 +1,10 @@
-// The search field of the header: jobs by name, runs by the beginning of their id.
-import { get } from "./api.js";
+// The search field of the header: jobs and tables by name, runs by the beginning of their id.
+import { get, getNewer } from "./api.js";
 import { at, draw, el } from "./dom.js";
 import { when } from "./format.js";
 import { session } from "./session.js";
 import { icon, jobPath, runPath } from "./states.js";
+import { STATES, shortName, tablePath } from "./table-names.js";
 
 const field = at("find");
 const results = at("found");
@@ -19,8 +20,9 @@ async function look() {
   if (!wanted) return show([], "");
   await new Promise((done) => setTimeout(done, 120));
   if (mine !== asked) return;
-  const [jobs, runs] = await Promise.allSettled([
+  const [jobs, tables, runs] = await Promise.allSettled([
     get("/jobs", { q: wanted, limit: 8, project: session.project, sort: "name" }),
+    getNewer("/tables", { search: wanted.slice(0, 200), limit: 6, project: session.project }),
     RUN.test(wanted.toLowerCase()) ? get("/runs", { id: wanted }) : null,
   ]);
   if (mine !== asked) return;
@@ -31,12 +33,18 @@ async function look() {
     kind: session.projects.length > 1 ? job.project : "job",
     href: jobPath(job),
   }));
+  if (tables.status === "rejected") return show(found, `The search for tables failed: ${tables.reason.message}`);
+  for (const { name, state } of tables.value?.tables ?? [])
+    found.push({ state: STATES[state][0], name: shortName(name), kind: "table", href: tablePath(name) });
   if (runs.status === "rejected") return show(found, `The search for runs failed: ${runs.reason.message}`);
   for (const run of runs.value?.runs ?? []) {
     const name = `${run.job}, ${when(Date.parse(run.scheduled_at))}`;
     found.push({ state: run.state, name, kind: "run", href: runPath(run.id) });
   }
-  show(found, `No jobs${session.project ? ` of project ${session.project}` : ""} or runs match “${wanted}”.`);
+  show(
+    found,
+    `No jobs or tables${session.project ? ` of project ${session.project}` : ""} and no runs match “${wanted}”.`,
+  );
 }
 /**
  * @param {{state: string, name: string, kind: string, href: string}[]} found

@@ -6,12 +6,13 @@ import { icon, looks } from "./states.js";
 
 /** @typedef {import("./layout.js").Edge} Edge */
 /**
- * A box. `title` is its whole name, `told` its state in words, and `members` those that it stands for.
- * @typedef {{id: string, lane: string, name: string, title: string, state: string, told: string, members?: unknown[]}}
- * Box
+ * A box. `title` is its whole name, `told` its state in words, and `members` those that it stands for. A `round` one
+ * is of another kind than the rest.
+ * @typedef {{id: string, lane: string, name: string, title: string, state: string, told: string, members?: unknown[],
+ * round?: boolean}} Box
  */
 
-const LETTERS = 22;
+export const LETTERS = 22;
 
 /**
  * @param {string} title @param {(id: string) => void} pick is called with the box that the user selects
@@ -86,7 +87,7 @@ export function stageView(title, pick, keepsSize = false) {
           "data-hint": `${item.title}\n${item.told}`,
         },
         item.members && svg("rect", { class: "box", x: 3.5, y: 3.5, width: WIDE - 1, height: TALL - 1, rx: 5 }),
-        svg("rect", { class: "box", x: 0.5, y: 0.5, width: WIDE - 1, height: TALL - 1, rx: 5 }),
+        svg("rect", { class: "box", x: 0.5, y: 0.5, width: WIDE - 1, height: TALL - 1, rx: item.round ? TALL / 2 : 5 }),
         icon(item.state || "none", { x: 7, y: 7, width: 14, height: 14 }),
         svg("text", { x: 28, y: 18.5 }, label),
       );

@@ -50,3 +50,13 @@ def _present(table: Table, key: JobKey) -> JobKey:
 def _key(text: str) -> JobKey:
     project, _, job = text.partition("/")
     return project, job
+
+
+def written_by(table: Table, key: JobKey) -> tuple[str, ...]:
+    """Return the tables of which a job counts as a writer, in its own spelling."""
+    project, name = key
+    job, row = table.rows.jobs.get(project, {}).get(name), table.rows.resources.get(project, {}).get(name)
+    if job is None or row is None:
+        return ()
+    row = table.claims.granted(project, job.namespace, row)
+    return tuple(filter(None, dict.fromkeys((*row.destinations, row.destination))))

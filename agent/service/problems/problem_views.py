@@ -74,6 +74,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
       jobs and the ticks that hold them up.
     - `narrowed`: some roots do not concern the selected jobs, so `command` need not repair them.
     - `dismissed_inputs`: the oldest dismissed ticks that the roots need. A repair runs them only if it names them.
+    - `tables`: the first of the `table_count` tables that the caller's jobs among roots and blocks write.
     """
 
     id: str
@@ -100,6 +101,8 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     step: str = ""
     narrowed: bool = False
     dismissed_inputs: list[JobTicksView] = []
+    tables: list[str] = []
+    table_count: int = 0
 
 
 class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
@@ -109,6 +112,7 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `narrowed`: the group has other jobs too, and `command` need not repair them.
     - `advice`: what to know before typing `command`.
     - `revision`: that of the job, as long as it has ticks of an earlier one; else null.
+    - `tables`: the first of the `table_count` tables that the stale jobs write.
     """
 
     id: str
@@ -122,6 +126,8 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     narrowed: bool = False
     advice: list[str] = []
     revision: int | None = None
+    tables: list[str] = []
+    table_count: int = 0
 
 
 class FailedEventView(msgspec.Struct, frozen=True, kw_only=True):

@@ -113,6 +113,7 @@ class Reports:
         lines = ((root.job, graph.cause(numbers[-1]).output) for root, numbers in zip(shown, first, strict=True))
         if group.kind != OpenKind.REPAIRING and differ_in_words(islice(lines, COMPARED_MAX)):
             remedy.advice.append("the errors of these jobs differ in a word; `prime run explain JOB` shows each")
+        tables = await paced(_tables(graph.finder.table, (key for key in newest if not graph.is_foreign(key))))
         return v.ProblemGroupView(
             id=group.id,
             kind=group.kind,
@@ -137,11 +138,22 @@ class Reports:
             command=remedy.command,
             narrowed=above is not None and not all(number in above for number in group.roots),
             advice=remedy.advice,
+            tables=tables[:listed],
+            table_count=len(tables),
             dismissed_inputs=[
                 replace(v.ticks_view(graph.finder.table, [ticks], kind_of(Node(ticks, None))), closed=True)
                 for ticks in remedy.inputs
             ],
         )
+
+
+def _tables(table: Table, keys: Iterable[str]) -> Steps[list[str]]:
+    """Return the tables that some jobs write, each once, in the order of the jobs."""
+    found: dict[str, None] = {}
+    for key in keys:
+        found |= dict.fromkeys(job_links.written_by(table, job_of(key)))
+        yield
+    return list(found)
 
 
 def _nodes_above(survey: Survey, keys: Sequence[str]) -> Steps[set[int] | None]:
@@ -283,6 +295,7 @@ def _stale(census: Census, root: str, listed: int, scope: Scope) -> Steps[v.Stal
         yield
     begin = selection(table, stale_id(root), scope, starts, whole=whole)
     remedy = yield from stale_remedy(census.finder, begin, starts)
+    tables = yield from _tables(table, sorted(by_job))
     return v.StaleGroupView(
         id=stale_id(root),
         project=project,
@@ -293,6 +306,8 @@ def _stale(census: Census, root: str, listed: int, scope: Scope) -> Steps[v.Stal
         stale_ticks=sum(map(total, by_job.values())),
         command=remedy.command,
         narrowed=not whole,
+        tables=tables[:listed],
+        table_count=len(tables),
         advice=remedy.advice,
         revision=census.revision(root),
     )

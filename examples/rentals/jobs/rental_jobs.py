@@ -15,10 +15,12 @@ from tabulate import tabulate
 import prime
 
 JUNE = {"end_date": "2025-06-30"}
+DAILY = {"cron": "0 2 * * *", "start": "2025-05-31", "schedule": JUNE, "window": "1d"}
+WEEKLY = {"cron": "0 4 * * MON", "start": "2025-06-02", "schedule": JUNE, "window": "1w"}
 TASK = {"config": {"URL": "{{ .proj.warehouse }}", "REPORTS": "{{ .proj.reports }}"}}
 
 
-@prime.job(cron="0 2 * * *", start="2025-05-31", schedule=JUNE, window="1d", files=["exports"], task=TASK)
+@prime.job(**DAILY, files=["exports"], writes=["extracted"], task=TASK)
 def extract(run: prime.Run):
     """Copies one day of the export into the table `extracted`."""
     rows = []
@@ -41,7 +43,7 @@ def extract(run: prime.Run):
     return len(rows)
 
 
-@prime.job(cron="0 4 * * MON", start="2025-06-02", schedule=JUNE, window="1w", needs=[extract, "models"], task=TASK)
+@prime.job(**WEEKLY, needs=[extract, "models"], reads=["station_weeks"], task=TASK)
 def report(extract: prime.Ticks[int], run: prime.Run):
     """Writes the rentals and revenue of each station in one week."""
     with connect() as database:

@@ -43,7 +43,8 @@ async def test_a_browser_is_led_to_the_console_and_needs_no_token_for_its_files(
                 tag = response.headers["ETag"]
             async with agent.client.get(name, headers={"If-None-Match": tag}) as response:
                 assert response.status == 304
-        for screen in ("days", "jobs", "jobs/p/sales.orders", "runs", "runs/abcd", "graph", "replays", "cluster"):
+        lists = ("days", "tables", "jobs", "runs", "graph", "replays", "cluster")
+        for screen in (*lists, "table?name=a", "jobs/p/sales.orders", "runs/abcd"):
             async with agent.client.get(f"/ui/{screen}") as response:
                 root = "../" * (screen.count("/") + 1)
                 assert (await response.text()).replace(f'"{root}', '"/') == page, screen

@@ -69,6 +69,7 @@ def inputs(names: Names) -> dict[str, dict[str, Any]]:
         "setPool": {"slots": 1},
         "createTest": {"project": project},
         "searchLogs": {"q": "error"},
+        "showTable": {"name": f"of.{job}"},
         "listDays": {"until": "2024-01-05"},
     }
 
@@ -227,7 +228,9 @@ async def test_p8_in_its_namespace_a_role_may_do_what_the_table_of_routes_says(t
                     shown.add(route.name)
         assert wrong == {}
         texts = {"showJob", "showRun", "showProject", "listSecrets", "instanceLogs", "runOutputs", "runAssets"}
-        assert texts | {"listEvents", "listSchedules", "listProblems"} <= shown, "the marker proves nothing"
+        assert texts | {"listEvents", "listSchedules", "listProblems", "listTables", "showTable"} <= shown, (
+            "the marker proves nothing"
+        )
 
 
 @in_loop

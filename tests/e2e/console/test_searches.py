@@ -32,7 +32,7 @@ def search_log(page: Page, text: str) -> Locator:
 
 def test_the_first_hit_opens_by_enter_and_by_a_click(agent: AgentProcess, run: str, page: Page) -> None:
     page.goto(f"{agent.url}/ui/")
-    field = page.get_by_label("Search jobs and runs")
+    field = page.get_by_label("Search jobs, tables and runs")
     field.fill("load")
     expect(page.get_by_role("option")).to_contain_text("load")
     field.fill("report")
@@ -86,7 +86,7 @@ def test_a_search_that_is_under_way_or_has_failed_says_so(agent: AgentProcess, r
         page.keyboard.press("Enter")
         expect(status).to_have_text("1 of 1")
         page.route("**/api/v1/jobs?q=*", refuse)
-        page.get_by_label("Search jobs and runs").fill("report")
+        page.get_by_label("Search jobs, tables and runs").fill("report")
         expect(page.get_by_role("listbox")).to_contain_text("disk trouble")
 
 

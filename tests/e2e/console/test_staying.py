@@ -105,7 +105,7 @@ def test_a_page_keeps_scroll_position_focus_selection_and_open_sections(
 @pytest.mark.parametrize(
     ("path", "field"),
     [
-        ("", "Search jobs and runs"),
+        ("", "Search jobs, tables and runs"),
         ("jobs", "Name, description or owner"),
         ("runs/{run}", "Search in the log"),
         ("runs/{run}?tab=notes", "Note"),

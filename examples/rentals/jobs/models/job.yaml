@@ -4,6 +4,8 @@ description: builds the dbt project once the week is loaded
 schedule: {start_date: "2025-06-02", end_date: "2025-06-30", interval: 0 3 * * MON}
 behavior: {needs_ticks: latest}  # each run builds all tables anew
 dependencies: [{job: load}]
+reads: [rentals]
+writes: [station_days, station_weeks]
 files: [dbt]
 task:
   name: dbt

@@ -1,0 +1,99 @@
+"""Routes for tables: how complete they are, and their lineage."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+from aiohttp import web
+
+from agent.api import views
+from agent.api.schemas import schema as s
+from agent.api.server.auth import reach
+from agent.api.server.routing import Route, Within, context_of
+from agent.runtable.rows.catalog_rows import Role
+from agent.service.tables.tables import TableFilter
+from agent.service.tables.views import TableDetails, TableView
+
+
+class TablesQuery(s.ReadQuery, frozen=True):
+    """Which tables to list.
+
+    - `project`, `namespace`: those that a job of these writes or reads.
+    - `search`: words, each of which is in the name.
+    - `only_problems`: only open and stale tables.
+    - `cursor`: the `next_cursor` of the previous page.
+    """
+
+    project: s.Name | None = None
+    namespace: s.Name | None = None
+    search: Annotated[str, msgspec.Meta(max_length=200)] = ""
+    only_problems: bool = False
+    limit: Annotated[int, msgspec.Meta(ge=1, le=500)] = 100
+    cursor: str = ""
+
+
+class TablesAnswer(msgspec.Struct, frozen=True, kw_only=True):
+    """A page of tables, by name. `next_cursor` is null on the last one."""
+
+    tables: list[TableView]
+    next_cursor: str | None
+    meta: s.MetaView
+
+
+class TableQuery(s.ReadQuery, frozen=True, kw_only=True):
+    """One table. A `name` without `://` is that of a table of `project`, or else of the one database that has it."""
+
+    name: Annotated[str, msgspec.Meta(min_length=1, max_length=2000)]
+    project: s.Name | None = None
+
+
+class TableAnswer(TableDetails, frozen=True, kw_only=True):
+    __doc__ = TableDetails.__doc__
+
+    meta: s.MetaView
+
+
+async def _list(request: web.Request, sent: TablesQuery) -> TablesAnswer:
+    context = context_of(request)
+    wanted = TableFilter(
+        project=sent.project,
+        namespace=sent.namespace,
+        search=sent.search,
+        only_problems=sent.only_problems,
+        reach=reach(request),
+    )
+    await context.service.stale.catch_up()
+    tables, next_cursor = await context.service.tables.page(wanted, sent.limit, sent.cursor)
+    return TablesAnswer(tables=tables, next_cursor=next_cursor, meta=views.meta(context))
+
+
+async def _show(request: web.Request, sent: TableQuery) -> TableAnswer:
+    context = context_of(request)
+    await context.service.stale.catch_up()
+    found = await context.service.tables.one(sent.name, sent.project, reach(request))
+    return TableAnswer(**msgspec.structs.asdict(found), meta=views.meta(context))
+
+
+ROUTES: Final = (
+    Route(
+        method="GET",
+        path="/api/v1/tables",
+        name="listTables",
+        summary="The tables that jobs write and read, and how complete each is",
+        role=Role.VIEWER,
+        scope=Within.FILTERED,
+        handler=_list,
+        refusals=(404, 409),
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/table",
+        name="showTable",
+        summary="A table with its lineage and its newest ticks",
+        role=Role.VIEWER,
+        scope=Within.FILTERED,
+        handler=_show,
+        refusals=(404, 409),
+    ),
+)

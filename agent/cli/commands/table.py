@@ -1,0 +1,159 @@
+"""`prime table`: the tables that jobs write and read, and how complete each is."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from agent.cli.common import folder_here, format_option, list_format_option, online, project_name
+from agent.cli.lazy import LazyGroup
+from agent.cli.terminal import formatting
+from agent.util.table_names import short_name
+
+if TYPE_CHECKING:
+    from agent.client import Client
+
+Json = Mapping[str, Any]
+
+PAGE: Final = 500
+NAMES_MAX: Final = 3  # jobs in a cell
+_PROJECT: Final = "Default: from optimus.yaml; outside a project folder, all."
+
+
+@click.group(cls=LazyGroup)
+def table() -> None:
+    """Tables: which jobs write and read them, and how complete they are."""
+
+
+@table.command("list")
+@click.argument("words", nargs=-1, metavar="[WORD...]")
+@click.option("-p", "--project", help=f"Only tables that this project writes or reads. {_PROJECT}")
+@click.option("--namespace", help="Only tables that this namespace writes or reads.")
+@click.option("--problems", is_flag=True, help="Only tables with missing or stale data.")
+@click.option("-L", "--limit", default=100, show_default=True, type=click.IntRange(1), help="Tables, at most.")
+@list_format_option
+@online
+def list_tables(
+    client: Client, words: Sequence[str], project: str | None, namespace: str | None, limit: int, *, problems: bool
+) -> None:
+    """List tables with the end of their complete data. With words, only those that have all of them in their name."""
+    project = _project(project)
+    query = {"project": project, "namespace": namespace, "search": " ".join(words), "only_problems": problems}
+    response = client.get(["tables"], limit=min(limit, PAGE), **query)
+    tables = list(response["tables"])
+    while response["next_cursor"] and len(tables) < limit:
+        response = client.get(["tables"], limit=min(limit - len(tables), PAGE), cursor=response["next_cursor"], **query)
+        tables += response["tables"]
+    formatting.output({**response, "tables": tables}, lambda _: _show_list(tables, project))
+    if response["next_cursor"]:
+        formatting.note("there are more tables; raise --limit, or name a word of those that you want")
+
+
+@table.command()
+@click.argument("name")
+@click.option("-p", "--project", help=f"The project of a NAME without ://. {_PROJECT}")
+@format_option
+@online
+def show(client: Client, name: str, project: str | None) -> None:
+    """Show a table with the tables directly above and below it, and its last 20 ticks."""
+    project = _project(project)
+    formatting.output(client.get(["table"], name=name, project=project), lambda found: _show_table(found, project))
+
+
+def _project(name: str | None) -> str | None:
+    return project_name(name) if name or folder_here() is not None else None
+
+
+class _Names:
+    """The names of tables and jobs, without the project that the user has chosen, or that all jobs have."""
+
+    def __init__(self, tables: Iterable[Json], project: str | None) -> None:
+        projects = {key.partition("/")[0] for one in tables for key in (*one["writers"], *one["readers"])}
+        self._project = project or (projects.pop() if len(projects) == 1 else "")
+
+    def table(self, name: str) -> str:
+        return short_name(name, self._project)
+
+    def jobs(self, keys: Sequence[str], most: int | None = None) -> str | None:
+        shown = [key.removeprefix(f"{self._project}/") for key in keys[:most]]
+        return ", ".join(shown) + (f" and {len(keys) - len(shown)} more" if len(keys) > len(shown) else "") or None
+
+
+def _state(one: Json) -> str:
+    return "missing" if one["state"] == "open" else str(one["state"])
+
+
+def _through(one: Json) -> str | None:
+    end: str | None = one["complete_day"] or one["complete_until"] or one["complete_through"]
+    return end
+
+
+def _rows(one: Json) -> str | None:
+    return None if one["rows"] is None else f"{one['rows']:,}"
+
+
+def _show_list(tables: Sequence[Json], project: str | None) -> None:
+    names = _Names(tables, project)
+    rows = [
+        (
+            names.table(one["name"]),
+            names.jobs(one["writers"], NAMES_MAX),
+            _state(one),
+            _through(one),
+            _rows(one),
+            names.jobs(one["readers"], NAMES_MAX),
+        )
+        for one in tables
+    ]
+    formatting.table(["TABLE", "WRITER", "STATE", "COMPLETE THROUGH", "ROWS", "READERS"], rows)
+
+
+def _show_table(found: Json, project: str | None) -> None:
+    names, model = _Names([found], project), found["model"]
+    facts = {
+        "table": found["name"],
+        "state": _state(found),
+        "complete through": _through(found),
+        "rows": _rows(found),
+        "writers": names.jobs(found["writers"]),
+        "readers": names.jobs(found["readers"]),
+        "upstream": _neighbours(found["upstream"], found["above"], names),
+        "downstream": _neighbours(found["downstream"], found["below"], names),
+    }
+    if model is not None:
+        facts |= {
+            "model": f"{model['id']} ({model['result']})",
+            "failed tests": ", ".join(model["failed_tests"]) or None,
+        }
+    for label, value in facts.items():
+        click.echo(f"{label:<18}{formatting.cell(value)}")
+    if found["ticks"]:
+        click.echo()
+        _show_ticks(found["ticks"], names)
+    for job in found["jobs"]:
+        if job["job"] in found["writers"] and job["state"] in ("open", "stale"):
+            formatting.note(f"\n`prime problems --job {job['job']}` shows the cause and what repairs it")
+
+
+def _neighbours(tables: Sequence[str], links: Sequence[Json], names: _Names) -> str | None:
+    states = {link["table"]: f" ({_state(link)})" for link in links if link["state"] in ("open", "stale")}
+    return ", ".join(names.table(name) + states.get(name, "") for name in tables) or None
+
+
+def _show_ticks(ticks: Sequence[Json], names: _Names) -> None:
+    several = len({tick["job"] for tick in ticks}) > 1
+    rows = [
+        (
+            tick["scheduled_at"],
+            *([names.jobs([tick["job"]])] if several else []),
+            tick["day"] or tick["until"],
+            "stale" if tick["cell"] == "stale" else tick["state"],
+            _rows(tick),
+            tick["run"],
+            ": ".join(filter(None, (tick["why"], tick["output"]))) or None,
+        )
+        for tick in ticks
+    ]
+    formatting.table(["TICK", *(["WRITER"] if several else []), "DATA THROUGH", "STATE", "ROWS", "RUN", "CAUSE"], rows)

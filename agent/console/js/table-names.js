@@ -1,0 +1,57 @@
+// The names and states of tables, as all screens show them.
+import { query } from "./api.js";
+import { el } from "./dom.js";
+import { dated, now, time, when, DAY } from "./format.js";
+import { session } from "./session.js";
+import { badge, fullName, jobPath } from "./states.js";
+
+/** The state whose look a table's state has, its word, and what it means. @type {Record<string, string[]>} */
+export const STATES = {
+  open: ["failed", "Missing data", "Some ticks have failed, are overdue, or wait for missing data."],
+  stale: ["stale", "Stale", "Some of its data is out of date, and must be written again."],
+  complete: ["success", "Complete", ""],
+  empty: ["queued", "Empty", "No tick of its writer has succeeded yet."],
+  unscheduled: ["disabled", "Unscheduled", "Its writer has no schedule, so prime cannot say how complete it is."],
+  external: ["none", "External", "No job writes it, so prime cannot say how complete it is."],
+};
+/** @param {string} state */
+export const tableBadge = (state) => badge(STATES[state][0], STATES[state][1]);
+/** @param {string} name */
+export const tablePath = (name) => `/ui/table${query({ name, project: session.chosen })}`;
+
+/** Leave out `sql://PROJECT/` if that is the chosen or the only project. @param {string} name */
+export function shortName(name) {
+  const start = `sql://${session.chosen || (session.projects.length === 1 ? session.projects[0] : "")}/`;
+  return name.startsWith(start) ? name.slice(start.length) : name;
+}
+/** @param {string} name */
+export function tableLink(name) {
+  const [, prefix = "", own] = shortName(name).match(/^(sql:\/\/[^/]*\/)?(.*)$/s) ?? [];
+  return el("a", { class: "name", href: tablePath(name), title: name }, el("span", { class: "prefix" }, prefix), own);
+}
+
+/** @param {string} key `project/job` */
+export function jobOf(key) {
+  const [project, job] = key.split("/");
+  return { project, job, name: job };
+}
+/** @param {string} key `project/job` */
+export const jobLink = (key) => el("a", { key, href: jobPath(jobOf(key)) }, fullName(jobOf(key)));
+
+/** The first of some things, and how many follow. @param {Node[]} first @param {number} all */
+export const firstOf = (first, all) => [
+  first.map((one, place) => [place > 0 && ", ", one]),
+  all > first.length && ` and ${all - first.length} more`,
+];
+
+/** Where data ends: its last day as in Days, or else a time. @param {string | null} day @param {string | null} until */
+export function dataEnd(day, until) {
+  if (!until) return null;
+  const year = day && Math.abs(Date.parse(day) - now()) > 180 * DAY ? ` ${day.slice(0, 4)}` : "";
+  if (day) return time(until, dated(day) + year);
+  return time(until, when(Date.parse(until)).replace(/^(?=\d\d:)/, "today "));
+}
+/** @param {import("./session.js").Schemas["TableView"]} table */
+export const completeThrough = (table) => dataEnd(table.complete_day, table.complete_until ?? table.complete_through);
+/** @param {number | null} rows */
+export const rowCount = (rows) => (rows === null ? "" : rows.toLocaleString("en-GB"));

@@ -1,0 +1,148 @@
+// The newest ticks of a table's writer: their rows and durations as bars, and as a list with the causes of failures.
+import { CELLS } from "./days.js";
+import { el, svg } from "./dom.js";
+import { count, dated, span, time, when } from "./format.js";
+import { withOutput } from "./problems.js";
+import { runPath } from "./states.js";
+import { dataEnd, rowCount } from "./table-names.js";
+
+/** @typedef {import("./session.js").Schemas["TableTickView"]} Tick */
+/** @typedef {"rows" | "seconds"} Measure */
+
+const TICKS = 20;
+const FACTOR = 3; // a value that is so many times the usual one, or so small a part of it, stands out
+const KNOWN_MIN = 4; // ticks with a value before there is a usual one
+const SECONDS_MIN = 10; // a shorter run does not stand out
+const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+
+/** The median of the ticks with data; 0 = there are too few. @param {Tick[]} ticks @param {Measure} measure */
+function usual(ticks, measure) {
+  const values = ticks.flatMap((one) => (one.state === "success" ? (one[measure] ?? []) : [])).sort((a, b) => a - b);
+  return values.length < KNOWN_MIN ? 0 : values[Math.floor(values.length / 2)];
+}
+/** What is unusual about a value; "" = nothing. @param {Tick} tick @param {Measure} measure @param {number} median */
+function oddity(tick, measure, median) {
+  const value = tick[measure];
+  if (value === null || !median || tick.state !== "success") return "";
+  const times = `${Math.round(value / median).toLocaleString("en-GB")} times`;
+  if (measure === "seconds") return value >= Math.max(SECONDS_MIN, median * FACTOR) ? `${times} as long as usual` : "";
+  if (value === 0) return "no rows";
+  if (value >= median * FACTOR) return `${times} the usual rows`;
+  return value <= median / FACTOR ? `${Math.ceil((100 * value) / median)} % of the usual rows` : "";
+}
+/** @param {Tick} tick */
+function hint(tick) {
+  const facts = [tick.rows !== null && count(tick.rows, "row"), tick.seconds !== null && span(tick.seconds)];
+  const name = tick.day ? dated(tick.day) : when(Date.parse(tick.until ?? tick.scheduled_at));
+  return `${name}\n${[CELLS[tick.cell][1], ...facts].filter(Boolean).join(" · ")}`;
+}
+
+/** One measure as bars. @param {Tick[]} ticks oldest first @param {Measure} measure @param {string} title */
+function bars(ticks, measure, title) {
+  if (ticks.every((one) => one[measure] === null)) return null;
+  const [median, most] = [usual(ticks, measure), Math.max(...ticks.map((one) => one[measure] ?? 0))];
+  const text = measure === "rows" ? COMPACT.format : span;
+  /** @param {Tick} tick */
+  const bar = (tick) => {
+    const [value, odd] = [tick[measure], oddity(tick, measure, median)];
+    const height = value ? Math.max(3, (100 * value) / most) : 0;
+    const kind = odd ? "odd" : tick.cell === "missing" ? "fill-failed" : "fill-skipped";
+    return el(
+      "td",
+      { key: tick.scheduled_at, "data-hint": hint(tick) },
+      value !== null && el("span", { class: "sr" }, `${text(value)} ${odd}`),
+      svg(
+        "svg",
+        { "aria-hidden": "true" },
+        svg("rect", { class: kind, x: "15%", width: "70%", y: `${100 - height}%`, height: `${height}%` }),
+        value === 0 && measure === "rows" && svg("text", { class: odd && "odd", x: "50%", y: "94%" }, "0"),
+      ),
+    );
+  };
+  const scale = [median > 0 && `usually ${text(median)}`, `at most ${text(most)}`].filter(Boolean);
+  const head = el(
+    "th",
+    { scope: "row" },
+    el("b", {}, title),
+    scale.map((line) => el("div", {}, line)),
+  );
+  return el("tr", { class: "measure", key: measure }, head, ticks.map(bar), filler(ticks));
+}
+/** Keep the columns as narrow as those of a job with all its ticks. @param {Tick[]} ticks */
+const filler = (ticks) => Array.from({ length: TICKS - ticks.length }, () => el("td", { class: "unused" }));
+
+/** @param {Tick[]} newest those of one job, the newest first */
+export function tickChart(newest) {
+  const ticks = newest.toReversed();
+  /** @param {Tick} tick */
+  const state = (tick) =>
+    el(
+      "td",
+      { key: tick.scheduled_at, class: `cell ${tick.cell}`, "aria-label": hint(tick), "data-hint": hint(tick) },
+      CELLS[tick.cell][0],
+    );
+  const ends = [...new Set([ticks[0], newest[0]])].map((one) => dataEnd(one.day, one.until ?? one.scheduled_at));
+  return el(
+    "table",
+    { class: "tick-chart", "aria-label": "Rows and durations by tick" },
+    el(
+      "tbody",
+      {},
+      bars(ticks, "rows", "Rows"),
+      bars(ticks, "seconds", "Duration"),
+      el("tr", { key: "state" }, el("th", { scope: "row" }, el("b", {}, "State")), ticks.map(state), filler(ticks)),
+      el("tr", { class: "axis" }, el("td"), el("td", { colspan: ticks.length }, el("div", {}, ends))),
+    ),
+  );
+}
+
+/** @param {Tick[]} ticks those of one job, the newest first */
+export function tickList(ticks) {
+  const [rows, seconds] = [usual(ticks, "rows"), usual(ticks, "seconds")];
+  /** @param {Tick} tick */
+  const line = (tick) => {
+    const odd = [oddity(tick, "rows", rows), oddity(tick, "seconds", seconds)].filter(Boolean).join(", ");
+    const [sign, word] = CELLS[tick.cell];
+    const name = dataEnd(tick.day, tick.until ?? tick.scheduled_at);
+    return el(
+      "tr",
+      { key: tick.scheduled_at },
+      el("td", { class: "sign" }, el("i", { class: `cell ${tick.cell}`, role: "img", "aria-label": word }, sign)),
+      el("td", { class: "nowrap" }, tick.run ? el("a", { href: runPath(tick.run) }, name) : name),
+      el("td", { class: "spare soft nowrap" }, time(tick.scheduled_at)),
+      el("td", { class: "right nowrap" }, rowCount(tick.rows)),
+      el("td", { class: "spare right soft nowrap" }, tick.seconds !== null && span(tick.seconds)),
+      el(
+        "td",
+        { class: "remark soft" },
+        odd && el("b", { class: "is-late" }, odd),
+        odd && tick.why && "; ",
+        withOutput(tick),
+      ),
+    );
+  };
+  const heads = [
+    ["sign"],
+    ["", "Data through"],
+    ["spare", "Tick"],
+    ["right", "Rows"],
+    ["spare right", "Duration"],
+    ["remark", "Remark"],
+  ];
+  return el(
+    "table",
+    { class: "plain-table tick-list", "aria-label": "Ticks" },
+    el(
+      "thead",
+      {},
+      el(
+        "tr",
+        {},
+        heads.map(([kind, text]) =>
+          el("th", { scope: "col", class: kind }, text ?? el("span", { class: "sr" }, "State")),
+        ),
+      ),
+    ),
+    el("tbody", {}, ticks.map(line)),
+  );
+}

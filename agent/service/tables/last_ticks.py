@@ -1,0 +1,91 @@
+"""The newest ticks of a table's writer, each with its rows, its duration and the cause of a failure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from typing import Final
+
+from agent.runtable.rows.model import NEVER, RUN_UNSUCCESSFUL, Run
+from agent.runtable.rows.tick_rows import TickState
+from agent.service.auth.reach import Reach
+from agent.service.jobs.recorded_ticks import MEANING, TickRange, ranges_within
+from agent.service.jobs.undecided_ticks import EARLIER
+from agent.service.problems.endings import Ending, Endings
+from agent.service.problems.open_ticks import OpenTickFinder
+from agent.service.problems.problems import PATIENCE_S
+from agent.service.problems.run_causes import cause
+from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
+from agent.service.tables.progress import DataEnds, end_of
+from agent.service.tables.row_counts import TickRuns
+from agent.service.tables.views import TableTickView
+from agent.util.timestamps import moment
+
+TICKS: Final = 20
+STALE: Final = "its data is stale"
+
+
+class LastTicks:
+    """Reads the newest ticks of jobs."""
+
+    def __init__(self, runs: TickRuns, ends: DataEnds, endings: Endings) -> None:
+        self._runs, self._ends, self._endings = runs, ends, endings
+
+    async def of(self, finder: OpenTickFinder, key: str, reach: Reach, *, with_rows: bool) -> list[TableTickView]:
+        """Return the newest ticks of a job (`project/job`), the newest first."""
+        ticks = list(islice(_newest(finder, key), TICKS)) if key in finder.table.rows.records else []
+        open_ticks, stale = finder.open_ticks(*job_of(key)), finder.stale_ticks(*job_of(key))
+        runs = await self._runs.runs([(key, tick_ms) for tick_ms, _range in ticks], reach)
+        rows = await self._runs.rows(runs) if with_rows else {}
+        failed = {run.id: (run.id, run.finished_at_ms) for run in runs.values() if run.state in RUN_UNSUCCESSFUL}
+        await self._endings.read(list(failed.values()), TICKS, PATIENCE_S)
+        windows, found = await self._ends.windows(finder, key), []
+        for tick_ms, recorded in ticks:
+            run, end = runs.get((key, tick_ms)), windows and end_of(windows, tick_ms)
+            ending = self._ending(run, reach) if run is not None and run.id in failed else Ending()
+            cell = _cell(recorded.state, is_open=_has(open_ticks, tick_ms), is_stale=_has(stale, tick_ms))
+            view = TableTickView(
+                job=key,
+                scheduled_at=moment(tick_ms),
+                until=moment(end.until_ms) if end else None,
+                day=end.day if end else None,
+                state=recorded.state,
+                cell=cell,
+                run=run.id if run is not None else None,
+                seconds=_seconds(run),
+                rows=rows.get((key, tick_ms)),
+                why=ending.why or (STALE if cell == "stale" else MEANING[recorded.state]),
+                output=ending.output,
+            )
+            found.append(view)
+        return found
+
+    def _ending(self, run: Run, reach: Reach) -> Ending:
+        """Return how a run has failed. Its record says most of that if its log is not read yet."""
+        return self._endings.get((run.id, run.finished_at_ms), reach) or Ending(cause(run)[1])
+
+
+def _newest(finder: OpenTickFinder, key: str) -> Iterator[tuple[int, TickRange]]:
+    """Yield the past ticks of a job with the range of each, the newest first."""
+    for each in ranges_within(finder.table, key, finder.timelines.of(key), NEVER, finder.now_ms):
+        ticks = Ticks(key, each.first_ms, each.last_ms, each.count, TickState.NONE)
+        if each.state != EARLIER and not each.apart:
+            yield from ((tick_ms, each) for tick_ms in finder.timelines.newest(ticks, TICKS))
+
+
+def _has(ranges: Sequence[Ticks], tick_ms: int) -> bool:
+    return any(each.first_ms <= tick_ms <= each.last_ms for each in ranges)
+
+
+def _cell(state: str, *, is_open: bool, is_stale: bool) -> str:
+    if is_open or is_stale:
+        return "missing" if is_open else "stale"
+    if state in UNFINISHED or state == TickState.NONE:
+        return "running"
+    return "complete" if state == TickState.SUCCESS else "gap"
+
+
+def _seconds(run: Run | None) -> float | None:
+    if run is None or run.started_at_ms is None or run.finished_at_ms is None:
+        return None
+    return max(0, run.finished_at_ms - run.started_at_ms) / 1000

@@ -1,0 +1,144 @@
+"""How complete the data of a job is, and so that of the tables which it writes."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import date, time
+from enum import StrEnum
+from typing import NamedTuple
+
+from agent.errors import Refusal
+from agent.jobspec.data_windows import DataWindows
+from agent.runtable.rows.model import NEVER, Origin
+from agent.runtable.rows.tick_rows import FOR_EVER, TickState
+from agent.service.jobs.catalog import Catalog
+from agent.service.problems.open_ticks import OpenTickFinder
+from agent.service.problems.tick_ranges import Ticks, job_of
+from agent.service.submit.gates import timing_of
+from agent.store.errors import BlobError
+from agent.util.timestamps import moment
+
+log = logging.getLogger(__name__)
+
+
+class TableState(StrEnum):
+    """How complete a table is. The first state that applies counts."""
+
+    OPEN = "open"  # a writer has an open tick
+    STALE = "stale"  # a writer has a stale tick
+    COMPLETE = "complete"
+    EMPTY = "empty"  # no tick of a writer has succeeded yet
+    UNSCHEDULED = "unscheduled"  # no writer has a schedule
+    EXTERNAL = "external"  # no job writes it
+
+
+class Progress(NamedTuple):
+    """The state of a job's data. through_ms: the tick up to which it is complete, None = there is none."""
+
+    state: TableState
+    through_ms: int | None = None
+
+
+class DataEnd(NamedTuple):
+    """Where the data of a tick ends. day: its last day, if it ends at midnight in the zone of its window."""
+
+    until_ms: int
+    day: date | None = None
+
+
+def progress_of(finder: OpenTickFinder, key: str) -> Progress:
+    """Return the progress of a job (`project/job`)."""
+    project, name = job_of(key)
+    job, record = finder.table.rows.jobs.get(project, {}).get(name), finder.table.rows.records.get(key)
+    if job is None or record is None or not job.interval:
+        return Progress(TableState.UNSCHEDULED)
+    open_ticks, going = finder.open_ticks(project, name), finder.going(key)
+    stale = [*finder.stale_ticks(project, name), *(one for one in going if _is_stale(finder, one))]
+    first_runs = (one for one in going if _has_first_run(finder, one))
+    lacking_ms = min((ticks.first_ms for ticks in (*open_ticks, *stale, *first_runs)), default=FOR_EVER)
+    through_ms = next(_fresh_before(finder, key, lacking_ms), None)
+    if open_ticks or stale:
+        return Progress(TableState.OPEN if open_ticks else TableState.STALE, through_ms)
+    return Progress(TableState.EMPTY if finder.succeeded_ms(key) == NEVER else TableState.COMPLETE, through_ms)
+
+
+def state_of(writers: Sequence[Progress]) -> TableState:
+    """Return the state of a table from the progress of its writers."""
+    states = {writer.state for writer in writers}
+    return next((state for state in TableState if state in states), TableState.EXTERNAL)
+
+
+def complete_ticks(writers: Mapping[str, Progress]) -> dict[str, int]:
+    """Return the tick through which each scheduled writer of a table is complete; none if one of them has none."""
+    ticks = {key: one.through_ms for key, one in writers.items() if one.state is not TableState.UNSCHEDULED}
+    known = {key: tick_ms for key, tick_ms in ticks.items() if tick_ms is not None}
+    return known if len(known) == len(ticks) else {}
+
+
+def _is_stale(finder: OpenTickFinder, tick: Ticks) -> bool:
+    """Return whether a tick that runs again has stale data meanwhile."""
+    return finder.table.rows.records[tick.key].stale.at(tick.last_ms) is not TickState.NONE
+
+
+def _has_first_run(finder: OpenTickFinder, tick: Ticks) -> bool:
+    """Return whether an unfinished tick has never had data. A later one can overtake it, as in a catch-up."""
+    run = finder.tick(tick).run
+    return run is None or (run.origin is Origin.SCHEDULE and not (run.retried or run.repeats))
+
+
+def _fresh_before(finder: OpenTickFinder, key: str, before_ms: int) -> Iterator[int]:
+    """Yield the last tick of each range of successful ticks that are not stale, the newest first."""
+    record = finder.table.rows.records[key]
+    for span in record.states.back_from(before_ms - 1):
+        parts = list(record.stale.within(span.after_ms, span.through_ms)) if span.state is TickState.SUCCESS else []
+        found = (finder.timelines.within(key, *part) for part in reversed(parts) if part.state is TickState.NONE)
+        yield from (ticks.last_ms for ticks in found if ticks is not None)
+
+
+class DataEnds:
+    """Where the data of ticks ends. That is in the job's spec, so the last result for each job is kept."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self._catalog = catalog
+        self._known: dict[str, tuple[object, DataEnd]] = {}
+
+    def keep_only(self, keys: Mapping[str, object]) -> None:
+        """Forget the jobs that are not among these."""
+        self._known = {key: known for key, known in self._known.items() if key in keys}
+
+    async def earliest(self, finder: OpenTickFinder, ticks: Mapping[str, int]) -> DataEnd | None:
+        """Return the earliest end of some ticks, by `project/job`. None: there is no tick, or a window is unknown."""
+        ends = [await self._of(finder, key, tick_ms) for key, tick_ms in ticks.items()]
+        return None if None in ends else min(filter(None, ends), key=lambda end: end.until_ms, default=None)
+
+    async def _of(self, finder: OpenTickFinder, key: str, tick_ms: int) -> DataEnd | None:
+        project, name = job_of(key)
+        job = self._catalog.applied(project, name)
+        made_of = job and (job.spec, tick_ms, dict(finder.table.rows.projects[project].presets))
+        if key not in self._known or self._known[key][0] != made_of:
+            windows = await self.windows(finder, key)
+            if windows is None or (end := end_of(windows, tick_ms)) is None:
+                return None
+            self._known[key] = made_of, end
+        return self._known[key][1]
+
+    async def windows(self, finder: OpenTickFinder, key: str) -> DataWindows | None:
+        """Return the windows of a job, None if they are unknown now. One such job must not hide the others."""
+        try:
+            return DataWindows.of(await timing_of(self._catalog, *job_of(key)), finder.timelines.of(key))
+        except (ValueError, BlobError, Refusal) as error:
+            log.debug("the window of a job is unknown", extra={"job": key, "error": str(error)})
+            return None
+
+
+def end_of(windows: DataWindows, tick_ms: int) -> DataEnd | None:
+    """Return the end of a tick's window, or the tick for a job without one. None: the window cannot be computed."""
+    if not windows.has_length:
+        return DataEnd(tick_ms)
+    try:
+        until_ms = windows.at(tick_ms)[1]
+    except ValueError:
+        return None
+    is_midnight = moment(until_ms).astimezone(windows.zone).time() == time()
+    return DataEnd(until_ms, windows.days(tick_ms)[1] if is_midnight else None)
