@@ -141,7 +141,7 @@ def _left_out(bundle: Bundle) -> Iterator[str]:
 
 
 def _in_container(bundle: Bundle, instance: str, environment: Environment | None) -> bool:
-    """Return whether an instance runs in its image. Print a note if something stands in for its executor."""
+    """Return whether an instance runs in its image. Print a note if it runs with another executor than its own."""
     from agent.cli.project.foreground import PROCESS, has_docker
     from agent.jobspec.bundle import executor_of, spec_of
 
