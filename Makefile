@@ -1,7 +1,7 @@
 # Each target is one command that can be typed without make.
 MAKEFLAGS += --no-print-directory # else `make pages` finds other output of make than the pages show
 INSTALL = .venv/bin/python scripts/install --editable --no-compile --extras
-.PHONY: lock release check setup quick search long future style types imports test cover demo bench bench-runs bench-records bench-problems bench-tables bench-backfill bench-shop bench-python bench-masking bench-consensus kill soak chaos simulate chaos-sim warehouse warehouse-mutants mutants gossip scenarios reference interface binary binary-check audit airflow helm format docs pages release-data pictures
+.PHONY: lock release check setup quick search long future style types imports test cover demo bench bench-runs bench-records bench-problems bench-tables bench-backfill bench-shop bench-python bench-airflow bench-masking bench-consensus kill soak chaos simulate chaos-sim warehouse warehouse-mutants mutants gossip scenarios reference interface binary binary-check audit airflow airflow-examples helm format docs pages release-data pictures
 
 check:   ## everything CI runs
 	scripts/check
@@ -48,6 +48,8 @@ bench-shop: setup ## stalls, applies, disk and costs with 5,000 jobs, beside an 
 	.venv/bin/python -m tests.bench_shop $(ARGS)
 bench-python: setup ## the CPU time that the task `python` adds to a script; asks PyPI: ARGS="--package pandas"
 	.venv/bin/python -m tests.bench_python $(ARGS)
+bench-airflow: setup ## a short task of a DAG on prime and with Airflow's LocalExecutor; asks PyPI: ARGS="--versions 3.3.2"
+	.venv/bin/python -m tests.bench_airflow $(ARGS)
 bench-masking: setup ## the CPU time that masking secrets adds to storing output: ARGS="--lines 20000"
 	.venv/bin/python -m tests.bench_masking $(ARGS)
 bench-consensus: setup ## the consensus core beside PySyncObj and etcd (apt-get install etcd-server): ARGS="--help"
@@ -104,3 +106,5 @@ pictures: setup ## take the pictures of the web console for docs/console.md; as 
 	.venv/bin/python -m tests.e2e.console
 airflow: ## the example DAG in a real Airflow, which is installed beside .venv's own packages; 2.x also checks a year of ticks: AIRFLOW=2.11.2
 	scripts/airflow $(AIRFLOW)
+airflow-examples: setup ## Airflow's example DAGs with its own scheduler and on prime, and compare the states: ARGS="--version 2.11.2"
+	.venv/bin/python -m tests.airflow_examples $(ARGS)

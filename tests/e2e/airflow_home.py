@@ -7,17 +7,19 @@ import signal
 import socket
 import sqlite3
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from tests.e2e.documents.reader import Shell, follow
 from tests.e2e.ports import free_ports
 from tests.waiting import until
 
 START_S: Final = 600.0  # for what takes Airflow ten seconds of a core, which a busy machine gives late
+STOP_S: Final = 20.0  # the LocalExecutor can wait for its workers without end
 PARTS: Final = {2: ("scheduler", "triggerer"), 3: ("api-server", "scheduler", "dag-processor", "triggerer")}
+_SERVING_LOGS: Final = ("scheduler", "triggerer")  # by default, and on every address of the host
 
 
 class Task(NamedTuple):
@@ -32,17 +34,17 @@ class Task(NamedTuple):
 class AirflowHome:
     """program: the `airflow` of an environment in which Airflow is installed.
 
-    guide: a document whose commands are typed before its parts start.  variables: for these commands.
+    guide: a document whose commands are typed before its parts start.
+    variables: for these commands and its parts.
     """
 
     def __init__(self, program: Path, home: Path, guide: str, variables: Mapping[str, str]) -> None:
         self._program, self._home, self._guide = program, home, guide
         self.dags = home / "dags"
         self.dags.mkdir(parents=True)
-        self._api, *logs = free_ports(3)
+        (self._api,) = free_ports(1)
         self._environment = {
             **os.environ,
-            **variables,
             "AIRFLOW_HOME": str(home),
             "AIRFLOW__CORE__LOAD_EXAMPLES": "False",
             "AIRFLOW__CORE__DAGS_ARE_PAUSED_AT_CREATION": "False",
@@ -53,16 +55,19 @@ class AirflowHome:
             "AIRFLOW__API__WORKERS": "1",
             "AIRFLOW__API_AUTH__JWT_SECRET": "of the parts of this Airflow among themselves",
             "AIRFLOW__WORKERS__EXECUTION_API_TIMEOUT": "120",  # its first answer takes ten seconds of a core
-            "AIRFLOW__LOGGING__WORKER_LOG_SERVER_PORT": str(logs[0]),
-            "AIRFLOW__LOGGING__TRIGGER_LOG_SERVER_PORT": str(logs[1]),
             "AIRFLOW__DAG_PROCESSOR__REFRESH_INTERVAL": "3",  # new files are found so often: Airflow 3's name for it,
             "AIRFLOW__SCHEDULER__DAG_DIR_LIST_INTERVAL": "3",  # and 2's
             "PATH": f"{program.parent}{os.pathsep}{os.environ['PATH']}",
+            **variables,
         }
         self._parts: list[subprocess.Popen[bytes]] = []
 
     def start(self) -> None:
         """Start all its parts. What they take up they do when they are ready."""
+        self.start_parts(self.prepare())
+
+    def prepare(self) -> Sequence[str]:
+        """Create the database and follow the guide. Return the names of the parts."""
         version = subprocess.run([self._program, "version"], env=self._environment, capture_output=True, check=True)
         major = int(version.stdout.split()[-1].split(b".")[0])
         self.command("db", "migrate")
@@ -71,15 +76,23 @@ class AirflowHome:
             follow(self._guide, shell)
         finally:
             shell.close()
-        for part in PARTS[major]:  # the others need the first from their beginning
+        return PARTS[major]
+
+    def start_parts(self, parts: Sequence[str]) -> None:
+        """Start the parts, after `prepare`."""
+        for part in parts:  # the others need the first from their beginning
+            command = [str(self._program), part, *(["--skip-serve-logs"] if part in _SERVING_LOGS else [])]
             with (self._home / f"{part}.log").open("wb") as log:
                 self._parts.append(
-                    subprocess.Popen(
-                        [self._program, part], env=self._environment, stdout=log, stderr=log, start_new_session=True
-                    )
+                    subprocess.Popen(command, env=self._environment, stdout=log, stderr=log, start_new_session=True)
                 )
             if part == "api-server":
                 until(self._answers, "Airflow's API answers", START_S)
+
+    @property
+    def pids(self) -> list[int]:
+        """The processes of its parts."""
+        return [part.pid for part in self._parts]
 
     def _answers(self) -> bool:
         with suppress(ConnectionRefusedError), socket.create_connection(("127.0.0.1", self._api)):
@@ -92,22 +105,27 @@ class AirflowHome:
             part.terminate()
         for part in self._parts:
             with suppress(subprocess.TimeoutExpired):
-                part.wait(START_S)
+                part.wait(STOP_S)
             with suppress(ProcessLookupError):
                 os.killpg(part.pid, signal.SIGKILL)
             part.wait()
 
-    def command(self, *words: str) -> None:
-        """Do something on Airflow's command line."""
-        done = subprocess.run([self._program, *words], env=self._environment, capture_output=True, check=False)
+    def command(self, *words: str, program: str = "airflow") -> None:
+        """Do something on Airflow's command line, or with another program of its environment."""
+        command = [str(self._program.with_name(program)), *words]
+        done = subprocess.run(command, env=self._environment, capture_output=True, check=False)
         assert done.returncode == 0, done.stderr.decode()[-4000:]
+
+    def query(self, statement: str, *values: object) -> list[Any]:
+        """Run a statement in its database, and return the rows."""
+        with closing(sqlite3.connect(self._home / "airflow.db", timeout=60)) as database, database:
+            return database.execute(statement, values).fetchall()
 
     def task(self, dag: str, task: str) -> Task | None:
         """A task of the DAG's newest run, None while there is none."""
         question = "select run_id, state, try_number, pid from task_instance where dag_id = ? and task_id = ?"
-        with closing(sqlite3.connect(f"file:{self._home}/airflow.db?mode=ro", uri=True, timeout=60)) as database:
-            found = database.execute(f"{question} order by run_id desc", (dag, task)).fetchone()
-        return None if found is None else Task(*found)
+        found = self.query(f"{question} order by run_id desc", dag, task)
+        return Task(*found[0]) if found else None
 
     def wait(self, dag: str, task: str, state: str, tries: int = 1) -> Task:
         """The task, once it is in this state, at this try or a later one."""

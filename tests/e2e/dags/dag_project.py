@@ -50,14 +50,14 @@ class DagProject:
         settings = {"version": 1, "project": project, "namespaces": [{"name": "sales", "airflow": keys}]}
         (self.root / "optimus.yaml").write_text(json.dumps(settings))
 
-    def prime(self, *words: str, code: int = 0, text: str = "") -> str:
-        """Run a command in the project, and return its output."""
+    def prime(self, *words: str, code: int | None = 0, text: str = "") -> str:
+        """Run a command in the project, and return its output. code: the expected exit code; None = any."""
         own = {"PRIME_PYTHON_CACHE": str(CACHE), "PRIME_HOST": self.agent.url if self.agent else ""}
         command = [str(Path(sys.executable).with_name("prime")), *words]
         done = subprocess.run(
             command, cwd=self.root, env=os.environ | own, input=text, capture_output=True, text=True, check=False
         )
-        assert done.returncode == code, done.stderr + done.stdout
+        assert code in (None, done.returncode), done.stderr + done.stdout
         return done.stderr + done.stdout
 
     def apply(self) -> None:

@@ -1,0 +1,1 @@
+"""`make bench-airflow`: what a short task of a DAG costs."""
