@@ -20,6 +20,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
         counts: it can decide the state of a run. Most teardowns cannot.
         setups: the setup tasks that it needs.
         reports: it has a callback or a mail address for failures.
+        assets: the definitions of its inlets and outlets, for which Airflow 3 asks by name or URI.
         options: its settings that have no effect in prime.
     """
 
@@ -47,6 +48,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     reports: bool = False
     inlets: tuple[str, ...] = ()
     outlets: tuple[str, ...] = ()
+    assets: tuple[dict[str, Any], ...] = ()
     options: tuple[str, ...] = ()
 
 

@@ -41,7 +41,9 @@ _IN_SOURCE: Final = {
     ),
     r"airflow_client|AirflowAPI|airflow\.api\.|/api/v[12]/dags": "seems to use Airflow's API, which prime lacks",
     r"Variable\.(set|setdefault|update|delete)\(": "changes a Variable, which fails the task; keep state elsewhere",
+    r"\brequest_input\(": "asks for human input, which fails the task; use a sensor",
     r"triggering_(asset|dataset)_events|inlet_events": "reads the events of assets, which prime does not keep",
+    r"\basset_state_store\b": "uses the state store of an asset, which fails the task; keep state elsewhere",
 }
 
 

@@ -167,7 +167,7 @@ class Translation:
         return after_items or has_setups or task.length is not None or bool(task.setups and task.rule != "all_success")
 
     def _for_attempts(self, task_id: str, task: Task) -> dict[str, Any]:
-        kept = ("after", "rule", "length", "group", "empty", "setup", "setups", "past", "reports")
+        kept = ("after", "rule", "length", "group", "empty", "setup", "setups", "past", "reports", "assets")
         return {
             **{name: getattr(task, name) for name in kept},
             "retries": min(task.retries, RETRIES_MAX),

@@ -37,7 +37,7 @@ def project(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     agent = AgentProcess(root / "agent", "--executors", "process", "--slots", "4", *OPTIONS)
     agent.start()
     try:
-        files = effort(short=["basics.py"], long=["basics.py", "graphs.py", "limits.py", "waits.py"])
+        files = effort(short=["basics.py"], long=["assets.py", "basics.py", "graphs.py", "limits.py", "waits.py"])
         made = DagProject(root, agent, request.param, files)
         made.apply()
         yield made
@@ -139,6 +139,15 @@ def test_a_catch_up_runs_in_order_and_other_dags_follow_it(project: DagProject) 
     assert sorted(project.marked("follower")) == [f"2026-03-0{day} 2026-03-0{day} 03:00:00+00:00" for day in (1, 2)]
     project.prime("run", "clear", project.runs("daily", 2)[1]["id"])
     assert len(project.runs("consumer", 3)) == 3
+
+
+@long
+def test_a_reference_stands_for_the_asset_that_another_dag_defines(project: DagProject) -> None:
+    if project.version.startswith("2."):
+        pytest.skip("Airflow 2 has no references")
+    assert project.result(project.start("by_reference")) == ("success", {"success": "writes"})
+    assert [run["state"] for run in project.runs("clean", 1)] == ["success"]
+    assert project.marked("clean") == [["s3://lake/clean", "s3://lake/raw"]]
 
 
 @long

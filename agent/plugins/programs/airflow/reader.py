@@ -11,7 +11,7 @@ import os
 import re
 import sys
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from datetime import timedelta
 from functools import cache
@@ -50,7 +50,8 @@ def _read_folder(folder: Path, version: Any) -> dict[str, Any]:
     imported: set[str] = set()
     bag = version.load_folder(str(folder), imported)
     errors = {os.path.relpath(folder / file, folder): text for file, text in bag.import_errors.items()}
-    dags = [_read_dag(dag, folder) for dag in bag.dags.values() if not getattr(dag, "parent_dag", None)]
+    defined = _defined_assets(bag.dags.values())
+    dags = [_read_dag(dag, folder, defined) for dag in bag.dags.values() if not getattr(dag, "parent_dag", None)]
     return {"dags": sorted(dags, key=lambda dag: dag["dag_id"]), "errors": errors, "imported": sorted(imported)}
 
 
@@ -71,7 +72,7 @@ def _classes(task: Any) -> tuple[type, ...]:
     return (mapped if isinstance(mapped, type) else type(task)).__mro__
 
 
-def _read_dag(dag: Any, folder: Path) -> dict[str, Any]:
+def _read_dag(dag: Any, folder: Path, defined: Mapping[str, Any]) -> dict[str, Any]:
     file = Path(dag.fileloc)
     file = next((above for above in file.parents if above.is_file()), file)  # a zip file
     sources, dates = dict(_sources(dag, Path.cwd())), _dates(dag)
@@ -91,7 +92,7 @@ def _read_dag(dag: Any, folder: Path) -> dict[str, Any]:
         "timeout_s": _seconds(dag.dagrun_timeout),
         "callbacks": [result for result in ("success", "failure") if getattr(dag, f"on_{result}_callback")],
         "options": [name for name in _DAG_OPTIONS if getattr(dag, name, None)],
-        "tasks": {task.task_id: _read_task(task, dates) for task in dag.tasks},
+        "tasks": {task.task_id: _read_task(task, dates) | _read_assets(task, defined) for task in dag.tasks},
         "sources": sources,
         "secrets": sorted({*_secrets_in("\n".join(sources.values())), *_connections(dag)}),
     }
@@ -139,9 +140,30 @@ def _read_task(task: Any, dates: Mapping[str, Any]) -> dict[str, Any]:
         "past": bool(task.depends_on_past),
         "at_once": _option(task, "max_active_tis_per_dagrun") or _option(task, "max_active_tis_per_dag") or 0,
         "reports": any(_option(task, name) for name in ("on_failure_callback", "on_retry_callback", "email")),
-        "inlets": [uri for one in task.inlets or () if (uri := _uri(one))],
-        "outlets": [uri for one in task.outlets or () if (uri := _uri(one))],
         "options": options + ["an asset alias as outlet" for one in task.outlets or () if _kind(one).endswith("Alias")],
+    }
+
+
+def _defined_assets(dags: Iterable[Any]) -> dict[str, Any]:
+    """Return the assets of all tasks under the keys of their references, such as `name orders`."""
+    used = (one for dag in dags for task in dag.tasks for one in (*(task.inlets or ()), *(task.outlets or ())))
+    whole = (one for one in used if _uri(one) and hasattr(one, "group"))  # Airflow 2 has no references
+    return {f"{field} {getattr(one, field)}": one for one in whole for field in ("name", "uri")}
+
+
+def _read_assets(task: Any, defined: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the inlets and outlets of a task. An `Asset.ref` stands for the asset that another task has."""
+
+    def resolved(one: Any) -> Any:
+        field = {"AssetNameRef": "name", "AssetUriRef": "uri"}.get(_kind(one))
+        return defined.get(f"{field} {getattr(one, field)}", one) if field else one
+
+    inlets, outlets = ([*filter(_uri, map(resolved, listed or ()))] for listed in (task.inlets, task.outlets))
+    whole = (one for one in (*inlets, *outlets) if hasattr(one, "group"))
+    return {
+        "inlets": [one.uri for one in inlets],
+        "outlets": [one.uri for one in outlets],
+        "assets": [{field: getattr(one, field) for field in ("name", "uri", "group", "extra")} for one in whole],
     }
 
 

@@ -257,6 +257,14 @@ class Responder:
             found.setdefault(run.run_id, {})[task_id if index < 0 else f"{task_id}_{index}"] = state
         return {"type": "TaskStatesResult", "task_states": found}
 
+    def asset(self, message: Message) -> Message:
+        field = "name" if "name" in message else "uri"
+        for one in self._attempt.task["assets"]:
+            if one[field] == message[field]:
+                return {"type": "AssetResult", **one}
+        self.refusal = f"the asset {message[field]} is not known; add its Asset to the inlets or outlets of this task"
+        raise Failure(self.refusal)
+
     def dag(self, message: Message) -> Message:
         next(self._runs.listed(message["dag_id"]), None)  # fails if there is no such job
         empty = dict.fromkeys(("bundle_name", "bundle_version", "relative_fileloc", "owners", "next_dagrun"))
@@ -283,6 +291,7 @@ _HANDLERS: Final[dict[str, Callable[[Responder, Message], Message | None]]] = {
     "GetTaskStateStore": Responder.get_stored,
     **dict.fromkeys(("SetTaskStateStore", "DeleteTaskStateStore", "ClearTaskStateStore"), Responder.change_stored),
     "TriggerDagRun": Responder.trigger,
+    **dict.fromkeys(("GetAssetByName", "GetAssetByUri"), Responder.asset),
     "GetDag": Responder.dag,
     "GetDagRun": Responder.run,
     "GetDagRunState": Responder.run_state,

@@ -30,6 +30,13 @@ with DAG("operator", schedule=None, start_date=datetime(2026, 1, 1)):
 
         ApprovalOperator(task_id="asks", subject="may we?")
 
+
+def ask(asset_state_store=None):
+    from airflow.providers.standard.operators.hitl import request_input
+
+    request_input(subject="may we?")
+
+
 with DAG("warned", schedule=None, is_paused_upon_creation=True):
     options = {"executor_config": {"a": 1}, "run_as_user": "etl", "wait_for_downstream": True, "queue": "gpu"}
     task(lambda: Variable.set("cursor", Variable.get("region")), task_id="load", max_active_tis_per_dag=1, **options)()
