@@ -32,6 +32,7 @@ NEEDS_HOST: Final = re.compile(r"\b(requests|httpx)\.get\(|VirtualenvOperator\(|
 LEFT_OUT: Final = {
     "example_external_task_marker_child": "waits ten minutes for a task group that does not exist",
     "example_hitl_request_input": "waits for a person",
+    "example_sensors": "waits an hour",
 }
 STARTED_BY: Final = {
     "child_dag": "example_external_task",
@@ -91,14 +92,16 @@ def to_start(dags: Sequence[str]) -> list[str]:
     return sorted({STARTED_BY.get(dag, dag) for dag in dags})
 
 
-def in_airflow(project: DagProject, dags: Sequence[str]) -> Iterator[tuple[str, States]]:
-    """Run DAGs with Airflow's scheduler."""
+def in_airflow(project: DagProject, dags: Sequence[str], logs: Path) -> Iterator[tuple[str, States]]:
+    """Run DAGs with Airflow's scheduler. logs: gets the output of the failed tasks."""
 
     def look(dag: str) -> States | None:
         for run_id, state in airflow.query("select run_id, state from dag_run where dag_id = ? limit 1", dag):
             if state in ("success", "failed"):
                 tasks = "select task_id, map_index, state from task_instance where dag_id = ? and run_id = ?"
                 rows = airflow.query(tasks, dag, run_id)
+                if failed := sorted({task for task, _, one in rows if one == "failed"}):
+                    (logs / f"{dag}.log").write_text("".join(airflow.log(dag, task) for task in failed))
                 return {RUN: state} | {step_name(task) + (f".{at}" if at >= 0 else ""): one for task, at, one in rows}
         return {RUN: f"refused: {errors[dag]}"} if dag in errors else None
 
@@ -169,7 +172,7 @@ def main() -> None:
             (kept := folder / system).mkdir(parents=True, exist_ok=True)
             missing = [dag for dag in accepted if dag not in LEFT_OUT and not (kept / f"{dag}.json").exists()]
             if dags := given.dags or missing:
-                for dag, states in in_airflow(project, dags) if system == "airflow" else on_prime(project, dags, kept):
+                for dag, states in (in_airflow if system == "airflow" else on_prime)(project, dags, kept):
                     (kept / f"{dag}.json").write_text(json.dumps(states, indent=1))
                     print(f"{system}: {dag}: {states[RUN]}", file=sys.stderr)
     for label, whys in (("left out", reasons), ("refused", refused)):
