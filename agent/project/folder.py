@@ -96,6 +96,13 @@ class FolderJob:
     namespace: str
     file: JobOnDisk
     packer: Packer | None = field(default=None, repr=False, compare=False)  # that of its folder
+    folder: Folder | None = field(default=None, repr=False, compare=False)  # None: its dbt models are not listed
+
+    @property
+    def may_have_models(self) -> bool:
+        """Whether it may ask for the models of dbt. It is not parsed for that."""
+        texts = (self.file.text, *(text for _path, text in self.file.parents))
+        return self.folder is not None and any("MODELS" in text for text in texts)
 
 
 @dataclass(slots=True)
@@ -114,6 +121,7 @@ class Folder:
         reads_assets: false = its jobs come without their assets.
         dags: the result of each namespace's DAG files, once they are read.
         importer: runs the jobs files and DAG files; None = they are left out.
+        listings: what dbt has listed, or the error, by the hash of its config and files (`dbt_listing.py`).
     """
 
     root: Path
@@ -130,6 +138,7 @@ class Folder:
     unread: list[str] = field(default_factory=list)
     reads_assets: bool = True
     dags: dict[str, DagFolder] = field(default_factory=dict, repr=False, compare=False)
+    listings: dict[str, bytes | str] = field(default_factory=dict, repr=False, compare=False)
     _names: set[str] | None = field(default=None, repr=False, compare=False)
     _searched: set[tuple[Path, str]] = field(default_factory=set, repr=False)  # by `warn_of_almost`
     packer: Packer = field(init=False, repr=False, compare=False)
@@ -278,7 +287,7 @@ class Folder:
         self.unread += [name] if found.problems and name not in self.unread else []
         for job in found.jobs:
             file = JobOnDisk(job.path, job.text, job.assets, parents, names=self.job_names)
-            yield FolderJob(namespace, file, self.packer)
+            yield FolderJob(namespace, file, self.packer, self)
 
     def _job_files(self, base: Path, others: Collection[str], below: Path | None) -> list[tuple[str, bool]]:
         """Return every job.yaml and jobs file below `base` in order, each with whether it has only `assets` nearby.
@@ -386,7 +395,9 @@ class Folder:
         assets, executable = self._assets(os.path.join(os.path.dirname(path), ASSETS))
         inside = path.removeprefix(f"{self._real_root}{os.sep}")
         name = self.name(Path(path)) if inside == path else inside.replace(os.sep, "/")
-        return FolderJob(namespace, JobOnDisk(name, text, assets, parents, executable, self.job_names), self.packer)
+        return FolderJob(
+            namespace, JobOnDisk(name, text, assets, parents, executable, self.job_names), self.packer, self
+        )
 
     def _parents(self, folders: list[Path]) -> _Parents:
         """Return the names and texts of the `this.yaml` files in these folders."""

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from agent.errors import PrimeError
 from agent.jobspec import bundle as bundles
+from agent.jobspec import dbt_models
 from agent.jobspec.bundle import EXECUTOR_KEY, Bundle
 from agent.jobspec.errors import PluginError, Position, Problem, Severity, SpecError, has_errors, in_text_order
 from agent.jobspec.files import params
@@ -240,6 +241,7 @@ def graph_of(project: str, jobs: Mapping[str, JobSpec], resources: Mapping[str, 
 def resources_of_job(folder: Folder, job: FolderJob, spec: JobSpec) -> Resources:
     """Return what the task of a job reads and writes, nothing if it cannot be rendered."""
     try:
+        job = with_models(job)[0]
         return tried_resources(bundle_of(folder, job, spec), TRIAL_AT, Masked(), job.file.assets) or Resources()
     except PluginError:
         return Resources()
@@ -260,6 +262,7 @@ def check(folder: Folder, job: FolderJob, *, elsewhere: bool = False) -> tuple[P
 
     elsewhere: as for `validate`.
     """
+    job, unlisted = with_models(job)
     file = job.file
     parsed = file.parsed
     unreadable = {problem.file for problem in folder.problems}
@@ -295,7 +298,24 @@ def check(folder: Folder, job: FolderJob, *, elsewhere: bool = False) -> tuple[P
     sizes = {path: len(data) for path, data in file.assets.items()}
     problems += [Problem(file.path, 1, 1, "assets", text) for text in size_problems(sizes)]
     problems += syntax_problems(folder, job, spec, elsewhere=elsewhere)
+    if unlisted:  # in place of the warning that the list is missing
+        problems = [*(problem for problem in problems if problem.key != unlisted[0].key), *unlisted]
     return parsed, in_text_order(problems, file.path), resources
+
+
+def with_models(job: FolderJob) -> tuple[FolderJob, list[Problem]]:
+    """Return a job with the asset of its dbt models, if it asks for them, and the problems of their listing."""
+    folder, file = job.folder, job.file
+    if not job.may_have_models or folder is None or folder.project is None or file.parsed.job is None:
+        return job, []
+    from agent.project.dbt_listing import list_models
+
+    try:
+        asset, problems = list_models(folder, job, bundle_of(folder, job, file.parsed.job))
+    except PluginError:  # `check` reports it
+        return job, []
+    sent = file if asset is None else replace(file, assets={**file.assets, dbt_models.ASSET: asset})
+    return replace(job, file=sent, folder=None), problems
 
 
 def files_problems(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Problem]:

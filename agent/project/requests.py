@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Callable, Sequence
+from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
 from agent.client_errors import Refused
@@ -11,7 +12,7 @@ from agent.project.folder import entries_of
 from agent.project.job_digests import job_digest
 
 if TYPE_CHECKING:
-    from agent.project.folder import Folder, FolderJob
+    from agent.project.folder import Folder, FolderJob, JobOnDisk
     from agent.project.job_files import Packed
 
 EXECUTABLE: Final = "executable"  # key of a job in a request, unknown to agents of 0.1.0
@@ -22,8 +23,8 @@ APPLY_S: Final = 300.0  # for the response to such a request
 
 
 def job_body(job: FolderJob) -> dict[str, Any]:
-    """Return a job in the form of a request, for `send_jobs`. Raises Refused if an entry of `files` has errors."""
-    file, archives = job.file, archives_of(job)
+    """Return a job in the form of a request, for `send_jobs`. Raises Refused for errors of its `files` or models."""
+    file, archives = _as_sent(job), archives_of(job)
     return {
         "path": file.path,
         "yaml": file.text,
@@ -36,12 +37,25 @@ def job_body(job: FolderJob) -> dict[str, Any]:
 
 
 def digest_of(job: FolderJob) -> str:
-    """Return the hash of what `job_body` sends, "" if an entry of `files` has errors."""
+    """Return the hash of what `job_body` sends, "" if that raises."""
     try:
-        archives = archives_of(job)
+        file, archives = _as_sent(job), archives_of(job)
     except Refused:
         return ""
-    return job_digest(job.file, {entry: archive.digest for entry, archive in archives.items()})
+    return job_digest(file, {entry: archive.digest for entry, archive in archives.items()})
+
+
+def _as_sent(job: FolderJob) -> JobOnDisk:
+    """Return a job with the graph of its dbt models. Raises Refused if they cannot be listed."""
+    if not job.may_have_models:
+        return job.file
+    from agent.project.offline_checks import with_models
+
+    listed, problems = with_models(job)
+    if problems:
+        text = f"{job.file.path}: {problems[0].key}: {problems[0].message}"
+        raise Refused(422, "spec_invalid", text, [asdict(problem) for problem in problems])
+    return listed.file
 
 
 def archives_of(job: FolderJob) -> dict[str, Packed]:

@@ -56,7 +56,9 @@ def test_a_retry_runs_only_the_nodes_that_failed_or_were_skipped(tmp_path: Path)
 
     code, output = host.run("dbt", {**PROJECT, ".outputs.json": json.dumps(left)}, **config, COLUMN="day")
     assert code == 0, output
-    assert outputs_of(host) == {"nodes": 6, "passed": 6, "warned": 0, "errors": 0, "skipped": 0, "ran": 2, "failed": []}
+    outputs = outputs_of(host)
+    assert {node for node, *_ending in outputs.pop("details")} == {"model.shop.orders", "test.shop.window"}
+    assert outputs == {"nodes": 6, "passed": 6, "warned": 0, "errors": 0, "skipped": 0, "ran": 2, "failed": []}
 
 
 def tax(folder: str, version: str, rate: int) -> dict[str, str]:

@@ -62,3 +62,15 @@ def test_the_exit_code_shows_whether_only_tests_have_failed() -> None:
     assert both is not None
     assert (tests.code, both.code, failure_of([GOOD])) == (BAD_DATA, FAILED, None)
     assert "no column x" in str(both)
+
+
+def test_details_begin_with_the_failures_and_end_where_the_outputs_are_full() -> None:
+    slow = [Result(f"model.shop.m{number}", "success", "OK", number) for number in range(500)]
+    found = outputs(*slow, Result("model.shop.later", "skipped"), TEST, BROKEN._replace(seconds=0.123))
+    assert found["details"][:4] == [
+        [BROKEN.node, "error", 0.12, "no column x"],
+        [TEST.node, "fail", None, "Got 2 results"],
+        ["model.shop.later", "skipped", None, ""],
+        ["model.shop.m499", "success", 499, ""],
+    ]
+    assert 3950 < len(encode_outputs(found)) <= 4000

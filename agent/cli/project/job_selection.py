@@ -178,13 +178,17 @@ def _unchanged(client: Client, selection: Selection, *, is_plan: bool) -> Iterat
 
 def _refuse_errors(selection: Selection, where: Path) -> None:
     from agent.jobspec.errors import has_errors
-    from agent.project.offline_checks import duplicate_names, files_problems, folder_problems
+    from agent.project.offline_checks import duplicate_names, files_problems, folder_problems, with_models
 
     folder, changed = selection.folder, selection.changed
     problems = folder_problems(folder)
     with Progress("parsing jobs", len(changed)) as progress:
         for job in progress.over(changed):
-            problems += (*job.file.parsed.problems, *files_problems(folder, job, job.file.parsed))
+            problems += (
+                *job.file.parsed.problems,
+                *files_problems(folder, job, job.file.parsed),
+                *with_models(job)[1],
+            )
     problems += duplicate_names((job.file.path, job.file.parsed) for job in selection.suspects())
     if has_errors(problems):
         errors = selection.errors()

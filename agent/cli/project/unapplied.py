@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import socket
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from agent.cli.common import folder_here, listed
@@ -54,16 +55,19 @@ def note_difference(client: Client, project: str, name: str) -> None:
     job = _job_called(folder, name) if folder and folder.project and folder.project.name == project else None
     if folder is None or job is None:
         return
+    from agent.jobspec.dbt_models import ASSET as MODELS
+
     file = folder.shown(job.file.path)
     url = ["projects", project, "namespaces", job.namespace, "plan"]
     try:
-        [plan] = post_jobs(client, url, {"specs": [job_body(job)]})["jobs"]
+        [plan] = post_jobs(client, url, {"specs": [job_body(replace(job, folder=None))]})["jobs"]  # runs no dbt
     except Refused as error:
         if error.problems:
             formatting.note(f"note: the applied job runs, not {file}: `prime job validate` shows its errors")
         return  # other refusals are reported for the run itself
-    if plan["name"] == name and plan["effect"] == "changed":
-        what = listed([*(change["what"] for change in plan["changes"]), *plan["texts"]])
+    names = [*(change["what"] for change in plan["changes"]), *plan["texts"]]
+    if plan["name"] == name and plan["effect"] == "changed" and names != [f"assets/{MODELS}"]:
+        what = listed([one for one in names if one != f"assets/{MODELS}"])
         formatting.note(
             f"note: the applied job runs, and {file} differs from it{what and f' in {what}'}: "
             "`prime job apply` applies the folder"

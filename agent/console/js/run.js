@@ -1,6 +1,7 @@
 // A run: its state and why, where the time was spent, its log, and what can be done.
 import { NAMED, buttons, plansOf } from "./actions.js";
 import { get, part } from "./api.js";
+import { dbtNodes } from "./dbt.js";
 import { el, own } from "./dom.js";
 import {
   MINUTE,
@@ -54,6 +55,7 @@ export default function run(id) {
   const timeline = own(el("div", { class: "timeline" }));
   const log = logView(pick);
   const graph = stepGraph(chooseStep);
+  const nodes = dbtNodes();
   const tabs = tabsView(log.node);
   const size = new ResizeObserver(() => explained && redrawTimeline());
   size.observe(timeline);
@@ -272,6 +274,7 @@ export default function run(id) {
             filter(),
             timeline,
           ),
+        nodes.view(),
         tabs.view(explained, visible()),
       );
     },
@@ -279,6 +282,7 @@ export default function run(id) {
       showLog();
       graph.drawn(explained.run.instances, currentStep(), Boolean(picked));
       redrawTimeline();
+      nodes.drawn(explained.run.id, current());
       tabs.drawn(explained.run);
     },
     concerns: (change) =>

@@ -12,6 +12,7 @@ from datetime import datetime, timedelta
 from functools import cache
 from typing import Final
 
+from agent.jobspec import dbt_models
 from agent.jobspec.bundle import Bundle, spec_of
 from agent.jobspec.errors import Problem, Severity, SpecError
 from agent.jobspec.files.asset_parsers import NAME_CHARACTERS_MAX, RUN_VALUE, Read, Sources, sources_of
@@ -24,7 +25,7 @@ from agent.jobspec.template import Budget
 from agent.jobspec.template.errors import ValueRefused
 from agent.jobspec.template_lookups import MASK, TaskOutputs
 from agent.jobspec.yaml_document import shorten
-from agent.util.table_names import DATE
+from agent.util.table_names import DATE, whole_name
 
 READS_MAX: Final = 2000  # P12: the tables of all values of a `for_each`
 SAME_CHARACTERS_MAX: Final = 256 * 1024  # of queries that are searched although the item seems to be in no name
@@ -97,8 +98,9 @@ def tried_resources(
 def job_resources(
     bundle: Bundle, tasks: Sequence[Compiled], at: datetime, secrets: Mapping[str, str], assets: Mapping[str, bytes]
 ) -> Resources:
-    """Return the `lasting_resources` of the rendered task, or of all rendered steps, with `reads` and `writes`."""
+    """Return the `lasting_resources` of the rendered task or steps, with `reads`, `writes` and dbt's models."""
     declared = [_lasting_declared(bundle, at)] if declares_tables(bundle.job) else []
+    declared += [_of_models(bundle, assets)] if dbt_models.listed_tasks(bundle.job) else []
     return joined([*declared, *(lasting_resources(bundle, task, at, secrets, assets) for task in tasks)])
 
 
@@ -258,6 +260,23 @@ def _lasting_declared(bundle: Bundle, at: datetime) -> Resources:
     for key in filter(later.__contains__, dated):
         tables[key] = tables[key]._replace(name=_lasting_name(tables[key].name, [later[key].name]))
     return replace(_of_names(tables.values()), problems=problems)
+
+
+def _of_models(bundle: Bundle, assets: Mapping[str, bytes]) -> Resources:
+    """Return the tables of the dbt models that the command line has listed."""
+    task = next(iter(dbt_models.listed_tasks(bundle.job).values()))
+    key = f"{task_path(task)}.config.{dbt_models.KEY}"
+    if dbt_models.ASSET not in assets:
+        text = "has no effect, because the request has no list of the models; `prime job apply` of 0.22.0 sends it"
+        return Resources(problems=(_warning(bundle, key, text),) if task.config[dbt_models.KEY] == "true" else ())
+    try:
+        graph = dbt_models.decode(assets[dbt_models.ASSET])
+    except ValueError as error:
+        return Resources(problems=(Problem(spec_file(bundle.job), 1, 1, key, f"{dbt_models.ASSET}: {error}"),))
+    names, written = sorted(graph.writes | graph.reads), graph.writes
+    return _of_names(
+        [Named(whole_name(name, bundle.project), is_short=True, is_written=name in written) for name in names]
+    )
 
 
 def _of_names(tables: Collection[Named]) -> Resources:

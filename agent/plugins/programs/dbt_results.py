@@ -26,6 +26,7 @@ class Result(NamedTuple):
     node: str
     status: str
     message: str = ""
+    seconds: float | None = None
 
     @property
     def done(self) -> bool:
@@ -69,7 +70,7 @@ def result_of(entry: Mapping[str, Any]) -> Result:
         message = f"it is stale: last loaded at {entry['max_loaded_at']}, {age_s / 3600:.1f} hours ago"
         if count := limit.get("count"):
             message += f", and the limit is {count} {limit['period']}{'s' * (count != 1)}"
-    return Result(entry["unique_id"], entry["status"], message)
+    return Result(entry["unique_id"], entry["status"], message, entry.get("execution_time"))
 
 
 def progress_of(left: Mapping[str, Any], host: str) -> Progress:
@@ -99,7 +100,7 @@ def outputs_of(
         before: what earlier attempts have done, if this one has continued their work.
         resumable: whether a retry can rely on the nodes that are done.
         host: the only host that has the database, "" if all have it.
-        bytes_max: the limit for outputs. First `failed` is shortened, then `again` is left out.
+        bytes_max: the limit for outputs. First `details` is shortened, then `failed`, then `again` is left out.
     """
     nodes = [result for result in results if not result.is_hook]
     counts = {
@@ -117,7 +118,40 @@ def outputs_of(
             outputs |= retry
     while failed and len(encode_outputs({**outputs, "failed": failed})) > bytes_max:
         failed.pop()
-    return {**outputs, "failed": failed}
+    outputs["failed"] = failed
+    details = _details(results, bytes_max - len(encode_outputs({**outputs, "details": []})))
+    return {**outputs, "details": details} if details else outputs
+
+
+def _details(results: Sequence[Result], bytes_max: int) -> list[list[object]]:
+    """Return id, status, seconds and error of as many nodes as fit: failed, warned, skipped, then the slowest."""
+
+    def order(one: Result) -> tuple[object, ...]:
+        return (
+            not one.failed,
+            one.status == _TEST_FAILED,
+            one.status != _WARNED,
+            one.done,
+            -(one.seconds or 0),
+            one.node,
+        )
+
+    found: list[list[object]] = []
+    for one in sorted((one for one in results if one.failed or not one.is_hook), key=order):
+        seconds = None if one.seconds is None else round(one.seconds, 2)
+        entry: list[object] = [one.node, one.status, seconds, "" if one.status in _PASSED else _short_message(one)]
+        bytes_max -= len(encode_outputs({"": entry})) - len('{"":}') + len(",")
+        if bytes_max < 0:
+            break
+        found.append(entry)
+    return found
+
+
+def _short_message(result: Result) -> str:
+    lines = [line.strip() for line in result.message.splitlines() if line.strip()]
+    if len(lines) > 1 and " Error in " in lines[0]:  # it only repeats the node
+        del lines[0]
+    return " ".join(lines)[:MESSAGE_CHARACTERS_MAX]
 
 
 def failure_of(results: Sequence[Result]) -> Failure | None:
@@ -129,9 +163,6 @@ def failure_of(results: Sequence[Result]) -> Failure | None:
     kind, _, name = first.node.partition(".")
     if kind == "test" and name.count(".") > 1:
         name = name.rpartition(".")[0]  # without dbt's checksum
-    lines = [line.strip() for line in first.message.splitlines() if line.strip()]
-    if len(lines) > 1 and " Error in " in lines[0]:  # it only repeats the node
-        del lines[0]
-    message = " ".join(lines)[:MESSAGE_CHARACTERS_MAX] or first.status
+    message = _short_message(first) or first.status
     others = f" (and {len(failed) - 1} more)" if len(failed) > 1 else ""
     return Failure(f"dbt {kind} {name} failed{others}: {message}", BAD_DATA if first.status == _TEST_FAILED else FAILED)

@@ -16,7 +16,7 @@ import socket
 import sys
 import tempfile
 import threading
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any, Final
@@ -68,6 +68,25 @@ def files_of(folder: Path, left_out: Collection[Path] = ()) -> dict[Path, tuple[
     return found
 
 
+def install_declared(arguments: Sequence[str], scratch: Path, check: Callable[[str, Any], None]) -> None:
+    """Run `dbt deps` if the project needs it, with those of the arguments that it reads.
+
+    check: gets a command's name and its result, and raises if it has failed.
+    """
+    from dbt.cli.main import dbtRunner
+
+    start = Path.cwd()
+    project = start / (option(arguments, "--project-dir") or _variable("PROJECT_DIR") or "")
+    common = ["deps", "--project-dir", str(project), "--vars", option(arguments, "--vars") or "{}"]
+
+    def deps(*more: str) -> None:
+        ending = dbtRunner().invoke([*common, *more])
+        os.chdir(start)
+        check("dbt deps", ending)
+
+    install_packages(project, scratch, deps)
+
+
 class Attempt:
     """One invocation of dbt, and what is observed of it."""
 
@@ -92,7 +111,7 @@ class Attempt:
             remedy = 'PACKAGES, or the image if INSTALL is "false", must have dbt-core 1.8 or a later 1.x'
             raise Failure(f"dbt cannot be imported ({error}); {remedy}", WRONG_CONFIG) from None
         if arguments[0] != "deps":
-            self._install_packages(arguments)
+            install_declared(arguments, self._scratch, self._raise_error)
         self._watch_selection()
         self._watch_duckdb()
         files = files_of(self._scratch / "in")
@@ -117,21 +136,6 @@ class Attempt:
         if missing:
             raise Failure(f"dbt did not select {len(missing)} nodes of the attempt before; a retry runs all nodes")
         self._check_selection(flags)
-
-    def _install_packages(self, arguments: Sequence[str]) -> None:
-        """Run `dbt deps` if the project needs it, with those of the arguments that it reads."""
-        from dbt.cli.main import dbtRunner
-
-        start = Path.cwd()
-        project = start / (option(arguments, "--project-dir") or _variable("PROJECT_DIR") or "")
-        common = ["deps", "--project-dir", str(project), "--vars", option(arguments, "--vars") or "{}"]
-
-        def deps(*more: str) -> None:
-            ending = dbtRunner().invoke([*common, *more])
-            os.chdir(start)
-            self._raise_error("dbt deps", ending)
-
-        install_packages(project, self._scratch, deps)
 
     def _check_selection(self, flags: Any) -> None:
         """Raise Failure if the command has selected nothing, and warn about each criterion without a node."""
@@ -282,7 +286,7 @@ def _without_secrets(text: str) -> str:
     return masked(text, (value for name, value in os.environ.items() if name.startswith("DBT_ENV_SECRET")))
 
 
-def _set_defaults(scratch: Path) -> None:
+def set_defaults(scratch: Path) -> None:
     """Set the variables of dbt that the config does not set."""
     defaults = {
         "SEND_ANONYMOUS_USAGE_STATS": "false",
@@ -316,7 +320,7 @@ def main() -> int:
         project = find_project(job_folder("in"), os.environ.get("DIR", "").strip())
         with tempfile.TemporaryDirectory(prefix="dbt-", dir=job_folder("out"), ignore_cleanup_errors=True) as folder:
             os.chdir(writable_project(project, Path(folder)))
-            _set_defaults(Path(folder))
+            set_defaults(Path(folder))
             Attempt(Path(folder), before).run(with_utc_times(arguments, os.environ))
     except KeyboardInterrupt:
         return Failure("dbt was stopped", STOPPED).report()

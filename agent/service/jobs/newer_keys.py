@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
+from agent.jobspec.dbt_models import listed_tasks
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import ParamType
 from agent.jobspec.python_calls import calls_function
@@ -62,6 +63,8 @@ def _newer_keys(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
 def _newer_data_keys(blob: JobBlob) -> Iterator[str]:
     if declares_tables(blob.job):
         yield "reads or writes"
+    if listed_tasks(blob.job):
+        yield "the config MODELS"
     if blob.job.revision or blob.job.revision_since:
         yield "revision or revision_since"
 

@@ -46,11 +46,11 @@ class TableIndex:
 
     def named(self, name: str) -> Entry | None:
         """Return the table with a whole name in any of its spellings, or None."""
-        return self.by_identity.get(_identity(name))
+        return self.by_identity.get(identity(name))
 
     def add(self, name: str) -> Entry:
         """Return the table with a name, which is created if it is new."""
-        return self.by_identity.setdefault(_identity(name), Entry(name))
+        return self.by_identity.setdefault(identity(name), Entry(name))
 
 
 def place_of(name: str) -> tuple[bool, str, str]:
@@ -101,6 +101,6 @@ def _reads(row: JobResources) -> tuple[TableRead, ...]:
     return row.reads or tuple(map(TableRead, row.sources))
 
 
-def _identity(name: str) -> str:
+def identity(name: str) -> str:
     """Return what all spellings of a table have in common."""
     return loosest(name) if name.startswith(SQL) else name

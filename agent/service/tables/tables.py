@@ -92,7 +92,7 @@ class Tables:
 
     def __init__(self, context: Context, catalog: Catalog, problems: Problems) -> None:
         self._context, self._catalog, self._problems = context, catalog, problems
-        self._ends, self._runs, self._lineage = DataEnds(catalog), TickRuns(context, catalog), Lineage()
+        self._ends, self._runs, self._lineage = DataEnds(catalog), TickRuns(context, catalog), Lineage(context, catalog)
         self._ticks = LastTicks(self._runs, self._ends, problems.endings)
         self._index = TableIndex()
         self._made_of: tuple[ref[Table], int] | None = None  # the run table, and its `job_changes`

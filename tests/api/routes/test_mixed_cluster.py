@@ -30,6 +30,7 @@ async def test_a_job_that_the_previous_release_cannot_render_waits_for_the_last_
             job_yaml("new", PRIME_CALL="x"),
             job_yaml("new", ALL='{{ withPrefix "A" .proj }}'),
             job_yaml("new", "api: true\n"),
+            "{version: 3, name: new, owner: me, task: {name: dbt, config: {MODELS: 'true'}}}",
             job_yaml("new", "writes: [raw.orders]\n"),
             job_yaml("new", "schedule: {start_date: 2024-01-01T06:20}\n"),
             job_yaml("new", "metadata: {kubernetes: {large_outputs: true}}\n"),

@@ -1,0 +1,216 @@
+"""The models of a job with `MODELS: "true"`. A child process lists them with the packages and files of the task.
+
+A listing is cached by the hash of its config and files, so dbt runs again only after one of them has changed.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from agent import __version__
+from agent.errors import PrimeError
+from agent.jobspec import dbt_models
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.dbt_models import Graph
+from agent.jobspec.errors import Problem, SpecError
+from agent.jobspec.instances import task_path
+from agent.jobspec.job_checks import relocate
+from agent.jobspec.jobspec import TaskSpec
+from agent.jobspec.limits import asset_problems
+from agent.jobspec.render.compile import Compiled, render_instance
+from agent.jobspec.render.for_each import items_of
+from agent.jobspec.render.launch import attempt_environment
+from agent.jobspec.template_lookups import MASK, Masked
+from agent.project.children import INTERPRETER, PLUGINS, copy_files
+from agent.project.folder import Folder, FolderJob
+from agent.project.job_files import Packed
+
+AT: Final = datetime(2026, 1, 1, tzinfo=UTC)  # the scheduled time; always the same, so that the cache serves
+LIST_S: Final = 900.0  # with the installation of packages
+CACHED_MAX: Final = 200  # P12: listings on disk
+MESSAGE_CHARACTERS_MAX: Final = 1500
+
+
+class _Refused(PrimeError):
+    """The models of a task cannot be listed."""
+
+
+def list_models(folder: Folder, job: FolderJob, bundle: Bundle) -> tuple[bytes | None, list[Problem]]:
+    """Return the asset with the graph of a job's models, and the problems. Raises nothing.
+
+    There is no asset if the job asks for none, or has errors that other checks report.
+    """
+    file, tasks = job.file, dbt_models.listed_tasks(bundle.job)
+    if not tasks or "dbt" in folder.plugins:
+        return None, []
+    packed, errors = folder.packer.pack(file.path, bundle.job.files or ())
+    if errors or any(asset_problems(file.assets)):
+        return None, []
+    key, graphs = "", list[Graph]()
+    try:
+        for name, task in tasks.items():
+            key = f"{task_path(task)}.config.{dbt_models.KEY}"
+            graphs += _graphs(folder, job, bundle, name, task, packed)
+        asset = dbt_models.encode(dbt_models.joined(graphs))
+        dbt_models.decode(asset)
+    except SpecError:
+        return None, []
+    except (_Refused, OSError, ValueError) as error:
+        problem = Problem(file.path, 1, 1, key, f"the models cannot be listed: {error}")
+        return None, [relocate(problem, file.path, file.parsed.positions)]
+    return asset, []
+
+
+def _graphs(
+    folder: Folder, job: FolderJob, bundle: Bundle, name: str, task: TaskSpec, packed: Mapping[str, Packed]
+) -> Iterator[Graph]:
+    """Yield the graph of a task or a step, or that of each of its items."""
+    items = ("",) if task.for_each is None else items_of(bundle, name, scheduled_at=AT, started_at=AT)
+    if items is None:
+        raise _Refused("the values of for_each are not known before a run; name the tables under `writes` instead")
+    for item in items:
+        made = render_instance(
+            bundle,
+            name,
+            scheduled_at=AT,
+            started_at=AT,
+            secrets=Masked(),
+            assets=job.file.assets,
+            item=item or None,
+        )
+        config = attempt_environment(bundle, name, AT, name, {**made.compiled.environment, **made.compiled.secrets})
+        wanted = config.get(dbt_models.KEY, "").strip().lower()
+        if made.problems:
+            raise SpecError(made.problems)
+        if wanted not in {"true", "false", ""}:
+            raise _Refused(f"expected true or false, got {wanted!r}")
+        if wanted == "true":
+            graph = _checked(_cached(folder, job, made.compiled, config, packed))
+            yield Graph(
+                tuple(msgspec.structs.replace(one, instance=name, item=item) for one in graph.models), graph.tested
+            )
+
+
+def _checked(graph: Graph) -> Graph:
+    if not (graph.models or graph.tested):
+        raise _Refused("dbt selects no model, seed or snapshot; correct the selection in ARGS")
+    if hidden := sorted(table for table in graph.writes | graph.reads if MASK in table):
+        raise _Refused(f"the name of the table {hidden[0]} comes from a secret; use a variable for it")
+    return graph
+
+
+def _cached(
+    folder: Folder, job: FolderJob, task: Compiled, config: Mapping[str, str], packed: Mapping[str, Packed]
+) -> Graph:
+    """Return the graph from this command's memory, from the disk, or from dbt."""
+    assets = {path: hashlib.sha256(data).hexdigest() for path, data in task.files.items()}
+    inputs = [
+        __version__,
+        os.environ.get(INTERPRETER),
+        config,
+        assets,
+        {name: one.digest for name, one in packed.items()},
+    ]
+    key = hashlib.sha256(json.dumps(inputs, sort_keys=True).encode()).hexdigest()
+    if key not in folder.listings:
+        try:
+            folder.listings[key] = _from_disk(folder, job, task, config, packed, key)
+        except _Refused as error:
+            folder.listings[key] = str(error)
+    if isinstance(found := folder.listings[key], str):
+        raise _Refused(found)
+    return dbt_models.decode(found)
+
+
+def _from_disk(
+    folder: Folder, job: FolderJob, task: Compiled, config: Mapping[str, str], packed: Mapping[str, Packed], key: str
+) -> bytes:
+    with tempfile.TemporaryDirectory(prefix="prime-dbt-", ignore_cleanup_errors=True) as name:
+        scratch = Path(name).resolve()
+        machine = _of_this_machine(scratch)
+        cached = Path(machine["PRIME_CACHE"], "dbt-models", f"{key}.json")
+        with suppress(OSError, ValueError):  # it is not there, or a crash has cut it
+            dbt_models.decode(data := cached.read_bytes())
+            cached.touch()
+            return data
+        _fill(scratch / "in", folder, job, task, packed)
+        data = _run_dbt(scratch, machine, config)
+        if json.loads(data)["self_contained"]:  # else a project or profile on this machine can change unnoticed
+            _keep(cached, data)
+        return data
+
+
+def _of_this_machine(scratch: Path) -> dict[str, str]:
+    """Return what a task of `prime dev` gets from its agent. The caller's settings of dbt are not among it."""
+    try:
+        from agent.config.settings import AgentConfig
+        from agent.config.task_environment import for_development, passed, shared_python_cache
+        from executors.local.python_tools import PythonCache
+    except ImportError:  # on Windows
+        raise _Refused("prime cannot run dbt on this system; apply the job from Linux or macOS") from None
+    names = (*for_development(os.environ), "HOME", "TMPDIR")
+    config = AgentConfig(data_dir=scratch, task_environment=names, python_cache=shared_python_cache(os.environ))
+    cache = PythonCache(config.python_cache_dir.absolute(), config.python_cache_max_bytes)
+    cache.create(None)
+    return {"LANG": "C.UTF-8", "PATH": os.defpath, **passed(config, os.environ), **cache.variables(None)}
+
+
+def _fill(inputs: Path, folder: Folder, job: FolderJob, task: Compiled, packed: Mapping[str, Packed]) -> None:
+    """Write the files that the task would find."""
+    copy_files(folder.packer, job.file.path, packed, inputs)
+    for path, data in task.files.items():
+        (inputs / path).parent.mkdir(parents=True, exist_ok=True)
+        (inputs / path).write_bytes(data)
+
+
+def _run_dbt(scratch: Path, machine: Mapping[str, str], config: Mapping[str, str]) -> bytes:
+    """Return what `programs/dbt_list.py` writes."""
+    own = {"JOB_DIR": str(scratch), "WORKSPACE": str(scratch), "PRIME_RUN_ID": "", "PRIME_ATTEMPT": "1"}
+    variables = {**machine, **config, **own}
+    if config.get("INSTALL", "").strip().lower() == "false" and (named := os.environ.get(INTERPRETER)):
+        variables["PYTHON"] = str(Path(shutil.which(named) or named).absolute())
+    out = scratch / "out"
+    out.mkdir()
+    with (out / "log").open("wb") as log:  # a pipe would stay open while a helper of dbt runs
+        try:
+            done = subprocess.run(
+                [machine.get("PRIME_PYTHON", sys.executable), "-E", "-S", "-B", "-m", "programs.dbt_find"],
+                cwd=PLUGINS,
+                env=variables,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                timeout=LIST_S,
+                check=False,
+            )
+        except subprocess.TimeoutExpired:
+            raise _Refused(f"dbt has not ended within {LIST_S:g} s") from None
+    if done.returncode == 0:
+        return (out / "models.json").read_bytes()
+    if (out / "error").exists():
+        text = (out / "error").read_text("utf-8")[:MESSAGE_CHARACTERS_MAX]
+    else:
+        text = (out / "log").read_text("utf-8", "replace")[-MESSAGE_CHARACTERS_MAX:]
+    raise _Refused(" ".join(text.replace(f"{scratch}/in/", "").split()) or f"exit code {done.returncode}")
+
+
+def _keep(cached: Path, data: bytes) -> None:
+    """Store a listing, and remove those that were not used for the longest time."""
+    with suppress(OSError):  # the next command lists again
+        cached.parent.mkdir(exist_ok=True)
+        cached.write_bytes(data)
+        for old in sorted(cached.parent.iterdir(), key=lambda path: path.stat().st_mtime)[:-CACHED_MAX]:
+            old.unlink()
