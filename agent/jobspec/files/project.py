@@ -240,11 +240,11 @@ def _namespaces(project: Reader) -> tuple[NamespaceConfig, ...]:
 
 
 def _airflow(namespace: Reader) -> AirflowConfig | None:
-    from agent.jobspec.files.instance import read_config
-
     if not namespace.has("airflow"):
         namespace.find("airflow")
         return None
+    from agent.jobspec.files.instance import read_config  # imported late: most commands need no reader of jobs
+
     reader = namespace.child("airflow")
 
     def place(key: str, text: str) -> str:
