@@ -25,6 +25,7 @@ SLOTS: Final = 3
 _SETTINGS: Final = {
     "CORE__DAGS_ARE_PAUSED_AT_CREATION": "True",
     "CORE__EXECUTOR": "LocalExecutor",
+    "CORE__FERNET_KEY": "",  # with a key, Airflow 2 fails on new versions of `cryptography`
     "CORE__MP_START_METHOD": "fork",
     "SCHEDULER__USE_JOB_SCHEDULE": "False",  # only the runs that `trigger` starts
     "SCHEDULER__SCHEDULE_AFTER_TASK_EXECUTION": "False",  # in Airflow 2 it competes with the scheduler for SQLite
