@@ -309,6 +309,8 @@ tests:
         command, cwd=folder, input="p daily['day'] + 1\nc\n", capture_output=True, text=True, check=False
     )
     assert (done.returncode, "(Pdb) 42" in done.stdout, "41" in done.stdout.splitlines()[-1]) == (0, True, True), done
+    done = subprocess.run(command, cwd=folder, input="q\n", capture_output=True, text=True, check=False)
+    assert (done.returncode, "Traceback" in done.stderr) == (1, False), done
     assert prime("job", "exec", "one", folder=folder).code == 2
 
 

@@ -32,7 +32,7 @@ class ProblemsQuery(s.JobChoiceQuery, frozen=True):
 
     - `jobs`, `except`, `upstream`, `downstream`: as for the list of jobs.
     - `problem`: the id of one group. Its lists then have up to 1,000 jobs, and else 10.
-    - `limit`: of the groups of open ticks, of those of stale ticks, and of failed events.
+    - `limit`: of the groups of missing ticks, of those of stale ticks, and of failed events.
     """
 
     project: s.Name | None = None

@@ -77,6 +77,8 @@ def warnings(dag: Dag, producers: Mapping[str, object]) -> Iterator[str]:
     for asset in dag.schedule.assets or ():
         if asset not in producers:
             yield f"no DAG of this namespace has the outlet {asset}, so it starts no run; use `prime job run`"
+    if tasks := [task_id for task_id, task in dag.tasks.items() if task.group and "BranchMixIn" in task.classes]:
+        yield f"{listed(tasks)}: each item of the mapped group follows its own branch; Airflow 3 runs all branches"
     if dag.job != dag.dag_id:
         yield f"its job is called {dag.job}, because prime does not allow this name"
 

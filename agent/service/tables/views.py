@@ -14,7 +14,7 @@ class TableView(msgspec.Struct, frozen=True, kw_only=True):
 
     - `name`: the whole name, as its writer spells it.
     - `writers`, `readers`: as `project/job`. Readers of other teams are listed only for a table that the caller writes.
-    - `state`: the first that applies: `open` (a writer has an open tick), `stale`, `complete`, `empty` (no tick has
+    - `state`: the first that applies: `open` (a writer has a missing tick), `stale`, `complete`, `empty` (no tick has
       succeeded yet), `unscheduled` (no writer has a schedule), `external` (no job writes it).
     - `complete_through`: the newest successful tick such that no tick up to it is open, stale or in its first run. Of
       several writers, the earliest. Null if there is none.

@@ -1,4 +1,4 @@
-"""DAGs on one agent. The expected states are those that Airflow's scheduler gives."""
+"""DAGs on one agent. The states are those of Airflow's scheduler, except for branches in a mapped group."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from agent.client import path
 from tests.e2e.agents import AgentProcess
 from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject
 from tests.effort import effort
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(1800)
 long = pytest.mark.skipif(effort(short=True, long=False), reason="`make long` runs it")
@@ -41,6 +42,7 @@ def project(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
         made = DagProject(root, agent, request.param, files)
         made.apply()
         yield made
+        until(lambda: all(run["finished_at"] for run in agent.client().get(path("runs"))["runs"]), timeout_s=900)
     finally:
         agent.leave()
 
@@ -80,6 +82,7 @@ def test_in_a_mapped_group_each_item_follows_its_own_branch(project: DagProject)
         },
     )
     assert project.marked("kept") == [4]
+    assert "groups: each.parity: each item of the mapped group follows" in project.prime("job", "validate")
 
 
 @long
