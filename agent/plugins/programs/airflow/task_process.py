@@ -20,6 +20,7 @@ BOOKKEEPING: Final = (
     "Pushing xcom",
     "Filling up",
     "Skipping masking",
+    "empty cryptography key",
 )
 """The beginnings of Airflow's log messages that say nothing about the task."""
 _CALLERS: Final = re.compile(

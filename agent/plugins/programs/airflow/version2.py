@@ -300,7 +300,7 @@ class _Task:
         from airflow.models import TaskInstance, TaskReschedule, Trigger
         from airflow.models.taskmap import TaskMap
         from airflow.serialization.serialized_objects import BaseSerialization
-        from airflow.utils.timezone import utcnow
+        from airflow.utils.timezone import coerce_datetime, utc, utcnow
 
         self._session.remove()
         row = self._rows(TaskInstance).one()
@@ -310,11 +310,12 @@ class _Task:
             self._ask("RescheduleTask", reschedule_date=max(one.reschedule_date for one in self._rows(TaskReschedule)))
         elif row.state == "deferred":
             trigger = self._session().get(Trigger, row.trigger_id)
+            deadline = coerce_datetime(row.trigger_timeout, utc)  # this column has no time zone
             self._ask(
                 "DeferTask",
                 classpath=trigger.classpath,
                 trigger_kwargs=BaseSerialization.serialize(trigger.kwargs),
-                trigger_timeout=row.trigger_timeout and (row.trigger_timeout - utcnow()).total_seconds(),
+                trigger_timeout=deadline and (deadline - utcnow()).total_seconds(),
                 next_method=row.next_method,
                 next_kwargs=BaseSerialization.serialize(row.next_kwargs or {}),
             )
