@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import getpass
 import json
 import os
 import sys
@@ -53,7 +54,15 @@ def make_home(home: Path, inputs: Path, layout: Mapping[str, Any], variables: Ma
     if not (home / "airflow.cfg").exists():
         (home / "airflow.cfg").touch()  # else Airflow writes its thousands of lines
     named = {secret_name(VARIABLE, name): value for name, value in variables.items()}
-    return {**_DEFAULTS, **named, **os.environ, **own}
+    return {**_DEFAULTS, **named, **os.environ, **own, "USER": _user()}
+
+
+def _user() -> str:
+    """Return the name of this user. Airflow 2 needs one, and the user of a container may be only a number."""
+    try:
+        return os.environ.get("USER") or getpass.getuser()
+    except (KeyError, OSError):
+        return "airflow"
 
 
 def command(module: str) -> list[str]:
