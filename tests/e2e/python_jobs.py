@@ -105,26 +105,35 @@ def check_run(agent: AgentProcess, root: Path, executor: str) -> None:
     assert FUNCTION_PRINTED in ran.out
 
 
-def save_image(path: Path) -> Path:
-    """Write IMAGE as `docker save` does. It has this machine's shell, Python and uv, and nothing of prime."""
-    layer = _layer()
+def save_image(path: Path, name: str = IMAGE, packages: Path | None = None, user: str = "") -> Path:
+    """Write an image as `docker save` does. It has this machine's shell and Python, and nothing of prime.
+
+    Args:
+        path: the file to write.
+        name: the image's name and tag.
+        packages: a virtual environment whose packages and commands it has. None: it has uv instead.
+        user: its user; "" = root.
+    """
+    layer = _layer(packages)
     system = {"os": "linux", "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]}
     rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]}
-    config = {**system, "config": {"Env": ["PATH=/usr/bin"]}, "rootfs": rootfs}
-    manifest = [{"Config": "config.json", "RepoTags": [IMAGE], "Layers": ["layer.tar"]}]
+    config = {**system, "config": {"Env": ["PATH=/env/bin:/usr/bin"], "User": user}, "rootfs": rootfs}
+    manifest = [{"Config": "config.json", "RepoTags": [name], "Layers": ["layer.tar"]}]
     texts = {"config.json": json.dumps(config).encode(), "manifest.json": json.dumps(manifest).encode()}
     with tarfile.open(path, "w") as archive:
-        for name, data in {**texts, "layer.tar": layer}.items():
-            member = tarfile.TarInfo(name)
+        for file, data in {**texts, "layer.tar": layer}.items():
+            member = tarfile.TarInfo(file)
             member.size = len(data)
             archive.addfile(member, io.BytesIO(data))
     return path
 
 
-def _layer() -> bytes:
+def _layer(packages: Path | None) -> bytes:
     library = Path(sysconfig.get_path("stdlib"))
-    programs = {"sh": Path("/bin/sh"), "python3": Path(sys.executable), "uv": Path(sys.executable).with_name("uv")}
-    command = ["ldd", *programs.values(), *library.glob("lib-dynload/*.so")]
+    programs = {"sh": Path("/bin/sh"), "python3": Path(sys.executable)}
+    programs |= {} if packages else {"uv": Path(sys.executable).with_name("uv")}
+    modules = [*library.glob("lib-dynload/*.so"), *(packages.rglob("*.so") if packages else ())]
+    command = ["ldd", *programs.values(), *modules]
     linked = set(re.findall(r"(/\S+) \(", subprocess.run(command, capture_output=True, text=True, check=True).stdout))
     files = {
         **{f"usr/bin/{name}": program for name, program in programs.items()},
@@ -139,4 +148,18 @@ def _layer() -> bytes:
             archive.addfile(member)
         for name, file in files.items():
             archive.add(file, name, filter=lambda one: None if _LEFT_OUT.fullmatch(Path(one.name).name) else one)
+        if packages:
+            _add_environment(archive, packages, f"lib/{library.name}/site-packages")
     return layer.getvalue()
+
+
+def _add_environment(archive: tarfile.TarFile, source: Path, packages: str) -> None:
+    """Add a virtual environment as /env."""
+    archive.add(source / packages, f"env/{packages}")
+    for file in source.glob("bin/*"):
+        if not file.name.startswith("python"):
+            archive.add(file, f"env/bin/{file.name}")
+    python, settings, text = tarfile.TarInfo("env/bin/python3"), tarfile.TarInfo("env/pyvenv.cfg"), b"home = /usr/bin\n"
+    python.type, python.linkname, settings.size = tarfile.SYMTYPE, "/usr/bin/python3", len(text)
+    archive.addfile(python)
+    archive.addfile(settings, io.BytesIO(text))

@@ -11,9 +11,13 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final
 
+import pytest
+
 from agent.client import path
 from agent.config.task_environment import DEVELOPMENT
+from agent.project.children import interpreter
 from tests.e2e.agents import AgentProcess
+from tests.e2e.cluster import wait_final
 from tests.effort import effort
 from tests.plugins.real_packages import CACHE
 from tests.waiting import until
@@ -21,6 +25,7 @@ from tests.waiting import until
 VERSIONS: Final = os.environ.get("AIRFLOW_VERSIONS", "").split() or effort(
     short=["2.11.2", "3.3.2"], long=["2.10.5", "2.11.2", "3.2.2", "3.3.2"]
 )
+long = pytest.mark.skipif(effort(short=True, long=False), reason="`make long` runs it")
 OPTIONS: Final = ("--python-cache", str(CACHE), "--task-environment", ",".join(("PATH", *DEVELOPMENT)))
 """For an agent that shares its packages with the command line."""
 AT: Final = "2026-03-02T02:00:00Z"
@@ -60,6 +65,15 @@ class DagProject:
         assert code in (None, done.returncode), done.stderr + done.stdout
         return done.stderr + done.stdout
 
+    def python(self) -> Path:
+        """Return the interpreter that has the project's requirements."""
+        scratch = self.root.with_name("scratch")
+        (scratch / "in").mkdir(parents=True, exist_ok=True)
+        shutil.copy(self.root / "requirements.txt", scratch / "in")
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv("PRIME_PYTHON_CACHE", str(CACHE))
+            return Path(interpreter(scratch, {"REQUIREMENTS": "requirements.txt", "UV_COMPILE_BYTECODE": "1"})[0])
+
     def apply(self) -> None:
         """Set the secrets, and apply the DAGs."""
         self.prime("secret", "import", "-", text="".join(f"{name}={value}\n" for name, value in SECRETS.items()))
@@ -72,7 +86,7 @@ class DagProject:
 
     def result(self, run_id: str) -> tuple[str, dict[str, list[str]]]:
         """Wait for a run. Return its state, and by state the instances that stand for Airflow's."""
-        run, found = self.agent.wait_final(run_id, PATIENCE_S), {}
+        run, found = wait_final(self.agent.client(), run_id, PATIENCE_S), {}
         for one in run["instances"]:
             if one["type"] == "task" and not one["items"] and not one["name"].endswith("-expand"):
                 found.setdefault(one["state"], []).append(one["name"])
@@ -95,3 +109,12 @@ class DagProject:
     def log(self, run_id: str, instance: str) -> list[str]:
         """Return the lines of an instance's last attempt."""
         return self.agent.output(run_id, instance).decode().splitlines()
+
+    def logs(self, run_id: str) -> str:
+        """Return the logs of all attempts of a run."""
+        return "".join(
+            f"-- {one['name']}, attempt {attempt['number']}: {attempt['state']} {attempt['message']}\n"
+            + self.agent.output(run_id, one["name"], attempt=attempt["number"]).decode()
+            for one in self.agent.run(run_id)["instances"]
+            for attempt in one["attempts"]
+        )

@@ -10,12 +10,11 @@ import pytest
 
 from agent.client import path
 from tests.e2e.agents import AgentProcess
-from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject
+from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject, long
 from tests.effort import effort
 from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(1800)
-long = pytest.mark.skipif(effort(short=True, long=False), reason="`make long` runs it")
 MENDED = """\
 from datetime import datetime
 from shared import DAG, mark, task  # for airflow

@@ -1,0 +1,84 @@
+"""DAGs in containers of Docker and Kubernetes, from an image that has Airflow and no installer."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from agent.client import path
+from tests.e2e import python_jobs
+from tests.e2e.agents import AgentProcess
+from tests.e2e.conftest import Start
+from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject, long
+from tests.executors.pods.rules import RIGHTS
+from tests.kubernetes_cluster import NoCluster, load, own_cluster, without_cluster
+
+pytestmark = [pytest.mark.timeout(1800), pytest.mark.docker, long]
+IMAGE: Final = "prime-test-airflow:1"
+USER: Final = 50000  # as in Airflow's own image. It has no name and no home here
+
+
+@pytest.fixture
+def cluster() -> Iterator[Path]:
+    with ExitStack() as stack:
+        try:
+            directory = stack.enter_context(own_cluster())
+        except NoCluster as reason:
+            without_cluster(reason)
+        yield directory
+
+
+def project_for(executor: str, agent: AgentProcess, root: Path, version: str) -> DagProject:
+    """Apply the project with an executor, and write its image to `image.tar`."""
+    project = DagProject(root, agent, version, ["basics.py", "contained.py"])
+    settings = json.loads((project.root / "optimus.yaml").read_text())
+    settings["project"]["variables"]["marks"] = "/tmp"
+    (project.root / "optimus.yaml").write_text(json.dumps(settings))
+    basics = project.root / "dags/basics.py"  # its trigger does not see what the container before it has marked
+    basics.write_text(basics.read_text().replace('awaited="remote.submitted"', 'awaited="."'))
+    (project.root / "dags/this.yaml").write_text(f'task: {{executor: {executor}, config: {{IMAGE: "{IMAGE}"}}}}\n')
+    project.apply()
+    python_jobs.save_image(root / "image.tar", IMAGE, project.python().parents[1], str(USER))
+    return project
+
+
+def check_runs(project: DagProject) -> None:
+    contained = project.start("contained")
+    assert project.result(contained) == ("success", {"success": "large read"}), project.logs(contained)
+    (read,) = project.agent.client().get(path("runs", contained, "outputs"), instance="read")["outputs"]
+    assert read["outputs"]["return_value"] == [100_004, "xrows", "lake.example.com", USER]
+    basics = project.start("basics", unit="kg")
+    states = {"success": "choose invert.0 join left remote sizes", "failed": "invert.1", "skipped": "right"}
+    assert project.result(basics) == ("failed", {**states, "upstream_failed": "strict"}), project.logs(basics)
+    instances = {one["name"]: one for one in project.agent.run(basics)["instances"]}
+    assert (len(instances["invert.1"]["attempts"]), instances["dag-callbacks"]["state"]) == (2, "success")
+    assert project.log(basics, "sizes")[0] == "counting in kg"
+    assert project.log(basics, "invert.1")[-1] == "ZeroDivisionError: division by zero"
+
+
+def test_airflow_2_runs_in_docker(start_agent: Start, docker_host: str, tmp_path: Path) -> None:
+    agent = start_agent("a", "--executors", "docker", "--pull", "never", *OPTIONS, DOCKER_HOST=docker_host)
+    project = project_for("docker", agent, tmp_path, min(VERSIONS))
+    docker = ["docker", "--host", docker_host, "image"]
+    subprocess.run([*docker, "load", "--input", tmp_path / "image.tar"], check=True)
+    try:
+        check_runs(project)
+    finally:
+        subprocess.run([*docker, "rm", "--force", IMAGE], check=False)
+
+
+def test_airflow_3_runs_in_restricted_pods(cluster: Path, start_agent: Start, tmp_path: Path) -> None:
+    pods = ("--kubernetes-pod-template", str(RIGHTS.with_name("pod-template.yaml")))
+    pods += ("--kubernetes-callback-host", (cluster / "host").read_text().strip())
+    options = ("--executors", "kubernetes", "--pull", "never", *pods, *OPTIONS)
+    agent = start_agent("a", *options, KUBECONFIG=str(cluster / "kubeconfig"))
+    project = project_for("kubernetes", agent, tmp_path, max(VERSIONS))
+    with (tmp_path / "image.tar").open("rb") as image:
+        load(cluster, image)
+    check_runs(project)
