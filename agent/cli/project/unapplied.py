@@ -55,8 +55,6 @@ def note_difference(client: Client, project: str, name: str) -> None:
     job = _job_called(folder, name) if folder and folder.project and folder.project.name == project else None
     if folder is None or job is None:
         return
-    from agent.jobspec.dbt_models import ASSET as MODELS
-
     file = folder.shown(job.file.path)
     url = ["projects", project, "namespaces", job.namespace, "plan"]
     try:
@@ -65,8 +63,12 @@ def note_difference(client: Client, project: str, name: str) -> None:
         if error.problems:
             formatting.note(f"note: the applied job runs, not {file}: `prime job validate` shows its errors")
         return  # other refusals are reported for the run itself
+    if plan["name"] != name or plan["effect"] != "changed":
+        return
+    from agent.jobspec.dbt_models import ASSET as MODELS
+
     names = [*(change["what"] for change in plan["changes"]), *plan["texts"]]
-    if plan["name"] == name and plan["effect"] == "changed" and names != [f"assets/{MODELS}"]:
+    if names != [f"assets/{MODELS}"]:
         what = listed([one for one in names if one != f"assets/{MODELS}"])
         formatting.note(
             f"note: the applied job runs, and {file} differs from it{what and f' in {what}'}: "
