@@ -127,6 +127,7 @@ def test_sensors_and_triggers_succeed_time_out_fail_and_skip(project: DagProject
     assert project.result(run) == ("failed", states)
     counts = [len(project.marked(name)) for name in ("pokes", "late.submitted", "late.failed", "broken.submitted")]
     assert counts == [2, 1, 1, 2]
+    assert project.log(run, "late")[-1].endswith("Trigger timeout")
     assert "OSError: the service is gone" in "\n".join(project.log(run, "broken"))
     kept = project.agent.client().get(path("runs", run, "outputs"), instance="ended", attempt=1)["outputs"][0]
     assert ("FileAppears" in kept["outputs"]["_"], "k3y" in json.dumps(kept)) == (True, False)
@@ -164,7 +165,7 @@ def test_a_dag_starts_another_once_for_each_run_id_and_waits_for_it(project: Dag
 @long
 def test_what_prime_cannot_store_or_do_fails_the_task_with_the_reason(project: DagProject) -> None:
     run = project.start("limits")
-    failed = "changes killed large secret secret_of_env slow"
+    failed = "changes killed large secret secret_of_env slow tells"
     assert project.result(run) == ("failed", {"success": "odd read", "failed": failed})
     causes = {name: project.log(run, name)[-1] for name in failed.split()}
     assert causes["changes"] == "prime does not support the request PutVariable of Airflow"
@@ -174,6 +175,8 @@ def test_what_prime_cannot_store_or_do_fails_the_task_with_the_reason(project: D
         True,
         True,
     )
+    assert ("***" in project.log(run, "tells"), causes["tells"]) == (True, "ValueError: ***")
+    assert "of-a-backend" not in "".join(project.log(run, "tells"))
     assert causes["slow"].startswith("AirflowTaskTimeout")
     assert (project.marked("killed"), project.marked("odd")) == ([True], [[["b", "a"], [1, 2]]])
     assert "the secret AIRFLOW_VAR_API_KEY" in project.prime("run", "logs", run, "--instance", "secret")

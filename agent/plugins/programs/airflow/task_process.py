@@ -8,9 +8,9 @@ import re
 import sys
 import tempfile
 import traceback
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from types import TracebackType
-from typing import Any, Final
+from typing import Any, Final, TextIO
 
 BOOKKEEPING: Final = (
     "::group::",
@@ -57,10 +57,29 @@ class Start:
         gc.enable()
 
 
+class _Masked:
+    """A stream that masks what Airflow knows to be secret."""
+
+    def __init__(self, stream: TextIO, redact: Callable[[str], str]) -> None:
+        self._stream, self.redact = stream, redact
+
+    def write(self, text: str) -> int:
+        self._stream.write(self.redact(text))
+        return len(text)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._stream, name)
+
+
+def mask_output(redact: Callable[[str], str]) -> None:
+    """Mask what a task prints, as Airflow does. prime does not know the values of a secrets backend."""
+    sys.stdout, sys.stderr = _Masked(sys.stdout, redact), _Masked(sys.stderr, redact)
+
+
 def cause_of(error: object) -> str:
-    """Return one line that names an error."""
+    """Return one line that names an error, masked as the output is."""
     text = f"{type(error).__name__}: {error}" if isinstance(error, BaseException) else str(error)
-    return " ".join(text.split())[:1000]
+    return " ".join(getattr(sys.stdout, "redact", str)(text).split())[:1000]
 
 
 def own_part(error: BaseException) -> tuple[type[BaseException], BaseException, TracebackType | None]:

@@ -19,7 +19,7 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 from . import deferral, home
-from .task_process import BOOKKEEPING, Start, call_back, cause_of, debug, own_part
+from .task_process import BOOKKEEPING, Start, call_back, cause_of, debug, mask_output, own_part
 
 SUPPORTED: Final = ("2.10", "2.11")
 _MODELS: Final = ("dagrun", "dag", "dataset", "connection", "variable", "xcom", "taskfail", "taskinstancehistory")
@@ -101,7 +101,7 @@ def run_task(order: Mapping[str, Any], start: Start) -> None:
 
 def _plain_log() -> None:
     """Send the task's log to the standard output, without Airflow's bookkeeping."""
-    from airflow.utils.log.secrets_masker import _secrets_masker
+    from airflow.utils.log.secrets_masker import _secrets_masker, redact
 
     def keep(record: logging.LogRecord) -> bool:
         if record.exc_info and record.exc_info[1] is not None:
@@ -109,6 +109,7 @@ def _plain_log() -> None:
         return not str(record.msg).removeprefix("%s").startswith(BOOKKEEPING)
 
     handler = logging.StreamHandler(sys.stdout)
+    mask_output(redact)
     handler.setFormatter(logging.Formatter(os.environ["AIRFLOW__LOGGING__LOG_FORMAT"]))
     handler.addFilter(keep)
     handler.addFilter(_secrets_masker())
@@ -124,6 +125,7 @@ class _Task:
         from airflow import settings
         from airflow.utils.dag_parsing_context import _airflow_parsing_context_manager
 
+        settings.MASK_SECRETS_IN_LOGS = True
         self._ask, self._own, self._details = channel.ask, details["ti"], details
         file = os.path.join(settings.DAGS_FOLDER, details["dag_rel_path"])  # noqa: PTH118
         with _airflow_parsing_context_manager(dag_id=self._own["dag_id"], task_id=self._own["task_id"]):

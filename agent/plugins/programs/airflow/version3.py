@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import sys
+import traceback
 from collections.abc import Mapping
 from typing import Any, Final
 
 from . import deferral, home
-from .task_process import BOOKKEEPING, Start, call_back, cause_of, debug, own_part
+from .task_process import BOOKKEEPING, Start, call_back, cause_of, debug, mask_output, own_part
 
 SUPPORTED: Final = ("3.2", "3.3", "3.4")
 
@@ -70,14 +71,17 @@ def _ask(kind: str, **fields: object) -> None:
 def _plain_log() -> None:
     """Leave Airflow's bookkeeping out of the log, and the ids that it adds to every line."""
     import structlog
+    from airflow.sdk._shared.secrets_masker import redact
 
     def keep(_logger: object, _method: str, event: dict[str, Any]) -> dict[str, Any]:
         if str(event.get("event")).startswith(BOOKKEEPING):
             raise structlog.DropEvent
         if event.get("exc_info") is True and (error := sys.exc_info()[1]) is not None:
-            event["exc_info"] = own_part(error)
+            del event["exc_info"]
+            event["exception"] = redact("".join(traceback.format_exception(*own_part(error))).rstrip())
         return event
 
+    mask_output(redact)
     structlog.contextvars.clear_contextvars()
     structlog.get_config()["processors"].insert(0, keep)
 

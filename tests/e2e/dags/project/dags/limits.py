@@ -6,7 +6,7 @@ import time
 from datetime import datetime, timedelta
 
 from remote import Remote
-from shared import DAG, CronDataIntervalTimetable, Variable, mark, marks, standard, task
+from shared import DAG, BaseHook, CronDataIntervalTimetable, Variable, mark, marks, standard, task
 
 with DAG("limits", schedule=None):
     task(lambda: "x" * 2**20, task_id="large")()
@@ -27,7 +27,14 @@ with DAG("limits", schedule=None):
     def read(value):
         mark("odd", [list(value), value["a"]])
 
+    @task
+    def tells():
+        os.environ["AIRFLOW_CONN_VAULT"] = "generic://user:of-a-backend@host"  # unknown to prime
+        print(password := BaseHook.get_connection("vault").password)
+        raise ValueError(password)
+
     slow()
+    tells()
     read(odd())
 
 with DAG(
