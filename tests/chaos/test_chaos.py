@@ -124,15 +124,14 @@ def findings(*, quick: bool) -> dict[str, str | None]:
 
 
 @pytest.mark.timeout(900)  # the first waits for the whole search
-@pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=[] if name in QUICK else [pytest.mark.slow]) for name in ALL]
-)
+@pytest.mark.parametrize("name", [name for name in ALL if name in QUICK or effort(short=False, long=True)])
 def test_a_bug_that_is_there_on_purpose_is_found(name: str) -> None:
     found = findings(quick=name in QUICK)[name] or "nothing fails"
     wanted = SAID.get(name, "(P2)" if name == "a repeated request is another one" else "(P3)")
     assert wanted in found, f"replay with: python -m tests.chaos --bug '{name}'"
 
 
+@pytest.mark.slow
 def test_work_that_must_not_run_twice_is_not_begun_again_after_a_power_cut_p3() -> None:
     cuts = tuple(Strike(at_ms, Trouble.REBOOT, at_ms) for at_ms in range(6_000, 60_000, 6_000))
     outcome = run(replace(tense(0, 60.0), strikes=cuts, schedules=True))

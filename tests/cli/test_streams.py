@@ -229,6 +229,8 @@ event list
 event retry 12345678
 problems
 problems dismiss nobody --reason why
+table list
+table show noise
 pool set nobody 1
 pool list
 pool reset nobody
@@ -298,7 +300,7 @@ def test_no_command_is_left_out() -> None:
 @pytest.fixture
 def loud(applied: Prime, folder: Path) -> dict[str, str]:
     """Ids of what was run of a job whose output is made for terminals."""
-    shell_job(folder, "loud", LOUD)
+    shell_job(folder, "loud", LOUD, "writes: [noise]\n")
     assert applied("job", "apply").code == 0
     runs = [applied("job", "run", "loud", "--wait", "-o", "json").json()["run"]["id"] for _ in range(2)]
     pipeline = applied("job", "run", "loud", "--pipeline", "--wait", "-o", "json").json()["pipeline"]["id"]

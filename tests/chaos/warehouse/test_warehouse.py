@@ -29,7 +29,7 @@ from tests.reference.keys import JOB
 
 pytestmark = pytest.mark.no_cover
 
-SEEDS = (0, 1, 2, 5)  # every sixth seed, from 5 on, has workspaces
+SEEDS = effort(short=(0, 1, 5), long=(0, 1, 2, 5))  # every sixth seed, from 5 on, has workspaces
 HARNESS = {"__main__", "api", "cluster", "mutants", "run", "shared_files", "test_warehouse", "work"}
 
 
@@ -60,9 +60,9 @@ def test_the_warehouse_agrees_with_prime_whatever_users_do() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("first", range(0, effort(short=10, long=200), 10))
+@pytest.mark.parametrize("first", range(0, effort(short=5, long=200), 5))
 def test_repairs_after_a_burst_of_actions_are_safe_and_end(first: int) -> None:
-    assert " 0 failures" in warehouse("--days", 4, "--varied", "--seeds", *range(first, first + 10))
+    assert " 0 failures" in warehouse("--days", 4, "--varied", "--seeds", *range(first, first + 5))
 
 
 @pytest.mark.slow
@@ -70,16 +70,17 @@ def test_a_run_that_waits_behind_a_repair_keeps_a_deadline_p1() -> None:
     assert " 0 failures" in warehouse("--seeds", 41, "--days", 2, "--burst", 3, "--busy")
 
 
+@pytest.mark.slow
 def test_a_seed_is_the_same_story_each_time() -> None:
     one, other, _summary = warehouse("--everything", "--seeds", 0, 0).split("\n\n")
     assert one == other
 
 
 @pytest.mark.slow
-def test_each_fault_whose_mend_is_taken_out_is_found() -> None:
-    failures = [line for line in warehouse("--bug", "all").splitlines() if line.startswith("seed ")]
-    for mutant, failure in zip(MUTANTS.values(), failures, strict=True):
-        assert mutant.finding in failure
+@pytest.mark.parametrize("name", effort(short=list(MUTANTS)[:3:2], long=list(MUTANTS)))
+def test_a_fault_whose_mend_is_taken_out_is_found(name: str) -> None:
+    (failure,) = (line for line in warehouse("--bug", name).splitlines() if line.startswith("seed "))
+    assert MUTANTS[name].finding in failure
 
 
 def keys_of(value: object, path: str = "") -> Iterator[str]:

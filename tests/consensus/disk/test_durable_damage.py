@@ -30,6 +30,7 @@ from tests.consensus.durable_model import (
     state,
 )
 from tests.consensus.faulty_disk import FaultyDisk
+from tests.effort import effort
 
 
 @pytest.fixture
@@ -65,10 +66,10 @@ def hurt(disk: FaultyDisk, path: Path, text: bytes = b"state after") -> None:
 
 @pytest.mark.slow
 def test_p9_no_flipped_bit_of_a_closed_log_loses_or_changes_anything(finished: Run) -> None:
-    expected, refusals, mended = finished.expected, 0, 0
+    expected, refusals, mended, stride = finished.expected, 0, 0, effort(short=3, long=1)
     for path in finished.disk.names():
         for at, byte in enumerate(finished.disk.content(path)):
-            if byte == 0 and at % 16:
+            if at % stride or (byte == 0 and at % 16):
                 continue
             disk = finished.disk.clone(at)
             disk.flip(path, at * 8 + at % 8)
@@ -88,8 +89,8 @@ def test_p9_no_flipped_bit_of_a_closed_log_loses_or_changes_anything(finished: R
             data = b"".join(log.read_snapshot())
             assert data == state(index, len(data))
             log.close()
-    assert refusals > 500
-    assert mended > 500
+    assert refusals > 500 // stride
+    assert mended > 500 // stride
 
 
 # -- snapshots ---------------------------------------------------------------------------------------------------------
