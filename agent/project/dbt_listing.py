@@ -142,7 +142,7 @@ def _from_disk(
         scratch = Path(name).resolve()
         machine = _of_this_machine(scratch)
         cached = Path(machine["PRIME_CACHE"], "dbt-models", f"{key}.json")
-        with suppress(OSError, ValueError):  # it is not there, or a crash has cut it
+        with suppress(OSError, ValueError):  # the file is missing, or incomplete after a crash
             dbt_models.decode(data := cached.read_bytes())
             cached.touch()
             return data

@@ -306,7 +306,9 @@ def check(folder: Folder, job: FolderJob, *, elsewhere: bool = False) -> tuple[P
 def with_models(job: FolderJob) -> tuple[FolderJob, list[Problem]]:
     """Return a job with the asset of its dbt models, if it asks for them, and the problems of their listing."""
     folder, file = job.folder, job.file
-    if not job.may_have_models or folder is None or folder.project is None or file.parsed.job is None:
+    if not job.may_have_models or file.parsed.job is None:
+        return job, []
+    if folder is None or folder.project is None:  # dbt needs the project's variables
         return job, []
     from agent.project.dbt_listing import list_models
 

@@ -36,7 +36,7 @@ def test_a_shell_job_a_query_and_a_shell_job_run_in_order_through_their_tables(a
     }
     for name, keys in jobs.items():
         job = {"version": 3, "name": name, "owner": "o", "schedule": {**SCHEDULE, "end_date": "2024-01-01T12:00"}}
-        job |= {**keys, "behavior": {"catch_up": True}, "task": {**keys["task"], "window": {"size": "1d"}}}  # type: ignore[dict-item]
+        job |= {**keys, "behavior": {"catch_up": True}, "task": {**keys["task"], "window": {"size": "1d"}}}
         (folder / "jobs" / name).mkdir()
         (folder / "jobs" / name / "job.yaml").write_text(json.dumps(job))
     (folder / "jobs" / "report_jobs.py").write_text(PYTHON)

@@ -247,7 +247,7 @@ def _texts(texts: Mapping[str, str]) -> Iterator[str]:
 
 
 def _past_ticks(job: Mapping[str, Any]) -> Iterator[str]:
-    """Yield what becomes of the data that a job has written."""
+    """Yield the lines that say which past ticks of a job keep their data, and which become stale."""
     if kept := job.get("ticks_with_data"):
         yield f"    it has {count(kept, 'tick')} with data; if that data is wrong, a new `revision` outdates it"
     if revision := job.get("revision"):

@@ -160,11 +160,17 @@ class Translation:
 
     def _judges(self, task: Task) -> bool:
         """Return whether the attempt applies the trigger rule. The run table sees neither items nor setups."""
-        if task.rule == "always" and task.length is None:
+        if task.length is not None:
+            return True
+        if task.rule == "always":
             return False
-        after_items = any(self.dag.tasks[one].length is not None for one in task.after)
-        has_setups = task.rule == "all_done_setup_success" or not {*task.setups} <= {*task.after}
-        return after_items or has_setups or task.length is not None or bool(task.setups and task.rule != "all_success")
+        if any(self.dag.tasks[one].length is not None for one in task.after):
+            return True
+        if task.rule == "all_done_setup_success":  # a teardown
+            return True
+        if task.rule == "all_success":  # it covers the setups directly before the task
+            return not {*task.setups} <= {*task.after}
+        return bool(task.setups)
 
     def _for_attempts(self, task_id: str, task: Task) -> dict[str, Any]:
         kept = ("after", "rule", "length", "group", "empty", "setup", "setups", "past", "reports", "assets")

@@ -111,7 +111,7 @@ class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `command`: repairs the ticks of the selected jobs, their stale upstream ticks, and the root's marked ticks.
     - `narrowed`: the group has other jobs too, and `command` need not repair them.
     - `advice`: what to know before typing `command`.
-    - `revision`: that of the job, as long as it has ticks of an earlier one; else null.
+    - `revision`: the job's revision, if an earlier revision has written some of its ticks. Otherwise null.
     - `tables`: the first of the `table_count` tables that the stale jobs write.
     """
 

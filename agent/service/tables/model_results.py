@@ -64,12 +64,15 @@ async def newest_result(context: Context, queries: Queries, job: JobKey, namespa
     runs = (await queries.page(RunFilter(project=job[0], namespace=namespace, job=job[1]), RUNS)).runs
     ended = ((run, attempt) for run in runs if (attempt := _last_ended(run, model)) is not None)
     run, attempt = max(ended, key=lambda found: found[1].finished_at_ms or 0, default=(None, None))
+    unknown = ModelView(id=model.id, result=UNKNOWN, failed_tests=[])
+    if run is None or attempt is None:
+        return unknown
     try:
-        if run is not None and attempt is not None and attempt.outputs and await _had(context, queries, run, model):
+        if attempt.outputs and await _had(context, queries, run, model):
             return view_of(model, msgspec.json.decode(await context.load(attempt.outputs), type=Outputs))
     except (BlobError, Refusal, ValueError) as error:  # retention is deleting the run, or dbt has not written them
         log.debug("the outputs of a run are not available", extra={"job": "/".join(job), "error": str(error)})
-    return ModelView(id=model.id, result=UNKNOWN, failed_tests=[])
+    return unknown
 
 
 def _last_ended(run: Run, model: Model) -> Attempt | None:

@@ -1,6 +1,6 @@
 """The reader of a folder of DAG files. The command line runs it with the project's Airflow, and gets plain JSON.
 
-It reports facts. `agent/project/airflow/` decides what becomes of them.
+It only reports facts. `agent/project/airflow/` makes the jobs, refusals and warnings from them.
 """
 
 from __future__ import annotations
@@ -220,7 +220,9 @@ def _any_of(condition: Any) -> list[str] | None:
     if _uri(condition):
         return None if getattr(condition, "watchers", None) else [condition.uri]
     parts = [] if "Alias" in _kind(condition) else [_any_of(part) for part in getattr(condition, "objects", [])]
-    if not parts or None in parts or (_kind(condition).endswith("All") and len(parts) > 1):
+    if not parts or None in parts:
+        return None
+    if _kind(condition).endswith("All") and len(parts) > 1:  # A & B
         return None
     return [uri for part in parts for uri in part or ()]
 
@@ -260,5 +262,7 @@ def _connections(dag: Any) -> Iterator[str]:
     """Yield the Connections that operators name, also by default."""
     for task in dag.tasks:
         for name, value in {**getattr(task, "__dict__", {}), **getattr(task, "partial_kwargs", {})}.items():
-            if name.endswith("conn_id") and isinstance(value, str) and value and "{{" not in value:
+            if not name.endswith("conn_id") or not isinstance(value, str):
+                continue
+            if value and "{{" not in value:  # a template gives its name only in a run
                 yield secret_name(CONNECTION, value)

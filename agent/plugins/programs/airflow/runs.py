@@ -41,7 +41,7 @@ class Run:
 
     def __init__(self, runs: Runs, dag_id: str, summary: Mapping[str, Any]) -> None:
         self._runs, self.dag_id, self._summary = runs, dag_id, summary
-        self._records: dict[str, dict[str, Any]] = {}
+        self.outputs: dict[str, dict[str, Any]] = {}  # by instance, as far as they have been read
         self.id: str | None = summary["id"]
         self.scheduled_at = time_of(summary["scheduled_at"])
         self.is_manual: bool = summary["origin"] == "manual"
@@ -126,22 +126,22 @@ class Run:
         """Return the records of a task by map index, in order. index: only this one."""
         step = step_name(task_id)
         found = {at: one for at, one in self._instances.get(step, {}).items() if index in (None, at)}
-        if len(found) > 1 and any(one["name"] not in self._records for one in found.values()):
+        if len(found) > 1 and any(one["name"] not in self.outputs for one in found.values()):
             self._read(f"instance={step}")  # all items that have succeeded
         return {at: decode(self._outputs(one), self._runs.secrets) for at, one in sorted(found.items())}
 
     def _outputs(self, instance: Mapping[str, Any]) -> dict[str, Any]:
         name, last = instance["name"], instance["attempts"][-1] if instance["attempts"] else None
-        if name not in self._records and instance["state"] not in ("pending", "upstream_failed"):
+        if name not in self.outputs and instance["state"] not in ("pending", "upstream_failed"):
             if last is not None and last["outputs"]:
                 self._read(f"instance={name}&attempt={last['number']}")
             elif last is None and instance["state"] == "success":  # a repair has kept it
                 self._read(f"instance={name}")
-        return self._records.get(name, {})
+        return self.outputs.get(name, {})
 
     def _read(self, query: str) -> None:
         found = self._runs.request(f"runs/{self.id}/outputs?{query}")["outputs"]
-        self._records.update({one["instance"]: one["outputs"] for one in found})
+        self.outputs.update({one["instance"]: one["outputs"] for one in found})
 
 
 def _state_of(instance: Mapping[str, Any]) -> str | None:
@@ -187,7 +187,7 @@ class Runs:
         summary = {**view, "by_task": view["requested_by"].startswith("task:"), "instances": states}
         run = Run(self, self._dag_id, {**summary, "window": detail["window"], "state": "running"})
         run.detail = detail
-        run._records = given  # noqa: SLF001
+        run.outputs = given
         return run
 
     def listed(self, dag_id: str, **query: datetime) -> Iterator[Run]:

@@ -15,6 +15,7 @@ import threading
 import traceback
 from collections.abc import Iterable, Mapping
 from functools import cached_property, partial
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final
 
@@ -51,8 +52,7 @@ def load_folder(path: str, seen: set[str], *, safe_mode: bool = True) -> Any:
     from airflow.models.dagbag import DagBag
 
     scratch = os.environ["AIRFLOW__DATABASE__SQL_ALCHEMY_CONN"].removeprefix("sqlite:///")
-    if os.path.exists(scratch):  # noqa: PTH110  from the process that was killed
-        os.remove(scratch)  # noqa: PTH107
+    Path(scratch).unlink(missing_ok=True)  # a killed process leaves its file
     _create_tables()
     home.find_secrets_by_name(seen)
     return DagBag(path, include_examples=False, safe_mode=safe_mode)
@@ -127,7 +127,7 @@ class _Task:
 
         settings.MASK_SECRETS_IN_LOGS = True
         self._ask, self._own, self._details = channel.ask, details["ti"], details
-        file = os.path.join(settings.DAGS_FOLDER, details["dag_rel_path"])  # noqa: PTH118
+        file = str(Path(settings.DAGS_FOLDER, details["dag_rel_path"]))
         with _airflow_parsing_context_manager(dag_id=self._own["dag_id"], task_id=self._own["task_id"]):
             bag = load_folder(file, set(), safe_mode=False)
         if self._own["dag_id"] not in bag.dags:
@@ -395,7 +395,7 @@ def _reach_triggered_dags(operators: Any, ask: Any) -> None:
             raise DagRunAlreadyExists(run, execution_date, run_id)
         return run
 
-    def execute_complete(operator: Any, context: Any, event: Any) -> None:  # noqa: ARG001
+    def execute_complete(operator: Any, context: Any, event: Any) -> None:  # noqa: ARG001  Airflow passes it
         if count(operator.trigger_dag_id, event[1]["execution_dates"], operator.failed_states):
             raise AirflowException(f"{operator.trigger_dag_id} has ended in one of the states {operator.failed_states}")
 
