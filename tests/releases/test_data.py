@@ -215,13 +215,12 @@ def test_the_run_that_the_release_left_waiting_ends_and_the_database_gets_it(
     assert agent.wait_final(waiting)["state"] == "success"
     assert b"ended by a later version" in agent.output(waiting)
     with closing(sqlite3.connect(root / "mirror.db")) as database:
-        until_s = time.monotonic() + 60
-        while not database.execute("SELECT 1 FROM prime_runs WHERE run_id = ?", [waiting]).fetchone():
-            assert time.monotonic() < until_s, "the run is not in the database"
-            time.sleep(0.05)
-        mirrored = {run_id for (run_id,) in database.execute("SELECT run_id FROM prime_runs")}
+        runs = manifest(root)["runs"].keys()  # that of a repair waits at the gate too, and may end later
+        until(
+            lambda: runs <= {run_id for (run_id,) in database.execute("SELECT run_id FROM prime_runs")},
+            "every run of the release in the database",
+        )
         assert database.execute("SELECT * FROM prime_gaps").fetchall() == []
-    assert manifest(root)["runs"].keys() <= mirrored
 
 
 @pytest.mark.parametrize("root", ["0.21.0"], indirect=True)
