@@ -143,12 +143,29 @@ async def test_a_problem_and_an_alert_name_the_step_that_has_failed_the_run(tmp_
 
 
 @in_loop
-async def test_a_repair_keeps_the_finished_steps_of_a_changed_dag_and_shows_their_outputs(tmp_path: Path) -> None:
+async def test_a_repair_keeps_finished_steps_with_their_outputs_after_shared_code_was_corrected(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
-        own = {"PRIME_AIRFLOW": "task"}
-        await ran(house, graph(a=step(config=own), b=step("a", query="broken", config=own)))
-        house.written.clear()
-        await house.apply(graph(a=step(query="v2", config=own), b=step("a", config=own)))
+        own, keys = {"FILE": "lib/etl.py"}, {"files": ["lib"]}
+        house.files, house.down = {"etl.py": "wrong", "helper.py": "wrong"}, {"dag.b"}
+        await ran(house, graph(keys, a=step(config=own), b=step("a", config=own)))
+        house.files, house.down, house.written = {"etl.py": "right", "helper.py": "right"}, set(), []
+        first = step(config=own, retry={"count": 2}, priority_weight=3, decides=False)
+        await house.apply(graph(keys, a=first, b=step("a", config=own)))
         assert ((await house.repair())["state"], taken(house)) == ("success", ["b"])
         found = await house.agent.ok("GET", f"/api/v1/runs/{(await house.run('dag'))['id']}/outputs")
         assert [(one["instance"], one["attempt"]) for one in found["outputs"]] == [("a", 0), ("b", 1)]
+
+
+@in_loop
+async def test_a_finished_step_runs_again_if_its_own_file_or_the_revision_has_changed(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        steps = {"a": step(config={"FILE": "./lib/a.py"}), "b": step(config={"DIR": "lib/shop"}), "c": step("a", "b")}
+        files = {"a.py": "v1", "shop/model.sql": "v1"}
+        house.files, house.down = files, {"dag.c"}
+        await ran(house, graph({"files": ["lib"]}, **steps))
+        for changed, revision, kept in (("a.py", 1, ["b"]), ("shop/model.sql", 1, ["a"]), ("other.py", 2, [])):
+            house.files = files | {changed: "v2"}
+            await house.apply(graph({"files": ["lib"], "revision": revision}, **steps))
+            assert (await house.plan())[0] == []
+            plan = (await house.agent.ok("POST", "/api/v1/repair-plans", {"stale": True}))["plan"]
+            assert plan["ticks"][0]["keeps"] == kept
