@@ -130,7 +130,7 @@ class Replica:
         self._woken_index, self._woken_s = 0, 0.0  # when `applied` last woke the tasks that wait for a change
         self._routine = True  # all entries since then were
         self._leader_changed = Notify()
-        self._jobs_changed = asyncio.Event()
+        self._table_behind = asyncio.Event()
         self._ends: dict[str, asyncio.Future[None]] = {}  # runs whose end is waited for
         self.forward: Callable[[int, bytes], Awaitable[Applied]] | None = None  # (leader, encoded command)
         self.leader_changes = 0  # number of leaders seen since the start
@@ -423,17 +423,18 @@ class Replica:
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self.history_writer.run_forever(), name="history")
-                group.create_task(self._update_graph_forever(), name="graph")
+                group.create_task(self._derive_forever(), name="derived")
                 await self._failed
         except ExceptionGroup as errors:
             self.driver.fail(errors.exceptions[0])  # a task's; a failure of the driver is set already
             raise self.driver.failure or AgentStopped(str(errors)) from errors
 
-    async def _update_graph_forever(self) -> None:
-        """Update the graph of jobs in slices, so that its next reader need not do that at once."""
+    async def _derive_forever(self) -> None:
+        """Update the sizes of runs and the graph of jobs in slices, so that their next reader need not do it all."""
         while True:
-            await self._jobs_changed.wait()
-            self._jobs_changed.clear()
+            await self._table_behind.wait()
+            self._table_behind.clear()
+            await paced(self.table.size_steps())
             await paced(self.table.graph_steps())
 
     def _on_failed(self, _error: BaseException) -> None:
@@ -468,8 +469,8 @@ class Replica:
     def applied(self) -> None:
         """See `state_machine.Machine`. Most heartbeats apply nothing, and need not wake every loop of the agent."""
         self.applied_at_s = time.monotonic()
-        if self.table.graph_is_behind:
-            self._jobs_changed.set()
+        if self.table.is_behind:
+            self._table_behind.set()
         if not self._routine or self.applied_at_s - self._woken_s >= IDLE_WAKE_S:
             self._woken_s = self.applied_at_s
             self._changed.notify()

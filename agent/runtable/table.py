@@ -55,6 +55,7 @@ _run_decoder: Final = msgspec.msgpack.Decoder(Run)
 
 FREED_AT_ONCE: Final = 1000  # rows and keys
 GRAPH_STEP: Final = 100  # changed jobs
+UNSIZED_MAX: Final = 100  # runs whose encoding is left to the next command that needs it
 
 DERIVED_TICK_ORIGINS: Final = frozenset({Origin.SCHEDULE, Origin.REPLAY, Origin.EXTERNAL})
 
@@ -147,9 +148,15 @@ class Table:
         return self._update_graph() if self._graph is None or self._graph_changes else self._graph
 
     @property
-    def graph_is_behind(self) -> bool:
-        """Whether jobs have changed since the graph was derived."""
-        return bool(self._graph_changes)
+    def is_behind(self) -> bool:
+        """Whether `size_steps` or `graph_steps` have work."""
+        return bool(self._graph_changes) or len(self._unsized) > UNSIZED_MAX
+
+    def size_steps(self) -> Generator[None, None, None]:
+        """Encode the runs that a large command has changed, one with each step. The table may change in between."""
+        while len(self._unsized) > UNSIZED_MAX:
+            self._count_size(*self._unsized.popitem())
+            yield
 
     def graph_steps(self) -> Generator[None, None, None]:
         """Bring the graph up to date, a few jobs with each step. The table may change between the steps."""
@@ -182,8 +189,8 @@ class Table:
         """Note a change as `size` does, and encode the run only when its size or bytes are needed.
 
         A run with a thousand items would else be encoded three times for each. A command that changes thousands of runs
-        leaves this half of its work to a later turn of the event loop. `apply` calls `count_sizes` before each command
-        that may read a size, so no replica sees another one.
+        leaves this half of its work to `size_steps`. `apply` calls `count_sizes` before each command that may read a
+        size, so no replica sees another one.
         """
         self.listing.put(run)
         self.run_changes.add(run.id)

@@ -311,4 +311,4 @@ async def test_the_graph_is_updated_without_a_reader(tmp_path: Path, monkeypatch
     async with shop(tmp_path, monkeypatch) as made:
         await made.agent.replica.propose(c.DeleteJob(0, "p", "n", "raw"))
         await made.agent.replica.propose(c.AdvanceTime(0))
-        assert not made.table.graph_is_behind
+        assert not made.table.is_behind

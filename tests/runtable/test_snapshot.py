@@ -132,3 +132,19 @@ def test_a_loader_gives_a_table_with_its_indexes(driver: Driver) -> None:
     table = loader.finish()
     assert table.bytes_used == driver.table.bytes_used
     assert table.due_ms() == Table(driver.table.rows).due_ms()
+
+
+def test_the_runs_of_a_large_command_are_encoded_in_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("agent.runtable.table.UNSIZED_MAX", 1)
+    driver = Driver().found()
+    table = driver.table
+    for run_id in "abc":
+        driver.submit(run_id=run_id)
+    before = table.bytes_used
+    for run in table.rows.runs.values():
+        run.claimed = "a repair"
+        table.size_later(run)
+    assert table.is_behind
+    assert len(list(table.size_steps())) == 2
+    assert not table.is_behind
+    assert table.bytes_used == Table.load([table.dump()]).bytes_used > before

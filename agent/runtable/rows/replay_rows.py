@@ -154,8 +154,10 @@ class ReplayPlan(msgspec.Struct, array_like=True, gc=False, frozen=True):
 
     def position(self, project: str, job: str) -> int | None:
         """Return the position of a job in `jobs`, or None if the job does not belong to this replay."""
-        keys = ((planned.project, planned.job) for planned in self.jobs)
-        return next((position for position, key in enumerate(keys) if key == (project, job)), None)
+        for position, planned in enumerate(self.jobs):
+            if planned.job == job and planned.project == project:
+                return position
+        return None
 
     def comes_after(self, tick_ms: int, before_ms: int | None) -> bool:
         """Return whether a tick comes later in this replay than another tick of its job.

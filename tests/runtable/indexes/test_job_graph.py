@@ -285,10 +285,10 @@ def test_a_graph_that_is_updated_in_steps_equals_a_new_one(monkeypatch: pytest.M
         rows = {name: any_resources(rng) for name in order}
         assert driver.say(c.ApplyJobs(START_MS, "p", dict(sorted(jobs.items())), rows)).ok
         steps = sum(1 for _step in islice(table.graph_steps(), rng.randint(0, 5)))
-        assert table.graph_is_behind == (steps < 4)
+        assert table.is_behind == (steps < 4)
         if rng.random() < 0.7:  # else the next apply comes first
             assert edges(table.graph) == edges(JobGraph(table.rows.jobs, table.rows.resources))
-            assert not table.graph_is_behind
+            assert not table.is_behind
     assert table.graph is table.graph
 
 
