@@ -18,6 +18,7 @@ from agent.project.job_files import Packed, Packer
 
 INTERPRETER: Final = "PRIME_JOBS_PYTHON"  # the variable that `--python` sets
 PLUGINS: Final = Path(__file__).parents[1] / "plugins"
+_CONFIG: Final = ("PYTHON", "INSTALL", "PACKAGES", "REQUIREMENTS")  # only a job sets these, not the caller's shell
 
 
 class ChildFailed(PrimeError):
@@ -25,6 +26,15 @@ class ChildFailed(PrimeError):
 
 
 def interpreter(scratch: Path, config: Mapping[str, str]) -> list[str]:
+    """Return the command of the interpreter that `--python` names, or else of `installed`. Raises ChildFailed."""
+    if named := os.environ.get(INTERPRETER):
+        if (found := shutil.which(named)) is None:
+            raise ChildFailed(f"--python: {named} is not found; expected the path of an interpreter")
+        return [str(Path(found).absolute())]
+    return installed(scratch, config)
+
+
+def installed(scratch: Path, config: Mapping[str, str]) -> list[str]:
     """Return the command of an interpreter that has the packages of a task, and no others. Raises ChildFailed.
 
     Args:
@@ -33,10 +43,6 @@ def interpreter(scratch: Path, config: Mapping[str, str]) -> list[str]:
     """
     import subprocess
 
-    if named := os.environ.get(INTERPRETER):
-        if (found := shutil.which(named)) is None:
-            raise ChildFailed(f"--python: {named} is not found; expected the path of an interpreter")
-        return [str(Path(found).absolute())]
     try:
         from agent.config.task_environment import shared_python_cache
         from executors.local.python_tools import PythonCache
@@ -50,7 +56,7 @@ def interpreter(scratch: Path, config: Mapping[str, str]) -> list[str]:
     if not config:
         return bare
     cache.create(None)
-    inherited = {name: value for name, value in own_variables().items() if name not in ("PYTHON", "INSTALL")}
+    inherited = {name: value for name, value in own_variables().items() if name not in _CONFIG}
     done = subprocess.run(
         [*bare, "-E", "-B", "-m", "programs.python_find"],
         cwd=PLUGINS,
@@ -71,17 +77,23 @@ def own_variables() -> dict[str, str]:
 
 
 def result_of(
-    command: Sequence[str], folder: Path, variables: Mapping[str, str], result: Path, limit_s: float, cure: str
+    command: Sequence[str],
+    folder: Path,
+    variables: Mapping[str, str],
+    result: Path,
+    limit_s: float,
+    cure: str,
+    work: str = "its import",
 ) -> Any:
     """Run a child in a folder, and return the JSON that it writes to `result`. Raises ChildFailed, OSError.
 
-    cure: what to do if it takes more than `limit_s`.
+    cure: what to do if it takes more than `limit_s`. work: what messages call it.
     """
     import subprocess
 
     output = result.with_name("output")
     result.unlink(missing_ok=True)
-    with output.open("wb") as file:  # a pipe would stay open while a process of the import runs
+    with output.open("wb") as file:  # a pipe would stay open while a process of the child runs
         child = subprocess.Popen(
             command,
             cwd=folder,
@@ -93,14 +105,14 @@ def result_of(
     try:
         code = child.wait(limit_s)
     except subprocess.TimeoutExpired:
-        raise ChildFailed(f"its import takes more than {limit_s:g} s; {cure}") from None
+        raise ChildFailed(f"{work} takes more than {limit_s:g} s; {cure}") from None
     finally:
         if child.poll() is None:
             child.kill()
             child.wait()
     if not result.exists():
         last = output.read_text(errors="replace").strip().rpartition("\n")[2]
-        raise ChildFailed(f"its import has ended the process with exit code {code}{last and f': {last}'}")
+        raise ChildFailed(f"{work} has ended the process with exit code {code}{last and f': {last}'}")
     return json.loads(result.read_bytes())
 
 

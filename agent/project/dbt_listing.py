@@ -8,20 +8,16 @@ from __future__ import annotations
 import hashlib
 import json
 import os
-import shutil
-import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
 from agent import __version__
-from agent.errors import PrimeError
 from agent.jobspec import dbt_models
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.dbt_models import Graph
@@ -34,18 +30,16 @@ from agent.jobspec.render.compile import Compiled, render_instance
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.launch import attempt_environment
 from agent.jobspec.template_lookups import MASK, Masked
-from agent.project.children import INTERPRETER, PLUGINS, copy_files
+from agent.project import children
+from agent.project.children import ChildFailed
 from agent.project.folder import Folder, FolderJob
 from agent.project.job_files import Packed
 
 AT: Final = datetime(2026, 1, 1, tzinfo=UTC)  # the scheduled time; always the same, so that the cache serves
-LIST_S: Final = 900.0  # with the installation of packages
+LIST_S: Final = 900.0  # with `dbt deps`
 CACHED_MAX: Final = 200  # P12: listings on disk
 MESSAGE_CHARACTERS_MAX: Final = 1500
-
-
-class _Refused(PrimeError):
-    """The models of a task cannot be listed."""
+_START: Final = "import sys; sys.path[0] = sys.argv[1]; from programs.dbt_list import main; main(sys.argv[2])"
 
 
 def list_models(folder: Folder, job: FolderJob, bundle: Bundle) -> tuple[bytes | None, list[Problem]]:
@@ -68,7 +62,7 @@ def list_models(folder: Folder, job: FolderJob, bundle: Bundle) -> tuple[bytes |
         dbt_models.decode(asset)
     except SpecError:
         return None, []
-    except (_Refused, OSError, ValueError) as error:
+    except (ChildFailed, OSError, ValueError) as error:
         problem = Problem(file.path, 1, 1, key, f"the models cannot be listed: {error}")
         return None, [relocate(problem, file.path, file.parsed.positions)]
     return asset, []
@@ -80,7 +74,7 @@ def _graphs(
     """Yield the graph of a task or a step, or that of each of its items."""
     items = ("",) if task.for_each is None else items_of(bundle, name, scheduled_at=AT, started_at=AT)
     if items is None:
-        raise _Refused("the values of for_each are not known before a run; name the tables under `writes` instead")
+        raise ChildFailed("the values of for_each are not known before a run; name the tables under `writes` instead")
     for item in items:
         made = render_instance(
             bundle,
@@ -96,7 +90,7 @@ def _graphs(
         if made.problems:
             raise SpecError(made.problems)
         if wanted not in {"true", "false", ""}:
-            raise _Refused(f"expected true or false, got {wanted!r}")
+            raise ChildFailed(f"expected true or false, got {wanted!r}")
         if wanted == "true":
             graph = _checked(_cached(folder, job, made.compiled, config, packed))
             yield Graph(
@@ -106,9 +100,9 @@ def _graphs(
 
 def _checked(graph: Graph) -> Graph:
     if not (graph.models or graph.tested):
-        raise _Refused("dbt selects no model, seed or snapshot; correct the selection in ARGS")
+        raise ChildFailed("dbt selects no model, seed or snapshot; correct the selection in ARGS")
     if hidden := sorted(table for table in graph.writes | graph.reads if MASK in table):
-        raise _Refused(f"the name of the table {hidden[0]} comes from a secret; use a variable for it")
+        raise ChildFailed(f"the name of the table {hidden[0]} comes from a secret; use a variable for it")
     return graph
 
 
@@ -119,7 +113,7 @@ def _cached(
     assets = {path: hashlib.sha256(data).hexdigest() for path, data in task.files.items()}
     inputs = [
         __version__,
-        os.environ.get(INTERPRETER),
+        os.environ.get(children.INTERPRETER),
         config,
         assets,
         {name: one.digest for name, one in packed.items()},
@@ -128,10 +122,10 @@ def _cached(
     if key not in folder.listings:
         try:
             folder.listings[key] = _from_disk(folder, job, task, config, packed, key)
-        except _Refused as error:
+        except ChildFailed as error:
             folder.listings[key] = str(error)
     if isinstance(found := folder.listings[key], str):
-        raise _Refused(found)
+        raise ChildFailed(found)
     return dbt_models.decode(found)
 
 
@@ -147,8 +141,9 @@ def _from_disk(
             cached.touch()
             return data
         _fill(scratch / "in", folder, job, task, packed)
-        data = _run_dbt(scratch, machine, config)
-        if json.loads(data)["self_contained"]:  # else a project or profile on this machine can change unnoticed
+        found = _listing(scratch, machine, config)
+        data = json.dumps(found).encode()
+        if found["self_contained"]:  # else a project or profile on this machine can change unnoticed
             _keep(cached, data)
         return data
 
@@ -160,7 +155,7 @@ def _of_this_machine(scratch: Path) -> dict[str, str]:
         from agent.config.task_environment import for_development, passed, shared_python_cache
         from executors.local.python_tools import PythonCache
     except ImportError:  # on Windows
-        raise _Refused("prime cannot run dbt on this system; apply the job from Linux or macOS") from None
+        raise ChildFailed("prime cannot run dbt on this system; apply the job from Linux or macOS") from None
     names = (*for_development(os.environ), "HOME", "TMPDIR")
     config = AgentConfig(data_dir=scratch, task_environment=names, python_cache=shared_python_cache(os.environ))
     cache = PythonCache(config.python_cache_dir.absolute(), config.python_cache_max_bytes)
@@ -170,41 +165,23 @@ def _of_this_machine(scratch: Path) -> dict[str, str]:
 
 def _fill(inputs: Path, folder: Folder, job: FolderJob, task: Compiled, packed: Mapping[str, Packed]) -> None:
     """Write the files that the task would find."""
-    copy_files(folder.packer, job.file.path, packed, inputs)
+    children.copy_files(folder.packer, job.file.path, packed, inputs)
     for path, data in task.files.items():
         (inputs / path).parent.mkdir(parents=True, exist_ok=True)
         (inputs / path).write_bytes(data)
 
 
-def _run_dbt(scratch: Path, machine: Mapping[str, str], config: Mapping[str, str]) -> bytes:
-    """Return what `programs/dbt_list.py` writes."""
-    own = {"JOB_DIR": str(scratch), "WORKSPACE": str(scratch), "PRIME_RUN_ID": "", "PRIME_ATTEMPT": "1"}
-    variables = {**machine, **config, **own}
-    if config.get("INSTALL", "").strip().lower() == "false" and (named := os.environ.get(INTERPRETER)):
-        variables["PYTHON"] = str(Path(shutil.which(named) or named).absolute())
-    out = scratch / "out"
-    out.mkdir()
-    with (out / "log").open("wb") as log:  # a pipe would stay open while a helper of dbt runs
-        try:
-            done = subprocess.run(
-                [machine.get("PRIME_PYTHON", sys.executable), "-E", "-S", "-B", "-m", "programs.dbt_find"],
-                cwd=PLUGINS,
-                env=variables,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                timeout=LIST_S,
-                check=False,
-            )
-        except subprocess.TimeoutExpired:
-            raise _Refused(f"dbt has not ended within {LIST_S:g} s") from None
-    if done.returncode == 0:
-        return (out / "models.json").read_bytes()
-    if (out / "error").exists():
-        text = (out / "error").read_text("utf-8")[:MESSAGE_CHARACTERS_MAX]
-    else:
-        text = (out / "log").read_text("utf-8", "replace")[-MESSAGE_CHARACTERS_MAX:]
-    raise _Refused(" ".join(text.replace(f"{scratch}/in/", "").split()) or f"exit code {done.returncode}")
+def _listing(scratch: Path, machine: Mapping[str, str], config: Mapping[str, str]) -> dict[str, Any]:
+    """Return what `programs/dbt_list.py` writes. Raises ChildFailed, OSError."""
+    config = {**config, "JOB_DIR": str(scratch), "WORKSPACE": str(scratch), "PRIME_RUN_ID": "", "PRIME_ATTEMPT": "1"}
+    is_given = config.get("INSTALL", "").strip().lower() == "false"  # else `--python` is meant for other jobs
+    python = children.interpreter(scratch, config) if is_given else children.installed(scratch, config)
+    result, cure = scratch / "result.json", "check that it can reach the hosts of its packages"
+    command = [*python, "-c", _START, str(children.PLUGINS), str(result)]
+    found: dict[str, Any] = children.result_of(command, scratch, {**machine, **config}, result, LIST_S, cure, "dbt")
+    if "error" in found:
+        raise ChildFailed(" ".join(found["error"].replace(f"{scratch}/in/", "").split())[:MESSAGE_CHARACTERS_MAX])
+    return found
 
 
 def _keep(cached: Path, data: bytes) -> None:

@@ -1,4 +1,4 @@
-"""Writes `out/models.json`, the graph of what the config ARGS selects (`agent/jobspec/dbt_models.py`).
+"""Writes the graph of what the config ARGS selects (`agent/jobspec/dbt_models.py`), or the error, as JSON.
 
 It runs `dbt ls`, which needs no warehouse. The command line has made `in/` for it, so it works in place.
 """
@@ -123,19 +123,14 @@ def _list(arguments: Sequence[str], scratch: Path) -> dict[str, Any]:
     return {**graph, "self_contained": all(Path(folder).resolve().is_relative_to(scratch) for folder in folders)}
 
 
-def main() -> int:
-    """List the models, and return the exit code."""
+def main(result: str) -> None:
+    """List the models into the file `result`."""
+    sys.dont_write_bytecode = False  # else each listing would compile dbt; the project's files are a copy
     scratch = job_folder("in").parent.resolve()
     try:
         os.chdir(find_project(job_folder("in"), os.environ.get("DIR", "").strip()))
         set_defaults(scratch)
         found = _list(environment.words("ARGS") or ["build"], scratch)
     except Failure as failure:
-        (scratch / "out" / "error").write_text(str(failure), "utf-8")
-        return failure.code
-    (scratch / "out" / "models.json").write_text(json.dumps(found), "utf-8")
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        found = {"error": str(failure)}
+    Path(result).write_text(json.dumps(found), "utf-8")

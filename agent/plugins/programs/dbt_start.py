@@ -7,12 +7,12 @@ import os
 from . import environment
 
 
-def main(program: str = "dbt_task") -> None:
-    """Replace this process by the task, or by another program that needs its packages."""
+def main() -> None:
+    """Replace this process by the task."""
     packages = environment.words("PACKAGES")
     if not packages and not os.environ.get("REQUIREMENTS") and environment.flag("INSTALL", default=True):
         environment.fail("the config PACKAGES is not set; name dbt and its adapter: dbt-core==1.10.23 dbt-postgres")
-    environment.execute_module(environment.prepare(packages=packages), program)
+    environment.execute_module(environment.prepare(packages=packages), "dbt_task")
 
 
 if __name__ == "__main__":

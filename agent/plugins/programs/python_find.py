@@ -1,4 +1,4 @@
-"""Prints the interpreter that a task with this config would get. The command line imports jobs files with it."""
+"""Prints the interpreter that a task with this config would get. The command line runs a project's code with it."""
 
 from __future__ import annotations
 
@@ -7,4 +7,4 @@ import sys
 from . import environment
 
 if __name__ == "__main__":
-    sys.stdout.write(str(environment.prepare()))
+    sys.stdout.write(str(environment.prepare(environment.words("PACKAGES"))))
