@@ -242,7 +242,8 @@ def folder_here() -> Folder | None:
     """Return the project that contains the command's PATH or the current folder, else None. Reads optimus.yaml once."""
     context = click.get_current_context()
     if FOLDER not in context.meta:
-        from agent.project.folder import find_folder, load_project
+        from agent.project.folder import load_project
+        from agent.project.layout import find_folder
 
         root = find_folder(context.meta.get(START) or Path.cwd())
         context.meta[FOLDER] = load_project(root) if root is not None else None
@@ -307,7 +308,7 @@ def environment_of(folder: Folder | None) -> Environment | None:
         fail(f"the environment {name!r} needs a project, and {no_project(folder.root if folder else '.')}", USAGE)
     from agent.jobspec.errors import has_errors
     from agent.project.environments import read_environments
-    from agent.project.folder import ENVIRONMENTS_FILE
+    from agent.project.layout import ENVIRONMENTS_FILE
 
     environments, problems = read_environments(folder)
     if has_errors(problems):
@@ -321,7 +322,7 @@ def environment_of(folder: Folder | None) -> Environment | None:
 def no_environment(name: str, environments: Mapping[str, Environment]) -> str:
     """Return the message about a name that environments.yaml does not have."""
     from agent.jobspec.yaml_document import nearest
-    from agent.project.folder import ENVIRONMENTS_FILE
+    from agent.project.layout import ENVIRONMENTS_FILE
 
     hint = nearest(name, environments) if environments else "; define it in that file, beside optimus.yaml"
     return f"{ENVIRONMENTS_FILE} has no environment {name!r}{hint}"
@@ -339,7 +340,7 @@ def in_environment(folder: Folder) -> Folder:
 
 def no_project(start: str | Path) -> str:
     """Return the message for a path outside any project."""
-    from agent.project.folder import PROJECT_FILE, almost_named
+    from agent.project.layout import PROJECT_FILE, almost_named
 
     place = Path(start).resolve()
     misnamed = next((path for folder in (place, *place.parents) for path in almost_named(folder, PROJECT_FILE)), None)

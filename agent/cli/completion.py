@@ -44,7 +44,8 @@ def folder_jobs(_ctx: click.Context, _param: click.Parameter, incomplete: str) -
     """Return the names of the jobs in the current project folder."""
     from pathlib import Path
 
-    from agent.project.folder import find_folder, load_project
+    from agent.project.folder import load_project
+    from agent.project.layout import find_folder
 
     root = find_folder(Path.cwd())
     if root is None:

@@ -13,7 +13,8 @@ from agent.jobspec.files.node_reader import Reader, Reading
 from agent.jobspec.files.project import ProjectConfig
 from agent.jobspec.files.unexpanded import plain_values, warn_of_unexpanded
 from agent.jobspec.yaml_document import MappingNode, Problems, compose
-from agent.project.folder import ENVIRONMENTS_FILE, Folder
+from agent.project.folder import Folder
+from agent.project.layout import ENVIRONMENTS_FILE
 
 TEST: Final = "test"  # the default of `prime test`
 DEV: Final = "dev"  # the default of `prime dev`

@@ -11,22 +11,24 @@ A file is named by its path below the project folder, wherever the command runs.
 folder always gives the same jobs. `Folder.shown` turns it into a path that the user can type.
 """
 
-# ruff: noqa: PTH112, PTH116, PTH118, PTH120, PTH206  `Path` would triple the time for thousands of jobs
+# ruff: noqa: PTH118, PTH120, PTH206  `Path` would triple the time for thousands of jobs
 
 from __future__ import annotations
 
 import os
 import re
-import stat
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.errors import Problem
 from agent.project import jobs_files
-from agent.project.job_files import EXECUTE_BITS, LEFTOVER, Packer
+from agent.project.disk import LINK, Reader, entries_in, location, overlap
+from agent.project.job_files import Packer
+from agent.project.layout import ASSETS, JOB_FILE, PARENT_FILE, PLUGINS, PROJECT_FILE, find_folder
+from agent.project.plugin_folder import read_plugins
 
 if TYPE_CHECKING:
     from agent.jobspec.files.job import ParsedJob
@@ -34,23 +36,7 @@ if TYPE_CHECKING:
     from agent.jobspec.files.project import NamespaceConfig, ProjectConfig, WindowPreset
     from agent.project.airflow.dag_folders import DagFolder
 
-PROJECT_FILE: Final = "optimus.yaml"
-ENVIRONMENTS_FILE: Final = "environments.yaml"
-JOB_FILE: Final = "job.yaml"
-PARENT_FILE: Final = "this.yaml"
-ASSETS: Final = "assets"
-PLUGINS: Final = "plugins"
 UNNAMED: Final = ""  # the namespace of jobs outside any project
-_ALMOST: Final = {
-    **{name: re.compile(rf"{name}?", re.IGNORECASE) for name in (ASSETS, PLUGINS)},
-    **{
-        name: re.compile(rf"{name.removesuffix('.yaml')}(\.yaml)?( ?\(\d+\))?\.ya?ml(\.txt)? *", re.IGNORECASE)
-        for name in (PROJECT_FILE, JOB_FILE, PARENT_FILE)
-    },
-}
-"""For each name that is read, the forms that browsers, editors and other systems make of it."""
-_LINK: Final = "is a link to a folder and is ignored; copy the folder here, or link its files"
-_PIECE_BYTES: Final = 1024 * 1024
 _USUAL: Final = frozenset({JOB_FILE, ASSETS})  # the content of most folders of jobs
 
 _PATTERN: Final = re.compile(r"""job["']?\s*:[\s>|+-]*["']?[\w.-]*\*""")  # in a dependency
@@ -106,7 +92,7 @@ class FolderJob:
 
 
 @dataclass(slots=True)
-class Folder:
+class Folder(Reader):
     """The content of a project folder.
 
     Attributes:
@@ -114,8 +100,6 @@ class Folder:
         environment: the one whose variables `project` has (`environments.enter`), "" = none.
         broken_plugins: the likely names of plugins whose files have errors. No shipped plugin runs in their place.
         plugin_files: (path, text) of each plugin, with the content of its `program_files`.
-        problems: errors in its files, and unreadable files.
-        ignored: those of the problems that are files and folders that look like a part of a job and are not read.
         unread: the folders that could not be searched for jobs, and the jobs files and DAG files with errors.
         packer: reads the entries of the jobs' `files`, when they are needed.
         reads_assets: false = its jobs come without their assets.
@@ -124,7 +108,6 @@ class Folder:
         listings: what dbt has listed, or the error, by the hash of its config and files (`dbt_listing.py`).
     """
 
-    root: Path
     is_project: bool = False
     project: ProjectConfig | None = None
     environment: str = ""
@@ -133,20 +116,16 @@ class Folder:
     broken_plugins: set[str] = field(default_factory=set)
     plugin_files: list[tuple[str, str]] = field(default_factory=list)
     program_files: list[Path] = field(default_factory=list)
-    problems: list[Problem] = field(default_factory=list)
-    ignored: dict[Problem, None] = field(default_factory=dict)
     unread: list[str] = field(default_factory=list)
     reads_assets: bool = True
     dags: dict[str, DagFolder] = field(default_factory=dict, repr=False, compare=False)
     listings: dict[str, bytes | str] = field(default_factory=dict, repr=False, compare=False)
     _names: set[str] | None = field(default=None, repr=False, compare=False)
-    _searched: set[tuple[Path, str]] = field(default_factory=set, repr=False)  # by `warn_of_almost`
     packer: Packer = field(init=False, repr=False, compare=False)
     importer: jobs_files.Importer | None = field(init=False, repr=False, compare=False)
-    _real_root: Path = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        self._real_root = self.root.resolve()
+        Reader.__post_init__(self)
         self.packer = Packer(self.root)
         self.importer = jobs_files.Importer(self._real_root, self.packer)
 
@@ -166,7 +145,7 @@ class Folder:
                 yield from dags
                 return
             is_python = below.suffix == ".py"
-            yield from self._named_jobs_file(_place(below)) if is_python else [self.job(below)]
+            yield from self._named_jobs_file(location(below)) if is_python else [self.job(below)]
             return
         if self.project is None:
             if not self.is_project:
@@ -181,13 +160,13 @@ class Folder:
     def dag_problems(self, below: Path | None = None) -> list[Problem]:
         """Return the refusals and warnings of the DAG files that have been read. below: only those that concern it."""
         found = (problem for folder in self.dags.values() for problem in folder.problems)
-        return [one for one in found if below is None or _overlap(self._real_root / one.file, _place(below))]
+        return [one for one in found if below is None or overlap(self._real_root / one.file, location(below))]
 
     def _has_dags(self, below: Path | None) -> list[NamespaceConfig]:
         """Return the namespaces with DAG files in or above a path."""
         spaces = self.project.namespaces if self.project is not None and self.importer is not None else ()
         place = self._real_root if below is None else below.resolve()
-        return [one for one in spaces if one.airflow and _overlap((self.root / one.airflow.dags).resolve(), place)]
+        return [one for one in spaces if one.airflow and overlap((self.root / one.airflow.dags).resolve(), place)]
 
     def _dags(self, below: Path | None) -> Iterator[FolderJob]:
         """Yield the jobs of the DAG files at or below a path."""
@@ -300,10 +279,10 @@ class Folder:
             below: only this folder is searched, and the way to it.
         """
         wanted = os.path.join(below or base, "")
-        found, pending = [], [str(base)] if below is None or _overlap(base, below) else []
+        found, pending = [], [str(base)] if below is None or overlap(base, below) else []
         while pending:
             directory = pending.pop()
-            folders, files = _listing(directory, self._not_searched)
+            folders, files = entries_in(directory, self._not_searched)
             is_job = any(entry.name == JOB_FILE for entry in files)
             is_wanted = os.path.join(directory, "").startswith(wanted)
             if is_wanted and ASSETS not in directory[len(str(base)) :].split(os.sep):
@@ -320,8 +299,8 @@ class Folder:
                     continue
                 if not entry.is_symlink():
                     pending.append(entry.path)
-                elif not _overlap(Path(entry.path).resolve(), base):
-                    self.ignore(Path(entry.path), _LINK)
+                elif not overlap(Path(entry.path).resolve(), base):
+                    self.ignore(Path(entry.path), LINK)
         return sorted(found, key=lambda job: job[0].split(os.sep))
 
     def _not_searched(self, error: OSError) -> None:
@@ -331,26 +310,9 @@ class Folder:
         if self.name(path) not in self.unread:
             self.unread.append(self.name(path))
 
-    def not_listed(self, error: OSError) -> None:
-        """Add an error about a folder of assets or plugins that cannot be listed."""
-        self._add(Problem(self.name(Path(error.filename)), 1, 1, "", f"cannot be read: {error.strerror}"))
-
-    def warn_of_almost(self, directory: Path, right: str) -> None:
-        """Add a warning for each name in a folder that is almost `right`, which the folder does not have."""
-        if (directory, right) not in self._searched:
-            self._searched.add((directory, right))
-            for path in almost_named(directory, right):
-                self.ignore(path, f"is ignored; rename it to {right}")
-
-    def ignore(self, path: Path, message: str) -> None:
-        """Add a warning about a file or folder that is not read."""
-        problem = Problem(self.name(path), 1, 1, "", message, Severity.WARNING)
-        self.ignored[problem] = None
-        self._add(problem)
-
     def job(self, path: Path) -> FolderJob:
         """Return the job in one file. Its namespace is the innermost one whose folder contains the file."""
-        path = _place(path)
+        path = location(path)
         namespace = self._namespace_of(path)
         return self._job(namespace, str(path), self._parents(self._above(path.parent, namespace)), named=True)
 
@@ -362,10 +324,6 @@ class Folder:
     def defining_line(self, name: str) -> int | None:
         """Return the line of a jobs file that defines the job with this path. None: the path is that of a file."""
         return self.importer.lines.get(name) if self.importer is not None else None
-
-    def name(self, path: Path) -> str:
-        """Return a file's name in the project: its path below the project folder."""
-        return Path(os.path.relpath(_place(path), self._real_root)).as_posix()
 
     def shown(self, name: str) -> str:
         """Return the path to a file from the current folder. From three folders up it is absolute."""
@@ -392,7 +350,9 @@ class Folder:
     def _job(self, namespace: str, path: str, parents: _Parents, *, named: bool = False) -> FolderJob:
         """Return the job in a file whose folder is resolved."""
         text = self.read(path, named=named)
-        assets, executable = self._assets(os.path.join(os.path.dirname(path), ASSETS))
+        assets, executable = (
+            self._assets(os.path.join(os.path.dirname(path), ASSETS)) if self.reads_assets else ({}, frozenset())
+        )
         inside = path.removeprefix(f"{self._real_root}{os.sep}")
         name = self.name(Path(path)) if inside == path else inside.replace(os.sep, "/")
         return FolderJob(
@@ -426,63 +386,6 @@ class Folder:
             folders += [folder for folder in linking if folder.is_relative_to(root)]
         return folders
 
-    def _assets(self, base: str) -> tuple[dict[str, bytes], frozenset[str]]:
-        """Return the assets in a folder by path, and those with an execute bit."""
-        if not self.reads_assets:
-            return {}, frozenset()
-        if not os.path.isdir(base):
-            self.warn_of_almost(Path(base).parent, ASSETS)
-            return {}, frozenset()
-        entries, pending = [], [base]
-        for directory in pending:  # grows in the loop
-            folders, others = _listing(directory, self.not_listed)
-            for entry in folders:
-                if entry.is_symlink():
-                    self.ignore(Path(entry.path), _LINK)
-                else:
-                    pending.append(entry.path)
-            entries += [entry for entry in others if not LEFTOVER.fullmatch(entry.name)]
-        entries.sort(key=lambda entry: entry.path.split(os.sep))
-        by_path = {entry.path[len(base) + 1 :].replace(os.sep, "/"): entry for entry in entries}
-        files = {path: self._content(entry.path) for path, entry in by_path.items()}
-        executable = frozenset(path for path, (_data, mode) in files.items() if mode & EXECUTE_BITS)
-        return {path: data for path, (data, _mode) in files.items()}, executable
-
-    def read(self, path: Path | str, *, named: bool = False) -> str:
-        """Return a file's text. If it cannot be read, add a problem and return "".
-
-        named: The user has named the file, and may mean a pipe such as `<(command)`. Other files must be regular ones:
-        reading a pipe or a device might never end.
-        """
-        data = self._bytes(path, named=named)
-        try:
-            return data.decode()
-        except UnicodeDecodeError as error:
-            before = data[: error.start]
-            line, column = before.count(b"\n") + 1, len(before) - before.rfind(b"\n")
-            message = f"this is not UTF-8: {error.reason}; save the file as UTF-8"
-            self._add(Problem(self.name(Path(path)), line, column, "", message))
-            return ""
-
-    def _bytes(self, path: Path | str, *, named: bool = False) -> bytes:
-        return self._content(path, named=named)[0]
-
-    def _content(self, path: Path | str, *, named: bool = False) -> tuple[bytes, int]:
-        """Return the bytes and the mode of a file. If it cannot be read, add a problem; it is empty then."""
-        try:
-            status = os.stat(path)
-            if named or stat.S_IFMT(status.st_mode) in (stat.S_IFREG, stat.S_IFDIR):
-                return _read_all(path, status.st_size), status.st_mode
-            reason = "it is a pipe, a socket or a device"
-        except OSError as error:
-            reason = error.strerror or str(error)
-        self._add(Problem(self.name(Path(path)), 1, 1, "", f"cannot be read: {reason}"))
-        return b"", 0
-
-    def _add(self, problem: Problem) -> None:
-        if problem not in self.problems:
-            self.problems.append(problem)
-
 
 def entries_of(file: JobOnDisk) -> tuple[str, ...]:
     """Return the valid entries of a job's `files`, also of one with errors."""
@@ -490,67 +393,6 @@ def entries_of(file: JobOnDisk) -> tuple[str, ...]:
         return ()  # saves parsing
     draft = file.parsed.draft
     return (draft.files or ()) if draft is not None else ()
-
-
-def _listing(
-    directory: str, on_error: Callable[[OSError], None]
-) -> tuple[list[os.DirEntry[str]], list[os.DirEntry[str]]]:
-    """Return the folders in a folder, with links to folders, and its other entries. Both are sorted by name."""
-    try:
-        with os.scandir(directory) as found:
-            entries = sorted(found, key=lambda entry: entry.name)
-    except OSError as error:
-        on_error(error)
-        return [], []
-    folders: list[os.DirEntry[str]] = []
-    files: list[os.DirEntry[str]] = []
-    for entry in entries:
-        try:
-            (folders if entry.is_dir() else files).append(entry)
-        except OSError:  # reading it gives the reason
-            files.append(entry)
-    return folders, files
-
-
-def _read_all(path: Path | str, size: int) -> bytes:
-    """Return the bytes of a file, with half the system calls of `open`. size: the expected one. Raises OSError."""
-    file = os.open(path, os.O_RDONLY | getattr(os, "O_BINARY", 0))
-    try:
-        pieces = [os.read(file, size + 1)]
-        while len(pieces[0]) != size and (piece := os.read(file, _PIECE_BYTES)):  # a pipe, or it has changed
-            pieces.append(piece)
-        return b"".join(pieces)
-    finally:
-        os.close(file)
-
-
-def _place(path: Path) -> Path:
-    """Return the real location of a file. A link belongs to the folder that contains it, whatever its target."""
-    return path.parent.resolve() / path.name
-
-
-def _overlap(path: Path, other: Path) -> bool:
-    """Return whether one of two folders contains the other."""
-    return path.is_relative_to(other) or other.is_relative_to(path)
-
-
-def almost_named(directory: Path, right: str) -> list[Path]:
-    """Return the files in a folder whose names are almost `right`. For folders, return folders."""
-    try:
-        names = sorted(os.listdir(directory))  # noqa: PTH208  a folder can have many files
-    except OSError:
-        return []
-    found = [directory / name for name in names if name != right and _ALMOST[right].fullmatch(name)]
-    return [path for path in found if path.is_dir() == (right in (ASSETS, PLUGINS))]
-
-
-def find_folder(start: Path) -> Path | None:
-    """Return the nearest folder with an optimus.yaml, from `start` upwards."""
-    start = start.resolve()
-    for folder in (start, *start.parents) if start.is_dir() else start.parents:
-        if (folder / PROJECT_FILE).is_file():
-            return folder
-    return None
 
 
 def load_project(root: Path) -> Folder:
@@ -572,7 +414,10 @@ def load_folder(start: Path) -> Folder:
         return Folder(start if start.is_dir() else start.parent)
     folder = load_project(root)
     _load_presets(folder)
-    _load_plugins(folder)
+    spaces = folder.project.namespaces if folder.project is not None else ()
+    found = read_plugins(folder, shared=any(one.airflow and one.airflow.plugins == PLUGINS for one in spaces))
+    folder.plugins, folder.broken_plugins = found.valid, found.broken
+    folder.plugin_files, folder.program_files = found.texts, found.programs
     return folder
 
 
@@ -592,64 +437,3 @@ def _load_presets(folder: Folder) -> None:
     presets, problems = parse_presets(text, folder.name(path))
     folder.presets = presets or {}
     folder.problems += problems
-
-
-def _with_programs(folder: Folder, text: str) -> str:
-    """Return the text of a plugin with its programs, which are in the folder of its name."""
-    from agent.jobspec.files.plugin_programs import listed_programs, with_programs
-
-    name, paths = listed_programs(text)
-    files = {path: folder.root / PLUGINS / name / path for path in paths}
-    found = {path: file for path, file in files.items() if os.path.lexists(file)}
-    folder.program_files += found.values()
-    return with_programs(text, {path: folder.read(file) for path, file in found.items()})
-
-
-def _load_plugins(folder: Folder) -> None:
-    from agent.jobspec.files.plugin import parse_plugin
-
-    names: dict[str, str] = {}
-    base = folder.root / PLUGINS
-    if not base.is_dir():
-        folder.warn_of_almost(folder.root, PLUGINS)
-        return
-    try:
-        paths = sorted(base.iterdir())
-    except OSError as error:
-        folder.not_listed(error)
-        return
-    spaces = folder.project.namespaces if folder.project is not None else ()
-    if any(space.airflow and space.airflow.plugins == PLUGINS for space in spaces):  # the other files are Airflow's
-        paths = [path for path in paths if path.name.startswith("optimus-plugin-")]
-    for path in paths:
-        if path.match("*.[yY]*[mM][lL].txt"):
-            folder.ignore(path, f"is ignored; rename it to {path.stem}")
-        if not path.match("*.[yY]*[mM][lL]") or LEFTOVER.fullmatch(path.name):
-            continue
-        name, text = folder.name(path), folder.read(path)
-        text = _with_programs(folder, text)
-        folder.plugin_files.append((name, text))
-        if not text and any(problem.file == name for problem in folder.problems):  # it cannot be read
-            continue
-        plugin, problems = parse_plugin(text, name)
-        folder.problems += problems
-        if plugin is None:
-            continue
-        if plugin.name in names:
-            message = f"the plugin {plugin.name} is in {names[plugin.name]} as well; keep one"
-            folder.problems.append(Problem(name, 1, 1, "name", message))
-        names[plugin.name] = name
-        folder.plugins[plugin.name] = plugin
-    valid = set(names.values())
-    for file, text in folder.plugin_files:
-        if file not in valid:
-            folder.broken_plugins.add(likely_name(text) or Path(file).stem.removeprefix("optimus-plugin-"))
-    folder.broken_plugins -= folder.plugins.keys()
-
-
-def likely_name(text: str) -> str:
-    """Return the name that a job or plugin with errors seems to have, "" if it has none."""
-    for line in text.splitlines():
-        if line.startswith("name:"):
-            return line.removeprefix("name:").partition(" #")[0].strip().strip("'\"")
-    return ""

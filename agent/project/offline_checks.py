@@ -40,8 +40,10 @@ from agent.jobspec.template_lookups import Masked
 from agent.jobspec.window_checks import window_warnings
 from agent.jobspec.yaml_document import nearest, nearest_to_few
 from agent.plugins import with_shipped
-from agent.project.folder import ASSETS, PROJECT_FILE, Folder, FolderJob, JobOnDisk, likely_name
+from agent.project.folder import Folder, FolderJob, JobOnDisk
 from agent.project.job_files import Packed
+from agent.project.layout import ASSETS, PROJECT_FILE
+from agent.project.plugin_folder import likely_name
 from agent.project.python_syntax import syntax_problems
 from agent.project.task_inputs import input_warnings
 from agent.util.text import listed

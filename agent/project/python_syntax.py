@@ -14,7 +14,8 @@ from typing import Final
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.instances import written_instances
 from agent.jobspec.jobspec import JobSpec
-from agent.project.folder import ASSETS, Folder, FolderJob
+from agent.project.folder import Folder, FolderJob
+from agent.project.layout import ASSETS
 
 PLUGIN: Final = "python"
 _REQUIRED: Final = re.compile(rb"""requires-python\s*=\s*["'][^"'\n0-9]*3\.([0-9]{1,3})""")

@@ -15,8 +15,8 @@ from agent.jobspec.instances import task_path, tasks_of
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.render.sql_warnings import idle_checks, sql_instances
 from agent.plugins import shipped
-from agent.project.folder import ASSETS
 from agent.project.job_files import Packed
+from agent.project.layout import ASSETS
 
 _PLUGIN: Final = "sql"
 # Not `{{1,2},{3,4}}` and `{{"a"}}`, which are arrays of PostgreSQL.

@@ -18,7 +18,8 @@ from agent.jobspec.job_checks import relocate
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.yaml_document import nearest
 from agent.plugins import shipped_files
-from agent.project.folder import ASSETS, Folder, FolderJob
+from agent.project.folder import Folder, FolderJob
+from agent.project.layout import ASSETS
 from agent.project.package_files import package_warnings
 from agent.project.sql_inputs import sql_file_warnings
 

@@ -11,7 +11,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from agent.project import jobs_files
-from agent.project.folder import ASSETS, ENVIRONMENTS_FILE, JOB_FILE, PARENT_FILE, PLUGINS, PROJECT_FILE, Folder
+from agent.project.folder import Folder
+from agent.project.layout import ASSETS, ENVIRONMENTS_FILE, JOB_FILE, PARENT_FILE, PLUGINS, PROJECT_FILE
 
 _Stamp = tuple[int, int, int, int] | None
 

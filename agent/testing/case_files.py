@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Final
 
 from agent.jobspec.errors import Problem, has_errors
-from agent.project.folder import ASSETS, PROJECT_FILE, Folder, FolderJob
+from agent.project.folder import Folder, FolderJob
+from agent.project.layout import ASSETS, PROJECT_FILE
 from agent.testing.case import Case
 from agent.testing.case_checks import CaseChecks
 from agent.testing.case_reader import NO_JOB, parse_cases

@@ -13,7 +13,8 @@ from agent.jobspec.errors import Position, SpecError, has_errors
 from agent.jobspec.files.job import names_in
 from agent.jobspec.instances import item_of
 from agent.jobspec.jobspec import JobSpec
-from agent.project.folder import JOB_FILE, Folder, FolderJob
+from agent.project.folder import Folder, FolderJob
+from agent.project.layout import JOB_FILE
 from agent.project.offline_checks import bundle_of, graph_of, resources_of_job
 from agent.runtable.indexes.job_graph import JobGraph
 

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from agent.cli.terminal import formatting
-from agent.project.folder import Folder, find_folder, load_folder
+from agent.project.folder import Folder, load_folder
+from agent.project.layout import find_folder
 from agent.project.offline_checks import NoSuchJob, find_job
 from tests.cli.terminal import SHOP
 

@@ -110,7 +110,7 @@ def plugin() -> None:
 @online
 def apply_plugins(client: Client, where: Path) -> None:
     """Apply the plugins of a project folder: plugins/*.yaml beside optimus.yaml."""
-    from agent.project.folder import PLUGINS, PROJECT_FILE
+    from agent.project.layout import PLUGINS, PROJECT_FILE
 
     folder = open_folder(where)
     assert folder.project is not None

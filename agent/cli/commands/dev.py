@@ -72,7 +72,7 @@ def dev(data_dir: Path | None, http: str, agents: int, log_level: str, *, no_wat
     from agent.config.settings import SHORT_LEASE_S, AgentConfig, host_port, is_loopback
     from agent.config.task_environment import for_development, shared_python_cache
     from agent.errors import ConfigError
-    from agent.project.folder import find_folder
+    from agent.project.layout import find_folder
     from executors.docker_engine.docker_context import adopt_context
 
     logging.set_up(log_level)
@@ -119,7 +119,8 @@ def dev(data_dir: Path | None, http: str, agents: int, log_level: str, *, no_wat
 def _with_executor(config: AgentConfig, root: Path) -> AgentConfig:
     """Return the settings with the `executor` of the environment. Exits if the chosen environment does not exist."""
     from agent.project.environments import DEV, read_environments
-    from agent.project.folder import PROJECT_FILE, Folder
+    from agent.project.folder import Folder
+    from agent.project.layout import PROJECT_FILE
     from agent.testing.runner import only_executor
 
     folder = Folder(root, is_project=(root / PROJECT_FILE).exists())
@@ -294,7 +295,7 @@ def _greet(urls: list[str], config: AgentConfig, root: Path, environment: str, *
     from agent.cli.project.dev_apply import Applier
     from agent.cli.project.dev_loop import EditLoop
     from agent.client import Client
-    from agent.project.folder import PROJECT_FILE
+    from agent.project.layout import PROJECT_FILE
 
     try:
         client = Client(urls, user_name(), token=_token(urls, config))

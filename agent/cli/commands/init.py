@@ -94,7 +94,7 @@ def init(folder: Path, ci: str, tasks: list[str]) -> None:
 
     Existing files stay as they are. The DAG files of Airflow in a folder `dags` become jobs of the project.
     """
-    from agent.project.folder import PROJECT_FILE, find_folder
+    from agent.project.layout import PROJECT_FILE, find_folder
 
     owner = _NOT_IN_NAME.sub("-", user_name()) or "me"
     if tasks and folder == Path() and (root := find_folder(folder)) is not None:

@@ -218,7 +218,8 @@ def _adhoc(client: Client, file: Path, project: str | None) -> tuple[dict[str, A
     """Return a spec from a file of any name, the namespace and the project that contain it, and its config's names."""
     from agent.cli.project.plugin_files import refuse_unapplied
     from agent.jobspec.errors import has_errors
-    from agent.project.folder import Folder, find_folder, load_folder, load_project
+    from agent.project.folder import Folder, load_folder, load_project
+    from agent.project.layout import find_folder
     from agent.project.offline_checks import names_of_config
 
     if file.suffix == ".py":

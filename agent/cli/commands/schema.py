@@ -33,7 +33,7 @@ PATTERNS: Final = {
 )
 def schema(kind: str | None, *, save: bool) -> None:
     """Print the JSON Schema of a kind of file, for editors. Default: job, which is also that of this.yaml."""
-    from agent.project.folder import find_folder
+    from agent.project.layout import find_folder
     from agent.schema.json_schema import text_of
 
     if not save:

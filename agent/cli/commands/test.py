@@ -147,7 +147,7 @@ def _environment(folder: Folder, name: str) -> Environment:
     """Return the environment of that name, or the default one. Exits with code 2 if no test may run there."""
     from agent.jobspec.errors import has_errors
     from agent.project.environments import TEST, Environment, read_environments
-    from agent.project.folder import ENVIRONMENTS_FILE
+    from agent.project.layout import ENVIRONMENTS_FILE
 
     environments, problems = read_environments(folder)
     show_problems([problem_view(problem) for problem in problems], folder)
@@ -165,7 +165,7 @@ def _environment(folder: Folder, name: str) -> Environment:
 
 def _folder_of(what: Iterable[str]) -> Folder:
     """Return the project of the named files and folders, else that of the current folder."""
-    from agent.project.folder import find_folder
+    from agent.project.layout import find_folder
 
     paths = [Path(word) for word in what if Path(word).exists()]
     folder = open_folder(paths[0] if paths else ".")
