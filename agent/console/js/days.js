@@ -4,9 +4,10 @@ import { say } from "./dialogs.js";
 import { draw, el, own } from "./dom.js";
 import { DAY, ZONE, count, dated, during } from "./format.js";
 import { showHint } from "./hints.js";
+import { button, pagedList } from "./paged-list.js";
 import { backfill, repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
-import { parameters, remember, session } from "./session.js";
+import { parameters, session } from "./session.js";
 import { fullName, jobPath, named } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas["DaysAnswer"]} Answer */
@@ -14,8 +15,6 @@ import { fullName, jobPath, named } from "./states.js";
 /** @typedef {Row["cells"][number]} Cell */
 /** A cell, by the places of its job and its day. Row -1 has the days. @typedef {[number, number]} Place */
 
-const PAGE = 100; // jobs
-const TYPING = 200; // milliseconds without a key before the agent is asked
 /** The sign and the word of each state. @type {Record<string, string[]>} */
 export const CELLS = {
   complete: ["✓", "complete"],
@@ -63,11 +62,7 @@ export default function days() {
   let answer = null;
   /** @type {Answer | null} */
   let shown = null;
-  /** @type {string[]} */
-  let namespaces = [];
-  let [asked, typing, dragging] = [0, 0, false];
-  /** The cursors of the pages that led to this one. @type {string[]} */
-  let before = [];
+  let dragging = false;
   /**
    * The selection, by names, because rows come and go. No jobs = whole days.
    * @type {{jobs: string[], days: string[]} | null}
@@ -90,26 +85,13 @@ export default function days() {
   const resized = () => answer && answer.days.length !== fitting() && session.refresh();
   addEventListener("resize", resized);
 
-  async function read() {
-    const mine = (asked += 1);
-    const given = Object.fromEntries(
-      ["namespace", "search", "until", "only_problems", "cursor"].map((name) => [name, parameters().get(name)]),
-    );
-    const [{ project }, days] = [session, fitting()];
-    const found = await Promise.all([
-      getNewer("/days", { ...given, project, days, by: "data", zone: ZONE, limit: PAGE }),
-      get("/jobs", { project, limit: 1 }),
-    ]);
-    if (mine === asked) [answer, namespaces] = [found[0], found[1].namespaces];
-  }
-  /** @param {Record<string, string | null>} changes @param {number} [pause] */
-  function change(changes, pause = 0) {
-    if (!("cursor" in changes || "until" in changes)) [changes.cursor, before] = [null, []];
-    remember(changes);
-    selected = null;
-    clearTimeout(typing);
-    typing = setTimeout(() => read().then(session.redraw, session.refresh), pause);
-  }
+  const list = pagedList(
+    "Job",
+    (wanted) =>
+      getNewer("/days", { ...wanted, until: parameters().get("until"), days: fitting(), by: "data", zone: ZONE }),
+    (found) => (answer = found),
+    () => (selected = null),
+  );
 
   // ---- selecting ----
   /** @param {{target: any}} event @returns {Place | null} */
@@ -289,13 +271,10 @@ export default function days() {
       ),
     );
   }
-  /** @param {string} text @param {(() => void) | false} click */
-  const button = (text, click) =>
-    el("button", { key: text, type: "button", disabled: !click, on: { click: click || (() => {}) } }, text);
 
   return {
     title: () => "Days",
-    read,
+    read: list.read,
     view() {
       const title = el("h1", {}, "Days");
       if (!answer)
@@ -311,12 +290,12 @@ export default function days() {
         );
       const { days, jobs, next_cursor } = answer;
       const [given, last] = [parameters(), days[days.length - 1]];
-      const [cursor, only] = [given.get("cursor"), given.has("only_problems")];
+      const only = given.has("only_problems");
       /** @param {number} way */
       const move = (way) => () => {
         const until = Date.parse(last.day) + way * days.length * DAY;
         const today = Date.parse(last.until) + way * days.length * DAY > Date.now();
-        change({ until: today ? null : new Date(until).toISOString().slice(0, 10) });
+        list.change({ until: today ? null : new Date(until).toISOString().slice(0, 10) });
       };
       return el(
         "div",
@@ -334,36 +313,7 @@ export default function days() {
             ),
           ),
         ),
-        el(
-          "form",
-          { class: "filters", role: "search", "aria-label": "Jobs", on: { submit: (event) => event.preventDefault() } },
-          el("input", {
-            type: "search",
-            value: given.get("search"),
-            "aria-label": "Job",
-            placeholder: "Part of a job's name",
-            autocomplete: "off",
-            spellcheck: "false",
-            on: { input: (event) => change({ search: event.target.value.trim() }, TYPING) },
-          }),
-          namespaces.length > 1 &&
-            el(
-              "select",
-              { "aria-label": "Namespace", on: { change: (event) => change({ namespace: event.target.value }) } },
-              ["", ...namespaces].map((value) =>
-                el("option", { value, selected: value === given.get("namespace") }, value || "All namespaces"),
-              ),
-            ),
-          el(
-            "button",
-            {
-              type: "button",
-              class: "chip",
-              "aria-pressed": String(only),
-              on: { click: () => change({ only_problems: only ? null : "true" }) },
-            },
-            "Only missing or stale",
-          ),
+        list.filters(
           el("span", { class: "row end" }, button("Earlier", move(-1)), button("Later", given.has("until") && move(1))),
         ),
         jobs.length
@@ -376,21 +326,7 @@ export default function days() {
               { class: "empty" },
               only ? "No data of these jobs is missing or stale on these days." : "No jobs with a schedule match.",
             ),
-        (cursor || next_cursor) &&
-          el(
-            "div",
-            { class: "row" },
-            button("Previous jobs", cursor !== null && (() => change({ cursor: before.pop() ?? null }))),
-            button(
-              "Next jobs",
-              next_cursor !== null &&
-                (() => {
-                  before.push(cursor ?? "");
-                  change({ cursor: next_cursor });
-                  scrollTo(0, 0);
-                }),
-            ),
-          ),
+        list.pages(next_cursor),
       );
     },
     drawn() {
@@ -409,7 +345,7 @@ export default function days() {
       }
     },
     close() {
-      clearTimeout(typing);
+      list.close();
       removeEventListener("pointerup", release);
       removeEventListener("resize", resized);
     },
