@@ -88,3 +88,15 @@ def test_a_folder_of_dags_joins_the_new_project_with_disabled_schedules(tmp_path
     folder = load_folder(tmp_path)
     assert (folder.problems, folder.project.config) == ([], {"scheduler": "external"})
     assert folder.project.namespaces[0].airflow.entries == ("dags", "requirements.txt", "plugins", "include")
+    assert (folder.project.namespaces[0].job_path, (tmp_path / "jobs").exists()) == ("", False)
+    steps = yaml.safe_load((tmp_path / ".github/workflows/prime.yaml").read_text())["jobs"]["test"]["steps"]
+    assert steps[-1] == {"run": "prime job validate --environment production"}  # `prime test` needs a test
+
+
+def test_a_folder_with_jobs_gets_no_example(tmp_path: Path) -> None:
+    (tmp_path / "jobs").mkdir()
+    (tmp_path / "jobs/orders_jobs.py").write_text("import prime")
+    assert prime("init", "--ci", "gitlab", folder=tmp_path).code == 0
+    assert [path.name for path in (tmp_path / "jobs").iterdir()] == ["orders_jobs.py"]
+    assert load_folder(tmp_path).project.namespaces[0].job_path == "jobs"
+    assert len(yaml.safe_load((tmp_path / ".gitlab-ci.yml").read_text())["test"]["script"]) == 1

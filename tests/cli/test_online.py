@@ -547,7 +547,11 @@ def test_dev_applies_the_project_one_stands_in_and_keeps_its_data_out_of_git(fol
             agent.send_signal(signal.SIGINT)
             _out, err = agent.communicate(timeout=30)
     assert agent.returncode == 0
-    assert "bad/job.yaml:1:1: error: version" in err
+    assert (
+        err.index("starting the agent")
+        < err.index("reading the project")
+        < err.index("bad/job.yaml:1:1: error: version")
+    )
     assert "bad/job.yaml was not applied" in err
     assert (folder / ".prime" / "runs.db").exists()
     assert (folder / ".prime" / ".gitignore").read_text() == "*\n"

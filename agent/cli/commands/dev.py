@@ -84,6 +84,7 @@ def dev(data_dir: Path | None, http: str, agents: int, log_level: str, *, no_wat
             words = ["dev", "--http", PUBLISHED, "--data-dir", f"{DATA}/dev", "--agents", str(agents)]
             words += ["--environment", environment_name()] if environment_name() else []
             refuse_agent("`prime dev`", [*words, *["--no-watch"] * no_watch], root=root, port=port or USUAL_PORT)
+        formatting.note("starting the agent" if agents == 1 else f"starting {agents} agents")
         config = AgentConfig(
             data_dir=data_dir,
             http=http,
@@ -323,6 +324,8 @@ def _greet(urls: list[str], config: AgentConfig, root: Path, environment: str, *
     if not (root / PROJECT_FILE).exists():
         then = "and it is applied" if watch else "then run `prime job apply`"
         click.echo(f"this is not a project folder: create one here with `prime init`, {then}")
+    else:
+        formatting.note("reading the project; this takes longer if its packages must be installed first")
     loop.apply()
     if watch:
         click.echo("saved files are applied, and their errors appear here")

@@ -14,7 +14,7 @@ import click
 from agent.cli.commands.schema import EDITOR_SETTINGS, editor_files, first_line, note_editor_settings
 from agent.cli.common import USAGE, fail, open_folder, user_name
 from agent.cli.lazy import Command
-from agent.cli.project.init_ci import CI, ENVIRONMENTS
+from agent.cli.project.init_ci import CI, ENVIRONMENTS, without_tests
 from agent.cli.project.init_jobs import JOBS, job_files, job_name
 from agent.cli.terminal import formatting
 
@@ -24,9 +24,8 @@ project:
   name: {name}
 namespaces:
   - name: main
-    job:
-      path: jobs
 """
+JOB_PATH: Final = "    job:\n      path: jobs\n"
 JOB: Final = """\
 version: 3
 name: hello
@@ -62,6 +61,7 @@ tests:
       state: success
       /shell: {output: {has: "hello, 2026-01-04"}, outputs: {rows: 42}}
 """
+HELLO: Final = "jobs/hello/job.yaml"
 _NOT_IN_NAME: Final = re.compile(r"[^a-zA-Z0-9_\-.]+")
 
 
@@ -92,7 +92,8 @@ def _tasks(_context: click.Context, _option: click.Parameter, texts: tuple[str, 
 def init(folder: Path, ci: str, tasks: list[str]) -> None:
     """Create a project in FOLDER, with a first job, its tests, a CI file and schemas for editors.
 
-    Existing files stay as they are. The DAG files of Airflow in a folder `dags` become jobs of the project.
+    Existing files stay as they are. The DAG files of Airflow in a folder `dags` become jobs of the project. A folder
+    with DAG files or jobs gets no example job.
     """
     from agent.project.layout import PROJECT_FILE, find_folder
 
@@ -104,7 +105,7 @@ def init(folder: Path, ci: str, tasks: list[str]) -> None:
         name, jobs = _place_for(folder, tasks)
     else:
         name, jobs = _NOT_IN_NAME.sub("-", folder.resolve().name).strip("-_.") or "first", "jobs"
-        files = _first_files(folder, name, owner, ci)
+        files = _first_files(folder, name, owner, ci, more=bool(tasks))
     for task in tasks:
         own = job_files(task, name, owner)
         files |= {posixpath.normpath(f"{jobs}/{job_name(task)}/{path}"): text for path, text in own.items()}
@@ -115,29 +116,34 @@ def init(folder: Path, ci: str, tasks: list[str]) -> None:
         note_editor_settings(folder / EDITOR_SETTINGS)
     _create(folder, files | {file: text for file, text in editor_files().items() if not os.path.lexists(folder / file)})
     change = "" if folder.resolve() == Path.cwd() else f"cd {shlex.quote(str(folder))} && "
-    formatting.note(f"try: {change}prime {'job validate' if 'airflow:' in files.get('optimus.yaml', '') else 'test'}")
+    formatting.note(
+        f"try: {change}prime {'job validate' if 'optimus.yaml' in files and HELLO not in files else 'test'}"
+    )
 
 
-def _first_files(folder: Path, name: str, owner: str, ci: str) -> dict[str, str]:
-    """Return the files of a new project."""
-    files = {
-        "optimus.yaml": _with_dags(PROJECT.format(name=name), folder),
-        "environments.yaml": ENVIRONMENTS,
-        "jobs/hello/job.yaml": JOB.format(owner=owner),
-        "jobs/hello/job.test.yaml": TEST,
-    }
+def _first_files(folder: Path, name: str, owner: str, ci: str, *, more: bool) -> dict[str, str]:
+    """Return the files of a new project. more: it gets further jobs, with their tests."""
+    from agent.project.jobs_files import NAME
+    from agent.project.layout import JOB_FILE
+
+    names = {path.name for path in (folder / "jobs").rglob("*")}
+    has_jobs = JOB_FILE in names or any(map(NAME.fullmatch, names))
+    has_dags = any((folder / "dags").rglob("*.py"))
+    project = PROJECT.format(name=name) + (JOB_PATH if more or has_jobs or not has_dags else "")
+    files = {"optimus.yaml": _with_dags(project, folder) if has_dags else project, "environments.yaml": ENVIRONMENTS}
+    if not (has_jobs or has_dags):
+        files |= {HELLO: JOB.format(owner=owner), "jobs/hello/job.test.yaml": TEST}
+    has_tests = more or any(file.endswith(".test.yaml") for file in (*files, *names))
     if ci in CI and (repository := _repository_above(folder)) is not None:
         formatting.note(f"no CI file was created, as CI servers read it in {repository}: run `prime test` from there")
     elif ci in CI:
         file, text = CI[ci]
-        files[file] = text
+        files[file] = text if has_tests else without_tests(text)
     return files
 
 
 def _with_dags(project: str, folder: Path) -> str:
-    """Return the text of optimus.yaml with the folder's DAG files, if it has any. Their schedules start disabled."""
-    if not any((folder / "dags").rglob("*.py")):
-        return project
+    """Return the text of optimus.yaml with the folder's DAG files. Their schedules start disabled."""
     usual = {"plugins": "plugins: plugins", "include": "files: [include]"}
     keys = ["dags: dags", "requirements: requirements.txt      # with apache-airflow==VERSION and your providers"]
     keys += [key for name, key in usual.items() if (folder / name).is_dir()]
@@ -154,7 +160,8 @@ def _place_for(root: Path, tasks: list[str]) -> tuple[str, str]:
     assert folder.project is not None
     paths = [space.job_path for space in folder.project.namespaces if space.job_path]
     if not paths:
-        fail(f"{folder.shown('optimus.yaml')} has no namespace for the jobs; add one", USAGE)
+        remedy = "create one, and name it in job.path of a namespace"
+        fail(f"{folder.shown('optimus.yaml')} has no folder for the jobs; {remedy}", USAGE)
     for task in tasks:
         if has_job(folder, job_name(task)):
             fail(f"the project has a job {job_name(task)} already; leave {task} out of --with", USAGE)

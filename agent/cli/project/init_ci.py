@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from agent import __version__
@@ -119,3 +120,8 @@ deploy:
     - {_APPLY}
 """
 CI: Final = {"github": (".github/workflows/prime.yaml", _GITHUB), "gitlab": (".gitlab-ci.yml", _GITLAB)}
+
+
+def without_tests(text: str) -> str:
+    """Return a CI file in which `prime test` is a comment, because that command fails in a project without tests."""
+    return re.sub(r"- (run: )?prime test.*", r"# \g<0>  # once the project has tests", text)
