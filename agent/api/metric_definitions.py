@@ -280,15 +280,3 @@ GROUPS: Final[dict[str, tuple[Metric, ...]]] = {
     ),
 }
 MEASURES: Final = {measure.name: measure for group in GROUPS.values() for measure in group}
-
-
-def reference() -> str:
-    """Return the reference of all metrics in Markdown."""
-    lines: list[str] = []
-    for title, group in GROUPS.items():
-        lines += [f"### {title}", "", "| name | type | |", "|---|---|---|"]
-        for measure in group:
-            labels = f"{{{','.join(measure.labels)}}}" if measure.labels else ""
-            lines.append(f"| `{measure.name}{labels}` | {measure.kind} | {measure.text} |")
-        lines.append("")
-    return "\n".join(lines)

@@ -289,14 +289,3 @@ def sample() -> Iterator[str]:
         yield from ("", f"# {setting.help}{choices}")
         needed = "" if setting.default is MISSING else "# "
         yield f"{needed}{setting.key} = {_example(setting)}"
-
-
-def reference() -> Iterator[str]:
-    """Yield the table of all settings in Markdown."""
-    yield from ("| key | default | description |", "|---|---|---|")
-    for setting in BY_KEY.values():
-        default = (
-            "required" if setting.default is MISSING else f"`{setting.default_text}`" if setting.default_text else ""
-        )
-        links = re.sub(r"docs/([\w/-]+\.md)", r"[\1](../\1)", setting.help)
-        yield f"| `{setting.key}` | {default} | {links} |"

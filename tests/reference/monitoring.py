@@ -21,7 +21,14 @@ def alerts(_now: str) -> str:
 
 def metrics(_now: str) -> str:
     """The table of all metrics."""
-    return metric_definitions.reference()
+    lines: list[str] = []
+    for title, group in metric_definitions.GROUPS.items():
+        lines += [f"### {title}", "", "| name | type | |", "|---|---|---|"]
+        for measure in group:
+            labels = f"{{{','.join(measure.labels)}}}" if measure.labels else ""
+            lines.append(f"| `{measure.name}{labels}` | {measure.kind} | {measure.text} |")
+        lines.append("")
+    return "\n".join(lines)
 
 
 def _alert(rule: dict[str, Any]) -> str:

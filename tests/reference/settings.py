@@ -2,9 +2,17 @@
 
 from __future__ import annotations
 
-from agent.config import sources
+import re
+from dataclasses import MISSING
+
+from agent.config.sources import BY_KEY
 
 
 def settings(_now: str) -> str:
     """A row each."""
-    return "\n".join(sources.reference())
+    lines = ["| key | default | description |", "|---|---|---|"]
+    for setting in BY_KEY.values():
+        default = "required" if setting.default is MISSING else setting.default_text and f"`{setting.default_text}`"
+        links = re.sub(r"docs/([\w/-]+\.md)", r"[\1](../\1)", setting.help)
+        lines.append(f"| `{setting.key}` | {default} | {links} |")
+    return "\n".join(lines)

@@ -1,7 +1,7 @@
 // The cluster: its agents, notifications that could not be delivered, and the audit log.
 import { get, part, post } from "./api.js";
 import { ask, say } from "./dialogs.js";
-import { el } from "./dom.js";
+import { el, thead } from "./dom.js";
 import { count, rough, now, time } from "./format.js";
 import { guarded, lacks, may } from "./rights.js";
 import { session } from "./session.js";
@@ -84,25 +84,9 @@ export default function cluster() {
             el(
               "table",
               { class: "plain-table" },
-              el(
-                "thead",
-                {},
-                el(
-                  "tr",
-                  {},
-                  [
-                    "State",
-                    "Agent",
-                    "Role",
-                    "Slots",
-                    "Entries behind",
-                    "Version",
-                    "Executors",
-                    "Labels",
-                    "Actions",
-                  ].map((title, index) =>
-                    el("th", { scope: "col", class: index > 3 && index < 8 ? "spare" : null }, title),
-                  ),
+              thead(
+                ["State", "Agent", "Role", "Slots", "Entries behind", "Version", "Executors", "Labels", "Actions"].map(
+                  (title, index) => el("th", { scope: "col", class: index > 3 && index < 8 ? "spare" : null }, title),
                 ),
               ),
               el("tbody", {}, data.agents.map(row)),

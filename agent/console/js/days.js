@@ -1,7 +1,7 @@
 // Jobs by days of data: where it is complete, missing or stale. A range of cells can be repaired or backfilled.
 import { get, getNewer, query } from "./api.js";
 import { say } from "./dialogs.js";
-import { draw, el, own } from "./dom.js";
+import { draw, el, own, thead } from "./dom.js";
 import { DAY, ZONE, count, dated, during } from "./format.js";
 import { showHint } from "./hints.js";
 import { button, pagedList } from "./paged-list.js";
@@ -232,21 +232,15 @@ export default function days() {
     };
     draw(
       table,
-      el(
-        "thead",
-        {},
-        el(
-          "tr",
-          {},
-          el("th", { scope: "col" }, "Job"),
-          days.map(({ day }, place) =>
-            el(
-              "th",
-              { key: day, scope: "col", "data-cell": true, "aria-label": names[place] },
-              WEEKDAY.format(Date.parse(day)),
-              el("br"),
-              Number(day.slice(8)),
-            ),
+      thead(
+        el("th", { scope: "col" }, "Job"),
+        days.map(({ day }, place) =>
+          el(
+            "th",
+            { key: day, scope: "col", "data-cell": true, "aria-label": names[place] },
+            WEEKDAY.format(Date.parse(day)),
+            el("br"),
+            Number(day.slice(8)),
           ),
         ),
       ),

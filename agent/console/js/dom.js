@@ -65,6 +65,18 @@ function nodesOf(children) {
  * @template {keyof HTMLElementTagNameMap} T @param {T} tag @param {Props | null} [props] @param {...Child} children
  */
 export const el = (tag, props = null, ...children) => made(document.createElement(tag), props, children);
+/** Create the head of a table. @param {...Child} cells */
+export const thead = (...cells) => el("thead", {}, el("tr", {}, ...cells));
+/**
+ * Create the top of a page about one thing.
+ * @param {Child[]} path the parts of its breadcrumb
+ * @param {Child[]} title @param {Child[]} facts @param {Child} actions
+ */
+export function crown(path, title, facts, actions) {
+  const parts = path.map((part) => el("li", {}, part));
+  const crumbs = el("ol", { class: "crumbs", "aria-label": "Breadcrumb" }, parts);
+  return el("div", { class: "crown" }, el("div", {}, crumbs, el("div", { class: "title" }, title), facts), actions);
+}
 /**
  * Create an SVG element.
  * @template {keyof SVGElementTagNameMap} T

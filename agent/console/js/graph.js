@@ -1,7 +1,7 @@
 // The dependencies of a project's jobs, coloured by their states now or at an earlier time.
 import { get, part } from "./api.js";
 import { say } from "./dialogs.js";
-import { el, svg } from "./dom.js";
+import { el, svg, thead } from "./dom.js";
 import { DAY, count, now, when } from "./format.js";
 import { fold, suggested } from "./groups.js";
 import { parameters, remember, session } from "./session.js";
@@ -328,15 +328,7 @@ function namespaces(items, edges, lanes, open) {
   return el(
     "table",
     { class: "plain-table" },
-    el(
-      "thead",
-      {},
-      el(
-        "tr",
-        {},
-        ["Namespace", "Jobs", "States", "Depends on"].map((title) => el("th", { scope: "col" }, title)),
-      ),
-    ),
+    thead(["Namespace", "Jobs", "States", "Depends on"].map((title) => el("th", { scope: "col" }, title))),
     el(
       "tbody",
       {},

@@ -2,7 +2,7 @@
 import { openMany } from "./actions.js";
 import { Problem, get, getNewer, part, post, postOnce, query } from "./api.js";
 import { ask, check, reasonField, say } from "./dialogs.js";
-import { draw, el, own, roving, svg } from "./dom.js";
+import { crown, draw, el, own, roving, svg } from "./dom.js";
 import {
   DAY,
   HOUR,
@@ -121,32 +121,16 @@ export default function job(project, name) {
       return el(
         "div",
         { class: "sheet" },
-        el(
-          "div",
-          { class: "crown" },
-          el(
-            "div",
-            {},
-            el(
-              "ol",
-              { class: "crumbs", "aria-label": "Breadcrumb" },
-              el("li", {}, el("a", { href: "/ui/jobs" }, "Jobs")),
-              el(
-                "li",
-                {},
-                projectMark(row),
-                el("a", { href: `/ui/jobs?namespace=${part(row.namespace)}` }, row.namespace),
-              ),
-            ),
-            el(
-              "div",
-              { class: "title" },
-              el("h1", {}, jobName(row)),
-              badge(row.state, row.state === "none" && grid.runs.length ? "Only replayed runs" : undefined),
-            ),
-            row.description && el("p", { class: "soft" }, row.description),
-            facts(row),
-          ),
+        crown(
+          [
+            el("a", { href: "/ui/jobs" }, "Jobs"),
+            [projectMark(row), el("a", { href: `/ui/jobs?namespace=${part(row.namespace)}` }, row.namespace)],
+          ],
+          [
+            el("h1", {}, jobName(row)),
+            badge(row.state, row.state === "none" && grid.runs.length ? "Only replayed runs" : undefined),
+          ],
+          [row.description && el("p", { class: "soft" }, row.description), facts(row)],
           el(
             "div",
             { class: "row" },

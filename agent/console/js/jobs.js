@@ -1,7 +1,7 @@
 // The list of jobs. The agent filters and sorts; the address has the filters, so that a view can be shared.
 import { get, part, post } from "./api.js";
 import { ask, reasonField } from "./dialogs.js";
-import { at, el, own } from "./dom.js";
+import { at, el, own, thead } from "./dom.js";
 import { ZONE, count, listed, now, rough, span, time } from "./format.js";
 import { guarded, lacks } from "./rights.js";
 import { describeSchedule } from "./schedule.js";
@@ -192,20 +192,14 @@ export default function jobs() {
           ? el(
               "table",
               { class: "jobs" },
-              el(
-                "thead",
-                {},
-                el(
-                  "tr",
-                  {},
-                  el("th", { class: "pick" }, el("span", { class: "sr" }, "Selected")),
-                  head("state", "State", "status"),
-                  head("name", "Job", "what"),
-                  el("th", { scope: "col", class: "plan" }, "Schedule"),
-                  head("next", "Next run", "next"),
-                  el("th", { scope: "col", class: "recent" }, "Last 20 runs"),
-                  head("duration", "Duration", "took right"),
-                ),
+              thead(
+                el("th", { class: "pick" }, el("span", { class: "sr" }, "Selected")),
+                head("state", "State", "status"),
+                head("name", "Job", "what"),
+                el("th", { scope: "col", class: "plan" }, "Schedule"),
+                head("next", "Next run", "next"),
+                el("th", { scope: "col", class: "recent" }, "Last 20 runs"),
+                head("duration", "Duration", "took right"),
               ),
               el(
                 "tbody",

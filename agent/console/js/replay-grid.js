@@ -1,5 +1,5 @@
 // A backfill, repair or replay as jobs by days of data, and its progress as a bar that is split by state.
-import { draw, el, own, roving, svg } from "./dom.js";
+import { draw, el, own, roving, svg, thead } from "./dom.js";
 import { count, dated, during } from "./format.js";
 import { session } from "./session.js";
 import { jobPath, projectMark, runPath, word } from "./states.js";
@@ -166,15 +166,9 @@ export function replayGrid() {
         el(
           "table",
           { class: days.length > 40 ? "dense" : null, "aria-label": "Jobs by days of data" },
-          el(
-            "thead",
-            {},
-            el(
-              "tr",
-              {},
-              titles,
-              days.map((day, index) => heading(day, days[index - 1])),
-            ),
+          thead(
+            titles,
+            days.map((day, index) => heading(day, days[index - 1])),
           ),
           el(
             "tbody",

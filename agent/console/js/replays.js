@@ -1,7 +1,7 @@
 // Backfills, repairs and replays: how far each has come by job and day, what it waits for; cancel and resume.
 import { get, part, post } from "./api.js";
 import { ask, check } from "./dialogs.js";
-import { el } from "./dom.js";
+import { crown, el, thead } from "./dom.js";
 import { clock, count, date, during, MINUTE, now, rough, sentence, time, withCommands } from "./format.js";
 import { done, kindOf, replayGrid, splitBar, told } from "./replay-grid.js";
 import { guarded, lacks } from "./rights.js";
@@ -90,15 +90,9 @@ function list(all) {
           el(
             "table",
             { class: "plain-table" },
-            el(
-              "thead",
-              {},
-              el(
-                "tr",
-                {},
-                ["State", "Job", "Range", "Progress", "Started", "By"].map((title, index) =>
-                  el("th", { scope: "col", class: index > 3 || title === "Range" ? "spare" : null }, title),
-                ),
+            thead(
+              ["State", "Job", "Range", "Progress", "Started", "By"].map((title, index) =>
+                el("th", { scope: "col", class: index > 3 || title === "Range" ? "spare" : null }, title),
               ),
             ),
             el(
@@ -167,24 +161,10 @@ function detail(replay, runs, grid) {
   return el(
     "div",
     { class: "sheet" },
-    el(
-      "div",
-      { class: "crown" },
-      el(
-        "div",
-        {},
-        el(
-          "ol",
-          { class: "crumbs", "aria-label": "Breadcrumb" },
-          el("li", {}, el("a", { href: "/ui/replays" }, "Replays")),
-          el("li", {}, el("code", { "data-hint": replay.id }, replay.id.slice(0, 10))),
-        ),
-        el(
-          "div",
-          { class: "title" },
-          el("h1", {}, nameOf(replay), kindOf(replay) !== "repair" && `, ${range(replay)}`),
-          badge(replay.state),
-        ),
+    crown(
+      [el("a", { href: "/ui/replays" }, "Replays"), el("code", { "data-hint": replay.id }, replay.id.slice(0, 10))],
+      [el("h1", {}, nameOf(replay), kindOf(replay) !== "repair" && `, ${range(replay)}`), badge(replay.state)],
+      [
         el(
           "div",
           { class: "facts" },
@@ -206,7 +186,7 @@ function detail(replay, runs, grid) {
                   `${left < MINUTE ? "Less than a minute" : `About ${rough(left)}`} left, until ${clock(now() + left)}`,
                 ),
         ),
-      ),
+      ],
       el(
         "div",
         { class: "row" },

@@ -2,7 +2,7 @@
 import { NAMED, buttons, plansOf } from "./actions.js";
 import { get, part } from "./api.js";
 import { dbtNodes } from "./dbt.js";
-import { el, own } from "./dom.js";
+import { crown, el, own } from "./dom.js";
 import {
   MINUTE,
   SECOND,
@@ -236,27 +236,17 @@ export default function run(id) {
       return el(
         "div",
         { class: "sheet" },
-        el(
-          "div",
-          { class: "crown" },
-          el(
-            "div",
-            {},
-            el(
-              "ol",
-              { class: "crumbs", "aria-label": "Breadcrumb" },
-              el("li", {}, el("a", { href: "/ui/jobs" }, "Jobs")),
-              el("li", {}, el("a", { href: jobPath(name) }, fullName(run))),
-              el("li", {}, el("code", { "data-hint": run.id }, run.id.slice(0, 8))),
-            ),
-            el(
-              "div",
-              { class: "title" },
-              el("h1", {}, jobName(name), ", ", time(tick, undefined, job?.schedule?.location)),
-              badge(isStale(explained.outlook) ? "stale" : (explained.progress ?? run.state)),
-            ),
-            facts(explained, detail, job),
-          ),
+        crown(
+          [
+            el("a", { href: "/ui/jobs" }, "Jobs"),
+            el("a", { href: jobPath(name) }, fullName(run)),
+            el("code", { "data-hint": run.id }, run.id.slice(0, 8)),
+          ],
+          [
+            el("h1", {}, jobName(name), ", ", time(tick, undefined, job?.schedule?.location)),
+            badge(isStale(explained.outlook) ? "stale" : (explained.progress ?? run.state)),
+          ],
+          [facts(explained, detail, job)],
           el("div", { class: "row", role: "group", "aria-label": "Actions" }, buttons(run, plans)),
         ),
         trouble(explained, detail.replaced_by, job, reveal, outputOf),

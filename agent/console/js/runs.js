@@ -1,7 +1,7 @@
 // The list of runs, newest first, with actions on a selection. The address has the filters.
 import { openMany } from "./actions.js";
 import { get } from "./api.js";
-import { el, own } from "./dom.js";
+import { el, own, thead } from "./dom.js";
 import { HOUR, SECOND, count, now, span, time, when, withCode } from "./format.js";
 import { guarded, lacks } from "./rights.js";
 import { drawRuns } from "./runs-timeline.js";
@@ -217,15 +217,9 @@ export default function runs() {
           ? el(
               "table",
               { class: "jobs runs" },
-              el(
-                "thead",
-                {},
-                el(
-                  "tr",
-                  {},
-                  el("th", { class: "pick" }, el("span", { class: "sr" }, "Selected")),
-                  Object.entries(heads).map(([kind, text]) => el("th", { scope: "col", class: kind }, text)),
-                ),
+              thead(
+                el("th", { class: "pick" }, el("span", { class: "sr" }, "Selected")),
+                Object.entries(heads).map(([kind, text]) => el("th", { scope: "col", class: kind }, text)),
               ),
               el("tbody", {}, answer.runs.map(row)),
             )

@@ -1,6 +1,6 @@
 // The newest ticks of a table's writer: their rows and durations as bars, and as a list with the causes of failures.
 import { CELLS } from "./days.js";
-import { el, svg } from "./dom.js";
+import { el, svg, thead } from "./dom.js";
 import { count, dated, span, time, when } from "./format.js";
 import { withOutput } from "./problems.js";
 import { runPath } from "./states.js";
@@ -132,15 +132,9 @@ export function tickList(ticks) {
   return el(
     "table",
     { class: "plain-table tick-list", "aria-label": "Ticks" },
-    el(
-      "thead",
-      {},
-      el(
-        "tr",
-        {},
-        heads.map(([kind, text]) =>
-          el("th", { scope: "col", class: kind }, text ?? el("span", { class: "sr" }, "State")),
-        ),
+    thead(
+      heads.map(([kind, text]) =>
+        el("th", { scope: "col", class: kind }, text ?? el("span", { class: "sr" }, "State")),
       ),
     ),
     el("tbody", {}, ticks.map(line)),

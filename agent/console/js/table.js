@@ -1,6 +1,6 @@
 // One table: how complete it is, its lineage, and the newest ticks of its writers.
 import { get, query } from "./api.js";
-import { el } from "./dom.js";
+import { crown, el } from "./dom.js";
 import { count } from "./format.js";
 import { repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
@@ -119,19 +119,10 @@ export default function table() {
   function head() {
     const [through, { model, rows }] = [completeThrough(found), found];
     const owners = [...new Set(jobsOf(found.writers).map((one) => one.owner))].join(", ");
-    return el(
-      "div",
-      { class: "crown" },
-      el(
-        "div",
-        {},
-        el(
-          "ol",
-          { class: "crumbs" },
-          el("li", {}, el("a", { href: `/ui/tables${query({ project: session.chosen })}` }, "Tables")),
-          el("li", {}, found.name),
-        ),
-        el("div", { class: "title" }, el("h1", {}, shortName(found.name)), tableBadge(found.state)),
+    return crown(
+      [el("a", { href: `/ui/tables${query({ project: session.chosen })}` }, "Tables"), found.name],
+      [el("h1", {}, shortName(found.name)), tableBadge(found.state)],
+      [
         STATES[found.state][2] && el("p", { class: "soft" }, STATES[found.state][2]),
         el(
           "ul",
@@ -150,7 +141,7 @@ export default function table() {
           model && el("li", { key: "model" }, "Model ", el("b", {}, model.id), `: ${model.result}`),
           model?.failed_tests.map((test) => el("li", { key: test, class: "is-failed" }, `Failed test ${test}`)),
         ),
-      ),
+      ],
       el("div", { class: "row" }, repairButton()),
     );
   }

@@ -1,6 +1,6 @@
 // The list of tables: how complete each is, and which jobs write and read it.
 import { getNewer } from "./api.js";
-import { el } from "./dom.js";
+import { el, thead } from "./dom.js";
 import { pagedList } from "./paged-list.js";
 import { parameters } from "./session.js";
 import { completeThrough, firstOf, jobLink, rowCount, tableBadge, tableLink } from "./table-names.js";
@@ -67,7 +67,7 @@ export default function tables() {
           ? el(
               "table",
               { class: "tables", "aria-label": "Tables" },
-              el("thead", {}, el("tr", {}, heads.map(head))),
+              thead(heads.map(head)),
               el("tbody", {}, answer.tables.map(line)),
             )
           : el("div", { class: "empty" }, nothing()),

@@ -13,7 +13,7 @@ from agent.jobspec.instances import tasks_of, written_instances
 from agent.jobspec.jobspec import EVENT, JobSpec
 from agent.jobspec.render.compile import ITEM, STEPS_MAX, spec_file
 from agent.jobspec.render.sql_warnings import NO_TEXT
-from agent.jobspec.template import Budget, Template, TemplateError, join, parse
+from agent.jobspec.template import Budget, Template, join, parse_or_empty
 from agent.jobspec.template.flow import Printed, printed
 
 _WARNINGS_MAX: Final = 10
@@ -42,7 +42,7 @@ class _Scripts:
     def __init__(self, job: JobSpec, assets: Mapping[str, bytes]) -> None:
         self._job, self._budget = job, Budget(STEPS_MAX)
         self._texts = {path: data.decode(errors="replace") for path, data in assets.items() if b"{{" in data}
-        self._assets = join(self._parsed(text, path) for path, text in self._texts.items())
+        self._assets = join(parse_or_empty(text, path, self._budget) for path, text in self._texts.items())
         self._carriers: list[tuple[str, ...]] = [("params", EVENT)]
         tasks = tasks_of(job).values()
         if any(self._prints_event(text) for task in tasks if task.for_each for text in task.for_each.values):
@@ -79,14 +79,8 @@ class _Scripts:
             elif _is_in_quotes(one):
                 yield one, f"{risk}; {_QUOTE} writes its own quotes, so remove those around it"
 
-    def _parsed(self, text: str, name: str) -> Template:
-        try:
-            return parse(text, name, self._budget)
-        except TemplateError:  # it reaches the task unchanged, or rendering reports it
-            return parse("", name)
-
     def _with_assets(self, text: str) -> Template:
-        return join([self._assets, self._parsed(text, _CONFIG)])
+        return join([self._assets, parse_or_empty(text, _CONFIG, self._budget)])
 
     def _prints_event(self, text: str) -> bool:
         actions = printed(self._with_assets(text).trees, _CONFIG, {*NO_TEXT, _QUOTE}) if "{{" in text else ()

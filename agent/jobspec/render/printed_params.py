@@ -9,7 +9,7 @@ import msgspec
 
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.render.compile import STEPS_MAX
-from agent.jobspec.template import Budget, Template, TemplateError, join, parse
+from agent.jobspec.template import Budget, join, parse_or_empty
 from agent.jobspec.template.flow import printed
 
 AS_DATA: Final = "PRIME_PARAMS"  # the config value in which a program gets params as JSON
@@ -19,19 +19,19 @@ _VALUE: Final = ""  # the name of a template that is no asset
 
 def unquoted(job: JobSpec, assets: Mapping[str, bytes], names: Collection[str]) -> list[str]:
     """Return those of some params that a value or an asset of the job prints without `shellQuote` or `sqlQuote`."""
-    files = {path: _parsed(data.decode(errors="replace"), path) for path, data in assets.items() if b"{{" in data}
+    files = {
+        path: parse_or_empty(data.decode(errors="replace"), path, Budget(STEPS_MAX))
+        for path, data in assets.items()
+        if b"{{" in data
+    }
     shared = join(files.values())
     templates = [(shared, path) for path in files]
-    templates += [(join([shared, _parsed(text, _VALUE)]), _VALUE) for text in _texts(msgspec.to_builtins(job))]
+    templates += [
+        (join([shared, parse_or_empty(text, _VALUE, Budget(STEPS_MAX))]), _VALUE)
+        for text in _texts(msgspec.to_builtins(job))
+    ]
     paths = {path for each, name in templates for action in printed(each.trees, name, _QUOTES) for path in action.paths}
     return [name for name in sorted(names) if any(path[:2] == ("params", name)[: len(path)] for path in paths)]
-
-
-def _parsed(text: str, name: str) -> Template:
-    try:
-        return parse(text, name, Budget(STEPS_MAX))
-    except TemplateError:  # it reaches the task unchanged, or rendering fails
-        return parse("", name)
 
 
 def _texts(value: object) -> Iterator[str]:

@@ -14,7 +14,7 @@ from agent.jobspec.instances import task_path, tasks_of, written_instances
 from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec
 from agent.jobspec.render.compile import ITEM, STEPS_MAX, Compiled, spec_file, spec_path
 from agent.jobspec.render.text_assets import UNRENDERED
-from agent.jobspec.template import Budget, Template, TemplateError, join, nodes, parse
+from agent.jobspec.template import Budget, join, nodes, parse_or_empty
 from agent.jobspec.template.flow import Printed, printed
 from agent.jobspec.template.reads import templates_called
 
@@ -126,7 +126,7 @@ class _Quoting:
 
     def __init__(self, job: JobSpec, texts: Mapping[str, str]) -> None:
         self._job, self._budget = job, Budget(STEPS_MAX)
-        self._assets = {path: self._parsed(text, path) for path, text in texts.items() if "{{" in text}
+        self._assets = {path: parse_or_empty(text, path, self._budget) for path, text in texts.items() if "{{" in text}
         self._config: dict[str, str] = {}  # the origin of the text in each config value of the task
         config = [(key, text) for task in tasks_of(job).values() for key, text in task.config.items() if "{{" in text]
         self._config = {key: origin for key, text in config if (origin := self._origin_in(text))}
@@ -144,14 +144,8 @@ class _Quoting:
             for message in filter(None, map(self._message, self._printed_by(instance.query))):
                 yield Problem(spec_file(self._job), 1, 1, f"{instance.key}.config.QUERY", message, Severity.WARNING)
 
-    def _parsed(self, text: str, name: str) -> Template:
-        try:
-            return parse(text, name, self._budget)
-        except TemplateError:  # it reaches the task unchanged, or rendering reports it
-            return parse("", name)
-
     def _printed_by(self, text: str) -> Iterator[Printed]:
-        return printed(self._parsed(text, "config").trees, "config", _HARMLESS)
+        return printed(parse_or_empty(text, "config", self._budget).trees, "config", _HARMLESS)
 
     def _origin_in(self, text: str) -> str:
         return max(map(self._origin, self._printed_by(text)), default="")

@@ -26,7 +26,7 @@ from agent.jobspec.template.functions import FUNCTIONS
 from agent.jobspec.template.literals import WHITE_SPACE, well_formed
 from agent.jobspec.template.parser import parse_source
 
-__all__ = ["Budget", "Template", "TemplateError", "evaluate", "join", "parse", "render"]
+__all__ = ["Budget", "Template", "TemplateError", "evaluate", "join", "parse", "parse_or_empty", "render"]
 
 _NO_PARTIALS: Mapping[str, str | Template] = {}
 _CACHED_MAX = 128  # parsed texts in memory: the instances of a job share most texts, and jobs share many values
@@ -112,6 +112,14 @@ def parse(source: str, name: str = "main", budget: Budget | None = None) -> Temp
         return _parse(source, name, budget)
     budget.spend(steps=steps)  # as if it was parsed again: a result must not depend on the cache
     return template
+
+
+def parse_or_empty(source: str, name: str, budget: Budget) -> Template:
+    """Parse a text for a check. One with errors is empty: it reaches the task unchanged, or rendering reports it."""
+    try:
+        return parse(source, name, budget)
+    except TemplateError:
+        return parse("", name)
 
 
 def _parse(source: str, name: str, budget: Budget) -> Template:

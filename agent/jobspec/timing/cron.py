@@ -19,7 +19,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
-from itertools import islice
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from agent.jobspec.timing import duration
@@ -109,11 +108,6 @@ class Schedule:
         while True:
             after = self.next(after)
             yield after
-
-
-def ticks(schedule: Schedule, after: datetime, count: int) -> list[datetime]:
-    """Return the first `count` ticks later than `after` (aware), in UTC."""
-    return list(islice(schedule.iter(after), count))
 
 
 def parse(expr: str, *, location: str = "UTC", start: datetime | None = None) -> Schedule:

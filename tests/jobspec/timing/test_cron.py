@@ -41,8 +41,12 @@ _NO_DEADLINE = settings(deadline=None)  # a slow machine is no failure
 _TIMES = st.datetimes(datetime(2005, 1, 1), datetime(2045, 1, 1), timezones=st.just(UTC))  # noqa: DTZ001 - hypothesis adds it
 
 
+def first_ticks(schedule: Schedule, after: datetime, count: int) -> list[datetime]:
+    return list(islice(schedule.iter(after), count))
+
+
 def _next(schedule: Schedule, after: str, count: int) -> list[str]:
-    return [f"{t:%Y-%m-%dT%H:%M}" for t in cron.ticks(schedule, datetime.fromisoformat(after), count)]
+    return [f"{t:%Y-%m-%dT%H:%M}" for t in first_ticks(schedule, datetime.fromisoformat(after), count)]
 
 
 def _numbers(low: int, high: int) -> st.SearchStrategy[str]:
@@ -82,7 +86,7 @@ def test_the_ticks_are_the_ones_measured_on_airflow(vector: dict[str, Any]) -> N
             cron.parse(vector["cron"], location=vector["tz"])
         return
     schedule = cron.parse(vector["cron"], location=vector["tz"])
-    found = cron.ticks(schedule, datetime.fromisoformat(vector["after"]), len(vector["next"]))
+    found = first_ticks(schedule, datetime.fromisoformat(vector["after"]), len(vector["next"]))
     assert [t.isoformat() for t in found] == vector["next"]
 
 
@@ -116,7 +120,7 @@ def test_stepping_through_a_change_of_the_clock_gives_the_ticks_of_the_measured_
     ]
     at = changes[pick % len(changes)] - timedelta(minutes=lead)
     expression = f"{minutes} {hours} * * *"
-    for tick in cron.ticks(cron.parse(expression, location=zone), at, 40):
+    for tick in first_ticks(cron.parse(expression, location=zone), at, 40):
         at = _stepped(expression, ZoneInfo(zone), at)
         assert tick == at
 
@@ -129,7 +133,7 @@ def test_on_an_even_clock_the_fields_match_as_in_croniter(expression: str, at: d
     wall = at.replace(tzinfo=None)
     fields = croniter(expression, start_time=wall)
     following = [fields.get_next(datetime).replace(tzinfo=UTC) for _ in range(5)]
-    assert cron.ticks(schedule, at, 5) == following
+    assert first_ticks(schedule, at, 5) == following
 
 
 # --- the rules for a changing clock
@@ -178,7 +182,7 @@ def test_a_change_of_the_clock_neither_loses_nor_doubles_a_tick(
 ) -> None:
     schedule = cron.parse(expression, location=zone)
     assert _next(schedule, after, len(expected)) == expected
-    found = cron.ticks(schedule, datetime.fromisoformat(after), len(expected))
+    found = first_ticks(schedule, datetime.fromisoformat(after), len(expected))
     assert [schedule.prev(t) for t in found[1:]] == found[:-1]
 
 
@@ -234,7 +238,7 @@ def test_two_ways_to_write_a_schedule_mean_the_same(expression: str, same: str) 
     ],
 )
 def test_the_days_are_found(expression: str, expected: list[str]) -> None:
-    found = cron.ticks(cron.parse(expression), datetime(2026, 1, 1, tzinfo=UTC), 3)
+    found = first_ticks(cron.parse(expression), datetime(2026, 1, 1, tzinfo=UTC), 3)
     assert [t.date() for t in found] == [date.fromisoformat(day) for day in expected]
 
 
@@ -391,7 +395,7 @@ def test_a_later_question_never_has_an_earlier_answer(
 @given(_EXPRESSIONS, st.sampled_from(_ZONES), _TIMES)
 def test_ticks_strictly_increase_and_are_there_again_backwards(expression: str, zone: str, at: datetime) -> None:
     schedule = cron.parse(expression, location=zone)
-    found = cron.ticks(schedule, at, 12)
+    found = first_ticks(schedule, at, 12)
     assert all(one < two for one, two in pairwise(found))
     back, cursor = [], found[-1] + timedelta(microseconds=1)
     for _ in found:
@@ -477,7 +481,7 @@ def test_any_text_gives_a_schedule_or_a_value_error(text: str) -> None:
     ],
 )
 def test_w_means_the_nearest_workday_of_the_month(days: str, expected: list[str]) -> None:
-    found = cron.ticks(cron.parse(f"0 0 {days} * *"), datetime(2026, 1, 2, tzinfo=UTC), 5)
+    found = first_ticks(cron.parse(f"0 0 {days} * *"), datetime(2026, 1, 2, tzinfo=UTC), 5)
     assert [f"{tick:%Y-%m-%d}" for tick in found] == expected
 
 
