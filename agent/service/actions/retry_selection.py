@@ -16,6 +16,7 @@ from agent.runtable.rows.model import (
     InstanceState,
     Past,
     Run,
+    TriggerRule,
 )
 from agent.runtable.rows.workspace_rows import KEEP_MS
 from agent.runtable.runs import sensors, workspaces
@@ -87,14 +88,37 @@ def _without_workspace(run: Run, selected: Collection[str]) -> Chosen:
 def to_retry(run: Run, *, only_failed: bool = True) -> list[str]:
     """Return the instances that a retry runs again, none if all succeeded.
 
-    They include instances that were skipped because of a failed one.
+    They include instances that were skipped because of a failed one, and no step that a fallback has replaced.
     """
-    selected = [i.plan.name for i in _current(run) if not only_failed or i.state in INSTANCE_UNSUCCESSFUL]
+    replaced = replaced_steps(run)
+    failed = (i for i in _current(run) if i.state in INSTANCE_UNSUCCESSFUL and i.plan.in_job not in replaced)
+    selected = [i.plan.name for i in (failed if only_failed else _current(run))]
     skipped = {i.plan.name for i in _current(run) if i.state is InstanceState.SKIPPED}
     unmet = sensors.verdict(run) is not InstanceState.SUCCESS
     if run.shut_by is not None or unmet:  # a dependency skipped them all, not their own trigger rules
         return [*selected, *(name for name in skipped if name not in selected)]
     return [*selected, *(name for name in with_downstream(run, selected) if name in skipped)]
+
+
+def replaced_steps(run: Run) -> set[str]:
+    """Return the failed steps with `decides: false` in whose place a `one_success` step has taken another one.
+
+    No step would wait for them, so another try would write the fallback's data a second time, beside its reader.
+    """
+    steps = {i.plan.name: i for i in run.instances if i.plan.kind is InstanceKind.TASK and not i.plan.item_of}
+    done = {name for name, step in steps.items() if step.state is InstanceState.SUCCESS}
+    replaced: set[str] = set()
+    bypassed: set[str] = set()
+    needed: set[str] = set()
+    for name, step in reversed(steps.items()):  # each before those that it waits for
+        plan, has_failed = step.plan, step.state in {InstanceState.FAILED, InstanceState.UPSTREAM_FAILED}
+        if has_failed and not plan.decides and name in bypassed - needed:
+            replaced.add(name)
+        if name in replaced or (plan.trigger_rule is TriggerRule.ONE_SUCCESS and done.intersection(plan.after)):
+            bypassed.update(plan.after)
+        elif name not in done:
+            needed.update(plan.after)
+    return replaced
 
 
 def to_clear(run: Run, names: Collection[str], *, downstream: bool, only_failed: bool) -> list[str]:

@@ -169,3 +169,37 @@ async def test_a_finished_step_runs_again_if_its_own_file_or_the_revision_has_ch
             assert (await house.plan())[0] == []
             plan = (await house.agent.ok("POST", "/api/v1/repair-plans", {"stale": True}))["plan"]
             assert plan["ticks"][0]["keeps"] == kept
+
+
+@in_loop
+async def test_a_retry_repeats_a_step_that_does_not_decide_only_until_its_fallback_has_succeeded(
+    tmp_path: Path,
+) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"dag.api", "dag.mirror", "dag.load"}
+        file = graph(
+            api=step(decides=False, for_each={"values": ["a"]}),
+            parse=step("api", decides=False),
+            mirror=step("parse", trigger_rule="one_failed"),
+            load=step("parse", "mirror", trigger_rule="one_success"),
+        )
+        await ran(house, file)
+        house.down.remove("dag.mirror")
+        await house.act("dag", "retry")
+        house.down.clear()
+        await house.act("dag", "retry")
+        run = await house.run("dag")
+        tries = {one["name"]: len(one["attempts"]) for one in run["instances"]}
+        assert (run["state"], tries["api.0"], taken(house)) == ("success", 2, ["mirror", "load"])
+        assert await house.agent.refused("POST", f"/api/v1/runs/{run['id']}/retry", {}) == (409, "nothing_to_retry")
+
+
+@in_loop
+async def test_a_retry_repeats_a_step_with_a_fallback_if_another_step_needs_it(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"dag.api"}
+        load = step("api", "mirror", trigger_rule="one_success")
+        await ran(house, graph(api=step(decides=False), mirror=step(), load=load, audit=step("api")))
+        house.down.clear()
+        await house.act("dag", "retry")
+        assert taken(house) == ["mirror", "load", "api", "audit"]
