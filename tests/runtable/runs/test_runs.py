@@ -19,6 +19,7 @@ from agent.runtable.rows.model import (
     Reason,
     RetryPolicy,
     RunState,
+    TriggerRule,
 )
 from agent.runtable.table import Table, unpack_run
 from tests.runtable.builders import HOUR_MS, START_MS, Driver, hook, job_with_hooks, task
@@ -405,6 +406,18 @@ def test_what_a_run_took_is_without_the_time_between_its_end_and_its_retry(drive
     driver.go("notify")
     assert driver.run().started_at_ms == again_ms
     assert driver.instance("check").attempts[0].started_at_ms == START_MS
+
+
+def test_a_clear_of_an_active_run_leaves_pending_instances_waiting_and_refuses_running_ones(driver: Driver) -> None:
+    def clear(*names: str) -> str:
+        return driver.say(c.ClearRun(driver.now_ms, "r1", names, b"", 0, "me", "a1", "clear")).code
+
+    end = task("end", ("a", "slow"), rule=TriggerRule.ALL_DONE)
+    driver.submit(task("a"), task("slow"), end)
+    driver.go("a", Reason.EXIT_CODE)
+    assert (clear("a", "slow", "end"), clear("a", "end")) == ("not_final", "ok")
+    driver.go("slow")
+    assert driver.states() == {"a": S.SCHEDULED, "slow": S.SUCCESS, "end": S.PENDING}
 
 
 def test_clear_is_refused_where_it_cannot_be(driver: Driver) -> None:
