@@ -28,17 +28,17 @@ class _Models:
     """The dbt models of a job. Tables are known by their `identity`.
 
     Attributes:
-        of: the model that builds each table.
+        of: the models that build each table, one for each step or item that selects it.
         above, below: the tables directly above each of its models, and its models directly below each table.
     """
 
     def __init__(self, project: str, asset: bytes | None = None) -> None:
-        self.of: dict[str, Model] = {}
+        self.of: dict[str, list[Model]] = {}
         self.above: dict[str, list[str]] = {}
         self.below: dict[str, list[str]] = {}
         for model in dbt_models.decode(asset).models if asset is not None else ():
             table, *reads = (identity(whole_name(name, project)) for name in (model.table, *model.reads))
-            self.of[table] = model
+            self.of.setdefault(table, []).append(model)
             self.above.setdefault(table, []).extend(reads)
             for read in reads:
                 self.below.setdefault(read, []).append(table)
@@ -68,9 +68,9 @@ class Lineage:
     async def model(self, writers: Iterable[str], written: Entry) -> ModelView | None:
         """Return the dbt model of a table, None if it is none. The writers are those that the caller may read."""
         for key in writers:
-            model, job = (await self._models(key)).of.get(identity(written.name)), self._catalog.applied(*job_of(key))
-            if model is not None and job is not None:
-                return await newest_result(self._context, self._queries, job_of(key), job.namespace, model)
+            models, job = (await self._models(key)).of.get(identity(written.name)), self._catalog.applied(*job_of(key))
+            if models and job is not None:
+                return await newest_result(self._context, self._queries, job_of(key), job.namespace, models)
         return None
 
     async def _models(self, key: str) -> _Models:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Sequence
 from typing import Final
 
 import msgspec
@@ -18,12 +19,15 @@ from agent.service.queries import Queries
 from agent.service.tables.views import ModelView
 from agent.store.errors import BlobError
 from agent.store.history_listing import RunFilter
+from agent.util.pacing import in_slices
 
 log = logging.getLogger(__name__)
 
 RUNS: Final = 50  # the newest ones, of which some may only wait
 UNKNOWN: Final = "unknown"
+_WORST_FIRST: Final = ("failed", "skipped", UNKNOWN, "built")
 _DONE: Final = frozenset({"success", "pass", "no-op", "reused", "warn"})
+_Builder = tuple[str, str]  # a task or step, and its item
 
 
 class Outputs(msgspec.Struct, frozen=True):
@@ -59,36 +63,50 @@ def _result(model: Model, outputs: Outputs, statuses: dict[str, str], failed: se
     return "built" if outputs.again or (has_all_errors and has_all_skips) else UNKNOWN
 
 
-async def newest_result(context: Context, queries: Queries, job: JobKey, namespace: str, model: Model) -> ModelView:
-    """Return a model as the last ended attempt has left it, among the newest runs of its job."""
+async def newest_result(
+    context: Context, queries: Queries, job: JobKey, namespace: str, models: Sequence[Model]
+) -> ModelView:
+    """Return a table's model as the last ended attempts have left it, among the newest runs of its job.
+
+    models: one for each step or item that builds the table. The worst result counts.
+    """
     runs = (await queries.page(RunFilter(project=job[0], namespace=namespace, job=job[1]), RUNS)).runs
-    ended = ((run, attempt) for run in runs if (attempt := _last_ended(run, model)) is not None)
-    run, attempt = max(ended, key=lambda found: found[1].finished_at_ms or 0, default=(None, None))
-    unknown = ModelView(id=model.id, result=UNKNOWN, failed_tests=[])
-    if run is None or attempt is None:
-        return unknown
-    try:
-        if attempt.outputs and await _had(context, queries, run, model):
-            return view_of(model, msgspec.json.decode(await context.load(attempt.outputs), type=Outputs))
-    except (BlobError, Refusal, ValueError) as error:  # retention is deleting the run, or dbt has not written them
-        log.debug("the outputs of a run are not available", extra={"job": "/".join(job), "error": str(error)})
-    return unknown
+    newest, views = await _newest_attempts(runs, {(one.instance, one.item) for one in models}), []
+    built: dict[str, set[tuple[str, str]]] = {}  # by run
+    for model in models:
+        view, found = ModelView(id=model.id, result=UNKNOWN, failed_tests=[]), newest.get((model.instance, model.item))
+        try:
+            if found is not None and (outputs := found[1].outputs):
+                run = found[0]
+                if run.id not in built:
+                    built[run.id] = await _models_of(context, queries, run)
+                if (model.id, model.table) in built[run.id]:
+                    view = view_of(model, msgspec.json.decode(await context.load(outputs), type=Outputs))
+        except (BlobError, Refusal, ValueError) as error:  # retention is deleting the run, or dbt has not written them
+            log.debug("the outputs of a run are not available", extra={"job": "/".join(job), "error": str(error)})
+        views.append(view)
+    worst = min(views, key=lambda view: _WORST_FIRST.index(view.result))
+    tests = dict.fromkeys(test for view in views for test in view.failed_tests)
+    return ModelView(id=worst.id, result=worst.result, failed_tests=list(tests))
 
 
-def _last_ended(run: Run, model: Model) -> Attempt | None:
-    own = (
-        one
+async def _newest_attempts(runs: Sequence[Run], wanted: set[_Builder]) -> dict[_Builder, tuple[Run, Attempt]]:
+    """Return the attempt that has ended last, with its run, for each wanted builder that has one."""
+    ended = [
+        ((one.plan.in_job, one.plan.item), (run, attempt))
+        async for run in in_slices(reversed(runs))
         for one in run.instances
-        if (one.plan.item_of or one.plan.name, one.plan.item) == (model.instance, model.item)
-    )
-    attempts = (attempt for one in own for attempt in reversed(one.attempts))
-    return next((one for one in attempts if one.started_at_ms is not None and one.finished_at_ms is not None), None)
+        if (one.plan.in_job, one.plan.item) in wanted
+        for attempt in one.attempts
+        if attempt.started_at_ms is not None and attempt.finished_at_ms is not None
+    ]
+    return dict(sorted(ended, key=lambda found: found[1][1].finished_at_ms or 0))
 
 
-async def _had(context: Context, queries: Queries, run: Run, model: Model) -> bool:
-    """Return whether the job had a model when it got a run. Raises BlobError, Refusal, ValueError."""
+async def _models_of(context: Context, queries: Queries, run: Run) -> set[tuple[str, str]]:
+    """Return the id and the table of each model that the job had for a run. Raises BlobError, Refusal, ValueError."""
     asset = (await queries.bundle(run)).assets.get(dbt_models.ASSET)
     if asset is None:
-        return False
+        return set()
     graph = await asyncio.to_thread(dbt_models.decode, await context.load(asset))
-    return any((one.id, one.table) == (model.id, model.table) for one in graph.models)
+    return {(one.id, one.table) for one in graph.models}

@@ -64,7 +64,8 @@ class TickRuns:
             is_work = one.plan.kind is InstanceKind.TASK and one.plan.at_once is None
             if is_work and one.state is InstanceState.SUCCESS and not one.dropped:
                 tasks.setdefault(one.plan.item_of or one.plan.name, []).append(one)
-        job = self._catalog.applied(*job_of(key)) if len(tasks) > 1 else None
+        steps = sum(one.plan.kind is InstanceKind.TASK and not one.plan.item_of for one in run.instances)
+        job = self._catalog.applied(*job_of(key)) if steps > 1 else None
         blobs = await self._catalog.job_blobs([job]) if job is not None else {}
         named = {name for blob in blobs.values() for name in _steps_with_table(blob.job)}
         return [instances for name, instances in tasks.items() if name in named or not named]

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import math
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+from agent.jobspec import dbt_models
+from agent.jobspec.dbt_models import Graph, Model
 from agent.service.tables import tables as use_case
 from tests.api.asking import JOBS
 from tests.api.harness import Prime, in_loop, prime
 from tests.api.repairing import BAD, LATEST, day, job, settle, warehouse
-from tests.api.teams import MARKER, spec, teams
+from tests.api.teams import MARKER, SHOP, spec, teams
 
 TABLES, TABLE = "/api/v1/tables", "/api/v1/table"
 
@@ -151,7 +154,10 @@ async def test_rows_are_those_of_all_items_or_of_the_step_with_the_table(tmp_pat
         steps = job("steps", behavior={})
         steps |= {"window": steps.pop("task")["window"]}
         steps["steps"] = {"load": {"task": "container", "writes": ["b"], **gate}, "log": {"task": "container", **gate}}
+        skips = {"skip_exit_code": 9, "writes": ["f"], "config": {"IMAGE": "none", "MOCK_EXIT_CODE": "9"}}
+        skipped = steps | {"name": "skipped", "steps": steps["steps"] | {"load": steps["steps"]["load"] | skips}}
         files = [
+            skipped,
             job("items", behavior={}, writes=["a"], task={**gate, "for_each": {"values": ["de", "fr"]}}),
             job("two", behavior={}, writes=["c", "d"], task=gate),
             job("words", behavior={}, writes=["e"], task=gate),
@@ -162,7 +168,8 @@ async def test_rows_are_those_of_all_items_or_of_the_step_with_the_table(tmp_pat
         await write_rows(agent, tmp_path, "steps", {"load": 0, "log": 7})
         await write_rows(agent, tmp_path, "two", {"container": 5})
         await write_rows(agent, tmp_path, "words", {"container": "many"})
-        assert [one["rows"] for one in (await listed(agent)).values()] == [42, 0, None, None, None]
+        await write_rows(agent, tmp_path, "skipped", {"log": 7})
+        assert [one["rows"] for one in (await listed(agent)).values()] == [42, 0, None, None, None, None]
         (tick,) = (await agent.ok("GET", f"{TABLE}?name=a"))["ticks"]
         assert (tick["rows"], tick["seconds"] is None) == (42, False)
 
@@ -224,3 +231,68 @@ async def test_p8_of_another_teams_table_a_reader_sees_only_how_complete_it_is(t
         assert MARKER in json.dumps((await agent.ok("GET", f"{TABLE}?name=clicks"))["ticks"])
         assert await agent.refused("GET", f"{TABLE}?name={MARKER}.below", headers=pay) == (404, "unknown_table")
         assert list(await listed(agent, "namespace=pay")) == ["clicks", "refunds"]
+
+
+def dbt_job(*models: Model, **task: Any) -> dict[str, Any]:
+    """The file of the job `models`, as the command line sends it after it has listed these."""
+    config = {"IMAGE": "none", "MODELS": "true", "INSTALL": "false", "MOCK_DURATION_MS": "gate"}
+    file = spec("models", task={"name": "dbt", "executor": "mock", "config": config, **task})
+    return file | {"assets": {dbt_models.ASSET: base64.b64encode(dbt_models.encode(Graph(models))).decode()}}
+
+
+@in_loop
+async def test_a_model_that_several_items_build_has_the_worst_of_their_results(tmp_path: Path) -> None:
+    async with teams(tmp_path) as world:
+        agent, statuses = world.agent, {"de": "success", "fr": "error", "it": "success"}
+        models = [
+            Model("model.shop.m", table, "01", instance="dbt", item=json.dumps(item))
+            for item in statuses
+            for table in ("main.all", f"main.{item}")
+        ]
+        await world.apply("ads", dbt_job(*models, for_each={"values": list(statuses)}))
+        run_id = (await agent.ok("POST", f"{SHOP}/jobs/models/runs", {}))["run"]["id"]
+        for number, status in enumerate(statuses.values()):
+            attempt = await agent.running(run_id, f"dbt.{number}")
+            (folder,) = (tmp_path / "attempts" / run_id / f"dbt.{number}").glob("*/out")
+            counts = {"nodes": 1, "errors": int(status == "error"), "skipped": 0}
+            (folder / "outputs.json").write_text(json.dumps({**counts, "details": [["model.shop.m", status, 1, ""]]}))
+            agent.engine.release(attempt)
+        await agent.ended(run_id)
+        shown = [await agent.ok("GET", f"{TABLE}?name=main.{name}") for name in ("all", *statuses)]
+        assert [one["model"]["result"] for one in shown] == ["failed", "built", "failed", "built"]
+
+
+@in_loop
+async def test_p8_only_the_team_of_a_dbt_job_sees_the_model_of_its_table(tmp_path: Path) -> None:
+    async with teams(tmp_path) as world:
+        model = Model(f"model.shop.{MARKER}", "main.clicks", "01", (f"raw.{MARKER}",), instance="dbt")
+        await world.apply("ads", dbt_job(model))
+        await world.apply("pay", spec("refunds", reads=["main.clicks"]))
+        ads, pay = [
+            await world.agent.ok("GET", f"{TABLE}?name=main.clicks", headers=await world.token(f"viewer@shop/{team}"))
+            for team in ("ads", "pay")
+        ]
+        assert (ads["model"]["id"], pay["model"], pay["writers"]) == (model.id, None, ["shop/models"])
+        assert MARKER not in json.dumps(pay)
+
+
+@in_loop
+async def test_p8_the_plan_of_a_revision_restates_only_the_ticks_of_the_callers_jobs(tmp_path: Path) -> None:
+    async with teams(tmp_path) as world:
+        agent = world.agent
+        await world.apply("pay", spec("refunds", writes=["refunds"]))
+        await world.apply("ads", spec(MARKER, reads=["refunds"]))
+        for name in ("refunds", MARKER):
+            await world.replay(name)
+
+        async def planned(namespace: str, file: dict[str, Any], grant: str) -> tuple[dict[str, int], list[int]]:
+            (one,) = (await agent.ok("POST", f"{SHOP}/namespaces/{namespace}/plan", {"specs": [file]}))["jobs"]
+            sent, headers = {"drafts": [one["draft"]]}, await world.token(grant)
+            plan = await agent.ok("POST", f"{SHOP}/dependencies/plan", sent, headers=headers)
+            below = [revision["ticks_below"] for revision in plan["revisions"]]
+            return {each["job"]: each["ticks"] for each in plan["restates"]}, below
+
+        own, foreign = spec("refunds", writes=["refunds"], revision=2), spec(MARKER, reads=["refunds"], revision=2)
+        assert await planned("pay", own, "user@shop") == ({"shop/refunds": 1, f"shop/{MARKER}": 1}, [1])
+        assert await planned("pay", own, "user@shop/pay") == ({"shop/refunds": 1}, [0])
+        assert await planned("ads", foreign, "user@shop/pay") == ({}, [])
