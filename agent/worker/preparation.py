@@ -236,9 +236,11 @@ class Preparer:
         attempt.compiled = attempt.rendered_blobs[-1]
         if isinstance(compiled, Exception):
             raise compiled
-        attempt.masked = maskable(compiled.secret_values) if attempt.masks else ()
+        bundle = self._renderer.bundle(run.bundle)
+        own = (attempt.capability,) if bundle.job.api is True else ()  # a reader of the log could start runs with it
+        attempt.masked = maskable((*compiled.secret_values, *own)) if attempt.masks else ()
         attempt.masked_note = note_of(attempt.masked, self._renderer.keyring, attempt.name)
-        spec = self._spec(attempt, run, self._renderer.bundle(run.bundle), compiled)
+        spec = self._spec(attempt, run, bundle, compiled)
         AttemptFolder(spec.directory).fill(compiled, closed=attempt.executor == "process")
         if spec.workspace is not None and attempt.workspace is None:
             spec.workspace.mkdir(exist_ok=True)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import base64
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from executors.base import AttemptSpec, Started
 from tests.api.harness import CALLBACK_HOST, Prime, in_loop, prime
 
 CONFIG = {"IMAGE": "none", "MOCK_DURATION_MS": "gate"}
@@ -54,6 +55,21 @@ async def test_p8_it_is_only_for_jobs_with_the_key_and_ends_with_the_attempt(tmp
         agent.engine.release(task.attempt)
         await agent.ended(task.run)
         assert [(await task.ask(*each))[0] for each in [("runs",), ("projects/p/jobs/plain/runs", {})]] == [403, 403]
+
+
+@in_loop
+async def test_p8_the_log_of_an_attempt_does_not_show_its_capability(tmp_path: Path) -> None:
+    async with prime(tmp_path) as agent:
+        start = agent.engine.start
+
+        def printing(spec: AttemptSpec) -> Started:
+            return start(replace(spec, environment={"MOCK_OUTPUT": f"{spec.environment['PRIME_API']}\n"}))
+
+        agent.engine.start = printing  # type: ignore[method-assign]
+        await apply(agent, "asks", api=True)
+        run = await agent.ended((await agent.submit("asks"))["id"])
+        async with agent.client.get(f"/api/v1/runs/{run['id']}/instances/container/logs") as response:
+            assert f"http://{CALLBACK_HOST}/***" in await response.text()
 
 
 @in_loop
