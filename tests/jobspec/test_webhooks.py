@@ -87,3 +87,11 @@ def test_the_script_of_a_step_gets_the_warning() -> None:
 def test_scripts_among_the_assets_and_a_missing_secret_get_a_warning() -> None:
     assets = dict.fromkeys(("a.py", "b.sh", "c.txt"), b"{{ .params.event.id }}")
     assert warned("true", assets, secrets=()) == ["a.py", "b.sh", "trigger.webhook.secret"]
+
+
+@pytest.mark.parametrize(("overlap", "keys"), [("skip", ["behavior.overlap"]), ("queue", [])])
+def test_a_job_that_would_skip_events_gets_a_warning(overlap: str, keys: list[str]) -> None:
+    job = parse_job(f"{HEAD}{HOOK}{TASK}behavior: {{overlap: {overlap}}}", "job.yaml").job
+    assert job is not None
+    bundle = Bundle(job=job, project="p", namespace="n", plugins=dict(BUILTIN))
+    assert [problem.key for problem in event_warnings(bundle, {}, ["HOOK"])] == keys

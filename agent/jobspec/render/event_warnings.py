@@ -1,4 +1,4 @@
-"""Warnings about a job with a webhook: its secret is missing, or a text of the event becomes code of a script."""
+"""Warnings about a job with a webhook: its secret is missing, it drops events, or their text becomes code."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Final
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.instances import tasks_of, written_instances
-from agent.jobspec.jobspec import EVENT, JobSpec
+from agent.jobspec.jobspec import EVENT, JobSpec, Overlap
 from agent.jobspec.render.compile import ITEM, STEPS_MAX, spec_file
 from agent.jobspec.render.sql_warnings import NO_TEXT
 from agent.jobspec.template import Budget, Template, join, parse_or_empty
@@ -33,6 +33,9 @@ def event_warnings(bundle: Bundle, assets: Mapping[str, bytes], secrets: Contain
     if (name := job.trigger.webhook.secret) not in secrets:
         message = f"the webhook refuses every request until this secret exists: `prime secret set {name}`"
         found.append(Problem(spec_file(job), 1, 1, "trigger.webhook.secret", message, Severity.WARNING))
+    if job.behavior.overlap is Overlap.SKIP:
+        message = "an event beyond the concurrency limit is accepted and never runs; use `overlap: queue` to run each"
+        found.append(Problem(spec_file(job), 1, 1, "behavior.overlap", message, Severity.WARNING))
     return found
 
 
