@@ -20,7 +20,7 @@ from agent.jobspec.render.template_context import fixed_context, system_variable
 from agent.jobspec.template import Budget, TemplateError, parse
 from agent.jobspec.template.reads import paths_read
 from agent.jobspec.yaml_document import nearest, shorten
-from agent.util.table_names import whole_name
+from agent.util.table_names import WILDCARD, whole_name
 
 NAMES_MAX: Final = 5000  # P12: of one job, with those of all steps and values of `for_each`
 
@@ -134,5 +134,8 @@ class _Names:
             return None
         if len(name) > NAME_CHARACTERS_MAX or not name.isprintable():
             self.report(key, f"expected one line of at most {NAME_CHARACTERS_MAX} characters, got {shorten(name)}")
+            return None
+        if WILDCARD in name:  # it would match, and so reveal, the tables of every team
+            self.report(key, f"expected the name of one table, got {shorten(name)}; remove {WILDCARD}")
             return None
         return name

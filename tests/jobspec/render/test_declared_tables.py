@@ -98,7 +98,8 @@ def test_a_name_that_only_a_run_knows_gets_a_warning(text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "name", ["{{ .secret.URL }}", "{{ .proj.M }}", "{{ .item }}", "{{ if }}", "{{ nothing }}", "a\nb", "x" * 1001]
+    "name",
+    ["{{ .secret.URL }}", "{{ .proj.M }}", "{{ .item }}", "{{ if }}", "{{ nothing }}", "a\nb", "s3://…", "x" * 1001],
 )
 def test_a_secret_a_wrong_template_and_a_text_that_is_no_name_are_errors(name: str) -> None:
     assert problems(f"{SHELL}writes: [fine, {json.dumps(name)}]") == [("writes[1]", Severity.ERROR)]
