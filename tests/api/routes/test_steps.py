@@ -203,3 +203,17 @@ async def test_a_retry_repeats_a_step_with_a_fallback_if_another_step_needs_it(t
         house.down.clear()
         await house.act("dag", "retry")
         assert taken(house) == ["mirror", "load", "api", "audit"]
+
+
+@in_loop
+async def test_a_repair_leaves_a_failed_step_whose_fallback_has_succeeded(tmp_path: Path) -> None:
+    async with warehouse(tmp_path) as house:
+        house.down = {"dag.api"}
+        sources = {"api": step(decides=False), "mirror": step("api", trigger_rule="one_failed")}
+        await ran(house, graph(**sources, load=step("api", "mirror", query="broken", trigger_rule="one_success")))
+        house.down.clear()
+        assert (await house.repair())["state"] == "failed"  # the next repair inherits what this one has kept
+        for route in ("", "/explain", "/outputs"):
+            await house.agent.ok("GET", f"/api/v1/runs/{(await house.run('dag'))['id']}{route}")
+        await house.apply(graph(**sources, load=step("api", "mirror", trigger_rule="one_success")))
+        assert ((await house.repair())["state"], taken(house)) == ("success", ["mirror", "load"])
