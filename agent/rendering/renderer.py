@@ -22,6 +22,7 @@ from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.errors import Problem, SecretsNeeded, SpecError
 from agent.jobspec.file_archive import LEFT_FILE
+from agent.jobspec.python_calls import guarded
 from agent.jobspec.render.compile import Compiled, compile_instance, with_secrets_apart
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.http_dependency import HttpRequest, http_request
@@ -70,9 +71,9 @@ class OpenedSecrets(Mapping[str, str]):
         self._opened: dict[str, str] = {}
 
     @property
-    def read(self) -> frozenset[str]:
-        """The values that were read."""
-        return frozenset(self._opened.values())
+    def read(self) -> Mapping[str, str]:
+        """The secrets that were read."""
+        return self._opened
 
     def __getitem__(self, name: str) -> str:
         if name not in self._opened:
@@ -224,7 +225,8 @@ class Renderer:
         opened = self.opened(sealed)
         try:
             compiled = self._compile(run, name, opened, outputs)
-            return replace(with_secrets_apart(compiled, masked_copy), secret_values=opened.read)
+            values = guarded(opened.read, compiled.environment)
+            return replace(with_secrets_apart(compiled, masked_copy), secret_values=values)
         except SpecError as error:
             problems = error.problems
         raise SecretsNeeded([_without_values(problem) for problem in problems])
@@ -251,7 +253,7 @@ class Renderer:
             compiled = with_secrets_apart(self._compile(run, name, opened, outputs), masked_copy)
         except SpecError:
             return set(opened.values())
-        return {*opened.read, *compiled.secrets.values()}
+        return {*guarded(opened.read, compiled.environment), *compiled.secrets.values()}
 
     def _compile(
         self, run: Run, name: str, secrets: Mapping[str, str], outputs: Mapping[str, InstanceOutputs]

@@ -37,3 +37,8 @@ def test_the_runs_between_the_dates_of_a_dag(name: str, fields: dict[str, object
     windows = [window_at(job, job.task.window, tick) for tick in next_ticks(job, datetime(2026, 1, 1, tzinfo=UTC), 9)]
     assert schedules.refusal(timing) == ""
     assert ["-".join(f"{at.day} {at:%H}" for at in (one.start, one.end)) for one in windows] == intervals
+
+
+def test_a_dag_may_start_at_the_earliest_datetime() -> None:
+    timing = Timing(timetable="CronTriggerTimetable", crons=("0 2 * * *",), start=datetime.min.replace(tzinfo=UTC))
+    assert schedules.keys_of(timing)["schedule"]["start_date"] == "2019-12-31T02:00:00Z"

@@ -252,17 +252,17 @@ def import_secrets(client: Client, file: IO[bytes], namespace: str, project: str
 
 def _read_export(text: str, file: str) -> dict[str, str]:
     """Return the secrets for an export of Airflow. Exits with code 2 if an agent would refuse one."""
-    from agent.project.airflow.secrets import VARIABLE, read_export
+    from agent.jobspec.python_calls import is_sensitive
+    from agent.project.airflow.secrets import read_export
 
     values, problems, notes = read_export(text)
     for line in (*problems, *notes):
         formatting.note(plain(f"{file}: {line}"))
     if problems:
         fail(f"nothing was set: {count(len(problems), 'error')}", USAGE)
-    if any(name.startswith(VARIABLE) for name in values):
+    if shown := [name for name, value in values.items() if not is_sensitive(name, value)]:
         formatting.note(
-            "note: logs mask every secret, and a task fails if an XCom value contains one; "
-            "put Variables that are no secrets, such as the name of a bucket, under `variables` in optimus.yaml instead"
+            f"note: as in Airflow, logs and XCom values can show Variables that do not look sensitive: {listed(shown)}"
         )
     return values
 

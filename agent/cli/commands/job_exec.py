@@ -270,6 +270,7 @@ def _render(
 
     from agent.jobspec.bundle import spec_of, with_upper_case
     from agent.jobspec.errors import SpecError
+    from agent.jobspec.python_calls import guarded
     from agent.jobspec.render.compile import compile_instance, with_secrets_apart
     from agent.jobspec.template_lookups import Masked
     from agent.plugins import with_shipped
@@ -290,7 +291,7 @@ def _render(
     name = spec_of(bundle.job, instance).name
     plugin = with_shipped(folder.plugins).get(name, bundle.plugins[name])  # a bundle has no texts of programs
     programs = {path: (plugin.sources or {})[digest].encode() for path, digest in (plugin.programs or {}).items()}
-    return replace(compiled, programs=programs, secret_values=frozenset(secrets.values()))
+    return replace(compiled, programs=programs, secret_values=guarded(secrets, compiled.environment))
 
 
 def _advised(problem: Problem, environment: Environment | None) -> Problem:

@@ -66,6 +66,7 @@ def read_dags(
         return DagFolder(problems=[Problem(source.dags, 1, 1, "", str(error))])
     result = DagFolder(secrets={*facts.imported})
     result.problems += (_import_error(posixpath.join(source.dags, file), text) for file, text in facts.errors.items())
+    result.problems += _defaults(facts, source)
     accepted = [dag for dag in facts.dags if not any(findings.refusals(dag))]
     producers = {asset: dag for dag in accepted for task in dag.tasks.values() for asset in task.outlets}
     consumers: dict[str, list[str]] = {}
@@ -124,6 +125,16 @@ def _import_error(file: str, text: str) -> Problem:
     elif cause.startswith("ModuleNotFoundError"):
         cause += "; add its package to the requirements, or its folder to airflow.files"
     return Problem(file, int(lines[-1]) if lines else 1, 1, "", f"cannot be imported: {cause}")
+
+
+def _defaults(facts: Facts, source: AirflowConfig) -> Iterator[Problem]:
+    """Yield a warning for each Variable whose default has shaped a DAG. Its tasks would see a secret instead."""
+    for key, (file, line) in facts.unset.items():
+        if file not in facts.errors:
+            text = f"reads the Variable {key} during the import, which gets no secrets, so its default applies"
+            cure = f"add {key} to variables, or set {secret_name(VARIABLE, key)} for this command"
+            path = posixpath.normpath(posixpath.join(source.dags, file))
+            yield Problem(path, line, 1, "", f"{text}; {cure}", Severity.WARNING)
 
 
 def _translation(

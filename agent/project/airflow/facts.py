@@ -108,6 +108,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         errors: Airflow's message for each file that cannot be imported.
         imported: the Variables and Connections that the files read during their import.
+        unset: file and line for each of these Variables that had no value.
     """
 
     version: str
@@ -115,3 +116,4 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     dags: tuple[Dag, ...] = ()
     errors: dict[str, str] = {}
     imported: tuple[str, ...] = ()
+    unset: dict[str, tuple[str, int]] = {}

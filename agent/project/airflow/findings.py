@@ -33,11 +33,15 @@ _CURES: Final = {
     "fail_stop": "the other tasks continue after a failure",
     "fail_fast": "the other tasks continue after a failure",
     "is_paused_upon_creation": "use `prime job disable`, or `scheduler: external`",
+    "ExternalTaskMarker": "a clear does not reach other DAGs; use `prime run clear` there too",
     "an asset alias as outlet": "it starts no DAG",
 }
 _IN_SOURCE: Final = {
     r"provide_session|create_session|settings\.Session|DagRun\.find|\bDagBag\(|session\.query\((Dag|Task|XCom)": (
         "seems to use Airflow's database, which prime does not have; with Airflow 2 a query finds only its own run"
+    ),
+    r"\.set_state\(|\b(clear_task_instances|set_task_instance_state)\(": (
+        "seems to mark or clear tasks or runs, which has no effect; use a branch, or raise AirflowSkipException"
     ),
     r"airflow_client|AirflowAPI|airflow\.api\.|/api/v[12]/dags": "seems to use Airflow's API, which prime lacks",
     r"Variable\.(set|setdefault|update|delete)\(": "changes a Variable, which fails the task; keep state elsewhere",

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from agent.jobspec.files.pools import DEFAULT_POOL
 from agent.jobspec.files.project import AirflowConfig
-from agent.jobspec.python_calls import DAG_ROLE
+from agent.jobspec.python_calls import DAG_ROLE, SENSITIVE
 from agent.jobspec.template.reads import paths_read
 from agent.project.airflow import schedules
 from agent.project.airflow.facts import Dag, Task
@@ -25,6 +25,7 @@ EXIT_CODES: Final = {"success": 0, "up_for_retry": 1, "upstream_failed": 97, "fa
 PAUSES: Final = ((5, 75), (30, 76), (300, 77))  # seconds, and the exit code with which an attempt asks for them
 DEFAULTS: Final = "behavior: {timeout: 720h, queue_timeout: 720h}\n"  # Airflow has no such limits; a this.yaml wins
 _EXPAND: Final = "-expand"
+_INTERVAL: Final = {"default": "", "description": "START/END of the run that has written the dataset"}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -68,6 +69,7 @@ class Translation:
             "params": {
                 "conf": {"type": "json", "default": {}, "description": "dag_run.conf, and values of the DAG's params"},
                 "run_id": {"default": "", "description": "the id of the run in Airflow's terms"},
+                **_given(data_interval=_INTERVAL if self.major == 2 and dag.schedule.assets else None),
             },
             "behavior": behavior,
             "metadata": {"kubernetes": {"large_outputs": True}},
@@ -89,6 +91,7 @@ class Translation:
             "leaves": self._leaves,
             "exit_codes": EXIT_CODES,
             "pauses": PAUSES,
+            "sensitive": SENSITIVE,
             "tasks": {task_id: self._for_attempts(task_id, task) for task_id, task in dag.tasks.items()},
         }
         text = json.dumps(graph).replace("{{", "{\\u007b")  # an asset is a template

@@ -38,6 +38,7 @@ def keys_of(timing: Timing) -> dict[str, Any]:
     if name not in (_ONCE, *_WITH_DATA, *_WITH_TRIGGERS):
         return {"schedule": {"interval": ""}, "window": _EMPTY}
     start, end, zone = timing.start or LONG_AGO, timing.end, _zone(timing.zone)
+    start = LONG_AGO if start.year < 1970 else start  # such as `datetime.min`
     intervals = ["@once"] if name == _ONCE else list(timing.crons) or [f"@every {int(timing.every_s or 0)}s"]
     if timing.every_s and not timing.catchup:  # Airflow then counts from 1970
         start += timedelta(seconds=-start.timestamp() % timing.every_s)

@@ -32,6 +32,7 @@ AT: Final = "2026-03-02T02:00:00Z"
 PATIENCE_S: Final = 900.0  # each task imports Airflow
 SECRETS: Final = {
     "AIRFLOW_VAR_API_KEY": "k3y-of-the-service",
+    "AIRFLOW_VAR_STAGE": "production",
     "AIRFLOW_CONN_MY_LAKE": "generic://loader:not-a-password@lake.example.com",
     "SMTP": "p4ssword-of-smtp",
 }

@@ -58,7 +58,7 @@ def check_runs(project: DagProject) -> None:
     assert project.result(basics) == ("failed", {**states, "upstream_failed": "strict"}), project.logs(basics)
     instances = {one["name"]: one for one in project.agent.run(basics)["instances"]}
     assert (len(instances["invert.1"]["attempts"]), instances["dag-callbacks"]["state"]) == (2, "success")
-    assert project.log(basics, "sizes")[0] == "counting in kg"
+    assert project.log(basics, "sizes")[0] == "counting in kg for production"
     assert project.log(basics, "invert.1")[-1] == "ZeroDivisionError: division by zero"
 
 

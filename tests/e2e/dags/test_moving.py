@@ -41,6 +41,9 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
         assert f"load: {option} has no effect" in warnings
     assert ("is_paused_upon_creation" in warnings, "changes a Variable" in warnings) == (True, True)
     assert ("asks for human input" in warnings, "state store of an asset" in warnings) == (True, True)
+    assert ("mark or clear tasks" in warnings, "marker: ExternalTaskMarker has no effect" in warnings) == (True, True)
+    (unset,) = (one for one in report["warnings"] if not one["key"])
+    assert (unset["file"], "add zone to variables" in unset["message"]) == ("dags/refused.py", True)
     assert report["airflow"] == {
         "run": ["basics"],
         "run_with_warnings": ["lonely", "warned"],
@@ -54,7 +57,7 @@ def test_validate_lists_every_refusal_and_warning_and_what_the_dags_need(tmp_pat
             "operator",
             "seconds",
         ],
-        "variables": [f"AIRFLOW_VAR_{name}" for name in ("API_KEY", "MY_SETTING", "REGION")],
+        "variables": [f"AIRFLOW_VAR_{name}" for name in ("API_KEY", "MY_SETTING", "REGION", "STAGE", "ZONE")],
         "connections": ["AIRFLOW_CONN_MY_LAKE"],
     }
 

@@ -68,12 +68,13 @@ def test_a_running_and_a_deferred_task_outlast_their_agents(project: DagProject,
         assert "agent_lost" in [one["reason"] for one in attempts(project, run, name)]
 
 
-def test_cancelling_calls_on_kill_and_ends_the_command(project: DagProject) -> None:
+def test_cancelling_calls_on_kill_but_no_callback_and_ends_the_command(project: DagProject) -> None:
     run = project.start("cancelled")
     (pid,) = until(lambda: project.marked("bash.pid"), "the command runs", PATIENCE_S)
     project.agent.client().post(path("runs", run, "cancel"), {})
     assert project.result(run) == ("cancelled", {"cancelled": "bash"})
     assert (project.marked("bash.on_kill"), Path(f"/proc/{pid}").exists()) == ([True], False)
+    assert project.marked("called") == []
     assert [one["exit_code"] for one in attempts(project, run, "bash")] == [143]  # it has needed no SIGKILL
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -61,8 +62,10 @@ def test_values_a_mapped_task_a_branch_a_retry_a_deferral_and_callbacks(project:
     assert json.dumps(sorted(project.marked("invert"), key=str)) == json.dumps(tries)  # keys keep their order
     assert (project.marked("choose"), project.marked("invert.failed")) == ([[1.0]], ["division by zero"])
     assert (project.marked("remote.submitted"), project.marked("remote.done")) == ([True], [["rows", True, 7]])
-    assert project.marked("dag.failed") == ["2026-03-02"]
-    assert project.log(run, "sizes")[0] == "counting in kg"
+    assert project.marked("dag.failed") == [["2026-03-02", "failed", "invert", 1]]
+    assert project.log(run, "sizes")[0] == "counting in kg for production"
+    (kept,) = project.agent.client().get(path("runs", run, "outputs"), instance="sizes")["outputs"]
+    assert kept["outputs"]["path"] == "s3://lake/production"
     failure = project.log(run, "invert.1")
     assert ("basics.py" in failure[2], failure[-1]) == (True, "ZeroDivisionError: division by zero")
     assert "airflow" not in Path(f"/proc/{project.agent.pid}/maps").read_text()
@@ -140,6 +143,8 @@ def test_a_catch_up_runs_in_order_and_other_dags_follow_it(project: DagProject) 
     ] * 6
     assert project.marked("daily") == [["2026-03-01", None], ["2026-03-02", "2026-03-01"]]
     assert sorted(project.marked("follower")) == [f"2026-03-0{day} 2026-03-0{day} 03:00:00+00:00" for day in (1, 2)]
+    if project.version.startswith("2."):
+        assert sorted(project.marked("consumer")) == ["2026-03-01 02:00:00+00:00", "2026-03-02 02:00:00+00:00"]
     project.prime("run", "clear", project.runs("daily", 2)[1]["id"])
     assert len(project.runs("consumer", 3)) == 3
 
@@ -160,6 +165,18 @@ def test_a_dag_starts_another_once_for_each_run_id_and_waits_for_it(project: Dag
         {"success": "first", "skipped": "twice", "failed": "fails"},
     )
     assert project.marked("child") == [[True, {"fails": False}], [False, {"fails": True}]]
+
+
+@long
+def test_habits_of_airflow_2(project: DagProject) -> None:
+    if not project.version.startswith("2."):
+        pytest.skip("Airflow 3 has no database in tasks, and no pickles")
+    shutil.copy(Path(__file__).parent / "project/dags/habits.py", project.root / "dags")
+    project.prime("job", "apply")
+    states = {"success": "alias pull push start.0", "failed": "start.1"}
+    assert project.result(project.start("habits")) == ("failed", states)
+    assert project.marked("habits") == [["b'\\xff'", "b'\\xff'"]]
+    assert project.marked("habits.failed") == [[["start", 1, 1, True]]]
 
 
 @long

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from datetime import datetime, timedelta
 from typing import Any, Final
 
@@ -26,7 +27,8 @@ class Attempt:
         role: `task`, `expand` or `callbacks`.
         dag, task: what the reader has found.
         secrets: its Variables and Connections.
-        hidden: all secrets that it has. prime would drop an output that contains one.
+        hidden: its secrets, except plain Variables. prime would drop an output that contains one.
+        is_stopped: prime has asked it to stop.
         record: that of the attempt before, or a new one if that has ended its try.
     """
 
@@ -40,7 +42,9 @@ class Attempt:
         self.task_id: str = task_id or self.dag["leaves"][-1]
         self.task: dict[str, Any] = self.dag["tasks"][self.task_id]
         self.index = int(os.environ.get("PRIME_AIRFLOW_INDEX", "-1"))
-        self.hidden = {**self.secrets, **values["hidden"], "PRIME_API": os.environ.get("PRIME_API", "")}
+        found = (pair for pair in self.secrets.items() if re.search(self.dag["sensitive"], "=".join(pair)))
+        self.hidden = {**dict(found), **values["hidden"], "PRIME_API": os.environ.get("PRIME_API", "")}
+        self.is_stopped = False
         self.runs = Runs(self.dag["dag_id"], self.dag["major"], self.hidden)
         left = inputs / LEFT_FILE
         self.record = record.decode(json.loads(left.read_bytes()), self.hidden) if left.exists() else Record()
@@ -79,3 +83,16 @@ class Attempt:
         """Return `success` or `failure`. As in Airflow, the last tasks of the DAG decide."""
         states = {state for leaf in self.dag["leaves"] for state in self.runs.own.states(leaf).values()}
         return "success" if states <= {"success", "skipped"} else "failure"
+
+    def begin_callbacks(self) -> dict[str, str]:
+        """Show the run as ended, and take the place of its last task with that state. Return result and reason."""
+        run, result = self.runs.own, self.result_of_run()
+        run.state = "success" if result == "success" else "failed"
+        run.detail["run"]["finished_at"] = now().isoformat()
+        rows = (row for task_id in self.dag["tasks"] for row in run.rows(task_id))
+        if ended := [row for row in rows if row["state"] == run.state and row["end_date"]]:
+            last = max(ended, key=lambda row: time_of(row["end_date"]))
+            self.task_id, self.index = last["task_id"], last["map_index"]
+            self.task = self.dag["tasks"][self.task_id]
+        cause = "timed_out" if run.detail["run"].get("reason") == "timeout" else "task_failure"
+        return {"result": result, "reason": "success" if result == "success" else cause}

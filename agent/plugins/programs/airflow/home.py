@@ -6,7 +6,7 @@ import getpass
 import json
 import os
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
@@ -22,6 +22,9 @@ _DEFAULTS: Final = {
     "AIRFLOW__LOGGING__LOG_FORMAT": "%(levelname)s %(message)s",  # prime stores the time of each line
     "AIRFLOW__WORKERS__MISSING_DAG_RETRIES": "0",  # the files of a run never change
 }
+
+Note = Callable[[str, str, str | None], None]
+"""Gets the prefix and the key of each Variable or Connection that Airflow looks up, and its value."""
 
 
 def make_home(home: Path, inputs: Path, layout: Mapping[str, Any], variables: Mapping[str, str]) -> dict[str, str]:
@@ -89,13 +92,15 @@ def installed_version() -> str:
         return ""
 
 
-def find_secrets_by_name(seen: set[str]) -> None:
-    """Let Airflow find a Variable or Connection such as `my-db` under the name of its secret, and note these names."""
+def find_secrets_by_name(note: Note | None = None) -> None:
+    """Let Airflow find a Variable or Connection such as `my-db` under the name of its secret."""
     from airflow.secrets.environment_variables import EnvironmentVariablesBackend as Backend
 
     def lookup(prefix: str, key: str) -> str | None:
-        seen.add(name := secret_name(prefix, key))
-        return os.environ.get(prefix + key.upper(), os.environ.get(name))
+        value = os.environ.get(prefix + key.upper(), os.environ.get(secret_name(prefix, key)))
+        if note is not None:
+            note(prefix, key, value)
+        return value
 
     Backend.get_variable = lambda _self, key, *_others, **_more: lookup(VARIABLE, key)
     Backend.get_conn_value = lambda _self, conn_id, *_others, **_more: lookup(CONNECTION, conn_id)

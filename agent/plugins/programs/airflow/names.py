@@ -10,6 +10,7 @@ VARIABLE: Final = "AIRFLOW_VAR_"
 CONNECTION: Final = "AIRFLOW_CONN_"
 EXPAND: Final = "-expand"  # ends the name of the step that counts the items of a mapped task
 CALLBACKS: Final = "dag-callbacks"  # the hook
+SKIP_KEY: Final = "skipmixin_key"  # the XCom key under which Airflow lists skipped tasks
 
 
 def job_name(dag_id: str) -> str:

@@ -11,6 +11,7 @@ import os
 import re
 import sys
 import tempfile
+import traceback
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from datetime import timedelta
@@ -25,7 +26,8 @@ _SKIPPERS: Final = frozenset({"SkipMixin", "BranchMixIn"})
 _USES: Final = {
     VARIABLE: r"""Variable\.get\(\s*(?:key=)?["']([^"'{}]+)["']|\bvar\.(?:value|json)\.(?!get\b)(\w+)"""
     r"""|\bvar\.(?:value|json)(?:\.get\(|\[)["']([^"']+)""",
-    CONNECTION: r"""(?:get_connection\(|conn_id\s*=)\s*["']([^"'{}]+)["']|{{[^{}]*?\bconn\.(?!get\b)(\w+)""",
+    CONNECTION: r"""(?:get_connection\(|conn_id\s*=)\s*["']([^"'{}]+)["']|{{[^{}]*?\bconn\.(?!get\b)(\w+)"""
+    r"""|{{[^{}]*?\bconn(?:\.get\(|\[)["']([^"']+)""",
 }
 _OPTIONS: Final = ("executor_config", "run_as_user", "sla", "wait_for_downstream", "max_active_tis_per_dag")
 _DAG_OPTIONS: Final = ("sla_miss_callback", "deadline", "fail_stop", "fail_fast", "is_paused_upon_creation")
@@ -48,11 +50,21 @@ def main() -> None:
 
 def _read_folder(folder: Path, version: Any) -> dict[str, Any]:
     imported: set[str] = set()
-    bag = version.load_folder(str(folder), imported)
+    unset: dict[str, tuple[str, int | None]] = {}
+
+    def note(prefix: str, key: str, value: str | None) -> None:
+        imported.add(secret_name(prefix, key))
+        if prefix == VARIABLE and value is None:
+            for frame in traceback.extract_stack():
+                if Path(frame.filename).is_relative_to(folder):  # the first is the DAG file
+                    unset.setdefault(key, (os.path.relpath(frame.filename, folder), frame.lineno))
+
+    bag = version.load_folder(str(folder), note)
     errors = {os.path.relpath(folder / file, folder): text for file, text in bag.import_errors.items()}
     defined = _defined_assets(bag.dags.values())
     dags = [_read_dag(dag, folder, defined) for dag in bag.dags.values() if not getattr(dag, "parent_dag", None)]
-    return {"dags": sorted(dags, key=lambda dag: dag["dag_id"]), "errors": errors, "imported": sorted(imported)}
+    dags.sort(key=lambda dag: dag["dag_id"])
+    return {"dags": dags, "errors": errors, "imported": sorted(imported), "unset": unset}
 
 
 def _kind(value: object) -> str:
@@ -94,7 +106,7 @@ def _read_dag(dag: Any, folder: Path, defined: Mapping[str, Any]) -> dict[str, A
         "options": [name for name in _DAG_OPTIONS if getattr(dag, name, None)],
         "tasks": {task.task_id: _read_task(task, dates) | _read_assets(task, defined) for task in dag.tasks},
         "sources": sources,
-        "secrets": sorted({*_secrets_in("\n".join(sources.values())), *_connections(dag)}),
+        "secrets": sorted({*_secrets_in("\n".join((*sources.values(), *_templates(dag)))), *_connections(dag)}),
     }
 
 
@@ -113,6 +125,7 @@ def _read_task(task: Any, dates: Mapping[str, Any]) -> dict[str, Any]:
     mapped += [task._get_specified_expand_input()] if hasattr(task, "_get_specified_expand_input") else []
     classes = [one.__name__ for one in _classes(task)]
     options = [name for name in (*_OPTIONS, "retry_policy") if _option(task, name)]
+    options += ["ExternalTaskMarker"] if "ExternalTaskMarker" in classes else []
     options += ["pool_slots"] if task.pool_slots > 1 else []
     options += ["queue"] if _option(task, "queue") not in (None, "default") else []
     options += [name for name, date in dates.items() if getattr(task, name) not in (date, None)]
@@ -251,6 +264,13 @@ def _sources(dag: Any, root: Path) -> Iterator[tuple[str, str]]:
     for file in files:  # grows in the loop
         yield os.path.relpath(file), _text(file)
         files += sorted({one for one in _imported_by(file) if Path(one).is_relative_to(root)}.difference(files))
+
+
+def _templates(dag: Any) -> Iterator[str]:
+    """Yield the templates of all tasks. Airflow has replaced the names of `.sql` and `.sh` files by their texts."""
+    for task in dag.tasks:
+        for value in (_option(task, name) for name in task.template_fields):
+            yield from (one for one in (value if isinstance(value, list) else [value]) if isinstance(one, str))
 
 
 def _secrets_in(text: str) -> Iterator[str]:

@@ -11,10 +11,10 @@ from ..reporting import Failure
 from . import record
 from .attempt import RETRY, WAITING, Attempt
 from .home import installed_version
+from .names import SKIP_KEY
 from .runs import Run, now, time_of
 
 PRIOR_RUNS_MAX: Final = 100  # that `include_prior_dates` searches
-_SKIP_KEY: Final = "skipmixin_key"
 _WITHOUT_EFFECT: Final = ("SetRenderedFields", "SetRenderedMapIndex", "MaskSecret", "SetExecutionTimeout")
 
 Message = dict[str, Any]
@@ -31,6 +31,7 @@ class Responder:
     Attributes:
         state: what the process has reported; "" = nothing yet.
         began: whether it has loaded its task.
+        passed_on: the params for the DAGs that its outlets start. Airflow 2 gives them its data interval.
         cause: the last line for the log, if the task has failed.
         refusal: what prime could not do. The task fails then, even if its code has caught the error.
     """
@@ -39,6 +40,7 @@ class Responder:
         self._attempt, self._record, self._runs = attempt, attempt.record, attempt.runs
         self.state = self.cause = self.refusal = ""
         self.began = False
+        self.passed_on: dict[str, str] = {}
 
     def respond(self, message: Message) -> Message | None:
         """Return the response to a message. Raises Failure."""
@@ -52,11 +54,14 @@ class Responder:
 
     # -- the course of the task ----------------------------------------------------------------------------------------
 
-    def begin(self, _message: Message) -> None:
-        self.began = True
+    def begin(self, message: Message) -> None:
+        self.began, self.passed_on = True, message.get("passed_on", {})
 
     def failed(self, message: Message) -> None:
         self.cause = message["cause"]
+
+    def is_stopped(self, _message: Message) -> Message:
+        return {"type": "OKResponse", "ok": self._attempt.is_stopped}
 
     def ended(self, message: Message) -> None:
         self.state = message.get("state") or "success"
@@ -105,7 +110,7 @@ class Responder:
         if (message["dag_id"], message["task_id"]) != (attempt.dag["dag_id"], attempt.task_id):
             self.refusal = f"a task can store only its own XCom values, not those of {message['task_id']}"
             raise Failure(self.refusal)
-        if key == _SKIP_KEY:
+        if key == SKIP_KEY:
             below = (name for name, task in attempt.dag["tasks"].items() if attempt.task_id in task["after"])
             self.skip({"tasks": value.get("skipped") or [n for n in below if n not in value.get("followed", [n])]})
         elif not key.startswith("_link_"):  # for Airflow's web interface
@@ -127,11 +132,14 @@ class Responder:
         self._record.xcom.pop(message["key"], None)
 
     def _runs_with_xcom(self, message: Message) -> Iterator[Run]:
-        run = self._runs.with_id(message["dag_id"], message["run_id"])
+        date = message.get("execution_date") and time_of(message["execution_date"])  # only from Airflow 2
+        run = (
+            self._runs.at(message["dag_id"], date) if date else self._runs.with_id(message["dag_id"], message["run_id"])
+        )
         if not message.get("include_prior_dates"):
             yield from [run] if run else []
             return
-        date = (run or self._runs.own).logical_date
+        date = date or (run or self._runs.own).logical_date
         run = run or self._runs.at(message["dag_id"], date) or self._runs.before(message["dag_id"], date)
         for _ in range(PRIOR_RUNS_MAX):
             if run is None:
@@ -140,12 +148,17 @@ class Responder:
             run = self._runs.before(message["dag_id"], run.logical_date)
 
     def _xcom(self, message: Message, index: int | None) -> tuple[Run | None, dict[int, Any]]:
-        """Return the newest run that has a task's values under a key, and the values by map index."""
+        """Return the newest run that has a task's values under a key, and the values by map index.
+
+        The key None stands for all keys. Each value is then a map.
+        """
+        key = message["key"]
         for run in self._runs_with_xcom(message):
             records = run.records(message["task_id"], index)
             if self._is_own(run, message["task_id"]) and index in (None, self._attempt.index):
                 records[self._attempt.index] = self._record
-            if values := {at: one.xcom[message["key"]] for at, one in records.items() if message["key"] in one.xcom}:
+            found = {at: one.xcom for at, one in records.items() if (key in one.xcom if key else one.xcom)}
+            if values := {at: xcom[key] if key else xcom for at, xcom in found.items()}:
                 return run, values
         return None, {}
 
@@ -168,19 +181,26 @@ class Responder:
         return {"type": "XComSequenceSliceResult", "root": values[message["start"] : message["stop"] : message["step"]]}
 
     def xcom_rows(self, message: Message) -> Message:
-        """Respond to Airflow 2 with all that it stores of a task under one key."""
+        """Respond to Airflow 2 with all that it stores of a task under one key, or under any."""
         run, values = self._xcom(message, message["map_index"])
-        return {"dag_run": run and run.dag_run, "values": list(values.items())}
+        by_key = {at: {message["key"]: value} if message["key"] else value for at, value in values.items()}
+        rows = [(at, key, value) for at, found in by_key.items() for key, value in found.items()]
+        return {"dag_run": run and run.dag_run, "rows": rows}
 
     def run_rows(self, _message: Message) -> Message:
-        """Respond to Airflow 2 with the states of its run, and the lengths of the lists that tasks are mapped over."""
+        """Respond to Airflow 2 with the instances of its run, and the lengths of the lists of `expand()`."""
         run, attempt = self._runs.own, self._attempt
-        states = {task_id: run.states(task_id) or {-1: None} for task_id in attempt.dag["tasks"]}
+        rows = [row for task_id in attempt.dag["tasks"] for row in run.rows(task_id)]
+        if attempt.role == "task":
+            rows = [
+                row for row in rows if row["task_id"] != attempt.task_id or row["map_index"] not in (-1, attempt.index)
+            ]
+            own = {"task_id": attempt.task_id, "map_index": attempt.index, "state": "running"}
+            rows.append({**own, "try_number": self._record.failures + 1, "start_date": self._record.since})
         lists = {one: run.records(one, -1) for one in attempt.task["lists"]}
         lengths = {one: found[-1].length("return_value") for one, found in lists.items() if found}
         mapped = [one for one in lists if attempt.dag["tasks"][one]["length"]]
-        listed = {one: list(found.items()) for one, found in states.items()}
-        return {"states": listed, "lengths": lengths, "mapped_lists": mapped}
+        return {"instances": rows, "lengths": lengths, "mapped_lists": mapped}
 
     def get_stored(self, message: Message) -> Message:
         if message["key"] not in self._record.store:
@@ -274,9 +294,10 @@ class Responder:
 _HANDLERS: Final[dict[str, Callable[[Responder, Message], Message | None]]] = {
     "Began": Responder.begin,
     "Failed": Responder.failed,
+    "IsStopped": Responder.is_stopped,
     "StillDeferred": Responder.still_deferred,
     "GetXComRows": Responder.xcom_rows,
-    "GetRunRows": Responder.run_rows,  # these five are prime's own
+    "GetRunRows": Responder.run_rows,  # these six are prime's own
     **dict.fromkeys(("SucceedTask", "TaskState", "RetryTask"), Responder.ended),
     "RescheduleTask": Responder.reschedule,
     "DeferTask": Responder.defer,

@@ -82,13 +82,15 @@ class Run:
         """The fields of Airflow's DagRun."""
         run, run_id = self.detail["run"], self.run_id
         usual = "manual" if self.is_manual else "scheduled"
+        given = (self.detail["params"] or {}).get("data_interval")
+        start, end = map(time_of, given.split("/")) if given else (self.start, self.end)
         return {
             "dag_id": self.dag_id,
             "run_id": run_id,
             "run_type": next((kind for kind in _KINDS if run_id.startswith(f"{kind}__")), usual),
             "logical_date": self.logical_date.isoformat(),
-            "data_interval_start": self.start.isoformat(),
-            "data_interval_end": self.end.isoformat(),
+            "data_interval_start": start.isoformat(),
+            "data_interval_end": end.isoformat(),
             "run_after": self.scheduled_at.isoformat(),
             "start_date": run["started_at"] or now().isoformat(),
             "end_date": run["finished_at"],
@@ -116,6 +118,21 @@ class Run:
         items = {int(end): state for end, state in ends.items() if end.isdigit() and step + EXPAND in names}
         found = items or ({-1: names[step]} if step in names else {})
         return {index: _TASK_STATES.get(state, state) for index, state in found.items()}
+
+    def rows(self, task_id: str) -> Iterator[dict[str, Any]]:
+        """Yield the instances of a task as the rows of Airflow's table, with the times of their last try."""
+        for index, instance in (self._instances.get(step_name(task_id)) or {-1: {}}).items():
+            state = _state_of(instance) if instance else None
+            attempts = instance["attempts"] if instance and state != "upstream_failed" else []
+            firsts = [one for at, one in enumerate(attempts) if at == 0 or not attempts[at - 1].get("waited")]
+            yield {
+                "task_id": task_id,
+                "map_index": index,
+                "state": state,
+                "try_number": len(firsts),
+                "start_date": firsts[-1].get("started_at") if attempts else None,
+                "end_date": attempts[-1].get("finished_at") if attempts else None,
+            }
 
     def successes(self, task_id: str, index: int) -> int:
         """Return how often a task instance has succeeded before it was cleared."""

@@ -29,12 +29,11 @@ class StandIn:
     def __init__(self, attempt: Attempt, variables: Mapping[str, str]) -> None:
         self._attempt, self._variables = attempt, variables
         self._child: subprocess.Popen[bytes] | None = None
-        self._is_stopped = False
         signal.signal(signal.SIGTERM, self._stop)
         signal.signal(signal.SIGINT, lambda *_: None)  # a terminal sends it to the child too
 
     def _stop(self, _number: int, _frame: object) -> None:
-        self._is_stopped = True
+        self._attempt.is_stopped = True
         reaches_all = "PRIME_CACHE" in os.environ and self._attempt.runs.has_agent  # the process executor
         if self._child is not None and not reaches_all:
             self._child.terminate()
@@ -43,7 +42,7 @@ class StandIn:
         """Run the attempt, and return its exit code. Raises Failure."""
         attempt, record = self._attempt, self._attempt.record
         if attempt.role == "callbacks":
-            responder, code = self._supervise(callbacks=attempt.result_of_run())
+            responder, code = self._supervise(callbacks=attempt.begin_callbacks())
             if code or responder.cause:
                 raise Failure(responder.cause or f"the callbacks of the DAG have ended with exit code {code}")
             return 0
@@ -51,7 +50,7 @@ class StandIn:
             record.since, record.xcom, record.not_before = now().isoformat(), {}, ""
             attempt.save(RETRY)  # in case this process is killed
         responder, code = self._supervise(deferral=record.deferral)
-        if self._is_stopped and responder.state not in ("success", "skipped", WAITING):
+        if attempt.is_stopped and responder.state not in ("success", "skipped", WAITING):
             attempt.save("")  # if prime repeats the attempt, it has used up no try
             return STOPPED
         failure = RETRY if attempt.may_retry else "failed"
@@ -62,23 +61,23 @@ class StandIn:
                 self._supervise(failure=responder.cause)
         if responder.refusal:
             responder.state, responder.cause = failure, responder.refusal
-        return self._end(responder.state, responder.cause)
+        return self._end(responder)
 
-    def _end(self, state: str, cause: str) -> int:
-        attempt = self._attempt
+    def _end(self, responder: Responder) -> int:
+        attempt, state = self._attempt, responder.state
         if state == WAITING:
             return attempt.wait(time_of(attempt.record.not_before))
         if state in (RETRY, "failed"):
-            warn(cause or "the task has failed")  # `prime problems` shows the last line
+            warn(responder.cause or "the task has failed")  # `prime problems` shows the last line
         if state == "success" and attempt.runs.has_agent:
             try:
-                self._start_consumers()
+                self._start_consumers(responder.passed_on)
             except Failure as failure:
                 failure.report()
                 return attempt.end("failed")  # a retry would repeat the work
         return attempt.end(state)
 
-    def _start_consumers(self) -> None:
+    def _start_consumers(self, params: Mapping[str, str]) -> None:
         """Start the DAGs that are scheduled on the task's outlets: once, and once more after each clear."""
         attempt = self._attempt
         for dag_id in attempt.task["consumers"]:
@@ -86,7 +85,7 @@ class StandIn:
             source = f"{run.id}_{instance}_{run.successes(attempt.task_id, attempt.index) + 1}"
             kind = "dataset_triggered" if attempt.dag["major"] == 2 else "asset_triggered"
             body = {
-                "params": {"run_id": f"{kind}__{source}"},
+                "params": {**params, "run_id": f"{kind}__{source}"},
                 "reason": f"{run.dag_id}/{instance} has written an asset",
             }
             attempt.runs.start(dag_id, body, source)

@@ -34,7 +34,8 @@ def main() -> None:
 def _without_airflow(attempt: Attempt) -> int | None:
     """Return the exit code of an attempt that runs no code of the DAG."""
     if attempt.role == "callbacks":
-        return None if attempt.result_of_run() in attempt.dag["callbacks"] else 0
+        is_cancelled = attempt.runs.own.detail["run"]["cancelled_by"] is not None
+        return None if attempt.result_of_run() in attempt.dag["callbacks"] and not is_cancelled else 0
     if attempt.role == "expand":
         return _expand(attempt)
     record, task, runs = attempt.record, attempt.task, attempt.runs
@@ -49,6 +50,8 @@ def _without_airflow(attempt: Attempt) -> int | None:
         previous = runs.before(attempt.dag["dag_id"], runs.own.logical_date, scheduled=attempt.dag["catchup"])
         if previous is not None and rules.blocks(previous, attempt.task_id):
             say(f"waiting for {attempt.task_id} in the run {previous.id} to succeed (depends_on_past)")
+            if previous.state == "queued":
+                say("that run is queued; if it waits for max_active_runs, cancel this run and retry it later")
             return attempt.wait(attempt.next_look())
     return attempt.end(rules.SUCCESS) if task["empty"] else None
 

@@ -90,10 +90,10 @@ def own_part(error: BaseException) -> tuple[type[BaseException], BaseException, 
     return type(error), error.with_traceback(frames), frames
 
 
-def call_back(dag: Any, result: str, context: Any) -> str:
+def call_back(dag: Any, context: Any, result: str, reason: str) -> str:
     """Call the DAG's callbacks for `success` or `failure`. Return the last error, "" if there is none."""
     callbacks, cause = getattr(dag, f"on_{result}_callback"), ""
-    context["reason"] = "success" if result == "success" else "task_failure"
+    context["reason"] = reason
     for callback in callbacks if isinstance(callbacks, list) else [callbacks]:
         try:
             callback(context)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import logging
 import os
+import pickle
 import socket
 import sys
 import threading
@@ -20,9 +21,11 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 from . import deferral, home
+from .names import SKIP_KEY
 from .task_process import BOOKKEEPING, Start, call_back, cause_of, debug, mask_output, own_part
 
 SUPPORTED: Final = ("2.10", "2.11")
+_PICKLE: Final = "__pickle__"
 _MODELS: Final = ("dagrun", "dag", "dataset", "connection", "variable", "xcom", "taskfail", "taskinstancehistory")
 _MORE_MODELS: Final = ("renderedtifields", "tasklog", "taskreschedule", "taskmap", "trigger", "log", "serialized_dag")
 
@@ -47,14 +50,14 @@ def _create_tables() -> None:
     Base.metadata.create_all(settings.engine, checkfirst=False)
 
 
-def load_folder(path: str, seen: set[str], *, safe_mode: bool = True) -> Any:
-    """Return the DagBag of a folder or a file. seen: gets the secrets that its files read."""
+def load_folder(path: str, note: home.Note | None = None, *, safe_mode: bool = True) -> Any:
+    """Return the DagBag of a folder or a file."""
     from airflow.models.dagbag import DagBag
 
     scratch = os.environ["AIRFLOW__DATABASE__SQL_ALCHEMY_CONN"].removeprefix("sqlite:///")
     Path(scratch).unlink(missing_ok=True)  # a killed process leaves its file
     _create_tables()
-    home.find_secrets_by_name(seen)
+    home.find_secrets_by_name(note)
     return DagBag(path, include_examples=False, safe_mode=safe_mode)
 
 
@@ -90,9 +93,9 @@ def run_task(order: Mapping[str, Any], start: Start) -> None:
     task = _Task(channel, details, infers_interval=order["infers_interval"])
     _plain_log()
     start.end()
-    channel.ask("Began")
-    if result := order.get("callbacks"):
-        channel.ask("Failed", cause=call_back(task.dag, result, task.instance.get_template_context()))
+    channel.ask("Began", passed_on={"data_interval": task.interval})
+    if end := order.get("callbacks"):
+        channel.ask("Failed", cause=call_back(task.dag, task.instance.get_template_context(), **end))
     elif order.get("failure"):
         task.instance.handle_failure(RuntimeError(order["failure"]))
     else:
@@ -126,10 +129,10 @@ class _Task:
         from airflow.utils.dag_parsing_context import _airflow_parsing_context_manager
 
         settings.MASK_SECRETS_IN_LOGS = True
-        self._ask, self._own, self._details = channel.ask, details["ti"], details
+        self._ask, self._own = channel.ask, details["ti"]
         file = str(Path(settings.DAGS_FOLDER, details["dag_rel_path"]))
         with _airflow_parsing_context_manager(dag_id=self._own["dag_id"], task_id=self._own["task_id"]):
-            bag = load_folder(file, set(), safe_mode=False)
+            bag = load_folder(file, safe_mode=False)
         if self._own["dag_id"] not in bag.dags:
             why = "".join(bag.import_errors.values()).strip().rpartition("\n")[2]
             self._ask("Failed", cause=f"{details['dag_rel_path']} gives no DAG {self._own['dag_id']} here: {why}")
@@ -141,6 +144,7 @@ class _Task:
         if infers_interval:
             found = self.dag.timetable.infer_manual_data_interval(run_after=_time(fields["run_after"]))
             fields |= {"data_interval_start": found.start.isoformat(), "data_interval_end": found.end.isoformat()}
+        self.interval = f"{fields['data_interval_start']}/{fields['data_interval_end']}"
         self._add_run(fields)
         self._add_instances()
         self._reach_xcom()
@@ -175,21 +179,23 @@ class _Task:
             self._insert(DagRun, [{"id": self._runs[key], **row}])
         return self._runs[key]
 
-    def _add_states(self, run_id: str, states: Mapping[str, Iterable[tuple[int, str | None]]]) -> None:
+    def _add_states(self, run_id: str, instances: Iterable[Mapping[str, Any]]) -> None:
         from airflow.models import TaskInstance
 
-        tasks = {task_id: self.dag.get_task(task_id) for task_id in states}
-        usual = {task_id: TaskInstance.insert_mapping(run_id, task, -1) for task_id, task in tasks.items()}
-        rows = ({**usual[one], "map_index": at, "state": state} for one in states for at, state in states[one])
-        self._insert(TaskInstance, rows)
+        def row(given: Mapping[str, Any]) -> dict[str, Any]:
+            usual = TaskInstance.insert_mapping(run_id, self.dag.get_task(given["task_id"]), -1)
+            start, end = _time(given.get("start_date")), _time(given.get("end_date"))
+            duration = (end - start).total_seconds() if start and end else None
+            return {**usual, **given, "start_date": start, "end_date": end, "duration": duration}
+
+        self._insert(TaskInstance, (row(one) for one in instances if self.dag.has_task(one["task_id"])))
 
     def _add_instances(self) -> None:
         from airflow.models import TaskReschedule
         from airflow.models.taskmap import TaskMap
 
-        found, own = self._ask("GetRunRows"), self._own
-        others = [pair for pair in found["states"][own["task_id"]] if pair[0] not in (-1, own["map_index"])]
-        self._add_states(own["run_id"], {**found["states"], own["task_id"]: [*others, (own["map_index"], "running")]})
+        found = self._ask("GetRunRows")
+        self._add_states(self._own["run_id"], found["instances"])
         lengths = ({"task_id": one, "length": length} for one, length in found["lengths"].items() if length is not None)
         self._insert(TaskMap, ({**self._key, "map_index": -1, **row} for row in lengths))
         for task_id in found["mapped_lists"]:  # Airflow counts their rows
@@ -204,7 +210,6 @@ class _Task:
         from airflow.models import TaskInstance
 
         instance = self._rows(TaskInstance).one()
-        instance.try_number, instance.start_date = self._own["try_number"], _time(self._details["start_date"])
         instance.task = self.dag.get_task(self._own["task_id"])
         self._session().commit()
         return instance
@@ -214,14 +219,15 @@ class _Task:
         from airflow.models.xcom import BaseXCom
 
         query = {**self._key, "task_id": task_id, "key": "return_value", "map_index": None, **query}
-        if (known := json.dumps(query, sort_keys=True)) in self._loaded:
+        if (known := json.dumps(query, sort_keys=True, default=str)) in self._loaded:
             return
-        found, where = self._ask("GetXComRows", **query), {name: query[name] for name in ("dag_id", "task_id", "key")}
+        found, where = self._ask("GetXComRows", **query), {name: query[name] for name in ("dag_id", "task_id")}
         self._loaded.add(known)
         if found["dag_run"]:
             where |= {"run_id": found["dag_run"]["run_id"], "dag_run_id": self._add_run(found["dag_run"])}
-            rows = ({**where, "map_index": at, "value": json.dumps(value).encode()} for at, value in found["values"])
-            self._insert(BaseXCom, rows)
+            rows = sorted(found["rows"], key=lambda row: row[1] == "return_value")  # without a key, the newest counts
+            own = ({"map_index": at, "key": key, "value": _stored(value)} for at, key, value in rows)
+            self._insert(BaseXCom, (where | row for row in own))
 
     def _reach_xcom(self) -> None:
         """Fetch each XCom value when Airflow first asks for it, and report each new one at once."""
@@ -231,7 +237,7 @@ class _Task:
 
         def load_and_get(*arguments: Any, **named: Any) -> Any:
             tasks, index = named.get("task_ids"), named.get("map_indexes")
-            query = {name: named[name] for name in ("key", "run_id", "include_prior_dates") if named.get(name)}
+            query = {name: named.get(name) for name in ("key", "run_id", "execution_date", "include_prior_dates")}
             for dag_id in _listed(named.get("dag_ids") or self.dag.dag_id):
                 for task_id in _listed(tasks) if tasks is not None else self.dag.task_ids:
                     self._load_xcom(
@@ -249,7 +255,7 @@ class _Task:
         from airflow.models.xcom import BaseXCom
 
         data = self._rows(BaseXCom).filter_by(key=key).with_entities(BaseXCom.value).scalar()
-        self._ask("SetXCom", **{**self._key, **more}, key=key, value=json.loads(data or "null"))
+        self._ask("SetXCom", **{**self._key, **more}, key=key, value=_reported(key, data or b"null"))
 
     def _reach_earlier_runs(self) -> None:
         """Fetch the previous run when a template or a task first asks for it."""
@@ -263,8 +269,7 @@ class _Task:
                 self._add_run(fields)
                 found = self._ask("GetTaskStates", dag_id=dag_run.dag_id, logical_dates=[fields["logical_date"]])
                 for states in found["task_states"].values():
-                    known = {one: [(-1, state)] for one, state in states.items() if self.dag.has_task(one)}
-                    self._add_states(fields["run_id"], known)
+                    self._add_states(fields["run_id"], ({"task_id": one, "state": states[one]} for one in states))
             return real(dag_run, state, **named)
 
         DagRun.get_previous_dagrun = staticmethod(load_and_get)
@@ -278,6 +283,14 @@ class _Task:
         if deferred:
             self._resume(deferred)
         debug(instance.task)
+        handle_failure = instance.handle_failure
+
+        def unless_stopped(*arguments: Any, **named: Any) -> None:
+            if not self._ask("IsStopped")["ok"]:  # a stop is no failure, so it has no callback and no mail
+                handle_failure(*arguments, **named)
+
+        instance.handle_failure = unless_stopped
+        instance._register_dataset_changes = lambda **_: None  # the stand-in starts the DAGs of its outlets
         try:
             instance._run_raw_task()
         except BaseException as error:
@@ -323,6 +336,18 @@ class _Task:
             )
         elif row.state != "running":
             self._ask("TaskState", state=row.state)
+
+
+def _reported(key: str, data: bytes) -> Any:
+    """Return an XCom value as JSON. A pickle (`enable_xcom_pickling`) becomes a text that still shows secrets."""
+    if not data.startswith(pickle.PROTO):
+        return json.loads(data)
+    return pickle.loads(data) if key == SKIP_KEY else {_PICKLE: data.decode("latin-1")}  # noqa: S301  its own
+
+
+def _stored(value: Any) -> bytes:
+    is_pickle = isinstance(value, dict) and value.keys() == {_PICKLE}
+    return str(value[_PICKLE]).encode("latin-1") if is_pickle else json.dumps(value).encode()
 
 
 def _time(text: str | None) -> Any:
@@ -378,8 +403,10 @@ def _reach_triggered_dags(operators: Any, ask: Any) -> None:
     from airflow.operators.python import get_current_context
     from asgiref.sync import sync_to_async
 
-    def count(dag_id: str, dates: Any, states: Any) -> int:
-        return int(ask("GetDRCount", dag_id=dag_id, logical_dates=dates, states=[str(one) for one in states])["count"])
+    def count(instance: Any, dag_id: str, states: Any) -> int:
+        """Count the run that a task has started. Its date would not do: prime keeps only whole seconds."""
+        run_id = instance.xcom_pull(instance.task_id, key=operators.XCOM_RUN_ID, map_indexes=instance.map_index)
+        return int(ask("GetDRCount", dag_id=dag_id, run_ids=[run_id], states=[str(one) for one in states])["count"])
 
     def trigger_dag(dag_id: str, run_id: str, conf: Any, execution_date: Any, **_others: object) -> Any:
         run = SimpleNamespace(dag_id=dag_id, run_id=run_id, logical_date=execution_date, execution_date=execution_date)
@@ -396,8 +423,8 @@ def _reach_triggered_dags(operators: Any, ask: Any) -> None:
         return run
 
     def execute_complete(operator: Any, context: Any, event: Any) -> None:  # noqa: ARG001  Airflow passes it
-        if count(operator.trigger_dag_id, event[1]["execution_dates"], operator.failed_states):
+        if count(context["ti"], operator.trigger_dag_id, operator.failed_states):
             raise AirflowException(f"{operator.trigger_dag_id} has ended in one of the states {operator.failed_states}")
 
     operators.trigger_dag, operators.TriggerDagRunOperator.execute_complete = trigger_dag, execute_complete
-    operators.DagStateTrigger.count_dags = sync_to_async(lambda one: count(one.dag_id, one.execution_dates, one.states))
+    operators.DagStateTrigger.count_dags = sync_to_async(lambda one: count(one.task_instance, one.dag_id, one.states))

@@ -14,13 +14,13 @@ from .task_process import BOOKKEEPING, Start, call_back, cause_of, debug, mask_o
 SUPPORTED: Final = ("3.2", "3.3", "3.4")
 
 
-def load_folder(folder: str, seen: set[str]) -> Any:
-    """Return the DagBag of a folder. seen: gets the secrets that its files read."""
+def load_folder(folder: str, note: home.Note) -> Any:
+    """Return the DagBag of a folder."""
     from pathlib import Path
 
     from airflow.dag_processing.dagbag import BundleDagBag
 
-    home.find_secrets_by_name(seen)
+    home.find_secrets_by_name(note)
     return BundleDagBag(dag_folder=folder, bundle_path=Path(folder), bundle_name=home.BUNDLE)
 
 
@@ -30,7 +30,7 @@ def run_task(order: Mapping[str, Any], start: Start) -> None:
     os.environ["_AIRFLOW__REEXECUTED_PROCESS"] = "1"  # `run_as_user` has no effect
     from airflow.sdk.execution_time import task_runner as runner
 
-    home.find_secrets_by_name(set())
+    home.find_secrets_by_name()
     real_run = runner.run
 
     def run(instance: Any, context: Any, log: Any) -> Any:
@@ -40,9 +40,9 @@ def run_task(order: Mapping[str, Any], start: Start) -> None:
         _ask("Began")
         if order["infers_interval"]:
             _infer_interval(instance.task.dag, context)
-        if result := order.get("callbacks"):
+        if end := order.get("callbacks"):
             with runner.set_current_context(context):
-                _ask("Failed", cause=call_back(instance.task.dag, result, context))
+                _ask("Failed", cause=call_back(instance.task.dag, context, **end))
             sys.exit(0)
         if order.get("failure"):  # the runner calls the callbacks for what this returns
             retries = instance._ti_context_from_server.should_retry
@@ -53,19 +53,21 @@ def run_task(order: Mapping[str, Any], start: Start) -> None:
         debug(instance.task)
         state, message, error = real_run(instance, context, log)
         _ask("Failed", cause=cause_of(error) if error else "")
+        if error and _ask("IsStopped").ok:  # a stop is no failure, so it has no callback and no mail
+            sys.exit(0)
         return state, message, error
 
     runner.run = run
     runner.main()
 
 
-def _ask(kind: str, **fields: object) -> None:
-    """Send one of prime's own messages."""
+def _ask(kind: str, **fields: object) -> Any:
+    """Send one of prime's own messages, and return the response."""
     from types import SimpleNamespace
 
     from airflow.sdk.execution_time import task_runner
 
-    task_runner.SUPERVISOR_COMMS.send(SimpleNamespace(model_dump=lambda **_options: {"type": kind, **fields}))
+    return task_runner.SUPERVISOR_COMMS.send(SimpleNamespace(model_dump=lambda **_options: {"type": kind, **fields}))
 
 
 def _plain_log() -> None:

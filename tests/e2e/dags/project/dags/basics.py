@@ -3,13 +3,16 @@
 from datetime import timedelta
 
 from remote import Remote
-from shared import DAG, BaseHook, empty, mark, marks, task
+from shared import DAG, BaseHook, Variable, empty, mark, marks, task
 
-with DAG("basics", schedule=None, params={"unit": "g"}, on_failure_callback=marks("dag.failed", lambda c: c["ds"])):
+FAILED = marks("dag.failed", lambda c: [c["ds"], c["dag_run"].state, c["ti"].task_id, c["ti"].map_index])
+
+with DAG("basics", schedule=None, params={"unit": "g"}, on_failure_callback=FAILED):
 
     @task
-    def sizes(params=None):
-        print("counting in", params["unit"])
+    def sizes(params=None, ti=None):
+        print("counting in", params["unit"], "for", Variable.get("stage"))
+        ti.xcom_push(key="path", value=f"s3://lake/{Variable.get('stage')}")
         return [{"z": 1, "a": params["unit"]}, {"z": 0, "a": BaseHook.get_connection("my-lake").login}]
 
     @task(

@@ -4,7 +4,7 @@ from datetime import datetime
 
 import airflow
 from dateutil.relativedelta import relativedelta
-from shared import DAG, Asset, Variable, empty, task
+from shared import DAG, Asset, Variable, empty, standard, task
 
 for name, schedule in {
     "continuous": "@continuous",
@@ -37,6 +37,13 @@ def ask(asset_state_store=None):
     request_input(subject="may we?")
 
 
+def skip(dag_run):
+    dag_run.get_task_instance("load").set_state("skipped")
+
+
+ZONE = Variable.get("zone", None)
+
 with DAG("warned", schedule=None, is_paused_upon_creation=True):
     options = {"executor_config": {"a": 1}, "run_as_user": "etl", "wait_for_downstream": True, "queue": "gpu"}
     task(lambda: Variable.set("cursor", Variable.get("region")), task_id="load", max_active_tis_per_dag=1, **options)()
+    standard("sensors.external_task.ExternalTaskMarker")(task_id="marker", external_dag_id="a", external_task_id="b")

@@ -1,7 +1,7 @@
 """DAGs of Airflow that are cancelled, or wait longer than one attempt."""
 
 from remote import Remote
-from shared import DAG, mark, standard
+from shared import DAG, mark, marks, standard
 
 
 class Bash(standard("operators.bash.BashOperator")):
@@ -10,9 +10,9 @@ class Bash(standard("operators.bash.BashOperator")):
         super().on_kill()
 
 
-with DAG("cancelled", schedule=None):
+with DAG("cancelled", schedule=None, on_failure_callback=marks("called")):
     command = "echo $$ > {{ var.value.marks }}/bash.pid; exec sleep 600"
-    Bash(task_id="bash", bash_command=command, retries=1)
+    Bash(task_id="bash", bash_command=command, retries=1, on_retry_callback=marks("called"))
 
 with DAG("patient", schedule=None):
     Remote(task_id="patient", awaited="late_gate")

@@ -36,7 +36,7 @@ with DAG("follower", schedule=CronTriggerTimetable("0 3 * * *", timezone="UTC"),
     waits >> task(mark, task_id="note")("follower", "{{ ds }} {{ data_interval_end }}")
 
 with DAG("consumer", schedule=[ORDERS], start_date=datetime(2026, 1, 1)):
-    empty("read")
+    task(lambda data_interval_start=None: mark("consumer", data_interval_start), task_id="read")()
 
 with DAG("parent", schedule=None):
     child = {"trigger_dag_id": "child", "poke_interval": 1}
