@@ -134,6 +134,13 @@ def test_the_task_reads_the_input_and_gets_the_signals_of_the_command(project: P
     assert not Path(os.fsdecode(directory)).exists()
 
 
+@pytest.mark.e2e
+def test_a_signal_in_the_moment_of_its_start_reaches_the_task(project: Project) -> None:
+    project.job("kill -TERM $PPID; exec sleep 60")
+    done = subprocess.run([*PROGRAM, "job", "exec", "one"], cwd=project.root, check=False)
+    assert done.returncode == 128 + signal.SIGTERM
+
+
 @pytest.mark.docker
 def test_a_container_runs_in_its_image_unless_the_environment_names_another_executor(
     project: Project, docker_host: str

@@ -145,19 +145,26 @@ def has_docker() -> bool:
 def _run(words: Sequence[str], environment: Mapping[str, str], directory: Path) -> int:
     """Run a program to its end, and return the exit code that a shell would report."""
     sys.stdout.flush()
+    child: subprocess.Popen[bytes] | None = None
+    early: list[int] = []
+
+    def pass_on(number: int, _frame: object) -> None:
+        if child is None:  # the program may run before `Popen` returns
+            early.append(number)
+        elif number not in (signal.SIGINT, signal.SIGQUIT) or not _has_terminal():  # a terminal sends these to both
+            child.send_signal(number)
+
+    numbers = (signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGHUP)
+    heeded = (number for number in numbers if signal.getsignal(number) != signal.SIG_IGN)  # such as under `nohup`
+    before = {number: signal.signal(number, pass_on) for number in heeded}
     try:
         child = subprocess.Popen(words, env=environment, cwd=directory)
     except OSError as error:
         formatting.note(f"error: {words[0]} cannot be started: {error.strerror}")
         return NOT_FOUND if isinstance(error, FileNotFoundError) else NOT_EXECUTABLE
-
-    def pass_on(number: int, _frame: object) -> None:
-        if number not in (signal.SIGINT, signal.SIGQUIT) or not _has_terminal():  # a terminal sends these to both
-            child.send_signal(number)
-
-    numbers = (signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGHUP)
-    before = {number: signal.signal(number, pass_on) for number in numbers}
-    try:
+    else:
+        for received in early:
+            child.send_signal(received)
         code = child.wait()
     finally:
         for number, handler in before.items():
