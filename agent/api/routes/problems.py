@@ -95,9 +95,11 @@ async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
     notes = await paced(upstream_notes(table, scope, reach(request)))
     if needs_agents(table):
         notes += await paced(absence_notes(table, await silent_ms(context), scope, reach(request)))
-    events = [] if sent.problem else await context.service.failed_events.of([scope], caller(request), newest)
-    shown = await context.service.failed_events.views(events[: sent.limit])
-    report = msgspec.structs.replace(report, notes=notes, failed_events=shown, failed_event_count=len(events))
+    report = msgspec.structs.replace(report, notes=notes)
+    if not sent.problem:
+        events, index = await context.service.failed_events.of([scope], caller(request), newest)
+        shown, index = await context.service.failed_events.views(events[: sent.limit]), min(index, report.index)
+        report = msgspec.structs.replace(report, index=index, failed_events=shown, failed_event_count=len(events))
     return ProblemsAnswer(**msgspec.structs.asdict(report), meta=views.meta(context))
 
 

@@ -30,6 +30,7 @@ export async function readProblems(filters) {
   const answer = await getNewer("/problems", filters);
   if (!answer) return null;
   if (answer.unread) session.soon(); // their causes are being read
+  if (answer.index < answer.meta.applied_index) session.soon(); // an older report was used again
   // The lists of a group are cut, unless it is asked for by its id.
   for (const opened of document.querySelectorAll("details[open][data-problem]")) {
     const problem = opened.getAttribute("data-problem");

@@ -121,7 +121,7 @@ class Dismissing:
         if request.runs:
             events = await self._events.named(request.runs, caller)
         else:
-            events = await self._events.of(scopes, caller, await self._problems.newest_index())
+            events, _index = await self._events.of(scopes, caller, await self._problems.newest_index())
         index = await self._events.dismiss(events, caller, dry_run=request.dry_run)
         jobs, runs = len({(one.project, one.job) for one in events}), [one.run_id for one in events]
         return DismissalView(dismissed=[], jobs=jobs, ticks=0, unfinished=0, still_blocked=0, index=index, runs=runs)

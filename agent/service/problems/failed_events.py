@@ -63,21 +63,24 @@ class FailedEvents:
         self._kept: Kept[list[FailedEvent]] | None = None
         self._reading = asyncio.Lock()
 
-    async def of(self, scopes: Sequence[Scope], caller: Caller, min_index: int) -> list[FailedEvent]:
-        """Return those of some jobs that a caller may read, newest first. min_index: as for `Problems.census`."""
+    async def of(self, scopes: Sequence[Scope], caller: Caller, min_index: int) -> tuple[list[FailedEvent], int]:
+        """Return those of some jobs that a caller may read, newest first, and the log index that they include.
+
+        min_index: as for `Problems.census`.
+        """
         async with self._reading:
             seen = self._context.replica.applied_index, 0
             if self._kept is None or not self._kept.serves(seen, min_index, SHARE):
                 began_s = time.monotonic()
                 self._kept = Kept(await self._read(), seen, time.monotonic(), time.monotonic() - began_s)
-            found = self._kept.result
+            found, index = self._kept.result, self._kept.seen[0]
         places = {
             (project, namespace, job)
             for project, namespace, job in {one.place for one in found}
             if caller.rights.allows(Role.VIEWER, project, namespace)
             and any(_has(scope, project, namespace, job) for scope in scopes)
         }
-        return [one for one in found if one.place in places]
+        return [one for one in found if one.place in places], index
 
     async def _read(self) -> list[FailedEvent]:
         found, cursor = [], None

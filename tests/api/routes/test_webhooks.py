@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from agent.api.access_policy import Access, RateLimiter
+from agent.service.problems import failed_events, problems
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.api.teams import teams
 
@@ -137,6 +138,20 @@ async def test_a_failed_event_is_a_problem_until_it_is_retried_or_dismissed(tmp_
         assert new in (await agent.ended(unrendered))["audit"][-1]["what"], "the table forgets its row"
         done = await agent.ok("POST", DISMISS, {"project": "p", "jobs": ["order"], "events": True, "reason": "old"})
         assert ({*done["runs"]}, await listed(agent)) == ({exited, other}, [])
+
+
+@in_loop
+async def test_a_report_with_an_older_list_of_events_has_its_index(tmp_path: Path, monkeypatch: Any) -> None:
+    monkeypatch.setattr(problems, "CHEAP_S", 0)
+    monkeypatch.setattr(failed_events, "SHARE", 1e9)
+    async with prime(tmp_path) as agent:
+        await apply(agent, MOCK_EXIT_CODE="1")
+        before = await agent.ok("GET", "/api/v1/problems")
+        await failed(agent, b"{}")
+        await agent.service.problems.survey(agent.replica.applied_index)
+        report = await agent.ok("GET", "/api/v1/problems")
+        assert report["failed_events"] == []
+        assert report["index"] <= before["meta"]["applied_index"] < report["meta"]["applied_index"]
 
 
 @in_loop

@@ -54,3 +54,13 @@ def test_the_overview_is_not_healthy_while_runs_wait_for_an_absent_agent(agent: 
     expect(page.get_by_role("heading", level=1)).to_have_text("Some jobs wait for an agent or a job that is gone")
     expect(page.get_by_text(note["notes"][0])).to_be_visible()
     page.unroute_all(behavior="wait")
+
+
+def test_a_report_that_is_older_than_its_agent_is_read_again(agent: AgentProcess, page: Page) -> None:
+    apply(agent, {"idle": "true"}, project="past", catch_up=False)
+    old = agent.client().get("/api/v1/problems", project="past", consistent=True) | {"index": 0, "notes": ["old"]}
+    answers = [old]
+    page.route("**/api/v1/problems?*", lambda route: route.fulfill(json=answers.pop()) if answers else route.fallback())
+    page.goto(f"{agent.url}/ui/?project=past")
+    expect(page.get_by_role("heading", level=1)).to_have_text("All jobs are healthy")
+    page.unroute_all(behavior="wait")
