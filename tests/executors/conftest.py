@@ -9,8 +9,18 @@ from pathlib import Path
 
 import pytest
 
+from executors import supervisor_client
 from tests.executors.processes import Processes, left_of
 from tests.open_files import open_files, opened_since
+from tests.waiting import WAIT_S
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _supervisors_are_collected() -> Iterator[None]:
+    """A supervisor may end after its executor. The next executor collects it, but none follows the last test."""
+    yield
+    for process in supervisor_client._left:
+        process.wait(WAIT_S)
 
 
 @pytest.fixture
