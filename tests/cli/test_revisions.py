@@ -16,7 +16,7 @@ JOB = """
 version: 3
 name: {name}
 owner: me
-schedule: {{start_date: "2024-01-01", interval: "@daily"}}
+schedule: {{start_date: "2024-01-01", end_date: "2024-01-09", interval: "@daily"}}
 task:
   name: shell
   window: {{size: {size}}}

@@ -48,7 +48,7 @@ class Shop:
             "version": 3,
             "name": name,
             "owner": "me",
-            "schedule": {"start_date": "2024-01-01", "interval": "0 0 * * *"},
+            "schedule": {"start_date": "2024-01-01", "end_date": "2024-01-09", "interval": "0 0 * * *"},
             "behavior": {"retry": {"count": 0}, **behavior},
             "dependencies": [{"job": above, "on_failure": "fail"}] if above else [],
             "task": {"name": "shell", "window": {"size": "1d"}, "config": {"SCRIPT": SCRIPT.format(self.folder)}},
@@ -64,6 +64,7 @@ class Shop:
         done = self.ask("replay", "create", job, *map(tick, days), "--downstream", "--wait")
         flag.unlink(missing_ok=True)
         assert done.code == broken, done
+        self.ask("problems")  # it makes a new survey; `run explain` and `run retry` may use one of the last seconds
         return done
 
     def run(self, job: str, day: int) -> str:
@@ -240,9 +241,10 @@ def plan_with_a_tick_that_is_not_selected(shop: Shop) -> None:
 
 @case
 def alert_about_a_problem(shop: Shop) -> None:
+    failed_day(shop)  # before the subscription, because a message before day 3 would lack `--older`
     with taking() as endpoint:
         endpoint.opened.set()
-        failed_day(shop, webhook=[{"on": "problem", "endpoints": [{"url": f"{endpoint.url}/one"}]}])
+        shop.apply("load", webhook=[{"on": "problem", "endpoints": [{"url": f"{endpoint.url}/one"}]}])
         (body,) = until(lambda: list(endpoint.bodies.values()), "the problem is announced")
     assert shop.typed(body["problem"]["command"], "repair") == BOTH
 

@@ -168,6 +168,14 @@ def fetch(agent: AgentProcess, path: str) -> bytes:
         return answer.read()
 
 
+def wait_for_the_rest(agent: AgentProcess, root: Path) -> None:
+    """Return when all that the open gate has let pass has ended, so that no task runs while the agent stops."""
+    ids = manifest(root)["ids"]
+    agent.wait_final(ids["waiting"])
+    if "repair" in ids:
+        until(lambda: agent.client().get(f"/api/v1/repairs/{ids['repair']}")["repair"]["finished_at"], "the repair")
+
+
 def lost(old: object, new: object, at: str = "") -> Iterator[str]:
     """What `old` has and `new` has not. Keys and rows may have been added."""
     if isinstance(old, dict) and isinstance(new, dict):
@@ -211,11 +219,12 @@ def test_a_request_of_then_is_known_and_a_new_run_finds_the_secrets_of_then(agen
 def test_the_run_that_the_release_left_waiting_ends_and_the_database_gets_it(
     gate: None, agent: AgentProcess, root: Path
 ):
+    wait_for_the_rest(agent, root)
     waiting = manifest(root)["ids"]["waiting"]
-    assert agent.wait_final(waiting)["state"] == "success"
+    assert agent.run(waiting)["state"] == "success"
     assert b"ended by a later version" in agent.output(waiting)
     with closing(sqlite3.connect(root / "mirror.db")) as database:
-        runs = manifest(root)["runs"].keys()  # that of a repair waits at the gate too, and may end later
+        runs = manifest(root)["runs"].keys()
         until(
             lambda: runs <= {run_id for (run_id,) in database.execute("SELECT run_id FROM prime_runs")},
             "every run of the release in the database",
@@ -228,8 +237,8 @@ def test_the_repair_that_the_release_left_under_way_gives_each_tick_one_run(
     gate: None, agent: AgentProcess, root: Path
 ):
     client, repair = agent.client(), manifest(root)["ids"]["repair"]
-    ended = until(lambda: (shown := client.get(f"/api/v1/repairs/{repair}")["repair"])["finished_at"] and shown)
-    assert ended["state"] == "success"
+    wait_for_the_rest(agent, root)
+    assert client.get(f"/api/v1/repairs/{repair}")["repair"]["state"] == "success"
     runs = client.get("/api/v1/runs", job="compat.repaired", state="success")["runs"]
     assert sorted(time_at(run, "scheduled_at").day for run in runs) == [3, 4, 5, 6]
 

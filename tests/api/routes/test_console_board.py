@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from datetime import UTC, datetime, timedelta
 from itertools import count
 from pathlib import Path
 from types import ModuleType, SimpleNamespace
@@ -123,8 +122,7 @@ async def test_jobs_are_found_by_name_label_and_state_page_by_page(tmp_path: Pat
 async def test_a_tick_without_a_run_is_late_and_a_disabled_schedule_is_not(tmp_path: Path, monkeypatch: Any) -> None:
     monkeypatch.setattr(job_board, "LATE_MS", 0)
     async with prime(tmp_path) as agent:
-        soon = datetime.now(UTC) + timedelta(seconds=2)
-        every = f'schedule: {{start_date: "{soon:%Y-%m-%d}", interval: "@every 1s"}}\n'
+        every = 'schedule: {start_date: "2024-01-01", interval: "@every 1s"}\n'
         await apply(agent, "tick", every)
         await asyncio.sleep(1.5)  # nobody schedules here
         assert (await job(agent, "tick"))["state"] == "late"

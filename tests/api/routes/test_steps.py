@@ -48,6 +48,11 @@ async def test_a_fallback_makes_good_a_step_that_does_not_decide(tmp_path: Path)
             load=step("api", "mirror", trigger_rule="one_success"),
             note=step("load", trigger_rule="always"),
         )
+        house.slow.add("dag.api")  # until `note` has begun, which waits for no step
+        await house.apply(file)
+        await house.agent.until(lambda: house.written)
+        (run_id,) = house.agent.replica.table.rows.runs
+        house.agent.engine.release(await house.agent.running(run_id, "api"))
         state, steps = await ran(house, file)
         assert (state, steps["api"], steps["extra"], steps["alarm"]) == (
             "success",

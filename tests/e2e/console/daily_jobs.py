@@ -41,7 +41,7 @@ def wait_for(agent: AgentProcess, *, open_ticks: int = 0, stale_ticks: int = 0) 
     """Return when so many ticks are open and stale, and their causes are known."""
 
     def look() -> bool:
-        found = agent.client().get("/api/v1/problems")
+        found = agent.client().get("/api/v1/problems", consistent=True)
         return (found["open_ticks"], found["stale_ticks"], found["unread"]) == (open_ticks, stale_ticks, 0)
 
     until(look, f"{open_ticks} open and {stale_ticks} stale ticks")

@@ -314,3 +314,4 @@ def test_a_failed_event_is_dismissed_and_the_form_takes_json(agent: AgentProcess
     dialog.get_by_role("button", name="Run now").click()
     (run,) = runs(agent, 1, job="order", origin="manual")
     assert agent.client().get(f"/api/v1/runs/{run['id']}")["params"] == {"event": {"id": 12345678901234567891}}
+    agent.wait_final(run["id"])

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from agent.service.problems.alert_causes import reach_of_alerts
 from tests.api.harness import in_loop
 from tests.api.repairing import Warehouse, day, dismiss, job, settle, warehouse
 from tests.leader.receivers import Receiver, delivering, receiver, secret, waiting
@@ -34,7 +35,7 @@ class Alerted:
         """Let the leader look twice, and return what has arrived since the last call."""
         agent = self.house.agent
         for _ in range(2):
-            await agent.service.problems.complete()
+            await agent.service.problems.complete(reach=reach_of_alerts("p", "n"))  # a look may use an old survey
             await agent.service.problem_alerts.look()
         await agent.until(lambda: not waiting(agent))
         return [json.loads(body) for _headers, body in self.server.got.pop(path, [])]
