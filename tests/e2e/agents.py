@@ -23,7 +23,6 @@ from tests.waiting import pauses
 
 READY_S = 90.0  # an agent is there in a second where the machine has nothing else to do
 PROGRAM = [sys.executable, "-m", "agent.cli.main"]
-SHORT_LEASES = {"PRIME_LEASE_TTL": "10s"}  # so that no test waits two minutes for the loss of an agent
 EQUAL_TASKS = {"PRIME_TASK_NICE": "0"}  # so that the other tests do not starve the tasks of this one
 JOB = """
 version: 2
@@ -48,7 +47,7 @@ class AgentProcess:
         self.prefix: list[str] = []  # what its command is given to
         self.token = ""  # that its clients send
         self._options = options
-        self._environment = {**os.environ, **SHORT_LEASES, **EQUAL_TASKS, **(environment or {})}
+        self._environment = {**os.environ, **EQUAL_TASKS, **(environment or {})}
         self._process: subprocess.Popen[bytes] | Forked | None = None
 
     def start(self, *, wait: bool = True) -> None:
@@ -71,10 +70,12 @@ class AgentProcess:
                 self.kill()  # no fixture ends what did not start
                 raise
 
-    def use_default_leases(self) -> None:
-        """Found its cluster with the product's leases. Call it before the first start."""
-        for name in SHORT_LEASES:
-            del self._environment[name]
+    def use_short_leases(self) -> None:
+        """Found its cluster with leases of 10 s, for a test that waits for the loss of an agent.
+
+        Call it before the first start. On a busy machine a restart can take longer, and then costs the agent's tasks.
+        """
+        self._environment["PRIME_LEASE_TTL"] = "10s"
 
     def wait_ready(self) -> None:
         """Return when it takes work. Fails with its log where it ends or takes too long."""

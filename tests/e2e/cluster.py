@@ -112,8 +112,8 @@ class Member(AgentProcess):
 class Cluster:
     """Agents with one key and one list."""
 
-    def __init__(self, root: Path, founders: int = 3, *, key: Path | None = None) -> None:
-        """Nobody runs yet. key: the file of the cluster's key; None = a new one."""
+    def __init__(self, root: Path, founders: int = 3, *, key: Path | None = None, short_leases: bool = False) -> None:
+        """Nobody runs yet. key: the file of the cluster's key; None = a new one. See also `use_short_leases`."""
         self.root = root
         self.key = key or root / "cluster.key"
         if key is None:
@@ -122,6 +122,8 @@ class Cluster:
         self.join = ",".join(f"127.0.0.1:{port}" for port in ports[:founders])
         found = ("--bootstrap-expect", str(founders))
         self.members = [self._member(f"m{at}", (ports[at], ports[founders + at]), *found) for at in range(founders)]
+        for member in self.members if short_leases else ():
+            member.use_short_leases()
 
     def _member(self, name: str, ports: tuple[int, int], *options: str) -> Member:
         common = ("--join", self.join, "--cluster-key", str(self.key))
@@ -254,11 +256,9 @@ def run_list(member: Member) -> dict[str, tuple[str, str | None]]:
 
 
 @contextmanager
-def cluster(root: Path, founders: int = 3, *, default_leases: bool = False) -> Iterator[Cluster]:
+def cluster(root: Path, founders: int = 3, *, short_leases: bool = False) -> Iterator[Cluster]:
     """A cluster that takes work; all of it is ended after."""
-    one = Cluster(root, founders)
-    for member in one.members if default_leases else ():
-        member.use_default_leases()
+    one = Cluster(root, founders, short_leases=short_leases)
     try:
         one.start()
         yield one

@@ -43,8 +43,6 @@ class Guarded(Cluster):
         """By the bootstrap token, as an operator does it first."""
         first = Client([self.members[0].url], token=self.file.read_text().strip())
         self.token = first.post(TOKENS, {"name": "boss", "role": "admin"})["token"]
-        # Leases are long: how fast an agent is back on a busy machine decides nothing here.
-        self.of(self.members).put("/api/v1/cluster/leases", {"ttl": 120, "stop": 3, "kill": 2, "rho": 0.01})
 
     def of(self, members: Sequence[Member], token: str = "") -> Client:
         """A client of these agents, with an admin's token if none is given."""

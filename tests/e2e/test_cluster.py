@@ -35,9 +35,7 @@ echo "end $PRIME_RUN_ID $PRIME_ATTEMPT" >> {evidence}
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Leases are long: how fast an agent is back on a busy machine decides nothing here."""
     with cluster(tmp_path_factory.mktemp("three")) as three:
-        three.client().put("/api/v1/cluster/leases", {"ttl": 120, "stop": 3, "kill": 2, "rho": 0.01})
         yield three
 
 

@@ -31,7 +31,6 @@ def test_what_depends_on_a_job_runs_again_with_it_whatever_becomes_of_the_leader
 
     with serving() as rates, cluster(tmp_path) as three:
         rates.ready.set()
-        three.client().put("/api/v1/cluster/leases", {"ttl": 120, "stop": 3, "kill": 2, "rho": 0.01})
         shop = Asked(three, copied(tmp_path, rates.url))
         for name in ("shop", "reports"):
             shop.ok("project", "apply", at=name)

@@ -136,7 +136,7 @@ def test_polling_loads_each_file_once_also_after_its_key_has_expired(agent: Agen
 
 
 def test_p2_an_event_that_is_sent_to_three_agents_while_the_leader_dies_gives_one_run(tmp_path: Path) -> None:
-    with cluster(tmp_path) as three, ThreadPoolExecutor(30) as senders:
+    with cluster(tmp_path, short_leases=True) as three, ThreadPoolExecutor(30) as senders:
         leader, keys = three.leader(), [f"event-{number}" for number in range(10)]
         leader.apply("order", "true", extra="trigger: {webhook: {secret: HOOK}}\n")
         leader.client().put("/api/v1/projects/p/secrets/HOOK", {"value": SECRET})

@@ -76,7 +76,7 @@ class Work:
 @pytest.fixture
 def three(tmp_path: Path) -> Iterator[Cluster]:
     """Three agents with short leases."""
-    with cluster(tmp_path) as one:
+    with cluster(tmp_path, short_leases=True) as one:
         one.client().put("/api/v1/cluster/leases", TERMS)
         yield one
 
@@ -283,8 +283,6 @@ def test_a_watchdog_that_hangs_is_replaced_and_work_goes_on(start_agent: Start) 
 
 def test_with_default_leases_work_outlasts_a_lost_majority_and_moves_when_an_operator_says_so(tmp_path: Path) -> None:
     one, work = Cluster(tmp_path), Work(tmp_path)
-    for member in one.members:
-        member.use_default_leases()
     try:
         one.start()
         run_id, victim = start_work(one, work)

@@ -38,7 +38,7 @@ task:
 def three(docker_engine: OwnEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
     """Three agents with short leases that give their work to one engine."""
     monkeypatch.setenv("DOCKER_HOST", docker_engine.url)
-    one = Cluster(tmp_path, 3)
+    one = Cluster(tmp_path, 3, short_leases=True)
     for member in one.members:
         member.options += ("--executors", "docker")
     try:

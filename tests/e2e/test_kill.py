@@ -122,7 +122,7 @@ def test_work_whose_agent_is_killed_and_returns_is_done_once_unless_the_agent_wa
     logging.getLogger(__name__).warning("SEED=%d", seed)
     chance = random.Random(seed)
     evidence = tmp_path / "evidence"
-    with cluster(tmp_path) as three:
+    with cluster(tmp_path, short_leases=True) as three:
         three.members[0].apply("work", f'sleep 2; echo "$PRIME_RUN_ID" >> {evidence}')
         for number in range(ROUNDS):
             run_id = submit(three.client(), "work", f"key-{number}")

@@ -19,7 +19,7 @@ def test_of_thirty_runs_asked_for_everywhere_no_two_overlap_though_the_leader_is
     """The work holds a lock while any process of it lives, and says so where it finds it taken."""
     said = tmp_path / "said"
     script = f"exec 9>{tmp_path}/lock\nflock -n 9 || echo overlap >> {said}\nsleep 0.1\necho done >> {said}"
-    with cluster(tmp_path) as three:
+    with cluster(tmp_path, short_leases=True) as three:
         client = three.client()
         client.put("/api/v1/cluster/leases", LEASES)
         three.members[0].apply("alone", script, behavior="retry: {count: 0}, max_active_runs: 1")

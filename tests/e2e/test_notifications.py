@@ -38,7 +38,7 @@ def endpoint() -> Iterator[Endpoint]:
 
 @pytest.fixture
 def three(tmp_path: Path) -> Iterator[Cluster]:
-    with cluster(tmp_path) as one:
+    with cluster(tmp_path, short_leases=True) as one:
         yield one
 
 

@@ -54,7 +54,7 @@ hooks:
 
 def test_outputs_outlive_the_agent_of_their_task_p1(tmp_path: Path) -> None:
     gate = tmp_path / "gate"
-    with cluster(tmp_path) as three:
+    with cluster(tmp_path, short_leases=True) as three:
         spec = {"path": "pair/job.yaml", "yaml": JOB.format(gate=gate)}
         three.client().post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [spec]})
         failed = wait_final(three.client(), submit(three.client(), "pair", "pair"))

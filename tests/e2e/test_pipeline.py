@@ -15,7 +15,7 @@ AT = "2026-03-02T02:00:00Z"
 
 
 def test_a_pipeline_over_two_projects_outlives_its_leader_and_is_picked_up_where_it_failed(tmp_path: Path) -> None:
-    with serving() as rates, cluster(tmp_path) as three:
+    with serving() as rates, cluster(tmp_path, short_leases=True) as three:
         shop = Asked(three, copied(tmp_path, rates.url))
         for name, jobs in (("shop", 5), ("reports", 3)):
             shop.ok("project", "apply", at=name)

@@ -76,7 +76,7 @@ def evidence(tmp_path: Path) -> Iterator[Evidence]:
 @pytest.fixture
 def three(tmp_path: Path) -> Iterator[Cluster]:
     """Three agents, with a database."""
-    one = Cluster(tmp_path, 3)
+    one = Cluster(tmp_path, 3, short_leases=True)
     for member in one.members:
         member.options += ("--database", f"sqlite:///{tmp_path}/mirror.db")
     try:

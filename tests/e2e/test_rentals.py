@@ -60,7 +60,7 @@ def test_its_own_tests_pass() -> None:
 
 
 def test_a_month_with_a_killed_agent_and_a_bad_day_ends_with_the_sums_of_the_source(tmp_path: Path) -> None:
-    project, three = shutil.copytree(EXAMPLE, tmp_path / "project"), Cluster(tmp_path)
+    project, three = shutil.copytree(EXAMPLE, tmp_path / "project"), Cluster(tmp_path, short_leases=True)
     for member in three.members:
         member.data_dir.mkdir(mode=0o700)
         member.options += ("--python-cache", str(CACHE), "--task-environment", ",".join(DEVELOPMENT))

@@ -26,7 +26,6 @@ def test_the_late_report_is_repaired_once_although_the_leader_is_killed(tmp_path
     evidence.touch()
     with cluster(tmp_path) as three:
         client = three.client()
-        client.put("/api/v1/cluster/leases", {"ttl": 120, "stop": 3, "kill": 2, "rho": 0.01})
         for name, above in JOBS.items():
             three.members[0].apply(name, "exit 1", extra=ONCE + above, behavior=CATCH_UP)
         until(lambda: client.post("/api/v1/repair-plans", {})["plan"]["total"] == 3, "three ticks are open")

@@ -27,7 +27,6 @@ def test_thirty_days_whatever_becomes_of_the_leader_cancelled_and_resumed(tmp_pa
     evidence = tmp_path / "evidence"
     evidence.touch()
     with cluster(tmp_path) as three:
-        three.client().put("/api/v1/cluster/leases", {"ttl": 120, "stop": 3, "kill": 2, "rho": 0.01})
         three.members[0].apply("daily", SCRIPT.format(root=tmp_path), extra=DAILY)
         hosts = ",".join(one.url for one in three.members)
         words = ("replay", "--host", hosts)

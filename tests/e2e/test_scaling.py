@@ -60,7 +60,6 @@ def test_from_three_agents_to_nine_and_back_no_task_begins_twice_and_every_log_i
     cluster, starts = Cluster(tmp_path), tmp_path / "starts"
     first, second, away = founders = list(cluster.members)
     for founder in founders:
-        founder.use_default_leases()
         founder.options += ("--slots", "1")
     try:
         cluster.start()
@@ -101,7 +100,7 @@ def test_from_three_agents_to_nine_and_back_no_task_begins_twice_and_every_log_i
 @pytest.fixture
 def small(tmp_path: Path) -> Iterator[Cluster]:
     """One durable agent. Only further agents have the label `extra`."""
-    cluster = Cluster(tmp_path, 1)
+    cluster = Cluster(tmp_path, 1, short_leases=True)
     (tmp_path / "archive").mkdir()
     cluster.members[0].options += ("--log-archive", f"file://{tmp_path}/archive")
     try:

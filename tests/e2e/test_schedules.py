@@ -44,7 +44,7 @@ log = logging.getLogger(__name__)
 def test_every_tick_has_one_run_whoever_leads_s1(tmp_path: Path) -> None:
     chance = random.Random(1)
     every = {f"job{number}": chance.choice(INTERVALS_S) for number in range(JOBS)}
-    with cluster(tmp_path) as three:
+    with cluster(tmp_path, short_leases=True) as three:
         for catch_up in ("false", "true"):  # so that they begin now, not in January
             texts = {name: JOB.format(name=name, every=every[name], catch_up=catch_up) for name in every}
             specs = [{"path": f"{name}/job.yaml", "yaml": text} for name, text in texts.items()]

@@ -157,7 +157,7 @@ def first_response(member: Member) -> int:
 def test_all_agents_obey_the_policy_and_its_slots_outlast_the_leader() -> None:
     with TemporaryDirectory(prefix="prime-test-") as name:
         Path(name).chmod(0o711)
-        with cluster(Path(name), default_leases=True) as three:
+        with cluster(Path(name)) as three:
             token = three.client().post(path("tokens"), {"name": "boss", "role": "admin"})["token"]
             for member in three.members:
                 member.token = token

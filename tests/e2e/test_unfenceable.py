@@ -130,7 +130,7 @@ def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_lost_work_is_taken_over_where_it_is_on_no_host_and_unknown_where_it_cannot_be_fenced_p3(
     tmp_path: Path, installed: Path
 ) -> None:
-    with cluster(tmp_path) as three:
+    with cluster(tmp_path, short_leases=True) as three:
         for one in three.members:
             one.stop()
             one.options = (*one.options, "--executors", "outside,shared,process")

@@ -33,7 +33,7 @@ def agents_of(run: dict[str, Any]) -> list[list[str]]:
 def test_runs_of_a_killed_agent_fail_and_a_retry_keeps_their_files_only_if_it_has_returned(tmp_path: Path) -> None:
     begun = tmp_path / "begun"
     begun.touch()
-    with cluster(tmp_path) as three:
+    with cluster(tmp_path, short_leases=True) as three:
         three.members[0].apply("sum", TASK.format(root=tmp_path), extra=HOOKS, behavior="workspace: true")
         runs = [submit(three.client(), "sum", f"key{number}") for number in range(4)]
         until(lambda: set(begun.read_text().split()) == set(runs), "all tasks run")

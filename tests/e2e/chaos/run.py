@@ -102,8 +102,8 @@ class Chaos:
     def _run(self, sites: Sequence[Site], nemesis: Nemesis, url: str) -> Outcome:
         wanted = self._wanted
         for site in sites:
-            if not wanted.short_leases:
-                site.use_default_leases()
+            if wanted.short_leases:
+                site.use_short_leases()
             site.start(wait=False)
         self._wait_ready(sites)
         client = sites[0].client()

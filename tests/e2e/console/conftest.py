@@ -30,7 +30,7 @@ def browser() -> Iterator[Browser]:
 @pytest.fixture(scope="module")
 def agents(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Three agents with a few jobs. `sales.import` fails until there is a file `repaired` beside their folders."""
-    with cluster(tmp_path_factory.mktemp("console"), default_leases=True) as found:  # a frozen agent is not killed
+    with cluster(tmp_path_factory.mktemp("console")) as found:
         one = found.members[0]
         index = "echo 'language {{ .params.language }}'; echo '<i>markup</i>'; " + LINES.format(count=5, pause=0.1)
         one.apply("sales.index", index, extra=PARAMS)

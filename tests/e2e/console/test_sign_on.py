@@ -92,7 +92,7 @@ def provider() -> Iterator[str]:
 
 @pytest.fixture(scope="module")
 def members(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Member]]:
-    with cluster(tmp_path_factory.mktemp("sign-on"), default_leases=True) as found:
+    with cluster(tmp_path_factory.mktemp("sign-on")) as found:
         found.members[0].apply("hello", "true")
         token = found.members[0].client().post(["tokens"], {"name": "boss", "role": "admin"})["token"]
         for member in found.members:

@@ -90,7 +90,6 @@ def with_agent(project: DagProject) -> Iterator[AgentProcess]:
     """Give the project an agent that has its secrets."""
     agent = AgentProcess(project.root.with_name("agent"), "--executors", "process", "--slots", str(SLOTS), *OPTIONS)
     agent.prefix = ["/usr/bin/env"]  # a process of its own, as users start it
-    agent.use_default_leases()
     agent.start()
     try:
         project.agent = agent

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.timeout(1800), long]
 
 @pytest.fixture(scope="module")
 def agents(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    three = Cluster(tmp_path_factory.mktemp("agents"))
+    three = Cluster(tmp_path_factory.mktemp("agents"), short_leases=True)
     for member in three.members:
         member.options += OPTIONS
     try:
