@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.rows.audit import By
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, OnFailure, WhenDisabled
@@ -936,11 +937,14 @@ def test_a_proposal_that_does_not_fit_changes_nothing() -> None:
     driver.repair(ALL[0])
     (good,) = driver.proposals()
     unknown = c.Inheritance(kept=(c.KeptInstance("other", InstanceState.SUCCESS),))
+    task = codec.run_of(driver.replay().plan.jobs[0]).instances[0].name
+    failed = c.Inheritance(kept=(c.KeptInstance(task, InstanceState.FAILED),))
     wrong: list[tuple[dict[str, Any], str]] = [
         ({"replay_id": "r-0"}, "unknown_replay"),
         ({"job": 1}, "invalid"),
         ({"tick_ms": at(1)}, "invalid"),
         ({"earlier": unknown}, "invalid"),
+        ({"earlier": failed}, "invalid"),
         ({"earlier": c.Inheritance(task_again=True)}, "invalid"),
         ({"round": 2}, "stale"),
         ({"earlier": c.Inheritance("other")}, "stale"),
