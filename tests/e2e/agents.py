@@ -71,7 +71,7 @@ class AgentProcess:
                 raise
 
     def use_short_leases(self) -> None:
-        """Found its cluster with leases of 10 s, for a test that waits for the loss of an agent.
+        """Found its cluster with leases of 10 s, for a test in which a run may be assigned to an agent that is down.
 
         Call it before the first start. On a busy machine a restart can take longer, and then costs the agent's tasks.
         """

@@ -43,7 +43,7 @@ def wait_gone(asked: Member, name: str) -> None:
 
 @pytest.mark.slow
 def test_founders_start_in_any_order_the_fourth_stands_by_and_the_fifth_makes_five_voters_p7(tmp_path: Path) -> None:
-    five = Cluster(tmp_path)
+    five = Cluster(tmp_path, short_leases=True)
     try:
         five.start([2, 0, 1])
         five.wait_roles(leader=1, follower=2)
@@ -71,7 +71,7 @@ def test_founders_start_in_any_order_the_fourth_stands_by_and_the_fifth_makes_fi
 
 
 def test_who_waits_for_an_agent_is_told_why_it_takes_no_work_yet(tmp_path: Path) -> None:
-    two = Cluster(tmp_path, founders=2)
+    two = Cluster(tmp_path, founders=2, short_leases=True)
     first, second = two.members
     environment = {**os.environ, "PRIME_DATA_DIR": str(first.data_dir)}
     command = [*PRIME, "agent", "ready"]
@@ -92,7 +92,7 @@ def test_who_waits_for_an_agent_is_told_why_it_takes_no_work_yet(tmp_path: Path)
 
 
 def test_an_agent_is_drained_leaves_by_itself_and_never_returns_p7(tmp_path: Path) -> None:
-    with cluster(tmp_path) as three:
+    with cluster(tmp_path, short_leases=True) as three:
         leader = three.leader()
         going, staying = three.others(leader)
         gone = going.id
@@ -119,7 +119,7 @@ def test_an_agent_is_drained_leaves_by_itself_and_never_returns_p7(tmp_path: Pat
 
 
 def test_an_agent_that_was_removed_while_it_was_away_is_told_when_it_comes_back_p7(tmp_path: Path) -> None:
-    with cluster(tmp_path) as three:
+    with cluster(tmp_path, short_leases=True) as three:
         away, asked = three.others(three.leader())
         gone = away.id
         away.kill()
@@ -132,7 +132,7 @@ def test_an_agent_that_was_removed_while_it_was_away_is_told_when_it_comes_back_
 
 @pytest.mark.slow
 def test_an_agent_with_an_empty_disk_comes_as_a_new_one_and_the_old_is_removed_by_hand_p9(tmp_path: Path) -> None:
-    with cluster(tmp_path) as three:
+    with cluster(tmp_path, short_leases=True) as three:
         wiped, asked = three.others(three.leader())
         old = wiped.id
         works(three, asked, "before")
@@ -151,7 +151,7 @@ def test_an_agent_with_an_empty_disk_comes_as_a_new_one_and_the_old_is_removed_b
 
 
 def test_an_agent_that_gives_the_address_of_another_is_not_let_in_and_told_why_p7(tmp_path: Path) -> None:
-    with cluster(tmp_path) as three:
+    with cluster(tmp_path, short_leases=True) as three:
         there, asked = three.others(three.leader())
         newcomer = three.newcomer("copied")
         newcomer.options += ("--advertise", there.address)
@@ -162,7 +162,7 @@ def test_an_agent_that_gives_the_address_of_another_is_not_let_in_and_told_why_p
 
 
 def test_a_member_that_is_restarted_with_the_address_of_another_ends_and_disturbs_nobody_p7(tmp_path: Path) -> None:
-    with cluster(tmp_path) as three:
+    with cluster(tmp_path, short_leases=True) as three:
         wrong, there = three.others(three.leader())
         right = wrong.options
         wrong.stop()
@@ -180,7 +180,7 @@ def test_a_member_that_is_restarted_with_the_address_of_another_ends_and_disturb
 def test_a_leader_whose_disk_is_full_lets_another_lead_and_is_given_no_work_until_there_is_room_p7(
     tmp_path: Path, left_mib: int
 ) -> None:
-    with small_disk(tmp_path / "m0", 96) as disk, cluster(tmp_path) as three:
+    with small_disk(tmp_path / "m0", 96) as disk, cluster(tmp_path, short_leases=True) as three:
         full, asked, _third = three.members
         prime(asked, "cluster", "transfer", full.id)
         ballast = fill(disk)
@@ -197,7 +197,7 @@ def test_a_leader_whose_disk_is_full_lets_another_lead_and_is_given_no_work_unti
 
 @pytest.mark.slow
 def test_an_agent_with_another_key_stays_outside_and_says_so_p8(tmp_path: Path) -> None:
-    with cluster(tmp_path, 1) as one:
+    with cluster(tmp_path, 1, short_leases=True) as one:
         stranger = one.newcomer("stranger")
         create(tmp_path / "other.key", Keys((new_key(),)))
         stranger.options += ("--cluster-key", str(tmp_path / "other.key"))
@@ -210,7 +210,7 @@ def test_an_agent_with_another_key_stays_outside_and_says_so_p8(tmp_path: Path) 
 
 
 def test_an_agent_whose_list_leads_into_two_clusters_refuses_with_a_sentence(tmp_path: Path) -> None:
-    first = Cluster(tmp_path, 1)
+    first = Cluster(tmp_path, 1, short_leases=True)
     (tmp_path / "second").mkdir()
     second = Cluster(tmp_path / "second", 1, key=first.key)
     try:
@@ -227,7 +227,7 @@ def test_an_agent_whose_list_leads_into_two_clusters_refuses_with_a_sentence(tmp
 
 
 def test_an_agent_that_comes_back_at_another_address_is_found_there_p7(tmp_path: Path) -> None:
-    with cluster(tmp_path) as three:
+    with cluster(tmp_path, short_leases=True) as three:
         mover, asked = three.others(three.leader())
         mover.stop()
         (port,) = free_ports(1)
@@ -240,7 +240,7 @@ def test_an_agent_that_comes_back_at_another_address_is_found_there_p7(tmp_path:
 
 @pytest.mark.slow
 def test_two_agents_are_one_voter_and_the_last_voter_hands_over_before_it_leaves_p7(tmp_path: Path) -> None:
-    with cluster(tmp_path, 2) as two:
+    with cluster(tmp_path, 2, short_leases=True) as two:
         two.wait_roles(leader=1, standby=1)
         leader = two.leader()
         (other,) = two.others(leader)

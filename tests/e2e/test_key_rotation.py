@@ -36,7 +36,7 @@ def changes(member: Member) -> list[int]:
 
 @pytest.mark.slow
 def test_both_keys_are_changed_while_runs_go_on_and_agents_are_killed_p8(tmp_path: Path) -> None:
-    with cluster(tmp_path) as one:
+    with cluster(tmp_path, short_leases=True) as one:
         client = one.client()
         client.put("/api/v1/projects/p", {})
         client.put("/api/v1/projects/p/secrets/PASSWORD", {"value": "geheim"})

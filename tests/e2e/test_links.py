@@ -46,7 +46,7 @@ def http_server(address: str) -> Iterator[set[tuple[str, int]]]:
 
 
 def test_an_agent_whose_port_was_answered_by_an_http_server_rejoins_by_itself_p7(tmp_path: Path) -> None:
-    with cluster(tmp_path) as three:
+    with cluster(tmp_path, short_leases=True) as three:
         away = three.others(three.leader())[0]
         rest = three.others(away)
         away.kill()

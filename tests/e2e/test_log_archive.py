@@ -28,7 +28,7 @@ def test_output_is_read_from_the_archive_when_its_agent_is_killed_and_removed(
     with s3(free_ports(1)[0], tmp_path) as server:
         for name, value in server.environment.items():
             monkeypatch.setenv(name, value)
-        cluster = Cluster(tmp_path)
+        cluster = Cluster(tmp_path, short_leases=True)
         for one in cluster.members:
             one.options += ("--log-archive", f"s3://{server.bucket}/prime")
         cluster.start()

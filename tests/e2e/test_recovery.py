@@ -234,7 +234,7 @@ def test_a_saved_cluster_goes_on_elsewhere(
 
 
 def test_a_waiting_agent_founds_by_hand_and_the_others_join_it(tmp_path: Path) -> None:
-    two = Cluster(tmp_path, 2)
+    two = Cluster(tmp_path, 2, short_leases=True)
     for member in two.members:
         member.options = member.options[: member.options.index("--bootstrap-expect")]
     first, second = two.members

@@ -58,7 +58,7 @@ def outside() -> Iterator[Outside]:
 @pytest.fixture
 def copy(tmp_path: Path) -> Iterator[Cluster]:
     """Two agents that do not run yet, with a database."""
-    two = Cluster(tmp_path, 2)
+    two = Cluster(tmp_path, 2, short_leases=True)
     for member in two.members:
         member.options = (*member.options[:-2], "--database", f"sqlite:///{tmp_path}/mirror.db")
     yield two
