@@ -113,7 +113,11 @@ class Cluster:
     """Agents with one key and one list."""
 
     def __init__(self, root: Path, founders: int = 3, *, key: Path | None = None, short_leases: bool = False) -> None:
-        """Nobody runs yet. key: the file of the cluster's key; None = a new one. See also `use_short_leases`."""
+        """Create the agents without starting them.
+
+        key: the file of the cluster's key; None = a new one.
+        short_leases: as in `AgentProcess.use_short_leases`.
+        """
         self.root = root
         self.key = key or root / "cluster.key"
         if key is None:
