@@ -25,7 +25,6 @@ from executors.base import AttemptSpec
 from executors.process import create
 from executors.process_state import EXIT
 from executors.procfs import boottime_s
-from executors.watchdog_docker import Engine
 from executors.watchdog_state import FILE, Guard
 from tests.docker_engine import IMAGE, OwnEngine
 from tests.executors.contract import Work, attempts_root, shell_spec
@@ -40,6 +39,7 @@ from tests.executors.watchdogs import (
     wait_gone,
     wait_until,
 )
+from tests.freezing import freeze
 from tests.small_disk import fill, small_disk
 
 pytestmark = pytest.mark.slow  # every lease has to run out
@@ -437,23 +437,26 @@ class Container:
         return {"kind": "docker", "url": self.url, "certificates": "", **named}
 
     def start_again(self) -> None:
-        """As a start that the engine carries out late. If it is slow, the watchdog kills the half-started process."""
-        done = subprocess.run(["docker", "--host", self.url, "start", self.name], capture_output=True, check=False)
-        assert done.returncode == 0 or b"OCI runtime" in done.stderr, done.stderr
+        """As a start that the engine carries out late."""
+        self._docker("start", self.name)
+
+    def runs(self) -> bool:
+        """Waits for a slow engine, which the watchdog's client does not."""
+        return self._docker("inspect", "--format", "{{.State.Running}}", self.name).strip() == "true"
 
     def remove(self) -> None:
         """By force."""
         self._docker("rm", "-f", self.name)
 
-    def _docker(self, *words: str) -> None:
-        subprocess.run(["docker", "--host", self.url, *words], check=True, stdout=subprocess.DEVNULL)
+    def _docker(self, *words: str) -> str:
+        return subprocess.check_output(["docker", "--host", self.url, *words], text=True)
 
 
 @pytest.mark.docker
 def test_the_container_of_a_killed_agent_ends_with_its_lease_and_so_does_one_that_starts_late(
     bench: Bench, docker_host: str
 ) -> None:
-    bench.watchdog()
+    pid = bench.watchdog()
     container = Container(bench.root, docker_host)
     try:
         with Client(bench.data) as agent:  # it lives, and does not release what was fenced
@@ -461,12 +464,13 @@ def test_the_container_of_a_killed_agent_ends_with_its_lease_and_so_does_one_tha
             assert agent.guard(container.name, container.end)["ok"]
             while agent.next_event()["event"] != "fenced":
                 pass
-            engine = Engine(docker_host)
-            wait_until(lambda: not engine.look(container.name).runs)
+            wait_until(lambda: not container.runs())
             assert ran_until_s(container.evidence) < until_s + STOP_S + KILL_S
             assert bench.fenced() == {container.name}
+            freeze(pid)  # else it may kill the half-started process, and the start fails
             container.start_again()
-            wait_until(lambda: not engine.look(container.name).runs)
+            os.kill(pid, signal.SIGCONT)
+            wait_until(lambda: not container.runs())
     finally:
         container.remove()
 
