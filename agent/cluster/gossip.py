@@ -23,12 +23,13 @@ from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.util.notify import Notify
 from transport.frames import Frame
-from transport.gossip import QUIET, Change, Gossip, MessageMalformed, Metadata, Output, Rumor, RumorTooLarge
+from transport.gossip import QUIET, Change, Gossip, MessageMalformed, Metadata, Output, Rumor, RumorTooLarge, State
 
 log = logging.getLogger(__name__)
 
 TICK_S: Final = 0.05  # while it leaves
 LEAVE_S: Final = 1.0
+JUST_LEFT_MS: Final = 5_000  # by then the leader has noticed the silence by itself
 PROPOSING_MAX: Final = 256  # rumors that this leader is proposing at once; others arrive again later (P12)
 Report = c.InstanceStarted | c.InstanceEnded
 
@@ -76,6 +77,12 @@ class GossipService:
     def members(self) -> Counter[str]:
         """Return the number of other agents in each believed state."""
         return Counter(member.state.name.lower() for member in self._gossip.members)
+
+    def just_left(self) -> frozenset[int]:
+        """Return the nodes that sent a farewell moments ago and are not back. It expires, as the news may be wrong."""
+        since_ms = _now_ms() - JUST_LEFT_MS
+        rows = self._gossip.swim.table
+        return frozenset(row.update.id for row in rows if row.state is State.LEFT and row.since_ms > since_ms)
 
     # -- reports of this agent ---------------------------------------------------------------------------------------
 

@@ -98,6 +98,7 @@ class MembershipController:
         *,
         bound: Callable[[], bool] = lambda: True,
         has_room: Callable[[], bool] = lambda: True,
+        just_left: Callable[[], frozenset[int]] = frozenset,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         """Create the controller.
@@ -107,6 +108,7 @@ class MembershipController:
             counted: waits until that was counted from a table at the given index.
             bound: whether this agent's work ends with its lease, even without this agent.
             has_room: whether its disk has space. For other agents the leader uses the slots in the table.
+            just_left: returns the members that have announced their stop, and may not count as silent yet.
         """
         self._replica, self._calls, self._clock = replica, calls, clock
         self._tracks: dict[int, _Track] = {}
@@ -114,6 +116,7 @@ class MembershipController:
         self._announced = (0, frozenset[int]())  # the term and its unreachable members, as the planner knows them
         self._last_index = 0
         self._lacks, self._counted, self._bound, self._has_room = lacks, counted, bound, has_room
+        self._just_left = just_left
         calls.serve(AskComplete, self._complete)
         calls.serve(AskSeen, self._serve_seen)
         calls.serve(AskTransfer, self._serve_transfer)
@@ -165,7 +168,8 @@ class MembershipController:
         now_s, status = self._clock(), self._replica.driver.status()
         tracks = self._tracks if status.term == self._term else {}
         silent = frozenset(node for node, track in tracks.items() if now_s - track.contact_s > UNREACHABLE_S)
-        return silent | {node for node, progress in status.progress.items() if not progress.match and node != status.id}
+        unheard = {node for node, progress in status.progress.items() if not progress.match and node != status.id}
+        return silent | unheard | self._just_left()
 
     async def seen(self) -> MemberContacts | None:
         """Return the leader's view of the members. None: the leader does not respond."""

@@ -48,7 +48,7 @@ class Member:
                 for node in self.cluster.founders
             ]
             found(self.durable, rows)
-        peers = Peers(self.node)
+        peers = self.peers = Peers(self.node)
         self.transport = Transport(
             Envelope("c", 1, self.node, 1), self.cluster.network, peers.on_frames, bind=str(self.node)
         )
