@@ -22,7 +22,7 @@ from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.errors import Problem, SecretsNeeded, SpecError
 from agent.jobspec.file_archive import LEFT_FILE
-from agent.jobspec.python_calls import guarded
+from agent.jobspec.guarded_secrets import guarded
 from agent.jobspec.render.compile import Compiled, compile_instance, with_secrets_apart
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.http_dependency import HttpRequest, http_request

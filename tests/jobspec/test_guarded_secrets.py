@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.jobspec.python_calls import DAG_ROLE, guarded
+from agent.jobspec.guarded_secrets import guarded
+from agent.jobspec.python_calls import DAG_ROLE
 
 
 @pytest.mark.parametrize(

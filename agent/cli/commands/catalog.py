@@ -252,7 +252,7 @@ def import_secrets(client: Client, file: IO[bytes], namespace: str, project: str
 
 def _read_export(text: str, file: str) -> dict[str, str]:
     """Return the secrets for an export of Airflow. Exits with code 2 if an agent would refuse one."""
-    from agent.jobspec.python_calls import is_sensitive
+    from agent.jobspec.guarded_secrets import is_sensitive
     from agent.project.airflow.secrets import read_export
 
     values, problems, notes = read_export(text)

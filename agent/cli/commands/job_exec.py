@@ -270,7 +270,7 @@ def _render(
 
     from agent.jobspec.bundle import spec_of, with_upper_case
     from agent.jobspec.errors import SpecError
-    from agent.jobspec.python_calls import guarded
+    from agent.jobspec.guarded_secrets import guarded
     from agent.jobspec.render.compile import compile_instance, with_secrets_apart
     from agent.jobspec.template_lookups import Masked
     from agent.plugins import with_shipped

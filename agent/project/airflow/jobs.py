@@ -11,7 +11,8 @@ from typing import Any, Final
 
 from agent.jobspec.files.pools import DEFAULT_POOL
 from agent.jobspec.files.project import AirflowConfig
-from agent.jobspec.python_calls import DAG_ROLE, SENSITIVE
+from agent.jobspec.guarded_secrets import SENSITIVE
+from agent.jobspec.python_calls import DAG_ROLE
 from agent.jobspec.template.reads import paths_read
 from agent.project.airflow import schedules
 from agent.project.airflow.facts import Dag, Task
