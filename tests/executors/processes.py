@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from executors import procfs, supervisor
+from executors import procfs, supervisor, supervisor_client
 from executors.base import AttemptSpec
 from executors.local.process_records import Record, load
 from executors.process import ProcessExecutor, create
@@ -61,11 +61,17 @@ def left_of(spec: AttemptSpec) -> list[int]:
 
 
 def supervisor_of(agent: int) -> int | None:
-    """The number of the supervisor of an agent's process; None while there is none."""
+    """The number of the supervisor of an agent's process; None while there is none.
+
+    Supervisors that this process has left do not count: those of earlier tests may still be ending.
+    """
+    left = {str(process.pid) for process in supervisor_client._left}
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             parent = int((folder / "stat").read_text().rpartition(")")[2].split()[1])
-            if parent == agent and supervisor.__file__.encode() in (folder / "cmdline").read_bytes():
+            if parent != agent or folder.name in left:
+                continue
+            if supervisor.__file__.encode() in (folder / "cmdline").read_bytes():
                 return int(folder.name)
     return None
 

@@ -38,6 +38,7 @@ from tests.executors.contract import (
 from tests.executors.processes import Processes, left_of, record_of, state_of, supervisor_of, task_of
 from tests.freezing import freeze
 from tests.small_disk import fill, small_disk
+from tests.waiting import until
 
 ROOT = Path(__file__).parents[2]
 
@@ -411,8 +412,7 @@ class TestDeaths:
         client = supervisor_client.SupervisorClient()
         asked = [asyncio.ensure_future(client.ask(b"no order"))]
         await asyncio.sleep(0)  # it has begun
-        pid = supervisor_of(os.getpid())
-        assert pid is not None
+        pid = until(lambda: supervisor_of(os.getpid()))  # a new process has no arguments for a moment
         try:
             freeze(pid)
             asked += [asyncio.ensure_future(client.ask(b"no order")) for _ in range(500)]  # a queue is not as long

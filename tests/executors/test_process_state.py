@@ -19,6 +19,7 @@ import pytest
 from executors import procfs
 from executors.base import AttemptSpec
 from executors.errors import ExecutorError, StartRefused, StateLost, Unsettled
+from executors.local.supervisor_checks import connection
 from executors.process import ProcessExecutor
 from executors.process_state import EXIT, RECORD
 from executors.supervisor_client import SupervisorClient
@@ -32,6 +33,7 @@ from tests.executors.contract import (
 )
 from tests.executors.processes import Processes, left_of, record_of, state_of, task_of
 from tests.small_disk import fill, small_disk
+from tests.waiting import async_until
 
 ROOT = Path(__file__).parents[2]
 OTHER_LIMIT = "prlimit --rttime=1099511627777"
@@ -41,6 +43,11 @@ UNPRIVILEGED = 65534
 async def until_ready(executor: ProcessExecutor, spec: AttemptSpec) -> None:
     await executor.start(spec)
     await until_seen(executor, spec, b"ready")
+
+
+def is_supervised(spec: AttemptSpec) -> bool:
+    with connection(state_of(spec)) as sock:
+        return sock is not None
 
 
 class TestTheDirectory:
@@ -256,6 +263,7 @@ class TestDamagedState:
             assert await executor.list_names({"prime.test": "contract"}) == {spec.name}
             await executor.stop(spec.name, spec.directory, 0)
             assert left_of(spec) == []
+            await async_until(lambda: not is_supervised(spec))  # its supervisor would create the state again
             await executor.remove(spec.name, spec.directory)
             assert not state_of(spec).exists()
 

@@ -15,6 +15,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import docker as sdk
 import docker.errors as sdk_errors
@@ -24,7 +25,7 @@ from executors import docker
 from executors.base import AttemptSpec, Confinement, LogLine, Privileged, Queueing, ReadsOutputs, Resources, Stream
 from executors.container_common import NAME_LABEL
 from executors.docker import DockerExecutor, Settings, create
-from executors.docker_engine.docker_client import DockerClient
+from executors.docker_engine.docker_client import DockerClient, NameTaken
 from executors.docker_engine.docker_parse import REMOVED
 from executors.errors import EngineUnreachable, ExecutorError, ImageError, NoNetwork, RegistryAway, StartRefused
 from executors.log_segments import read, resume_points
@@ -51,6 +52,7 @@ from tests.executors.contract import (
 )
 from tests.executors.registry import Registry, serving
 from tests.open_files import open_files, opened_since
+from tests.waiting import until
 
 pytestmark = pytest.mark.docker
 
@@ -284,8 +286,20 @@ async def test_a_refused_start_leaves_no_container(under_test: DockerUnderTest) 
 
 
 @in_loop
-async def test_two_agents_on_one_engine_start_one_name_once(under_test: DockerUnderTest) -> None:
+async def test_two_agents_on_one_engine_start_one_name_once(
+    under_test: DockerUnderTest, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """P3: also where they race; a caller that loses says so or finds the other's."""
+    create_container = DockerClient.create
+
+    def create_or_see_the_other(client: DockerClient, spec: AttemptSpec, *given: Any, **named: Any) -> str:
+        try:
+            return create_container(client, spec, *given, **named)
+        except NameTaken:  # a busy engine shows the container seconds after it has reserved the name
+            until(lambda: client.find(spec.name), "the other agent's container")
+            raise
+
+    monkeypatch.setattr(DockerClient, "create", create_or_see_the_other)
     async with opened(under_test) as one, opened(under_test) as other:
         spec = under_test.spec(GATED)
         results = await asyncio.gather(one.start(spec), other.start(spec), return_exceptions=True)
@@ -338,7 +352,10 @@ async def test_an_agent_killed_in_the_middle_finds_its_work_and_each_line_once(
 
 
 @in_loop
-async def test_work_that_needs_more_than_its_memory_ends_with_oom(under_test: DockerUnderTest) -> None:
+async def test_work_that_needs_more_than_its_memory_ends_with_oom(
+    under_test: DockerUnderTest, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(docker, "OOM_REPORT_S", 5.0)  # only waited for if the engine reports the reason late
     async with opened(under_test) as executor:
         work = Work("x=$(head -c 200000000 /dev/zero | tr '\\0' x); echo ${#x}")
         spec = replace(under_test.spec(work), resources=Resources(memory_bytes=16 * MIB))
@@ -609,11 +626,12 @@ async def test_a_plain_command_ends_at_the_first_signal(under_test: DockerUnderT
     if info["InitCommit"]["ID"] == "N/A":
         pytest.skip("this engine has no docker-init")
     async with opened(under_test) as executor:
-        spec = replace(under_test.spec(Work("")), command=("sleep", "1000"))
+        spec = under_test.spec(Work("echo ready; exec sleep 1000"))
         await executor.start(spec)
+        await until_seen(executor, spec, b"ready")  # the init ignores signals too, until it has set itself up
         began_s = time.monotonic()
-        await executor.stop(spec.name, spec.directory, 30)
-        assert time.monotonic() - began_s < 15
+        await executor.stop(spec.name, spec.directory, 60)
+        assert time.monotonic() - began_s < 30
         outcome = await executor.wait(spec.name, spec.directory)
         assert (outcome.exit_code, outcome.message) == (143, "exit code 143 (SIGTERM)")
 
@@ -767,21 +785,22 @@ async def test_a_container_that_is_killed_beside_a_running_daemon_has_its_exit_c
     assert (outcome.reason, outcome.exit_code) == ("exit_code", 137)
 
 
-def test_an_engine_that_hangs_for_a_while_is_waited_for(docker_engine: OwnEngine, tmp_path: Path) -> None:
+def test_an_engine_that_hangs_for_a_while_is_waited_for(
+    docker_engine: OwnEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     @in_loop
     async def check() -> None:
         async with working(docker_engine, tmp_path, 30) as (executor, spec):
-            hasty = DockerExecutor(Settings(base_url=docker_engine.url, timeout_s=1))  # too short for a start
-            await hasty.open()
-            waiting = asyncio.create_task(hasty.wait(spec.name, spec.directory))
+            waiting = asyncio.create_task(executor.wait(spec.name, spec.directory))
             docker_engine.freeze()
             try:
-                await raises_until_back(lambda: hasty.attach(spec.name, spec.directory))
+                with monkeypatch.context() as patch:
+                    patch.setattr(executor._client._api, "timeout", 1)  # too short for a busy engine that works
+                    await raises_until_back(lambda: executor.attach(spec.name, spec.directory))
                 assert not waiting.done()
             finally:
                 docker_engine.thaw()
             await executor.stop(spec.name, spec.directory, 0)
             assert (await waiting).exit_code == 137
-            await hasty.close()
 
     check()

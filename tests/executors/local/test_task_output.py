@@ -57,15 +57,18 @@ async def test_a_stream_that_is_opened_again_stays_the_same(processes: Processes
 async def test_a_program_that_does_not_wait_for_its_reader_loses_nothing(processes: Processes) -> None:
     """As ssh and some runtimes do. Its other writes fail if the pipe is full."""
     write = """
-import os, time
+import os
 os.set_blocking(1, False)
 os.write(1, b"first\\n")
-time.sleep(0.5)
+with open("in/gate") as gate: gate.read()
 for number in range(2000): os.write(1, b"%d\\n" % number)
 """
     async with processes.executor() as executor:
         spec = processes.spec(f"exec {sys.executable} -c '{write}'")
-        assert (await run(executor, spec)).succeeded
+        await executor.start(spec)
+        await until_seen(executor, spec, b"first")  # the supervisor has then seen that the pipe does not block
+        await shell_release(spec)
+        assert (await executor.wait(spec.name, spec.directory)).succeeded
         assert len(await lines_of(executor, spec)) == 2001
 
 
