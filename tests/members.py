@@ -16,6 +16,7 @@ from consensus.disk.filesystem import RealFileSystem
 from consensus.disk.wal_identity import Identity
 from consensus.messages import ConfState, Entry, EntryKind, HardState, SnapshotMeta
 from consensus.ready import Role
+from tests.replication.ticks import LogWrites
 from tests.transport.memory import Network, Transport
 from tests.waiting import async_until
 from transport.frames import Envelope
@@ -117,6 +118,7 @@ class Member:
             snapshot_bytes=cluster.snapshot_bytes,
             on_failed=self.failed.append,
         )
+        cluster.writes.watch(self.driver)
         self.driver.start()
 
     async def stop(self) -> None:
@@ -139,6 +141,7 @@ class Cluster:
     def __init__(self, root: Path, size: int, snapshot_bytes: int, segment_bytes: int) -> None:
         self.root, self.rng, self.network = root, Random(1), Network()
         self.snapshot_bytes, self.segment_bytes = snapshot_bytes, segment_bytes
+        self.writes = LogWrites()
         self.voters = tuple(range(1, size + 1))
         self.members = {node: Member(self, node) for node in self.voters}
 

@@ -23,6 +23,7 @@ from consensus.configuration import Change, ConfChange, ConfChangeKind
 from consensus.disk.durable_log import DurableLog
 from consensus.disk.wal_identity import Identity
 from tests.members import UnsyncedFiles
+from tests.replication.ticks import LogWrites
 from tests.runtable.builders import START_MS, Driver, task
 from tests.transport.memory import Network, Transport
 from tests.waiting import async_until
@@ -65,6 +66,7 @@ class Member:
             snapshot_bytes=1 << 26,
             jitter=self.cluster.rng.randrange,
         )
+        self.cluster.writes.watch(self.replica.driver)
         self.backfill = HistoryBackfill(self.replica, self.calls)
         self.go(self.replica.run_forever())
         if backfill:
@@ -114,6 +116,7 @@ class Cluster:
 
     def __init__(self, root: Path, size: int) -> None:
         self.root, self.rng, self.network = root, Random(1), Network()
+        self.writes = LogWrites()
         self.founders = tuple(range(1, size + 1))
         self.members = {node: Member(self, node) for node in self.founders}
 

@@ -13,6 +13,7 @@ from agent.cluster.forwarding import Forwarder
 from agent.cluster.membership import MembershipController
 from agent.errors import Refusal
 from agent.replication import replica as module
+from agent.replication.cluster_clock import boottime_ms
 from agent.replication.divergence import SKEW_MS
 from agent.runtable import codec, levels
 from agent.runtable import commands as c
@@ -25,7 +26,9 @@ DAY_MS = 86_400_000
 
 def checked(one: Cluster) -> dict[int, DivergenceMonitor]:
     """A monitor for each member. It compares only when a test calls it."""
+    steady_ms = boottime_ms()
     for member in one.members.values():
+        member.replica.clock.steady_ms = lambda: steady_ms  # it stands still, as the hosts' clocks do here
         Forwarder(member.calls, member.replica)
     return {node: DivergenceMonitor(member.replica, member.calls, print) for node, member in one.members.items()}
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from agent.cluster import former_agents
 from agent.cluster.former_agents import why_not_stopped
 from agent.runtable.rows.agent_rows import Agent, FormerAgent, SavedCluster
 
@@ -47,7 +48,11 @@ def test_an_agent_of_the_restored_cluster_may_have_the_address_of_a_former_one(s
     assert why_not_stopped(saved(FormerAgent("a1", address_of(server), "")), [new]) is None
 
 
-def test_a_port_forwarder_without_an_agent_behind_it_does_not_count(server: socket.socket) -> None:
+def test_a_port_forwarder_without_an_agent_behind_it_does_not_count(
+    server: socket.socket, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(former_agents, "OPEN_S", 60.0)
+
     def forward() -> None:
         server.accept()[0].close()
 

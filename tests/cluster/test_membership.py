@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -18,6 +19,7 @@ from agent.runtable.levels import NEWEST
 from agent.runtable.rows.agent_rows import Agent
 from tests.api.harness import in_loop
 from tests.cluster.replicas import Cluster, Member, cluster
+from tests.replication.ticks import ticked_s
 from tests.runtable.builders import START_MS
 
 Stewards = dict[int, MembershipController]
@@ -27,7 +29,8 @@ def steward_of(member: Member, lacks: int = 0, *, bound: Callable[[], bool] = la
     async def counted(index: int) -> None:
         await member.replica.wait_applied(index, 60)
 
-    return MembershipController(member.replica, member.calls, lambda: lacks, counted, bound=bound)
+    clock = partial(ticked_s, member.replica.driver)  # a pause of the test makes no member silent
+    return MembershipController(member.replica, member.calls, lambda: lacks, counted, bound=bound, clock=clock)
 
 
 @asynccontextmanager

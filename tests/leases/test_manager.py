@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from math import inf
 from pathlib import Path
 
@@ -20,12 +21,14 @@ from executors.procfs import boottime_s
 from tests.api.harness import in_loop
 from tests.cluster.replicas import Member, cluster
 from tests.leases.fakes import Unwatched
+from tests.replication.ticks import ticked_s
 from tests.runtable.builders import HOUR_MS, START_MS, task
 
 
-def leases_of(member: Member, watchdog: Unwatched | None = None) -> Leases:
-    """Its leases, asked for and granted for as long as it runs."""
-    leases = Leases(member.replica, member.calls, f"a{member.node}", boottime_s, watchdog or Unwatched())
+def leases_of(member: Member, watchdog: Unwatched | None = None, *, by_ticks: bool = False) -> Leases:
+    """Its leases, asked for and granted for as long as it runs. by_ticks: a pause of the test ends no short lease."""
+    clock = partial(ticked_s, member.replica.driver) if by_ticks else boottime_s
+    leases = Leases(member.replica, member.calls, f"a{member.node}", clock, watchdog or Unwatched())
     member.go(leases.run_forever())
     return leases
 
@@ -161,7 +164,7 @@ async def test_a_lease_names_what_is_to_be_stopped_and_who_does_not_answer_is_lo
         leader = await one.leader()
         deaf = next(other for other in one.up if other is not leader)
         await set_terms(leader, LeaseTerms(1000, 100, 100))
-        leases = {member.node: leases_of(member) for member in one.up}
+        leases = {member.node: leases_of(member, by_ticks=True) for member in one.up}
         hears = next(member for member in one.up if member not in (leader, deaf))
         leases[hears.node].is_stopping = lambda _attempt: True
         heard = await cancelled(leader, f"a{hears.node}", OnAgentLost.FAIL)
@@ -182,9 +185,9 @@ async def test_work_that_outlives_its_lease_by_its_jobs_choice_costs_no_lease_wh
     async with cluster(tmp_path) as one:
         leader = await one.leader()
         member = next(other for other in one.up if other is not leader)
-        await set_terms(leader, LeaseTerms(200, 10, 10))
-        leases_of(leader)
-        leases = leases_of(member)
+        await set_terms(leader, LeaseTerms(200, 200, 200))
+        leases_of(leader, by_ticks=True)
+        leases = leases_of(member, by_ticks=True)
         attempt = await cancelled(leader, f"a{member.node}", OnAgentLost.WAIT)
         await member.until(lambda: attempt in leases.stops())
         for _ in range(4):

@@ -587,12 +587,13 @@ def test_a_process_that_slept_hears_its_messages_before_it_stands(tmp_path: Path
         leader = await one.leader()
         term = leader.driver.node.term
         sleeper = one.followers()[0]
+        woke_s = sleeper.driver._clock()
         sleeper.driver.ticks._next_s -= 60  # as after a long pause: a thousand ticks are due at once
         sleeper.driver.wake()
         for _ in range(20):
             await leader.driver.propose(b"x")
         assert leader.driver.node.term == term
-        assert sleeper.driver.ticks._next_s > sleeper.driver._clock() - TICKS_MAX * TICK_S
+        assert sleeper.driver.ticks._next_s > woke_s - TICKS_MAX * TICK_S
 
     run(tmp_path, body)
 
