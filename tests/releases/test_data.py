@@ -35,7 +35,7 @@ FIRST: Final = "0.1.0"
 RELEASES: Final = sorted(path.parent.name for path in Path(__file__).parent.glob("*/data.tar.gz"))
 FIRST_OPENED_AT: Final = "2026-12-23T22:30:00+00:00"
 GATE: Final = ("127.0.0.1", 58899)  # where the run that still waits asks
-GATE_WAIT_S: Final = 60.0
+GATE_WAIT_S: Final = 180.0  # another test may have the port, and a closed connection keeps it for a minute more
 
 # What differs from one moment to the next, and sentences, which are no promise.
 VARYING: Final = frozenset(

@@ -363,7 +363,7 @@ sys.path[:0] = sys.argv[1].split(os.pathsep)
 from agent.store.mirror import Mirror, MirroredAttempt, MirroredInstance, MirroredRun
 from agent.store.history import History
 from dataclasses import replace
-die_at, url, path = int(sys.argv[4]), sys.argv[3], Path(sys.argv[2])
+die_at, steps, url, path = int(sys.argv[4]), int(sys.argv[5]), sys.argv[3], Path(sys.argv[2])
 decoded = 0
 def decode(run):
     global decoded
@@ -385,6 +385,9 @@ while True:
         runs.append(replace(first, index=index, ordinal=1, run_id=f"RUN{index}-1"))
     history.append(runs)
     print(mirror.step(history, generation=1, term=1, batch=3), flush=True)
+    steps -= 1
+    if steps < 0:
+        signal.pause()  # the kill is late: leave work for the next writers
 while mirror.step(history, generation=1, term=1, batch=3).behind:
     print("behind", flush=True)
 print("done", flush=True)
@@ -399,14 +402,16 @@ def test_p5_a_writer_killed_at_any_moment_loses_and_doubles_nothing(history: His
     while last != "done":
         inside = kills % 2 == 0  # every other time in the middle of a transaction, else wherever it happens to be
         die_at = chance.randint(1, 12) if inside else 0
+        steps = 10**6 if inside else chance.randint(1, 6)
+        arguments = [os.pathsep.join(sys.path), tmp_path / "history.db", url, str(die_at), str(steps)]
         child = subprocess.Popen(
-            [sys.executable, "-c", WRITER, os.pathsep.join(sys.path), tmp_path / "history.db", url, str(die_at)],
+            [sys.executable, "-c", WRITER, *arguments],
             stdout=subprocess.PIPE,
             text=True,
         )
         assert child.stdout is not None
         with child, child.stdout as lines:
-            for _ in range(chance.randint(1, 6) if not inside else 10**6):
+            for _ in range(steps):
                 if not (line := lines.readline().strip()):
                     break
                 last = line

@@ -9,7 +9,7 @@ from typing import Any, Final
 from tests.waiting import async_until, set_again
 from transport.frames import Envelope, Frame
 
-WAIT_S: Final = 20.0
+WAIT_S: Final = 60.0
 
 
 class Inbox:

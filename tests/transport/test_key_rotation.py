@@ -15,7 +15,7 @@ import uvloop
 from tests.transport.harness import Inbox, envelope, run, trying
 from tests.transport.victim import KEY as OLD
 from tests.transport.victim import OTHER_KEY as NEW
-from tests.transport.victim import OURS, Victim, intruder, refused
+from tests.transport.victim import OURS, SECOND, Victim, intruder, refused
 from transport.frames import Frame, Kind, Lane
 from transport.zmq import CurveKey, Transport
 
@@ -135,7 +135,7 @@ def test_who_came_in_with_the_old_key_is_hung_up_on_and_does_not_come_back() -> 
         victim.transport.use_keys([NEW, OLD])
         heard = len(victim.inbox.frames)
         await trying(lambda: not thief.send(1, Lane.CONTROL, b"shut out"))
-        with intruder(victim, NEW.public, OLD) as (dealer, monitor):
+        with intruder(victim, NEW.public, OLD, handshake_ms=SECOND) as (dealer, monitor):  # a former key times out
             dealer.send(OURS.encode(Kind.RAFT, Lane.CONTROL, b"knows the new public key only"))
             await refused(monitor)
         assert len(victim.inbox.frames) == heard

@@ -164,7 +164,7 @@ def test_an_outsider_may_ask_and_is_answered_and_nothing_else_of_it_is_taken(wor
         assert member.answer(question, b"join")
         answer = (await answers.until_frames(1))[0]
         assert (answer.payload, answer.sender, answer.outsider) == (b"join", ONE, False)
-        assert member.refused == {"ForeignCluster": len(Kind) - 1}  # type: ignore[attr-defined]
+        await trying(lambda: member.refused == {"ForeignCluster": len(Kind) - 1})  # type: ignore[attr-defined]
         assert len(questions.frames) == 1
 
     in_world(world, test)

@@ -65,13 +65,15 @@ def against(attack: Callable[[Victim], Coroutine[Any, Any, None]]) -> None:
 
 
 @contextmanager
-def intruder(victim: Victim, server_key: bytes | None, own: CurveKey, kind: int = libzmq.DEALER) -> Iterator[Any]:
+def intruder(
+    victim: Victim, server_key: bytes | None, own: CurveKey, kind: int = libzmq.DEALER, handshake_ms: int = 20 * SECOND
+) -> Iterator[Any]:
     """A bare socket that dials the victim. server_key None: without any encryption."""
     context: libzmq.Context[libzmq.Socket[bytes]] = libzmq.Context()
     dealer = context.socket(kind)
     dealer.linger = 0
     dealer.sndtimeo = dealer.rcvtimeo = 20 * SECOND
-    dealer.handshake_ivl = SECOND
+    dealer.handshake_ivl = handshake_ms
     if server_key is not None:
         dealer.curve_serverkey, dealer.curve_publickey, dealer.curve_secretkey = server_key, own.public, own.secret
     monitor = dealer.get_monitor_socket(libzmq.EVENT_DISCONNECTED | libzmq.EVENT_HANDSHAKE_FAILED_AUTH)

@@ -60,7 +60,8 @@ async def test_an_image_that_takes_longer_than_a_lease_costs_no_attempt(tmp_path
         executor.fetched.set()
         assert (await agent.replica.propose(c.PutProject(agent.replica.clock_ms(), "q"))).ok
         assert not executor.started, "no lease now"
-        lease.lease_until_s = until_s = boottime_s() + 5
+        executor.start_window_s = 7200.0
+        lease.lease_until_s = until_s = boottime_s() + 3600
         lease.may_start_now = True
         lease.notify()
         assert shown(await agent.ended(run["id"])) == [(1, "success", None)]

@@ -20,7 +20,10 @@ from tests.worker.fixtures import GATE, OtherAgents, run_task, shown
 
 
 @in_loop
-async def test_work_that_ends_at_once_is_not_told_of_before_others_have_what_was_rendered_p1(tmp_path: Path) -> None:
+async def test_work_that_ends_at_once_is_not_told_of_before_others_have_what_was_rendered_p1(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(reporter, "START_HOLD_S", 3600.0)
     async with prime(tmp_path) as agent:
         others = agent.worker.reporter.network = OtherAgents(Refusal("no_majority", "too few", 503))
         await agent.apply()

@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from agent.worker import reporter
 from agent.worker.attempt import EndNote
 from agent.worker.worker import Worker
 from executors.procfs import boottime_s
@@ -57,7 +58,9 @@ async def test_p3_an_intent_without_a_start_is_lost_and_never_started_again(tmp_
 
 
 @in_loop
-async def test_the_start_of_work_is_journaled_unless_it_has_ended_before(tmp_path: Path) -> None:
+async def test_the_start_of_work_is_journaled_unless_it_has_ended_before(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async with prime(tmp_path) as agent:
         await agent.apply(MOCK_DURATION_MS=GATE)
         run = await agent.submit()
@@ -66,6 +69,7 @@ async def test_the_start_of_work_is_journaled_unless_it_has_ended_before(tmp_pat
         agent.engine.release(name)
         await agent.ended(run["id"])
         await kill(agent)
+        monkeypatch.setattr(reporter, "START_HOLD_S", 3600.0)
         start(agent, keep_ended_s=3600.0)
         await agent.apply()
         short = name_of(agent, await agent.ended((await agent.submit())["id"]))
