@@ -37,7 +37,7 @@ def agents(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         fails = f"[ -e {found.root}/repaired ] || {{ echo 'ERROR column refund_reason is missing' >&2; exit 3; }}"
         one.apply("sales.import", fails)
         one.apply("sales.margin", "true", extra="dependencies: [{job: sales.import}]\n")
-        one.apply("sales.long", LINES.format(count=600, pause=0.1))
+        one.apply("sales.long", LINES.format(count=1800, pause=0.1))
         yield found
 
 

@@ -8,12 +8,20 @@ from playwright.sync_api import Browser, Page, expect
 
 from tests.e2e.cluster import Cluster
 from tests.e2e.console.browser import clean_page
+from tests.e2e.console.daily_jobs import renew_overview
 from tests.e2e.console.node_packages import node_packages
 from tests.waiting import until
 
 LOST = ("net::ERR_", "ERR_CONNECTION", "ERR_INCOMPLETE")  # what a browser says of an agent that was killed
 ONCE = 'schedule: {start_date: "2024-01-01", end_date: "2024-01-02", interval: "0 2 * * *"}\n'
 SERIOUS = {"serious", "critical"}
+# The notice can come and go between two looks at the page.
+NOTE_LOSS = """() => {
+  const notices = document.querySelector('#notices');
+  new MutationObserver(() => {
+    window.lost ||= notices.checkVisibility() && notices.innerText.includes('Connection lost');
+  }).observe(notices, { childList: true, subtree: true, characterData: true });
+}"""
 
 
 def test_a_job_is_run_with_parameters_and_its_log_followed_to_the_end(agents: Cluster, page: Page) -> None:
@@ -39,6 +47,7 @@ def test_a_job_is_run_with_parameters_and_its_log_followed_to_the_end(agents: Cl
 def test_a_failure_says_why_on_the_first_page_and_a_retry_repairs_it(agents: Cluster, page: Page) -> None:
     run = agents.members[0].submit("sales.import")
     agents.members[0].wait_final(run)
+    renew_overview(agents.members[0])
     page.goto(f"{agents.members[0].url}/ui/")
     expect(page.get_by_role("heading", level=1)).to_contain_text("needs attention")
     trouble = page.locator(".attention li", has_text="import")
@@ -51,6 +60,7 @@ def test_a_failure_says_why_on_the_first_page_and_a_retry_repairs_it(agents: Clu
     expect(dialog).to_contain_text("Runs shell again.")
     dialog.get_by_role("button", name="Retry").click()
     expect(page.locator("h1 + .state")).to_have_text("Succeeded")
+    renew_overview(agents.members[0])
     page.get_by_role("link", name="Overview").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("All jobs are healthy")
 
@@ -67,11 +77,14 @@ def test_a_log_goes_on_when_the_leader_that_sends_it_is_killed(agents: Cluster, 
         agents.client().post("/api/v1/cluster/transfer", {"to": next(iter(agents.others(leader))).id})
         leader = agents.leader(but=leader.id)
     with clean_page(browser, *LOST, "status of 503") as page:  # 503: the others have no leader yet
-        page.goto(f"{leader.url}/ui/runs/{run}")
+        with page.expect_response("**/api/v1/cluster") as addresses:  # of the agents that the page can move to
+            page.goto(f"{leader.url}/ui/runs/{run}")
+        addresses.value.finished()
         last = page.locator(".lines > div").last
         expect(page.get_by_role("log")).to_contain_text("batch 3")
+        page.evaluate(NOTE_LOSS)
         leader.kill()
-        expect(page.get_by_text("Connection lost")).to_be_visible()
+        until(lambda: page.evaluate("window.lost"), "the page shows that the connection is lost")
         expect(page.get_by_text("Connection lost")).to_be_hidden()
         seen = int(re.findall(r"batch (\d+)", last.inner_text())[-1])
         expect(page.get_by_role("log")).to_contain_text(f"batch {seen + 20}")

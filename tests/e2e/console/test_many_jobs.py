@@ -15,7 +15,7 @@ from playwright.sync_api import Page, expect
 from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job, JobResources
 from agent.runtable.rows.schedule_rows import ScheduleTerms, Timetable
-from tests.api.harness import Prime, in_loop, prime
+from tests.api.harness import Prime, in_loop_for, prime
 from tests.e2e.console import past
 from tests.e2e.console.browser import chromium, clean_page
 
@@ -92,7 +92,7 @@ def look_for(page: Page, text: str, count: int) -> None:
 
 def test_many_jobs_are_shown_and_found(tmp_path: Path) -> None:
     with ThreadPoolExecutor(1) as beside:  # the browser of the other tests has an event loop in this thread
-        beside.submit(in_loop(_many_jobs), tmp_path).result()
+        beside.submit(in_loop_for(220)(_many_jobs), tmp_path).result()
 
 
 async def _many_jobs(tmp_path: Path) -> None:

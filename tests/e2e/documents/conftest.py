@@ -23,12 +23,13 @@ from tests.e2e.documents.reader import Shell
 from tests.e2e.ports import free_range
 from tests.kubernetes_cluster import NoCluster, own_cluster, without_cluster
 from tests.plugins.real_packages import CACHE
-from tests.waiting import until
+from tests.waiting import WAIT_S, until
 
 ROOT: Final = Path(__file__).parents[3]
 AGENTS: Final = 3
 APART: Final = 10  # between the ports of two agents of `prime dev`
 STARTED_S: Final = 300.0  # `prime dev` waits for as long as a busy machine takes
+LEASE_S: Final = 120  # a busy machine can outlast the short leases of `prime dev`, and no page loses an agent
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,10 +77,11 @@ def agents(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Agents]:
         until(lambda: _is_applied(dev, said), "the project is applied", timeout_s=STARTED_S)
         for url in urls:
             Client([url]).get("/readyz")
+        Client(urls).put(["cluster", "leases"], {"ttl": LEASE_S})
         yield Agents(folder, ports, environment)
     finally:
         dev.send_signal(signal.SIGTERM)
-        dev.wait(30)
+        dev.wait(WAIT_S)
 
 
 @pytest.fixture

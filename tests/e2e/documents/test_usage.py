@@ -25,7 +25,6 @@ IN_AN_EMPTY_FOLDER = [
     "docs/dependencies.md",
     "docs/notifications.md",
     "docs/testing.md",
-    "docs/backfill.md",
     "docs/failed.md",
 ]
 
@@ -38,6 +37,11 @@ def test_a_page_does_what_it_shows_in_the_examples(page: str, shell: Shell) -> N
 @pytest.mark.parametrize("page", IN_AN_EMPTY_FOLDER)
 def test_a_page_does_what_it_shows_in_an_empty_folder(page: str, empty: Shell) -> None:
     follow(document(page), empty)
+
+
+def test_a_backfill_is_run_cancelled_and_resumed(empty: Shell) -> None:
+    follow(document("docs/backfill.md"), empty)
+    empty.run("prime replay cancel $ID")  # it is long, so that it cannot end before the page cancels it
 
 
 def test_a_program_starts_a_run(agents: Agents, shell: Shell) -> None:
