@@ -45,7 +45,7 @@ def run_on(agent: str) -> Run:
 
 @in_loop
 async def test_another_agent_asks_the_one_that_has_the_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "ASK_S", 0.2)
+    monkeypatch.setattr(module, "ASK_S", 60.0)
     async with cluster(tmp_path) as one:
         holder, reader, mute = one.up
         Waits(
@@ -56,12 +56,16 @@ async def test_another_agent_asks_the_one_that_has_the_work(tmp_path: Path, monk
         assert (await waits.of_run(run_on(f"a{holder.node}"), ())).waits == {"task": WHY}
         assert (await waits.of_run(run_on(f"a{holder.node}"), ())).troubles == (("hook", HUNG),)
         assert (await waits.of_run(run_on(f"a{reader.node}"), ())).waits == {"task": "here"}
+        assert (await waits.of_run(run_on(f"a{holder.node}"), {f"a{holder.node}"})).waits == {}  # it is not asked
+        monkeypatch.setattr(module, "ASK_S", 0.2)
         assert (await waits.of_run(run_on(f"a{mute.node}"), ())).waits == {}
-        assert (await waits.of_run(run_on(f"a{holder.node}"), {f"a{holder.node}"})).waits == {}  # nor is it waited for
 
 
 @in_loop
-async def test_what_its_agent_cannot_prove_to_have_ended_is_told_by_another(tmp_path: Path) -> None:
+async def test_what_its_agent_cannot_prove_to_have_ended_is_told_by_another(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "ASK_S", 60.0)
     async with cluster(tmp_path) as one:
         holder, reader, _third = one.up
         Waits(holder.calls, holder.replica, lambda _run: {}, lambda _run: {})

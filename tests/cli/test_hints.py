@@ -20,6 +20,7 @@ from tests.cli.project import SHELL, Prime, shell_job
 from tests.cli.server import problem, says, serving
 from tests.cli.terminal import SHOP, UNUSED_URL, prime
 from tests.e2e.agents import PROGRAM, AgentProcess
+from tests.e2e.ports import free_ports
 
 pytestmark = [pytest.mark.slow, pytest.mark.no_cover]  # it starts real agents
 
@@ -323,8 +324,7 @@ def test_dev_names_a_job_that_works_and_needs_no_more_words(folder: Path) -> Non
         SHELL.format(name="hourly", script="true") + 'schedule: {interval: "@hourly", start_date: "2026-01-01"}\n'
     )
     (folder / "jobs" / "greet" / "job.yaml").unlink()
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
+    address = f"127.0.0.1:{free_ports(1)[0]}"
     assert _hint(folder, address) == "try: prime --context dev job run hourly --follow\n"
     with (folder / "optimus.yaml").open("a") as project:
         project.write(f"host: {address}\n")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import signal
-import socket
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -19,6 +18,7 @@ from tests import certificates
 from tests.cli.project import SHELL, Prime, shell_job
 from tests.cli.terminal import SHOP, UNUSED_URL, Answer, prime
 from tests.e2e.agents import PROGRAM, AgentProcess
+from tests.e2e.ports import free_ports
 from tests.waiting import until
 
 pytestmark = pytest.mark.e2e
@@ -241,6 +241,7 @@ def test_job_run_alone_prints_the_id_and_the_same_request_id_gets_the_same_run(a
     unknown = applied("job", "run", "greet", "--config", "EXTI=3")
     assert (unknown.code, "'EXIT'" in unknown.err) == (2, True)
     assert applied("job", "run").code == 2
+    assert applied("run", "wait", first.out.strip()).code == 0  # the agent may be stopped next
 
 
 def test_a_failed_run_ends_with_exit_code_1_and_can_be_run_again(applied: Prime) -> None:
@@ -573,8 +574,7 @@ def test_who_waits_or_follows_sees_the_end_although_the_agent_was_killed_meanwhi
     folder: Path, tmp_path: Path
 ) -> None:
     """P1: the run goes on without its agent, and so does who watches it."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
+    address = f"127.0.0.1:{free_ports(1)[0]}"
     one = AgentProcess(tmp_path / "own", "--executors", "process", "--http", address)
     one.start()
     try:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.project import Prime, shell_job
+from tests.waiting import until
 
 pytestmark = pytest.mark.e2e
 
@@ -63,6 +64,8 @@ def test_the_ticks_of_a_job_are_shown_with_their_runs(applied: Prime, folder: Pa
     assert applied("job", "disable", "quick", "--reason", "enough").code == 0
     assert "\ndisabled: enough" in applied("job", "show", "quick", "--ticks").out
     assert "no schedule.interval" in applied("job", "show", "plain", "--ticks").out
+    listing = ("run", "list", "-p", folder.parent.name, "-o", "json")
+    until(lambda: all(run["finished_at"] for run in applied(*listing).json()["runs"]), "no run is left for `leave`")
 
 
 def test_the_record_of_a_job_says_which_ticks_have_their_data(applied: Prime, folder: Path) -> None:

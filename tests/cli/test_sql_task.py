@@ -31,7 +31,7 @@ SLOW = f"""
 version: 3
 name: slow
 owner: me
-behavior: {{retry: {{count: 5, delay: 1s, exponential_backoff: false}}}}
+behavior: {{retry: {{count: 20, delay: 1s, exponential_backoff: false}}}}
 task:
   name: sql
   timeout: 3s

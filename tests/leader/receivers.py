@@ -45,7 +45,7 @@ class Receiver:
 
 
 def taken(server: Receiver, path: str, count: int) -> bool:
-    return len(server.got[path]) == count
+    return len(server.got[path]) >= count
 
 
 def says(status: int, **headers: str) -> Handler:

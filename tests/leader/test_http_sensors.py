@@ -61,7 +61,8 @@ class Upstream:
 
 @pytest.fixture(autouse=True)
 def soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nobody waits a second."""
+    """Polls follow each other at once, and a request that hangs outlasts its test."""
+    monkeypatch.setattr(outbound_http, "TIMEOUT_S", 600.0)
     monkeypatch.setattr(gating, "POKE_MS_MIN", 20)
 
 
@@ -147,11 +148,12 @@ async def test_more_dependencies_that_hang_than_there_are_places_delay_no_other(
 
 @in_loop
 async def test_the_reason_that_a_server_gives_is_not_kept_since_it_may_repeat_the_request(tmp_path: Path) -> None:
-    upstream = Upstream(503, 599)
+    upstream = Upstream(503)
     upstream.reason = f"no {SECRET}"
     async with serving(upstream) as url, gated(tmp_path, url) as agent:
         run = await submitted(agent)
-        for answer in ("503 Service Unavailable", "599"):
+        for status, answer in ((503, "503 Service Unavailable"), (599, "599")):
+            upstream.statuses = [status]
             await agent.until(lambda answer=answer: _message(agent, run["id"]) == answer)
         await agent.ok("POST", f"/api/v1/runs/{run['id']}/cancel")
 

@@ -181,11 +181,10 @@ def test_a_file_with_errors_is_refused_with_their_places(tmp_path: Path, text: s
 
 
 def test_all_sources_are_tried_at_once(tmp_path: Path) -> None:
-    slow = "".join(f"OK{n} = {shell('sleep 0.5; echo x')}\n" for n in range(5))
+    meet = f"echo >> {tmp_path}/begun; until [ $(wc -l < {tmp_path}/begun) -ge 5 ]; do sleep 0.05; done"
+    slow = "".join(f"OK{n} = {shell(f'{meet}; echo {n}')}\n" for n in range(5))  # each ends once all have begun
     sources(tmp_path, f"[shop]\n{slow}BAD = {shell('echo denied >&2; exit 3')}\n")
-    began_s = time.monotonic()
     ((place, reason),) = asyncio.run(failures(tmp_path / "secrets.toml"))
-    assert time.monotonic() - began_s < 2.5
     assert place == "shop: BAD"
     assert ("exit code 3" in reason, "denied" in reason) == (True, False)  # its error output may quote a secret
 

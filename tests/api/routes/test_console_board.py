@@ -14,6 +14,7 @@ from agent.leader.scheduler import run_schedules
 from agent.runtable.views import run_progress
 from agent.service.board import job_board, overview
 from agent.service.problems import problems
+from agent.service.problems.problems import CHEAP_S
 from tests.api.asking import event
 from tests.api.harness import AGENT, Prime, in_loop, job_yaml, prime
 
@@ -263,6 +264,7 @@ async def test_a_costly_answer_takes_only_its_share_of_a_processor(
     cost_s, seconds, now_s, answers = 0.1, 20, 0.0, []
     clock = SimpleNamespace(monotonic=lambda: now_s, thread_time=count(step=cost_s).__next__)
     monkeypatch.setattr(module, "time", clock)
+    monkeypatch.setattr(problems, "CHEAP_S", CHEAP_S)  # as in the product
     async with prime(tmp_path) as agent:
         for number in range(seconds):  # somebody asks all the time, and things change
             await apply(agent, f"job{number}")

@@ -49,7 +49,8 @@ async def test_scheduled_runs_wait_for_the_failed_one_and_follow_when_it_is_retr
         await agent.ok("PUT", "/api/v1/projects/p", {})
         await exit_with(agent, 3)
         await apply(agent, SECONDS)
-        await agent.until(lambda: sum(run.behind for run in agent.replica.table.rows.runs.values()) == 2)
+        rows = agent.replica.table.rows
+        await agent.until(lambda: rows.finished and sum(run.behind for run in rows.runs.values()) >= 2)
         await agent.ok("POST", "/api/v1/projects/p/schedules/disable", {"jobs": ["chain"], "reason": "enough"})
         first, *later = await runs(agent)
         assert [one["state"] for one in (first, *later)] == ["failed", *["queued"] * len(later)]

@@ -94,6 +94,7 @@ async def test_p6_a_read_waits_for_the_index_of_a_write(tmp_path: Path, monkeypa
         for path in ("/api/v1/runs", f"/api/v1/runs/{answer['run']['id']}", "/api/v1/projects", "/api/v1/cluster"):
             meta = (await agent.ok("GET", f"{path}?min_index={answer['index']}")).get("meta")
             assert meta is None or meta["applied_index"] >= answer["index"]
+        monkeypatch.setattr(routing, "MIN_INDEX_WAIT_S", 120.0)  # each of the forty entries is synced to the disk
         waiting = asyncio.create_task(agent.ok("GET", f"/api/v1/runs?min_index={agent.replica.applied_index + 40}"))
         while not waiting.done():
             await agent.apply()

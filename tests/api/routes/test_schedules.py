@@ -223,6 +223,7 @@ async def test_ticks_have_their_runs_in_the_list_and_on_the_page_of_their_job(tm
         await apply(agent, "quick", more='schedule: {start_date: "2024-01-01", interval: "@every 1s"}\n')
         await agent.until(lambda: len(agent.replica.table.rows.finished) >= 2)
         await agent.ok("POST", f"{SCHEDULES}/disable", {"jobs": ["quick"], "reason": "enough"})
+        await agent.until(lambda: not agent.replica.table.rows.runs)
         ticks = await agent.ok("GET", f"{P}/jobs/quick/ticks?limit=2")
         newest, before = ticks["past"]
         assert time_at(newest, "first") > time_at(before, "first")
@@ -313,8 +314,9 @@ async def test_a_job_runs_after_another_with_its_ticks_for_windows_and_replays(t
         await agent.until(lambda: any(row.job == "third" for row in agent.replica.table.rows.finished.values()))
         both = {"jobs": ["first", "third"], "reason": "enough"}
         await agent.ok("POST", f"{SCHEDULES}/disable", both)
-        ticks = {row.job: row.scheduled_at_ms for row in agent.replica.table.rows.finished.values()}
-        assert ticks["first"] - ticks["third"] in range(0, 5000, 1000)
+        ended = agent.replica.table.rows.finished.values()
+        first, third = ({row.scheduled_at_ms for row in ended if row.job == job} for job in ("first", "third"))
+        assert third <= first
         schedule = (await agent.ok("GET", f"{P}/jobs/third"))["schedule"]
         assert (schedule["interval"], schedule["state"], schedule["next_tick"]) == ("after p/second", "disabled", None)
         manual = await agent.ok("POST", f"{P}/jobs/first/runs", {})
