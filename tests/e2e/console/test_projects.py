@@ -8,6 +8,7 @@ from playwright.sync_api import Page, expect
 from tests.e2e.agents import AgentProcess
 from tests.e2e.console.browser import cramped
 from tests.e2e.console.daily_jobs import apply, wait_for
+from tests.waiting import until
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -48,6 +49,7 @@ def test_dismiss_keeps_to_the_chosen_project(agent: AgentProcess, page: Page) ->
 
 def test_the_overview_is_not_healthy_while_runs_wait_for_an_absent_agent(agent: AgentProcess, page: Page) -> None:
     apply(agent, {"fine": "true"}, project="calm")
+    until(lambda: agent.client().get("/api/v1/runs", project="calm", state="success")["runs"], "its tick has run")
     note = {"notes": ["agent a2 is lost, and 1 run waits for it"]}
     page.route("**/api/v1/problems?*", lambda route: route.fulfill(json=route.fetch().json() | note))
     page.goto(f"{agent.url}/ui/?project=calm")
