@@ -155,7 +155,8 @@ class AgentProcess:
         text = JOB.format(name=name, script=lines).replace("retry: {count: 0}", behavior) + extra
         spec = {"path": f"{name}/job.yaml", "yaml": text, "assets": dict(assets or {})}
         spec |= {"yaml": f"{text}files: [lib]\n", **lib(files)} if files else {}
-        self.client().post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [spec]})
+        # With a key the client sends the request again if an election has left its outcome unknown.
+        self.client().post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [spec]}, key="apply")
 
     def submit(self, name: str, key: str = "") -> str:
         """Ask for a run; returns its id."""

@@ -22,6 +22,7 @@ defaults
   option forwardfor
   option redispatch
   timeout connect 1s
+  timeout check 10s  # else an agent that stalls for two intervals is down
   timeout client 120s
   timeout server 120s
 frontend prime

@@ -19,7 +19,10 @@ from tests.e2e.ports import free_ports
 from tests.freezing import freeze
 from tests.waiting import WAIT_S, until
 
-ASK_S: Final = 5.0
+ASK_S: Final = 15.0
+# For a cluster with `short_leases`. Still shorter terms would save no time, because those of its founding apply for
+# 15 s after a change. They would only let a stall of the machine end a lease.
+SHORTER_TERMS: Final = {"ttl": 8, "stop": 1, "kill": 2, "rho": 0.01}
 
 
 class Member(AgentProcess):
@@ -62,14 +65,14 @@ class Member(AgentProcess):
         """All that it has logged."""
         return self.log.read_text()
 
-    def client(self) -> Client:
-        """A client of this agent alone, that gives up soon."""
+    def probe(self) -> Client:
+        """Return a client of this agent that sends each request once. `client` waits for the end of an election."""
         return Client([self.url], "tests", token=self.token, limit_s=ASK_S)
 
     def is_ready(self) -> bool:
         """Whether it takes work; fails where it has ended."""
         assert self.runs, f"{self.name} has ended: {self.text[-4000:]}"
-        self.client().get("/readyz")
+        self.probe().get("/readyz")
         return True
 
     def wait_ready(self) -> None:
@@ -105,7 +108,7 @@ class Member(AgentProcess):
 
     def cluster(self) -> dict[str, Any]:
         """What `prime cluster status` shows here."""
-        answer: dict[str, Any] = self.client().get("/api/v1/cluster")
+        answer: dict[str, Any] = self.probe().get("/api/v1/cluster")
         return answer
 
 

@@ -22,12 +22,11 @@ from executors.procfs import boottime_s
 from executors.watchdog_state import FILE
 from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.e2e.chaos.site import engines, parent
-from tests.e2e.cluster import Cluster, Member, cluster, submit, wait_final
+from tests.e2e.cluster import SHORTER_TERMS, Cluster, Member, cluster, submit, wait_final
 from tests.e2e.conftest import Start
 from tests.freezing import freeze
 from tests.waiting import until
 
-TERMS = {"ttl": 4, "stop": 1, "kill": 2, "rho": 0.01}
 SCRIPT = """
 trap '' TERM
 echo begun
@@ -77,7 +76,7 @@ class Work:
 def three(tmp_path: Path) -> Iterator[Cluster]:
     """Three agents with short leases."""
     with cluster(tmp_path, short_leases=True) as one:
-        one.client().put("/api/v1/cluster/leases", TERMS)
+        one.client().put("/api/v1/cluster/leases", SHORTER_TERMS)
         yield one
 
 
@@ -86,7 +85,7 @@ def start_work(cluster: Cluster, work: Work) -> tuple[str, Member]:
     cluster.members[0].apply("work", work.script())
     run_id = submit(cluster.client(), "work", "key")
     work.wait_attempt(1)
-    name = until(lambda: attempts(cluster.client(), run_id)[0]["agent"], "it is known where it runs")
+    name = until(lambda: attempts(cluster.client(), run_id), "it is known where it runs")[0]["agent"]
     return run_id, next(one for one in cluster.members if one.id == name)
 
 
@@ -114,7 +113,7 @@ def lease_left_s(agent: AgentProcess) -> float:
 def wait_works_on(work: Work) -> None:
     """The first attempt is left alone, and works: else there would be nothing for the watchdog to end."""
     ran_until_s = work.spans()[1][1]
-    until(lambda: work.spans()[1][1] > ran_until_s, "it works on", timeout_s=2)
+    until(lambda: work.spans()[1][1] > ran_until_s, "it works on")
 
 
 def kill_with_engine(victim: AgentProcess) -> None:
@@ -159,17 +158,17 @@ def _alive(three: Cluster, member: Member) -> dict[str, Any] | None:
 
 
 def test_an_agent_restarted_within_its_lease_goes_on_with_its_work(three: Cluster, tmp_path: Path) -> None:
-    terms = {**TERMS, "ttl": 25}  # a busy machine takes seconds to start an agent
+    terms = {**SHORTER_TERMS, "ttl": 25}  # a busy machine takes seconds to start an agent
     three.client().put("/api/v1/cluster/leases", terms)
     work = Work(tmp_path)
     run_id, victim = start_work(three, work)
     watchdog = watchdog_of(victim)
-    until(lambda: lease_left_s(victim) > TERMS["ttl"], "its lease has the new length")
+    until(lambda: lease_left_s(victim) > 20, "its lease has the new length")
     victim.kill()
+    killed_s = boottime_s()
     victim.start()
     assert watchdog_of(victim) == watchdog
-    ran_until_s = work.spans()[1][1]
-    until(lambda: work.spans()[1][1] > ran_until_s + terms["ttl"] + terms["stop"], "it runs on")
+    until(lambda: work.spans()[1][1] > killed_s + terms["ttl"] + terms["stop"] + 1, "it outlasts that lease")
     work.let_go()
     run = wait_final(three.client(), run_id)
     assert run["state"] == "success"
@@ -241,7 +240,7 @@ def test_an_agent_alone_starts_work_with_its_second_watchdog_and_fences_nothing(
 def test_an_agent_that_returns_before_it_was_lost_tells_that_its_work_was_fenced(
     three: Cluster, tmp_path: Path
 ) -> None:
-    three.client().put("/api/v1/cluster/leases", {**TERMS, "ttl": 3, "kill": 120})  # so it is not lost for two minutes
+    three.client().put("/api/v1/cluster/leases", {**SHORTER_TERMS, "kill": 120})  # so it is not lost for two minutes
     work = Work(tmp_path)
     run_id, victim = start_work(three, work)
     victim.kill()
@@ -259,7 +258,7 @@ def test_an_agent_that_returns_before_it_was_lost_tells_that_its_work_was_fenced
 def test_work_that_ended_while_its_agent_was_dead_is_not_done_again_though_the_lease_has_ended(
     three: Cluster, tmp_path: Path
 ) -> None:
-    three.client().put("/api/v1/cluster/leases", {**TERMS, "ttl": 3, "kill": 120})  # so it is not lost for two minutes
+    three.client().put("/api/v1/cluster/leases", {**SHORTER_TERMS, "kill": 120})  # so it is not lost for two minutes
     work = Work(tmp_path)
     run_id, victim = start_work(three, work)
     victim.kill()

@@ -7,11 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.cluster import cluster, submit, wait_final
+from tests.e2e.cluster import SHORTER_TERMS, cluster, submit, wait_final
 
 pytestmark = pytest.mark.timeout(240)
 
-LEASES = {"ttl": 3, "stop": 1, "kill": 1, "rho": 0.01}  # short: what the killed agent had is run again soon
 RUNS = 30
 
 
@@ -21,7 +20,7 @@ def test_of_thirty_runs_asked_for_everywhere_no_two_overlap_though_the_leader_is
     script = f"exec 9>{tmp_path}/lock\nflock -n 9 || echo overlap >> {said}\nsleep 0.1\necho done >> {said}"
     with cluster(tmp_path, short_leases=True) as three:
         client = three.client()
-        client.put("/api/v1/cluster/leases", LEASES)
+        client.put("/api/v1/cluster/leases", SHORTER_TERMS)
         three.members[0].apply("alone", script, behavior="retry: {count: 0}, max_active_runs: 1")
         asked = three.members
         runs = [submit(three.client([asked[number % 3], *asked]), "alone", f"key-{number}") for number in range(RUNS)]

@@ -54,6 +54,6 @@ def test_an_agent_whose_port_was_answered_by_an_http_server_rejoins_by_itself_p7
             until(lambda: len(refused) >= len(rest) * len(Lane), "every lane has met it")
         away.start()
         client = three.client([away])
-        # It is ready once the lane of Raft works. The others can need REDIAL_S, and its own client gives up as early.
+        # It is ready once the lane of Raft works. The others can need REDIAL_S.
         until(lambda: away.apply("work", "echo done") is None, "it has stored a job on a majority")
         assert wait_final(client, submit(client, "work", "back"))["state"] == "success"

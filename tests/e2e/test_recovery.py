@@ -89,6 +89,8 @@ def three(tmp_path: Path) -> Iterator[Cluster]:
 def mirrored(root: Path, run_id: str) -> tuple[int, str] | None:
     """(generation, state) of a run in the database."""
     with closing(sqlite3.connect(root / "mirror.db")) as database:
+        if not database.execute("SELECT 1 FROM sqlite_master WHERE name = 'prime_runs'").fetchall():
+            return None
         found: tuple[int, str] | None = database.execute(
             "SELECT generation, state FROM prime_runs WHERE run_id = ?", (run_id,)
         ).fetchone()
@@ -98,7 +100,6 @@ def mirrored(root: Path, run_id: str) -> tuple[int, str] | None:
 def test_two_of_three_are_gone_for_ever_and_the_third_goes_on_with_all_it_had(
     three: Cluster, tmp_path: Path, evidence: Evidence
 ) -> None:
-    three.client().put("/api/v1/cluster/leases", TERMS)
     three.leader().apply("gated", evidence.script)
     three.leader().apply("short", "echo done")
     ended = submit(three.client(), "short", "short")
@@ -109,9 +110,9 @@ def test_two_of_three_are_gone_for_ever_and_the_third_goes_on_with_all_it_had(
         evidence.wait(run_id, 1)
     survivor = three.others(three.leader())[0]
     old_ids, cluster_id = {one.id for one in three.members}, three.members[0].cluster()["cluster"]
-    owners = {run_id: survivor.run(run_id)["instances"][0]["attempts"][0]["agent"] for run_id in runs}
     survivor.client().get(path("runs", ended, "assets"))  # on two disks of three; who is asked for it has it too
     until(lambda: has_all(survivor, three.leader(), runs), "the survivor has what the leader has")
+    owners = {run_id: survivor.run(run_id)["instances"][0]["attempts"][0]["agent"] for run_id in runs}
     for member in [one for one in three.members if one is not survivor]:
         lose(three, member, evidence, owners)
     survivor.kill()
@@ -257,7 +258,7 @@ def waits(member: Member) -> bool:
     """Whether it is there, and takes nothing."""
     assert member.runs, member.text[-4000:]
     try:
-        member.client().get("/readyz")
+        member.probe().get("/readyz")
     except Refused as error:
         return error.status == 503
     return False

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from agent.client import Refused, path
-from tests.e2e.cluster import ask, cluster, submit, wait_final
+from tests.e2e.cluster import SHORTER_TERMS, ask, cluster, submit, wait_final
 from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(240)
@@ -135,7 +135,7 @@ def test_lost_work_is_taken_over_where_it_is_on_no_host_and_unknown_where_it_can
             one.stop()
             one.options = (*one.options, "--executors", "outside,shared,process")
         three.start()
-        three.client().put("/api/v1/cluster/leases", {"ttl": 2, "stop": 1, "kill": 1, "rho": 0.01})
+        three.client().put("/api/v1/cluster/leases", SHORTER_TERMS)
         specs = [{"path": f"{one}/job.yaml", "yaml": JOB.format(executor=one)} for one in ("outside", "shared")]
         three.client().post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": specs})
         run_id = submit(three.client(), "outside-job", "far-1")

@@ -106,7 +106,7 @@ class Chaos:
                 site.use_short_leases()
             site.start(wait=False)
         self._wait_ready(sites)
-        client = sites[0].client()
+        client = Client([sites[0].url], "chaos", token=sites[0].token)  # unlike those of the load, it is patient
         if wanted.short_leases:
             client.put("/api/v1/cluster/leases", LEASES)
         specs = loads.specs(self._evidence)

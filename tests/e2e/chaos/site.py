@@ -65,7 +65,7 @@ class Site(AgentProcess):
 
     def __init__(self, root: Path, number: int, token: str, clock: Path | None, *options: str) -> None:
         """clock: see `wall_clock`."""
-        self.number, self.name, self._token = number, f"a{number}", token
+        self.number, self.name = number, f"a{number}"
         self._disk, self._off = root / self.name, root / f"{self.name}.clock"
         self._off.write_bytes(bytes(8))
         environment = {"LD_PRELOAD": str(clock), "CHAOS_CLOCK": str(self._off)} if clock else {}
@@ -73,7 +73,7 @@ class Site(AgentProcess):
         own = ("--bind", f"{ip}:9101", "--http", f"{ip}:9100", "--executors", "process", "--slots", SLOTS)
         super().__init__(self._disk / "data", *own, *options, environment=environment)
         self.log = root / f"{self.name}.log"  # beside the disk: it is to be read when that is full
-        self.prefix = lan.within(number)
+        self.prefix, self.token = lan.within(number), token
         self._ballast = self._disk / BALLAST
         self.was_full = False  # since it was started
         self.was_stopped = False  # likewise
@@ -96,7 +96,7 @@ class Site(AgentProcess):
 
     def client(self) -> Client:
         """A client of this agent alone, that gives up soon."""
-        return Client([self.url], "chaos", limit_s=ASK_S, token=self._token)
+        return Client([self.url], "chaos", limit_s=ASK_S, token=self.token)
 
     @property
     def runs(self) -> bool:
