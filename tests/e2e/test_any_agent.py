@@ -189,11 +189,14 @@ def test_an_agent_that_hears_no_leader_says_so_with_what_it_has_and_takes_nothin
     left.options += ("--bootstrap-token", str(three.file))
     left.start()
     until(lambda: role(three, left) == "standby", "it has the log and no vote")
-    leader = three.led_by()
     three.apply("stale", "true")
     until(lambda: "stale" in names(three.of([left])), "it has been applied")
-    fresh = three.of([left]).get("/api/v1/runs")["meta"]
-    assert (fresh["leader"], fresh["age_ms"] < 5_000) == (leader.id, True)
+
+    def is_fresh() -> bool:
+        meta = three.of([left]).get("/api/v1/runs")["meta"]
+        return bool(meta["leader"] == three.led_by().id and meta["age_ms"] < 5_000)
+
+    until(is_fresh, "it names the leader, and its data is fresh")
     for one in three.others(left):
         one.freeze()
     client = three.of([left])

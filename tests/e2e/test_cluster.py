@@ -137,7 +137,7 @@ def test_what_is_done_through_one_agent_is_seen_through_all_p6(three: Cluster, t
     three.same_runs([run_id])
     for member in three.members:
         assert run_list(member)[run_id] == ("success", None)
-    assert len({view(member) for member in three.members}) == 1
+    until(lambda: len({view(member) for member in three.members}) == 1, "all show the same cluster")
     check(evidence, [run_id])
 
 
@@ -223,7 +223,7 @@ def test_a_minority_reads_and_refuses_to_write_and_goes_on_with_the_others(three
     other, left = three.others(leader)
     left.apply("minority", WORK.format(evidence=evidence))
     first = left.submit("minority", "minority-1")
-    wait_final(three.client(), first)
+    wait_final(left.client(), first)
     until(lambda: first in run_list(left), "it is listed")
     leader.freeze()
     other.freeze()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -41,6 +40,12 @@ def wait_gone(asked: Member, name: str) -> None:
     until(lambda: name not in {row["id"] for row in asked.cluster()["agents"]}, f"{name} has gone")
 
 
+def statuses_of_one_term(one: Cluster) -> list[list[str]] | None:
+    """Return the lines of `prime cluster status` on each agent, if all have the same headline. It names the term."""
+    shown = [prime(member, "cluster", "status").splitlines() for member in one.members]
+    return shown if len({lines[0] for lines in shown}) == 1 else None
+
+
 @pytest.mark.slow
 def test_founders_start_in_any_order_the_fourth_stands_by_and_the_fifth_makes_five_voters_p7(tmp_path: Path) -> None:
     five = Cluster(tmp_path, short_leases=True)
@@ -60,11 +65,9 @@ def test_founders_start_in_any_order_the_fourth_stands_by_and_the_fifth_makes_fi
         five.newcomer("fifth").start()
         five.wait_roles(leader=1, follower=4)
         until(lambda: len({view(one) for one in five.members}) == 1, "all see the same")
-        assert {one["state"] for one in first.cluster()["agents"]} == {"alive"}
-        shown = [prime(one, "cluster", "status").splitlines() for one in five.members]
-        for lines in shown:
+        until(lambda: {one["state"] for one in first.cluster()["agents"]} == {"alive"}, "all are alive")
+        for lines in until(lambda: statuses_of_one_term(five), "no election between the commands"):
             assert len(lines) == 7  # a headline, a head, five agents
-            assert lines[0] == shown[0][0]
         assert [one.stop() for one in five.members] == [0] * 5
     finally:
         five.stop()
@@ -101,7 +104,7 @@ def test_an_agent_is_drained_leaves_by_itself_and_never_returns_p7(tmp_path: Pat
         prime(leader, "cluster", "transfer", going.id)
         assert three.leader() is going  # it leads when it is taken out
         prime(leader, "cluster", "drain", gone)
-        assert three.agent(gone)["state"] == "draining"
+        until(lambda: three.agent(gone)["state"] == "draining", "it drains")
         works(three, going, "drained")
         assert "has left" in prime(leader, "cluster", "leave", gone)
         assert going.wait_exit() == REFUSED
@@ -137,7 +140,7 @@ def test_an_agent_with_an_empty_disk_comes_as_a_new_one_and_the_old_is_removed_b
         old = wiped.id
         works(three, asked, "before")
         wiped.kill()
-        shutil.rmtree(wiped.data_dir)
+        wiped.data_dir.rename(tmp_path / "wiped")  # its watchdog is ending, and may still write
         wiped.start()
         new = wiped.id
         assert new != old

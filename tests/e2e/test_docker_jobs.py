@@ -6,6 +6,7 @@ import os
 import shutil
 import sqlite3
 import subprocess
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -111,10 +112,10 @@ def test_the_main_example_runs_in_order_and_leaves_its_record(
 
 
 def _wait_for_rows(database: Path, expected: set[tuple[str, str]], agent: AgentProcess) -> None:
-    until(lambda: agent.client().get("/api/v1/cluster")["mirror"]["behind"] == 0, "the database has all runs")
-    with sqlite3.connect(database) as sql:
-        assert set(sql.execute("SELECT job, state FROM prime_runs")) == expected
-    sql.close()
+    """`behind` is also 0 while the last run is not in the history yet, so the rows decide."""
+    until(lambda: agent.client().get("/api/v1/cluster")["mirror"]["behind"] == 0, "the database has the history")
+    with closing(sqlite3.connect(database, timeout=30)) as sql:
+        until(lambda: set(sql.execute("SELECT job, state FROM prime_runs")) == expected, "the database has all runs")
 
 
 def test_a_container_outlives_its_agent_and_ran_once_with_all_its_output_p3(

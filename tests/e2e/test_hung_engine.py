@@ -77,16 +77,19 @@ def test_while_the_engine_hangs_no_agent_is_lost_and_nothing_starts_twice(
     client = three.client()
     client.post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [{"path": "short/job.yaml", "yaml": JOB}]})
     before = [submit(client, "short", f"before {number}") for number in range(3)]
-    until(lambda: all(client.get(path("runs", one))["run"]["state"] == "running" for one in before), "work begins")
+    until(lambda: all(client.get(path("runs", one))["run"]["state"] != "queued" for one in before), "work begins")
     docker_engine.freeze()
     hung_s = time.monotonic()
     during = [submit(client, "short", f"during {number}") for number in range(3)]
     cancelled = submit(client, "short", "cancelled")
     client.post(path("runs", cancelled, "cancel"))
     until(lambda: time.monotonic() - hung_s > HUNG_S, "it hangs for longer than a lease and its margin")
-    agents = client.get("/api/v1/cluster")["agents"]
+
+    def states() -> list[tuple[str, int]]:
+        return [(one["state"], one["epoch"]) for one in client.get("/api/v1/cluster")["agents"]]
+
+    until(lambda: states() == [("alive", 1)] * 3, "all are alive, and none was lost")  # a stall shows one as silent
     docker_engine.thaw()
-    assert [(one["state"], one["epoch"]) for one in agents] == [("alive", 1)] * 3
     runs = [wait_final(client, one) for one in (*before, *during)]
     assert wait_final(client, cancelled)["state"] == "cancelled"
     found = containers(docker_engine)

@@ -8,6 +8,7 @@ import random
 import sqlite3
 import time
 from collections import Counter
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 
@@ -111,9 +112,9 @@ def test_killed_at_random_moments_nothing_accepted_is_lost_doubled_or_stuck(star
     bad = {run_id: run for run_id, run in finals.items() if run["state"] != "success"}
     assert not bad, f"SEED={seed}: {bad}"
     _check_evidence(evidence.read_text(), finals, seed)
-    while agent.client().get("/api/v1/cluster")["mirror"]["behind"] != 0:
-        time.sleep(0.05)
-    _check_database(database, set(finals), seed)
+    until(lambda: _mirrored(database).keys() >= finals.keys(), f"SEED={seed}: the database has all final states")
+    assert _mirrored(database) == Counter(finals.keys()), f"SEED={seed}"  # P5: each exactly once
+    until(lambda: agent.client().get("/api/v1/cluster")["mirror"]["behind"] == 0, "the agent reports that")
 
 
 @pytest.mark.timeout(120 + 60 * ROUNDS)
@@ -123,11 +124,13 @@ def test_work_whose_agent_is_killed_and_returns_is_done_once_unless_the_agent_wa
     chance = random.Random(seed)
     evidence = tmp_path / "evidence"
     with cluster(tmp_path, short_leases=True) as three:
-        three.members[0].apply("work", f'sleep 2; echo "$PRIME_RUN_ID" >> {evidence}')
+        waits = f'while [ ! -e "{tmp_path}/$PRIME_RUN_ID" ]; do sleep 0.2; done'
+        three.members[0].apply("work", f'{waits}; sleep 2; echo "$PRIME_RUN_ID" >> {evidence}')
         for number in range(ROUNDS):
             run_id = submit(three.client(), "work", f"key-{number}")
             victim = until(partial(_where_it_runs, three, run_id), "it runs")
             victim.kill()
+            (tmp_path / run_id).touch()
             time.sleep(chance.uniform(*AWAY_S))
             victim.start()
             run = wait_final(three.client(), run_id)
@@ -154,11 +157,9 @@ def _check_evidence(text: str, finals: dict[str, dict[str, object]], seed: int) 
         assert len(hooks) == 1, f"SEED={seed}: the hook of {run_id} ran {len(hooks)} times"
 
 
-def _check_database(database: Path, runs: set[str], seed: int) -> None:
-    """P5: every final state landed, exactly once."""
-    with sqlite3.connect(database) as sql:
-        rows = Counter(run_id for (run_id,) in sql.execute("SELECT run_id FROM prime_runs WHERE state = 'success'"))
-    sql.close()
-    assert set(rows) <= runs
-    assert max(rows.values()) == 1
-    assert set(rows) == runs, f"SEED={seed}: {len(runs - set(rows))} final states have not reached the database"
+def _mirrored(database: Path) -> Counter[str]:
+    """Return how many rows with the state `success` each run has."""
+    with closing(sqlite3.connect(database, timeout=30)) as sql:
+        if not sql.execute("SELECT 1 FROM sqlite_master WHERE name = 'prime_runs'").fetchall():
+            return Counter()
+        return Counter(run_id for (run_id,) in sql.execute("SELECT run_id FROM prime_runs WHERE state = 'success'"))

@@ -9,7 +9,7 @@ import pytest
 
 from agent.client import path
 from tests.e2e.agents import JOB, PROGRAM
-from tests.e2e.cluster import Cluster, Member
+from tests.e2e.cluster import Cluster, Member, wait_final
 from tests.e2e.ports import free_ports
 from tests.s3 import s3
 from tests.waiting import until
@@ -46,8 +46,7 @@ def _killed_and_left(cluster: Cluster) -> None:
     jobs = path("projects", "p", "namespaces", "n", "jobs")
     client.post(jobs, {"specs": [{"path": "say/job.yaml", "yaml": JOB.format(name="say", script=script)}]})
     run_id = client.post(path("projects", "p", "jobs", "say", "runs"), {})["run"]["id"]
-    client.poll(path("runs", run_id, "wait"), 30)
-    attempt = client.get(path("runs", run_id))["run"]["instances"][0]["attempts"][0]
+    attempt = wait_final(client, run_id)["instances"][0]["attempts"][0]
     holder = next(one for one in cluster.members if one.id == attempt["agent"])
     other = cluster.others(holder)[0]
     wanted = ("run", "logs", run_id, "--stream", "stderr", "--timestamps")

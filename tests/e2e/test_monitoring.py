@@ -110,8 +110,9 @@ def test_all_targets_are_up_and_every_query_of_the_dashboard_and_the_alerts_has_
         return not empty
 
     until(has_data, f"data for {empty}")
-    targets = server.get("targets")["activeTargets"]
-    assert [one["health"] for one in targets] == ["up"] * 3, targets
+    # A scrape fails after a second, and a rule has no health before its first evaluation.
+    until(lambda: [one["health"] for one in server.get("targets")["activeTargets"]] == ["up"] * 3, "all are up")
+    until(lambda: all(one["health"] != "unknown" for one in server.get("rules")["groups"][0]["rules"]), "evaluated")
     (group,) = server.get("rules")["groups"]
     assert [one["lastError"] for one in group["rules"] if one["health"] != "ok"] == []
     assert [one["name"] for one in group["rules"] if one["state"] == "firing"] == []

@@ -64,6 +64,7 @@ def test_outputs_outlive_the_agent_of_their_task_p1(tmp_path: Path) -> None:
         three.client().post(path("cluster", "agents", maker.id, "drain"), {})
         gate.touch()
         maker.kill()
+        three.leader()  # a retry that is forwarded to a dead leader has an unknown outcome
         left = three.client(three.others(maker))
         left.post(path("runs", failed["id"], "retry"), {})
         run = wait_final(left, failed["id"])

@@ -38,7 +38,8 @@ def test_a_pipeline_over_two_projects_outlives_its_leader_and_is_picked_up_where
             ("open", "success"),
             ("waiting", "queued"),
         ]
-        assert "503" in shop.json("run", "explain", ids["rates"], "-o", "json")["gates"][0]["why"]
+        explain = ("run", "explain", ids["rates"], "-o", "json")
+        until(lambda: "503" in shop.json(*explain)["gates"][0]["why"], "the current leader has asked")
 
         three.leader().kill()
         three.leader(among=three.up)

@@ -28,7 +28,12 @@ def test_the_late_report_is_repaired_once_although_the_leader_is_killed(tmp_path
         client = three.client()
         for name, above in JOBS.items():
             three.members[0].apply(name, "exit 1", extra=ONCE + above, behavior=CATCH_UP)
-        until(lambda: client.post("/api/v1/repair-plans", {})["plan"]["total"] == 3, "three ticks are open")
+
+        def actions() -> list[str]:
+            return [tick["action"] for tick in client.post("/api/v1/repair-plans", {})["plan"]["ticks"]]
+
+        until(lambda: client.get("/api/v1/runs", job="load", state="failed")["runs"], "the load has failed")
+        until(lambda: actions() == ["run", "take_over", "take_over"], "the other two wait for it")
         for name, above in JOBS.items():
             three.members[0].apply(name, FIXED.format(root=tmp_path), extra=ONCE + above, behavior=CATCH_UP)
         words = ("repair", "--host", ",".join(one.url for one in three.members))

@@ -73,7 +73,7 @@ def test_from_three_agents_to_nine_and_back_no_task_begins_twice_and_every_log_i
         assert away.stop() == 0
         replaced_s = time.monotonic() + max(SILENT_S, READY_S) + 2  # a durable agent would have its vote by then
         until(lambda: load.top_up() and time.monotonic() > replaced_s, "a while", every_s=LOOK_S)
-        assert roles(first) == VOTERS + Counter(ephemeral=6)
+        until(lambda: roles(first) == VOTERS + Counter(ephemeral=6), "the same voters, and one of them leads")
 
         def working() -> set[str]:
             return {row["id"] for row in first.cluster()["agents"] if row["running"]}
@@ -83,7 +83,7 @@ def test_from_three_agents_to_nine_and_back_no_task_begins_twice_and_every_log_i
             os.kill(member.pid, signal.SIGTERM)
         until(lambda: load.top_up() and not any(member.runs for member in added), "they end", every_s=LOOK_S)
         assert [member.wait_exit() for member in added] == [0] * 6
-        assert roles(first) == VOTERS
+        until(lambda: roles(first) == VOTERS, "only the founders are left")
         load.runs.append(second.submit("load", f"key-{len(load.runs)}"))  # two founders are a majority
 
         away.start()
