@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from executors.process_state import EXIT, RECORD
 from tests.cli.terminal import Answer, prime
 from tests.e2e.agents import AgentProcess
-from tests.waiting import until
 
 PROJECT = """
 project:
@@ -51,12 +48,7 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AgentProcess]:
     one = AgentProcess(tmp_path_factory.mktemp("agent") / "data", "--executors", "process")
     one.start()
     yield one
-    one.stop()
-    try:  # the last test may have started a short task just now
-        records = partial(one.data_dir.glob, f"attempts-state/*/{RECORD}")
-        until(lambda: all(record.with_name(EXIT).exists() for record in records()), "the tasks of the tests end", 30)
-    finally:
-        one.leave()
+    one.leave()
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from executors.process_state import EXIT, RECORD
 from tests.e2e import preloaded
 from tests.e2e.preloaded import Forked
 from tests.project.trees import lib
-from tests.waiting import pauses
+from tests.waiting import pauses, until
 
 READY_S = 90.0  # an agent is there in a second where the machine has nothing else to do
 PROGRAM = [sys.executable, "-m", "agent.cli.main"]
@@ -120,12 +120,17 @@ class AgentProcess:
     def leave(self) -> None:
         """After a test: stop it, and end the work it has left, which may have no end. Fails if there was any."""
         self.stop()
+        try:
+            until(lambda: not self._unended(), "the work of the test ends", 30)  # a short task may just have begun
+        finally:
+            for state in self._unended():
+                record = load(Record, state, state.name)
+                assert record is not None
+                procfs.end_marked(procfs.Marks(record.directory, record.limit_us))
+
+    def _unended(self) -> list[Path]:
         states = [one.parent for one in self.data_dir.glob(f"attempts-state/*/{RECORD}")]
-        left = [load(Record, one, one.name) for one in states if not (one / EXIT).exists()]
-        for record in left:
-            assert record is not None
-            procfs.end_marked(procfs.Marks(record.directory, record.limit_us))
-        assert left == [], "the test has left work running"
+        return [one for one in states if not (one / EXIT).exists()]
 
     def wait_exit(self) -> int:
         """Its exit code, once it has ended by itself."""
