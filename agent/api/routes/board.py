@@ -83,6 +83,7 @@ async def _overview(request: web.Request, sent: b.OverviewQuery) -> b.OverviewAn
         next=list(map(_next, found.next)),
         failures=list(map(_failed, found.failures)),
         open_ticks=found.open_ticks,
+        outdated=found.changes != context.service.overviews.changes,
         meta=views.meta(context),
     )
 

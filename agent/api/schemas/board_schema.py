@@ -189,6 +189,7 @@ class OverviewAnswer(View, frozen=True):
     - `activity`: the last 24 hours and the next 6.
     - `running`, `next`, `failures`: at most 8 each.
     - `open_ticks`: their number. Each job that has one needs attention.
+    - `outdated`: whether jobs have changed since this overview was made. An agent uses a costly one for some seconds.
     """
 
     counts: dict[str, int]
@@ -200,6 +201,7 @@ class OverviewAnswer(View, frozen=True):
     next: list[NextTickView]
     failures: list[FailedJobView]
     open_ticks: int
+    outdated: bool
     meta: MetaView
 
 

@@ -62,6 +62,7 @@ export default function overview() {
         (problems?.problem_count ?? 0) + (problems?.failed_event_count ?? 0) ||
         (data.counts.failed ?? 0) + (data.counts.upstream_failed ?? 0);
       session.agent = data.meta.agent;
+      if (data.outdated) session.soon();
     },
     view() {
       const all = Object.values(data.counts).reduce((sum, one) => sum + one, 0);

@@ -75,6 +75,7 @@ class Overview:
     Attributes:
         troubles: at most ATTENTION_MAX of `trouble_count`.
         running: runs with the usual duration of their job.
+        changes: `Overviews.changes` before it was made.
     """
 
     counts: Counter[JobState]
@@ -86,6 +87,7 @@ class Overview:
     next: list[JobRow]
     failures: list[FailedJob]
     open_ticks: int
+    changes: tuple[int, int]
 
 
 class _Part(NamedTuple):
@@ -102,11 +104,10 @@ class _Part(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class _Kept:
-    """An overview to use again. index, changes: of the table, the board and the causes. took_s: processor time."""
+    """An overview to use again. index: of the table. took_s: processor time."""
 
     overview: Overview
     index: int
-    changes: tuple[int, int]
     at_s: float
     took_s: float
 
@@ -121,6 +122,11 @@ class Overviews:
         self._making = asyncio.Lock()
         self._planned: dict[tuple[Timetable, int], tuple[int, ...]] = {}
 
+    @property
+    def changes(self) -> tuple[int, int]:
+        """How often the board and the causes of failures have changed."""
+        return self._board.changes, self._problems.endings.count
+
     async def of(self, project: str | None, min_index: int = 0, reach: Reach = UNLIMITED) -> Overview:
         """Return the overview of a project, or of all. However many clients ask, it is made only from time to time.
 
@@ -130,21 +136,20 @@ class Overviews:
         part = _Part(project, reach)
         async with self._making:
             board, now_s = await self._board.read(min_index), time.monotonic()
-            changes = self._board.changes, self._problems.endings.count
             known = self._kept.get(part)
             if known is not None and known.index >= min_index:
                 age_s = now_s - known.at_s
-                if age_s < SHARE * known.took_s or (known.changes == changes and age_s < KEPT_S):
+                if age_s < SHARE * known.took_s or (known.overview.changes == self.changes and age_s < KEPT_S):
                     return known.overview
             began_s, index = time.thread_time(), self._context.replica.applied_index
             overview = await self._make(part, board, min_index)
             if len(self._kept) > PARTS_MAX:
                 self._kept.clear()
-            self._kept[part] = _Kept(overview, index, changes, now_s, time.thread_time() - began_s)
+            self._kept[part] = _Kept(overview, index, now_s, time.thread_time() - began_s)
             return overview
 
     async def _make(self, part: _Part, board: Board, min_index: int) -> Overview:
-        rows = rows_of(board, *part)
+        rows, changes = rows_of(board, *part), self.changes
         now_ms = self._context.now_ms()
         troubled = [row for row in rows if row.state in ATTENTION or row.open_ticks]
         first = heapq.nsmallest(ATTENTION_MAX, troubled, key=lambda row: (URGENCY[row.state], -row.failures, row.name))
@@ -160,6 +165,7 @@ class Overviews:
             heapq.nsmallest(LISTED_MAX, scheduled, key=_next_ms),
             await self._failures(part, now_ms, board),
             sum(row.open_ticks for row in rows),
+            changes,
         )
 
     # -- what needs attention ----------------------------------------------------------------------------------------

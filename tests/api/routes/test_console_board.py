@@ -275,6 +275,24 @@ async def test_a_costly_answer_takes_only_its_share_of_a_processor(
 
 
 @in_loop
+async def test_an_overview_that_is_used_again_says_whether_it_is_outdated(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(overview, "SHARE", float("inf"))
+    async with prime(tmp_path) as agent:
+
+        async def read(query: str = "") -> tuple[int, bool]:
+            found = await agent.ok("GET", f"/api/v1/overview{query}")
+            return sum(found["counts"].values()), found["outdated"]
+
+        await apply(agent, "first")
+        assert await read() == await read() == (1, False)
+        await apply(agent, "second")
+        assert await read() == (1, True)
+        assert await read("?consistent=true") == (2, False)
+
+
+@in_loop
 async def test_a_job_that_only_a_replay_has_run_has_succeeded(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
         await apply(agent, "load", DAILY)

@@ -16,7 +16,7 @@ from playwright.sync_api import Browser, Page, Route, expect, sync_playwright
 from tests.packages import install
 from tests.waiting import until
 
-PATIENCE_MS = 90_000  # after slow reads or an old overview, a page reads again within 70 s
+PATIENCE_MS = 90_000  # after slow reads, a page reads again within 70 s
 SHELL = "chromium-headless-shell"  # the same engine; a whole Chromium also draws a window for each page
 NAMES = (SHELL, "chromium", "chromium-browser", "google-chrome")
 CHANGED = "net::ERR_NETWORK_CHANGED"  # other tests start containers, which adds interfaces to this host

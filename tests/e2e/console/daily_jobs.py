@@ -45,9 +45,3 @@ def wait_for(agent: AgentProcess, *, open_ticks: int = 0, stale_ticks: int = 0) 
         return (found["open_ticks"], found["stale_ticks"], found["unread"]) == (open_ticks, stale_ticks, 0)
 
     until(look, f"{open_ticks} open and {stale_ticks} stale ticks")
-    renew_overview(agent)
-
-
-def renew_overview(agent: AgentProcess) -> None:
-    """Have the agent replace an overview from before the last change, which it can use again for some seconds."""
-    agent.client().get("/api/v1/overview", consistent=True)

@@ -8,7 +8,6 @@ from playwright.sync_api import Browser, Page, expect
 
 from tests.e2e.cluster import Cluster
 from tests.e2e.console.browser import clean_page
-from tests.e2e.console.daily_jobs import renew_overview
 from tests.e2e.console.node_packages import node_packages
 from tests.waiting import until
 
@@ -47,7 +46,6 @@ def test_a_job_is_run_with_parameters_and_its_log_followed_to_the_end(agents: Cl
 def test_a_failure_says_why_on_the_first_page_and_a_retry_repairs_it(agents: Cluster, page: Page) -> None:
     run = agents.members[0].submit("sales.import")
     agents.members[0].wait_final(run)
-    renew_overview(agents.members[0])
     page.goto(f"{agents.members[0].url}/ui/")
     expect(page.get_by_role("heading", level=1)).to_contain_text("needs attention")
     trouble = page.locator(".attention li", has_text="import")
@@ -60,7 +58,6 @@ def test_a_failure_says_why_on_the_first_page_and_a_retry_repairs_it(agents: Clu
     expect(dialog).to_contain_text("Runs shell again.")
     dialog.get_by_role("button", name="Retry").click()
     expect(page.locator("h1 + .state")).to_have_text("Succeeded")
-    renew_overview(agents.members[0])
     page.get_by_role("link", name="Overview").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("All jobs are healthy")
 

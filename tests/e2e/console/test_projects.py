@@ -66,3 +66,13 @@ def test_a_report_that_is_older_than_its_agent_is_read_again(agent: AgentProcess
     page.goto(f"{agent.url}/ui/?project=past")
     expect(page.get_by_role("heading", level=1)).to_have_text("All jobs are healthy")
     page.unroute_all(behavior="wait")
+
+
+def test_an_outdated_overview_is_read_again(agent: AgentProcess, page: Page) -> None:
+    apply(agent, {"idle": "true"}, project="earlier", catch_up=False)
+    old = agent.client().get("/api/v1/overview", project="earlier", consistent=True) | {"counts": {}, "outdated": True}
+    answers = [old]
+    page.route("**/api/v1/overview?*", lambda route: route.fulfill(json=answers.pop()) if answers else route.fallback())
+    page.goto(f"{agent.url}/ui/?project=earlier")
+    expect(page.get_by_role("heading", level=1)).to_have_text("All jobs are healthy", timeout=45_000)  # not a minute
+    page.unroute_all(behavior="wait")
