@@ -64,7 +64,7 @@ class Nursery:
         )
         theirs.close()
         self._agents: dict[int, Forked] = {}
-        self._born: list[int] = []
+        self._born: list[Forked] = []  # they may have ended already
         self._changed = threading.Condition()
         threading.Thread(target=self._listen, daemon=True).start()
 
@@ -74,7 +74,7 @@ class Nursery:
         with self._changed:
             socket.send_fds(self._ours, [order], [out.fileno()])
             assert self._changed.wait_for(lambda: self._born, 200), "no agent was forked"
-            return self._agents[self._born.pop()]
+            return self._born.pop()
 
     def _listen(self) -> None:
         while told := self._ours.recv(100):
@@ -82,7 +82,7 @@ class Nursery:
             with self._changed:
                 if what == "born":
                     self._agents[int(pid)] = Forked(int(pid))
-                    self._born.append(int(pid))
+                    self._born.append(self._agents[int(pid)])
                 else:
                     agent = self._agents.pop(int(pid))
                     agent.returncode = int(code)
