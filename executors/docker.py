@@ -61,6 +61,7 @@ if TYPE_CHECKING:
     from executors.docker_engine.docker_events import EndWatch
 
 NAME_TAKEN_S = 0.5  # another caller took the name: wait so long for its start before the next check
+NAME_TRIES = 60  # a busy engine shows a container only seconds after it has reserved the name
 THREADS_MIN = 3
 PULLS_MAX = 8  # at a time
 REGISTRY_S = 300.0  # how long to retry a pull that the registry has not refused
@@ -219,7 +220,7 @@ class DockerExecutor:
 
     async def _start_once(self, spec: AttemptSpec) -> Started:
         async with self._lock(spec.name):
-            for _ in range(3):  # another agent on this engine may take the name
+            for _ in range(NAME_TRIES):  # another agent, or an earlier call that timed out, may take the name
                 started = await self._find_started(spec.name)
                 if started is not None:
                     return started

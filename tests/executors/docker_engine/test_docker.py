@@ -52,7 +52,6 @@ from tests.executors.contract import (
 )
 from tests.executors.registry import Registry, serving
 from tests.open_files import open_files, opened_since
-from tests.waiting import until
 
 pytestmark = pytest.mark.docker
 
@@ -286,20 +285,26 @@ async def test_a_refused_start_leaves_no_container(under_test: DockerUnderTest) 
 
 
 @in_loop
-async def test_two_agents_on_one_engine_start_one_name_once(
+async def test_a_start_waits_while_the_engine_reserves_the_name_for_a_container_that_it_does_not_show(
     under_test: DockerUnderTest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    create_container, refusals = DockerClient.create, [NameTaken("reserved")] * 10
+
+    def create_later(*given: Any, **named: Any) -> str:
+        if refusals:
+            raise refusals.pop()
+        return create_container(*given, **named)
+
+    monkeypatch.setattr(docker, "NAME_TAKEN_S", 0)
+    monkeypatch.setattr(DockerClient, "create", create_later)
+    async with opened(under_test) as executor:
+        assert (await run(executor, under_test.spec(Work("true")))).succeeded
+    assert refusals == []
+
+
+@in_loop
+async def test_two_agents_on_one_engine_start_one_name_once(under_test: DockerUnderTest) -> None:
     """P3: also where they race; a caller that loses says so or finds the other's."""
-    create_container = DockerClient.create
-
-    def create_or_see_the_other(client: DockerClient, spec: AttemptSpec, *given: Any, **named: Any) -> str:
-        try:
-            return create_container(client, spec, *given, **named)
-        except NameTaken:  # a busy engine shows the container seconds after it has reserved the name
-            until(lambda: client.find(spec.name), "the other agent's container")
-            raise
-
-    monkeypatch.setattr(DockerClient, "create", create_or_see_the_other)
     async with opened(under_test) as one, opened(under_test) as other:
         spec = under_test.spec(GATED)
         results = await asyncio.gather(one.start(spec), other.start(spec), return_exceptions=True)
