@@ -49,7 +49,7 @@ def test_a_month_is_loaded_once_although_the_leader_is_killed(tmp_path: Path) ->
     specs = [job(name, data, size="1d") for name in SOURCES] + [job("join", data, *SOURCES, size="1d")]
     specs += [job("weekly", data, "join", interval="0 3 * * 3", size="1w"), job("site", data, "join")]
     with cluster(tmp_path) as three:
-        three.client().post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": specs})
+        three.client().post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": specs}, key="apply")
         hosts = ",".join(one.url for one in three.members)
         words = ("backfill", "-p", "p", "--from", "2024-04-01", "--to", "2024-04-30", "--host", hosts)
         planned = prime(*words, "--dry-run").out

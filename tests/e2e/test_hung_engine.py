@@ -75,7 +75,11 @@ def test_while_the_engine_hangs_no_agent_is_lost_and_nothing_starts_twice(
     three: Cluster, docker_engine: OwnEngine
 ) -> None:
     client = three.client()
-    client.post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [{"path": "short/job.yaml", "yaml": JOB}]})
+    client.post(
+        path("projects", "p", "namespaces", "n", "jobs"),
+        {"specs": [{"path": "short/job.yaml", "yaml": JOB}]},
+        key="apply",
+    )
     before = [submit(client, "short", f"before {number}") for number in range(3)]
     until(lambda: all(client.get(path("runs", one))["run"]["state"] != "queued" for one in before), "work begins")
     docker_engine.freeze()

@@ -52,7 +52,7 @@ def test_a_leader_that_dies_between_an_event_and_its_delivery_loses_none_r23(
 ) -> None:
     spec = {"path": "told/job.yaml", "yaml": JOB.format(url=endpoint.url)}
     client = three.client()
-    client.post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [spec]})
+    client.post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [spec]}, key="apply")
     runs = {submit(client, "told", f"k{number}") for number in range(5)}
     for run_id in runs:
         wait_final(client, run_id)
@@ -80,7 +80,7 @@ def test_a_new_leader_does_not_announce_a_problem_again_and_reports_its_end(thre
         text = JOB.format(url=endpoint.url).replace("on: success", "on: problem").replace("told", name)
         text = text.replace("behavior:", f"{ONCE}behavior:\n  catch_up: true\n  retry: {{count: 0}}")
         spec = {"path": f"{name}/job.yaml", "yaml": text.replace("'true'", f"'echo {error} >&2; exit 1'")}
-        three.client(three.up).post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [spec]})
+        three.client(three.up).post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [spec]}, key="apply")
 
     def told() -> list[tuple[str, str]]:
         return sorted((body["job"], body["state"]) for body in endpoint.bodies.values())

@@ -56,7 +56,7 @@ def test_outputs_outlive_the_agent_of_their_task_p1(tmp_path: Path) -> None:
     gate = tmp_path / "gate"
     with cluster(tmp_path, short_leases=True) as three:
         spec = {"path": "pair/job.yaml", "yaml": JOB.format(gate=gate)}
-        three.client().post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [spec]})
+        three.client().post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [spec]}, key="apply")
         failed = wait_final(three.client(), submit(three.client(), "pair", "pair"))
         task, hook = failed["instances"]
         assert (task["state"], hook["state"]) == ("success", "failed")

@@ -48,7 +48,7 @@ def test_every_tick_has_one_run_whoever_leads_s1(tmp_path: Path) -> None:
         for catch_up in ("false", "true"):  # so that they begin now, not in January
             texts = {name: JOB.format(name=name, every=every[name], catch_up=catch_up) for name in every}
             specs = [{"path": f"{name}/job.yaml", "yaml": text} for name, text in texts.items()]
-            three.client().post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": specs})
+            three.client().post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": specs}, key="apply")
         begun_s = time.time()
         elections = _kill_leaders(three)
         ended_s = time.time()

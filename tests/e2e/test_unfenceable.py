@@ -137,7 +137,7 @@ def test_lost_work_is_taken_over_where_it_is_on_no_host_and_unknown_where_it_can
         three.start()
         three.client().put("/api/v1/cluster/leases", SHORTER_TERMS)
         specs = [{"path": f"{one}/job.yaml", "yaml": JOB.format(executor=one)} for one in ("outside", "shared")]
-        three.client().post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": specs})
+        three.client().post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": specs}, key="apply")
         run_id = submit(three.client(), "outside-job", "far-1")
         shared = [submit(three.client(), "shared-job", f"shared-{number}") for number in range(5)]
         for each in (run_id, *shared):
