@@ -19,7 +19,7 @@ from agent.runtable.rows.model import Run
 from agent.service import Service
 from agent.store.log_tombstones import LogTombstones
 from agent.store.logs import LogStore
-from agent.store.mirrored_rows import MirrorStatus
+from agent.store.mirror.rows import MirrorStatus
 from agent.worker.worker import Worker
 
 

@@ -25,12 +25,12 @@ from agent.runtable.rows.model import INSTANCE_FINAL
 from agent.runtable.rows.schedule_rows import MissedReason
 from agent.runtable.table import Table
 from agent.runtable.views import statistics
-from agent.service.jobs.schedule_statistics import ScheduleStatistics
 from agent.service.problems.open_ticks import OpenKind
 from agent.service.problems.problems import Problems
 from agent.service.problems.survey import total
+from agent.service.schedules.statistics import ScheduleStatistics
 from agent.service.tables.tables import Tables
-from agent.store.mirrored_rows import MirrorStatus
+from agent.store.mirror.rows import MirrorStatus
 from agent.util.timed_loop import TimedLoop
 from agent.worker import engine_retry
 from agent.worker.worker import Worker

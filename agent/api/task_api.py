@@ -42,7 +42,7 @@ from agent.runtable.rows.model import Run
 from agent.service import Caller
 from agent.service.auth.rights import Rights
 from agent.service.context import not_found
-from agent.store.history import RunFilter
+from agent.store.history.history import RunFilter
 from agent.util.pacing import in_slices
 from agent.util.shares import Shares
 from agent.util.text import listed

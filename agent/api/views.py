@@ -22,8 +22,8 @@ from agent.runtable.rows.schedule_rows import Missed
 from agent.runtable.views.explain import Explanation
 from agent.runtable.views.explain_gates import GateExplanation, what_of
 from agent.service import Accepted
-from agent.service.jobs.schedule_status import ScheduleStatus, State
 from agent.service.jobs.schedules import ForeignTick, PastTicks
+from agent.service.schedules.status import ScheduleStatus, State
 from agent.util.timestamps import moment
 from consensus.messages import NONE
 

@@ -44,7 +44,7 @@ from agent.store import data_dir as intact
 from agent.store.blob_references import blob_references
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobDamaged, BlobMissing
-from agent.store.history import START, History, HistoryRow
+from agent.store.history.history import START, History, HistoryRow
 from agent.store.identity import FILE as IDENTITY
 from agent.store.identity import Identity, load_identity
 from agent.store.journal import Journal, JournalEntry

@@ -25,7 +25,7 @@ from agent.security.keyring import sealed_with
 from agent.service.context import Context
 from agent.store.blob_references import blob_references, named_by_run
 from agent.store.errors import BlobError, HistoryError
-from agent.store.history import START, HistoryBatch, Position, end_of
+from agent.store.history.history import START, HistoryBatch, Position, end_of
 from agent.store.run_records import run_of
 
 log = logging.getLogger(__name__)

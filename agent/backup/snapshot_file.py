@@ -25,7 +25,7 @@ from crc32c import crc32c
 
 from agent.errors import PrimeError
 from agent.store.blobs import BLOB_BYTES_MAX
-from agent.store.history import Position, StoredRun
+from agent.store.history.history import Position, StoredRun
 
 MAGIC: Final = b"primesnp"
 FORMAT: Final = 1

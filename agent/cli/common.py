@@ -209,8 +209,8 @@ def _apply_advice(error: Refused) -> str:
         return ""
     project, missing = folder.project.name, error.detail.partition(";")[0]
     if error.code == "unknown_job":
+        from agent.project.checks.offline_checks import has_job
         from agent.project.folder import load_folder
-        from agent.project.offline_checks import has_job
 
         name = click.get_current_context().params.get("name") or ""
         in_folder = f" in project {project} " in missing and has_job(load_folder(folder.root), str(name))
@@ -353,7 +353,7 @@ def checked(folder: Folder) -> Folder:
     from agent.jobspec.errors import has_errors
 
     if has_errors(folder.problems):
-        from agent.project.offline_checks import folder_problems
+        from agent.project.checks.offline_checks import folder_problems
 
         show_problems([problem_view(problem) for problem in folder_problems(folder)], folder)
         fail("the project folder has errors", USAGE)

@@ -17,7 +17,7 @@ from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.errors import Refusal
 from agent.replication.replica import Replica
 from agent.store.errors import HistoryError
-from agent.store.history import HistoryBatch, HistoryGap, Position, StoredRun
+from agent.store.history.history import HistoryBatch, HistoryGap, Position, StoredRun
 from transport.frames import Lane
 
 log = logging.getLogger(__name__)

@@ -19,7 +19,7 @@ from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.errors import Refusal
 from agent.replication.replica import Replica
 from agent.store.errors import HistoryError
-from agent.store.history import History, HistoryGap, HistoryRow, RunFilter
+from agent.store.history.history import History, HistoryGap, HistoryRow, RunFilter
 from consensus.messages import NONE
 from transport.frames import Lane
 

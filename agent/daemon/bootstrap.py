@@ -13,10 +13,10 @@ from agent import __version__
 from agent.api.server.listener import Listener, build_waiting_app
 from agent.api.tls import certificate
 from agent.cluster import ephemeral_dir
-from agent.cluster.bootstrap import Bootstrap, JoinedCluster
-from agent.cluster.bootstrap_events import Membership
-from agent.cluster.bootstrap_messages import Founder
-from agent.cluster.bootstrap_promises import PromiseFile
+from agent.cluster.bootstrap.bootstrap import Bootstrap, JoinedCluster
+from agent.cluster.bootstrap.events import Membership
+from agent.cluster.bootstrap.messages import Founder
+from agent.cluster.bootstrap.promises import PromiseFile
 from agent.cluster.network import Link, open_link
 from agent.config.settings import AgentConfig
 from agent.security import keyring

@@ -34,11 +34,11 @@ from agent.errors import AgentRemoved, PrimeError
 from agent.executor_registry import check_kernel
 from agent.leader.dispatcher import lead
 from agent.leader.http_sensors import HttpGates
-from agent.leader.record_fills import run_record_fills
-from agent.leader.repair_reconciler import run_repairs
+from agent.leader.repairs.reconciler import run_repairs
 from agent.leader.replay_scheduler import run_replays
-from agent.leader.scheduler import run_schedules
-from agent.leader.tick_deadlines import run_tick_deadlines
+from agent.leader.schedules.record_fills import run_record_fills
+from agent.leader.schedules.scheduler import run_schedules
+from agent.leader.schedules.tick_deadlines import run_tick_deadlines
 from agent.leases.first_terms import commit_first_terms
 from agent.maintenance import clock_file, key_rotation
 from agent.preflight.findings import Level
@@ -167,7 +167,7 @@ async def _run(
         go("members", daemon.members.run_forever())
         go("keys", cluster_keys.watch(link.ring, link.use_keys))
         go("secrets' keys", key_rotation.watch(secret_key(daemon.config), daemon.keyring, daemon.replica, link.calls))
-        go("belongs", _remember(daemon))
+        go("identity", _remember(daemon))
         go("refused", link.watch_forever())
         await daemon.bootstrap.listener.show(build_app(_api_context(daemon)))
         await _listen_for_callbacks(daemon, stack)
@@ -176,9 +176,9 @@ async def _run(
         go("room", daemon.room.watch_forever(registration.changed))
         go("gossip", daemon.gossip.run_forever())
         go("leases", daemon.leases.run_forever())
-        go("checkup", daemon.divergence_monitor.run_forever())
+        go("divergence", daemon.divergence_monitor.run_forever())
         go("clock", clock_file.save_forever(daemon.config.data_dir, daemon.replica.clock, boot_id()))
-        go("steward", daemon.membership.run_forever())
+        go("membership", daemon.membership.run_forever())
         if daemon.log_sender is None:
             go("blobs", daemon.blobs.sync_forever(daemon.housekeeper.roots_of_table))
             go("backfill", daemon.history_backfill.run_forever())

@@ -16,8 +16,8 @@ from typing import Final
 from agent.errors import Refusal
 from agent.jobspec.timeline import Part, Timeline
 from agent.jobspec.timing import schedules
-from agent.leader.due_ticks import spec_of
-from agent.leader.timelines import previous_ms
+from agent.leader.schedules.due_ticks import spec_of
+from agent.leader.schedules.timelines import previous_ms
 from agent.replication.replica import Replica
 from agent.runtable.commands import ReplayTicks
 from agent.runtable.rows.gate_rows import Gate, GatePlan, GateState

@@ -14,7 +14,7 @@ from agent.replication.replica import Replica
 from agent.runtable.rows.model import Run
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobError
-from agent.store.history_rows import HistoryRow
+from agent.store.history.rows import HistoryRow
 from agent.store.logs import LogRef
 from agent.util.pacing import in_batches
 

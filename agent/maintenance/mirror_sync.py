@@ -14,9 +14,9 @@ from functools import partial
 from typing import Final
 
 from agent.replication.replica import Replica
-from agent.store import mirror as database
 from agent.store.errors import MirrorError
-from agent.store.history import START, Position
+from agent.store.history.history import START, Position
+from agent.store.mirror import mirror as database
 from consensus.ready import Role
 
 log = logging.getLogger(__name__)

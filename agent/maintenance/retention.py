@@ -21,7 +21,7 @@ from agent.store.blob_references import blob_references, named_by_run
 from agent.store.blobs import PREFIXES, BlobStore
 from agent.store.errors import BlobDamaged, BlobError, BlobMissing, LogsError, StoreError, is_full
 from agent.store.finished_blobs import FinishedBlobs, Root
-from agent.store.history import UNMIRRORED_MAX_BYTES
+from agent.store.history.history import UNMIRRORED_MAX_BYTES
 from agent.store.log_tombstones import LogTombstones, Tombstone
 from agent.store.logs import LogRef, LogStore, Usage
 from agent.store.run_records import run_of

@@ -10,15 +10,16 @@ programs:
   - programs/uv_settings.py
   - programs/file_locks.py
   - programs/reporting.py
-  - programs/dbt_arguments.py
-  - programs/dbt_packages.py
-  - programs/dbt_results.py
-  - programs/dbt_start.py
-  - programs/dbt_task.py
+  - programs/dbt/__init__.py
+  - programs/dbt/arguments.py
+  - programs/dbt/packages.py
+  - programs/dbt/results.py
+  - programs/dbt/start.py
+  - programs/dbt/task.py
 plugin_versions:
   default:
     image: ghcr.io/astral-sh/uv
     tag: 0.13-python3.13-trixie-slim
-    entrypoint: cd "$JOB_DIR/in/.prime-plugin" && exec "${PRIME_PYTHON:-python3}" -E -S -B -m programs.dbt_start
+    entrypoint: cd "$JOB_DIR/in/.prime-plugin" && exec "${PRIME_PYTHON:-python3}" -E -S -B -m programs.dbt.start
 default_config:
   ARGS: build

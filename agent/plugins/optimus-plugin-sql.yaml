@@ -10,21 +10,22 @@ programs:
   - programs/uv_settings.py
   - programs/file_locks.py
   - programs/reporting.py
-  - programs/sql_alchemy.py
-  - programs/sql_databases.py
-  - programs/sql_dialects.py
-  - programs/sql_files.py
-  - programs/sql_foreign_keys.py
-  - programs/sql_script.py
-  - programs/sql_start.py
-  - programs/sql_task.py
-  - programs/sql_transaction.py
-  - programs/sql_url.py
+  - programs/sql/__init__.py
+  - programs/sql/alchemy.py
+  - programs/sql/databases.py
+  - programs/sql/dialects.py
+  - programs/sql/files.py
+  - programs/sql/foreign_keys.py
+  - programs/sql/script.py
+  - programs/sql/start.py
+  - programs/sql/task.py
+  - programs/sql/transaction.py
+  - programs/sql/url.py
 plugin_versions:
   default:
     image: ghcr.io/astral-sh/uv
     tag: 0.13-python3.13-trixie-slim
-    entrypoint: cd "$JOB_DIR/in/.prime-plugin" && exec "${PRIME_PYTHON:-python3}" -E -S -B -m programs.sql_start
+    entrypoint: cd "$JOB_DIR/in/.prime-plugin" && exec "${PRIME_PYTHON:-python3}" -E -S -B -m programs.sql.start
 default_config:
   FILE: query.sql
   DATABASE: "{{ .PROJECT_NAME }}"

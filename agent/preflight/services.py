@@ -57,7 +57,7 @@ async def _problems(executor: Executor) -> list[str]:
 
 def database(settings: LoadedSettings) -> Iterator[Finding]:
     """Try what the mirror does in the database."""
-    from agent.store.mirror import Mirror  # only an agent with a database needs its libraries
+    from agent.store.mirror.mirror import Mirror  # only an agent with a database needs its libraries
     from agent.store.run_records import mirrored
 
     try:

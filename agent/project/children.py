@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from agent.errors import PrimeError
-from agent.project.job_files import Packed, Packer
+from agent.project.sent_files import Packed, Packer
 
 INTERPRETER: Final = "PRIME_JOBS_PYTHON"  # the variable that `--python` sets
 PLUGINS: Final = Path(__file__).parents[1] / "plugins"

@@ -18,28 +18,28 @@ from typing import Any, Final
 import msgspec
 
 from agent import __version__
-from agent.jobspec import dbt_models
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.dbt_models import Graph
+from agent.jobspec.checks.job_checks import relocate
 from agent.jobspec.errors import Problem, SpecError
 from agent.jobspec.instances import task_path
-from agent.jobspec.job_checks import relocate
 from agent.jobspec.jobspec import TaskSpec
 from agent.jobspec.limits import asset_problems
 from agent.jobspec.render.compile import Compiled, render_instance
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.launch import attempt_environment
+from agent.jobspec.tables import dbt_models
+from agent.jobspec.tables.dbt_models import Graph
 from agent.jobspec.template_lookups import MASK, Masked
 from agent.project import children
 from agent.project.children import ChildFailed
 from agent.project.folder import Folder, FolderJob
-from agent.project.job_files import Packed
+from agent.project.sent_files import Packed
 
 AT: Final = datetime(2026, 1, 1, tzinfo=UTC)  # the scheduled time; always the same, so that the cache serves
 LIST_S: Final = 900.0  # with `dbt deps`
 CACHED_MAX: Final = 200  # P12: listings on disk
 MESSAGE_CHARACTERS_MAX: Final = 1500
-_START: Final = "import sys; sys.path[0] = sys.argv[1]; from programs.dbt_list import main; main(sys.argv[2])"
+_START: Final = "import sys; sys.path[0] = sys.argv[1]; from programs.dbt.listing import main; main(sys.argv[2])"
 
 
 def list_models(folder: Folder, job: FolderJob, bundle: Bundle) -> tuple[bytes | None, list[Problem]]:
@@ -172,7 +172,7 @@ def _fill(inputs: Path, folder: Folder, job: FolderJob, task: Compiled, packed: 
 
 
 def _listing(scratch: Path, machine: Mapping[str, str], config: Mapping[str, str]) -> dict[str, Any]:
-    """Return what `programs/dbt_list.py` writes. Raises ChildFailed, OSError."""
+    """Return what `programs/dbt/listing.py` writes. Raises ChildFailed, OSError."""
     config = {**config, "JOB_DIR": str(scratch), "WORKSPACE": str(scratch), "PRIME_RUN_ID": "", "PRIME_ATTEMPT": "1"}
     is_given = config.get("INSTALL", "").strip().lower() == "false"  # else `--python` is meant for other jobs
     python = children.interpreter(scratch, config) if is_given else children.installed(scratch, config)

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Final
 
 from agent.jobspec.errors import Problem, Severity
-from agent.project.job_files import EXECUTE_BITS, LEFTOVER
 from agent.project.layout import ASSETS, almost_named
+from agent.project.sent_files import EXECUTE_BITS, LEFTOVER
 
 LINK: Final = "is a link to a folder and is ignored; copy the folder here, or link its files"
 _PIECE_BYTES: Final = 1024 * 1024

@@ -26,9 +26,9 @@ from typing import TYPE_CHECKING, Final
 from agent.jobspec.errors import Problem
 from agent.project import jobs_files
 from agent.project.disk import LINK, Reader, entries_in, location, overlap
-from agent.project.job_files import Packer
 from agent.project.layout import ASSETS, JOB_FILE, PARENT_FILE, PLUGINS, PROJECT_FILE, find_folder
 from agent.project.plugin_folder import read_plugins
+from agent.project.sent_files import Packer
 
 if TYPE_CHECKING:
     from agent.jobspec.files.job import ParsedJob

@@ -17,7 +17,7 @@ from typing import Any, Final
 from agent.jobspec.errors import Problem
 from agent.project import children
 from agent.project.children import ChildFailed
-from agent.project.job_files import Packer
+from agent.project.sent_files import Packer
 
 NAME: Final = re.compile(r"([^.].*_)?jobs\.py")
 IMPORT_S: Final = 60.0

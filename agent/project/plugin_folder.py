@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 from agent.jobspec.errors import Problem
 from agent.project.disk import Reader
-from agent.project.job_files import LEFTOVER
 from agent.project.layout import PLUGINS
+from agent.project.sent_files import LEFTOVER
 
 if TYPE_CHECKING:
     from agent.jobspec.files.plugin import Plugin

@@ -13,7 +13,7 @@ from agent.project.job_digests import job_digest
 
 if TYPE_CHECKING:
     from agent.project.folder import Folder, FolderJob, JobOnDisk
-    from agent.project.job_files import Packed
+    from agent.project.sent_files import Packed
 
 EXECUTABLE: Final = "executable"  # key of a job in a request, unknown to agents of 0.1.0
 FILES: Final = "files"
@@ -49,7 +49,7 @@ def _as_sent(job: FolderJob) -> JobOnDisk:
     """Return a job with the graph of its dbt models. Raises Refused if they cannot be listed."""
     if not job.may_have_models:
         return job.file
-    from agent.project.offline_checks import with_models
+    from agent.project.checks.offline_checks import with_models
 
     listed, problems = with_models(job)
     if problems:

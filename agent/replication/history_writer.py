@@ -13,7 +13,7 @@ from typing import Final
 from agent.runtable.rows.model import Origin, Run
 from agent.runtable.runs.lifecycle import FinishedRun
 from agent.store.errors import HistoryFull
-from agent.store.history import History, HistoryRow
+from agent.store.history.history import History, HistoryRow
 from agent.store.run_records import history_row
 from agent.util.notify import Notify
 

@@ -28,7 +28,7 @@ from agent.runtable.apply import Applied, apply
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.rows.model import Run, first_image
 from agent.runtable.table import Table, TableLoader, parts_of
-from agent.store.history import History
+from agent.store.history.history import History
 from agent.util.notify import Notify
 from agent.util.pacing import paced
 from consensus.disk.durable_log import DurableLog

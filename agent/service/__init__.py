@@ -14,6 +14,8 @@ from agent.service.actions.period_clears import PeriodClears
 from agent.service.actions.run_actions import RunActions
 from agent.service.actions.run_plans import RunPlans
 from agent.service.agents import Agents
+from agent.service.alerts.alert_causes import AlertCauses
+from agent.service.alerts.problem_alerts import ProblemAlerts
 from agent.service.auth.caller import Caller
 from agent.service.auth.sessions import Sessions
 from agent.service.auth.sign_on import SignOn
@@ -32,20 +34,18 @@ from agent.service.jobs.schedules import Schedules
 from agent.service.notifications import Notifications
 from agent.service.pipelines import Pipelines
 from agent.service.pools import Pools
-from agent.service.problems.alert_causes import AlertCauses
 from agent.service.problems.dismissing import Dismissing
 from agent.service.problems.failed_events import FailedEvents
 from agent.service.problems.outlooks import Outlooks
-from agent.service.problems.problem_alerts import ProblemAlerts
 from agent.service.problems.problems import Problems
 from agent.service.problems.rerun_notes import RerunNotes
 from agent.service.queries import Page, Queries
 from agent.service.repair.repairs import Repairs
 from agent.service.repair.retries import Retries
+from agent.service.replays.replays import Replays
+from agent.service.replays.request import ReplayRequest
 from agent.service.run_specs import RunSpecs
 from agent.service.stale.stale_ticks import StaleTicks
-from agent.service.submit.replay_request import ReplayRequest
-from agent.service.submit.replays import Replays
 from agent.service.submit.runs import Runs
 from agent.service.submit.scheduled_runs import ScheduledRuns
 from agent.service.submit.tick_alerts import TickAlerts

@@ -8,7 +8,7 @@ from typing import Final
 
 from agent.jobspec.render import notifications
 from agent.jobspec.render.notifications import NotificationTarget
-from agent.leader.mail_client import MailServer
+from agent.leader.notify.mail import MailServer
 from agent.rendering.renderer import SecretUnread
 from agent.security.keyring import SecretError
 from agent.service.context import Context

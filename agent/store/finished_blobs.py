@@ -23,8 +23,8 @@ import msgspec
 
 from agent.store.blobs import PREFIXES, BlobStore
 from agent.store.errors import BlobError
-from agent.store.history import START, History, HistoryRow, Position
-from agent.store.history_file import transaction
+from agent.store.history.file import transaction
+from agent.store.history.history import START, History, HistoryRow, Position
 from agent.store.packs.pack_file import Row, is_damage, marks
 
 FILE: Final = "named.db"

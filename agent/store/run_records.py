@@ -5,9 +5,9 @@ from __future__ import annotations
 from agent.runtable.rows.model import Run
 from agent.runtable.runs.lifecycle import FinishedRun
 from agent.runtable.table import unpack_run
-from agent.store import history
 from agent.store.errors import HistoryError
-from agent.store.mirrored_rows import MirroredAttempt, MirroredInstance, MirroredRun
+from agent.store.history import history
+from agent.store.mirror.rows import MirroredAttempt, MirroredInstance, MirroredRun
 
 
 def history_row(index: int, ordinal: int, finished: FinishedRun) -> history.HistoryRow:

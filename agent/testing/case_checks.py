@@ -9,7 +9,7 @@ from agent.jobspec.errors import PluginError, Problem, SpecError
 from agent.jobspec.files import params
 from agent.jobspec.given import INPUT
 from agent.jobspec.yaml_document import MappingNode, Node, Scalar, Sequence, closest, nearest, shorten
-from agent.project.offline_checks import names_of_config
+from agent.project.checks.offline_checks import names_of_config
 from agent.testing.case import HTTP, Address, Case, World, address_of
 from agent.testing.job_index import IndexedJob, JobIndex
 

@@ -13,9 +13,9 @@ from typing import Final
 from agent.errors import PrimeError
 from agent.jobspec.errors import SpecError, has_errors
 from agent.jobspec.files.plugin import BUILTIN, parse_plugin
+from agent.project.checks.offline_checks import plugins_named
 from agent.project.folder import Folder, entries_of, load_folder
 from agent.project.layout import ASSETS, ENVIRONMENTS_FILE, JOB_FILE, PARENT_FILE, PLUGINS, PROJECT_FILE
-from agent.project.offline_checks import plugins_named
 from agent.testing.case import Case, Scope
 from agent.testing.case_files import SUFFIX
 from agent.testing.job_index import JobIndex

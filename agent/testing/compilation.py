@@ -12,12 +12,12 @@ from typing import Final
 
 from agent.jobspec.awaited import awaited_ticks, with_read_ticks
 from agent.jobspec.bundle import Bundle, before, plan, with_upper_case
+from agent.jobspec.checks.job_checks import relocate
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.errors import Problem, SpecError
 from agent.jobspec.files import params
 from agent.jobspec.instances import has_items, item_of, tasks_of, with_config
 from agent.jobspec.intervals import interval_of
-from agent.jobspec.job_checks import relocate
 from agent.jobspec.render.compile import Compiled, compile_instance
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.resources import Resources, run_resources, with_declared
@@ -26,7 +26,7 @@ from agent.jobspec.template_lookups import Masked, TaskOutputs
 from agent.jobspec.ticks import next_tick
 from agent.jobspec.timeline import Timeline
 from agent.jobspec.yaml_document import MappingNode, Node, Sequence
-from agent.project.offline_checks import bundle_of
+from agent.project.checks.offline_checks import bundle_of
 from agent.runtable.runs.gates import TICKS_MAX
 from agent.testing.case import Address, Case, Expectation, Result, advised, in_folder, with_texts
 from agent.testing.comparison import written

@@ -13,9 +13,9 @@ from agent.jobspec.errors import Position, SpecError, has_errors
 from agent.jobspec.files.job import names_in
 from agent.jobspec.instances import item_of
 from agent.jobspec.jobspec import JobSpec
+from agent.project.checks.offline_checks import bundle_of, graph_of, resources_of_job
 from agent.project.folder import Folder, FolderJob
 from agent.project.layout import JOB_FILE
-from agent.project.offline_checks import bundle_of, graph_of, resources_of_job
 from agent.runtable.indexes.job_graph import JobGraph
 
 FOLLOWED_MAX: Final = 100  # jobs that run after each other, followed to the one with a timetable

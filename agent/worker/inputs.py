@@ -20,7 +20,7 @@ from agent.jobspec.given import INPUT, GivenResult
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.task_outputs import decode_outputs
 from agent.jobspec.timeline import Timeline
-from agent.leader.timelines import timeline_of
+from agent.leader.schedules.timelines import timeline_of
 from agent.replication.replica import Replica
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, TriggerRule
 from agent.runtable.rows.model import AttemptState, Instance, InstanceKind, InstanceState, Origin, Run, RunState

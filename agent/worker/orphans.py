@@ -21,7 +21,7 @@ from agent.leases.interface import LeaseGuard
 from agent.replication.replica import Replica
 from agent.runtable.rows.model import Run
 from agent.store.errors import StoreError
-from agent.store.history import RunFilter
+from agent.store.history.history import RunFilter
 from agent.store.journal import Journal
 from agent.store.run_records import run_of
 from agent.worker.attempt import Intent, attempt_name, key_of, name_prefix, open_intents

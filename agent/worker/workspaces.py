@@ -12,7 +12,7 @@ from agent.replication.replica import Replica
 from agent.runtable.rows.model import RUN_SUCCESSFUL, FinishedRow, Run
 from agent.runtable.rows.workspace_rows import KEEP_MS
 from agent.store.errors import StoreError
-from agent.store.history import HistoryRow
+from agent.store.history.history import HistoryRow
 from agent.worker.attempt import LocalAttempt
 from agent.worker.workspace_disk import WorkspaceDisk
 from executors.base import Executor, Privileged

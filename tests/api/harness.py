@@ -31,7 +31,7 @@ from agent.cluster.gossip import GossipService
 from agent.cluster.rpc import Calls
 from agent.executor_registry import Engines
 from agent.leader.dispatcher import lead
-from agent.leader.repair_reconciler import run_repairs
+from agent.leader.repairs.reconciler import run_repairs
 from agent.leader.replay_scheduler import run_replays
 from agent.maintenance.log_archiver import LogArchiving
 from agent.rendering.renderer import Renderer
@@ -43,10 +43,10 @@ from agent.runtable.rows.agent_rows import Agent
 from agent.security.keyring import Keyring
 from agent.service import Context, Service
 from agent.store.blobs import BlobStore
-from agent.store.history import History
+from agent.store.history.history import History
 from agent.store.journal import Journal
 from agent.store.logs import LogStore
-from agent.store.mirror import MirrorStatus
+from agent.store.mirror.mirror import MirrorStatus
 from agent.worker.worker import Settings, Worker
 from consensus.disk.durable_log import DurableLog
 from consensus.disk.wal_identity import Identity

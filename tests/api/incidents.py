@@ -6,7 +6,7 @@ import asyncio
 from datetime import datetime
 from typing import Any
 
-from agent.leader.scheduler import run_schedules
+from agent.leader.schedules.scheduler import run_schedules
 from agent.runtable.rows.tick_rows import TickState
 from agent.util.timestamps import milliseconds
 from tests.api.harness import Prime, job_yaml

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from agent.leader.scheduler import run_schedules
+from agent.leader.schedules.scheduler import run_schedules
 from executors.base import AttemptSpec, Started
 from tests.api.asking import JOBS
 from tests.api.harness import Prime, prime

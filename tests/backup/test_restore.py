@@ -20,8 +20,8 @@ from agent.backup import salvage
 from agent.backup.restore import RecoveryError, pieces_of
 from agent.backup.snapshot import read, stream
 from agent.backup.snapshot_file import SnapshotError
-from agent.cluster.bootstrap_messages import Founder, FoundingSet, Record
-from agent.cluster.bootstrap_promises import PromiseFile
+from agent.cluster.bootstrap.messages import Founder, FoundingSet, Record
+from agent.cluster.bootstrap.promises import PromiseFile
 from agent.errors import ConfigError
 from agent.leader.dispatcher import lead
 from agent.runtable import commands as c
@@ -35,7 +35,7 @@ from agent.security.keyring import Keyring
 from agent.service.auth.tokens import digest_of, new_token
 from agent.store import data_dir
 from agent.store.errors import StoreError
-from agent.store.history import START, History
+from agent.store.history.history import START, History
 from agent.store.identity import load_identity
 from agent.store.journal import Journal
 from agent.worker.attempt import EndNote, Intent, StartNote

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from agent.daemon.main import SWITCH_S
 from agent.errors import Refusal
-from agent.leader.scheduler import Tick
+from agent.leader.schedules.scheduler import Tick
 from agent.runtable import commands as c
 from agent.store.data_dir import SEGMENT_BYTES
 from agent.util.collector import short_collections

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from agent.runtable.apply import apply as apply_command
 from agent.runtable.rows.model import Request
 from agent.runtable.table import Table, pack_run
-from agent.store.history import History
+from agent.store.history.history import History
 from agent.store.identity import load_identity
 from agent.store.run_records import run_of
 from consensus.disk.durable_log import DurableLog

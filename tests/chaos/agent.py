@@ -25,10 +25,10 @@ from agent.daemon.departure import Departure
 from agent.leader import dispatcher as leader_module
 from agent.leader.dispatcher import lead
 from agent.leader.http_sensors import HttpGates
-from agent.leader.notifier import Notifier
-from agent.leader.record_fills import run_record_fills
+from agent.leader.notify.notifier import Notifier
 from agent.leader.replay_scheduler import run_replays
-from agent.leader.scheduler import run_schedules
+from agent.leader.schedules.record_fills import run_record_fills
+from agent.leader.schedules.scheduler import run_schedules
 from agent.leases.manager import Leases
 from agent.rendering.renderer import Renderer
 from agent.replication import replica as replica_module

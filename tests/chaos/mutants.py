@@ -16,10 +16,11 @@ from unittest.mock import patch
 
 from msgspec import structs
 
-from agent.leader import http_sensors, notifier, replay_scheduler
-from agent.leader.notification_payloads import message
+from agent.leader import http_sensors, replay_scheduler
+from agent.leader.notify import notifier
+from agent.leader.notify.payloads import message
+from agent.leader.notify.webhook import DeliveryResult, WebhookClient
 from agent.leader.replay_scheduler import ticks_after
-from agent.leader.webhook_client import DeliveryResult, WebhookClient
 from agent.leases.manager import Leases
 from agent.runtable import apply
 from agent.runtable import commands as c

@@ -8,7 +8,7 @@ from agent.runtable.rows.model import Run
 from agent.runtable.runs.lifecycle import FinishedRun
 from agent.store.blobs import name_of
 from agent.store.errors import BlobMissing
-from agent.store.history import START, HistoryRow, Position
+from agent.store.history.history import START, HistoryRow, Position
 from agent.store.run_records import history_row
 
 
@@ -44,7 +44,7 @@ class MemoryBlobs:
 
 
 class MemoryHistory:
-    """What the service asks of `agent.store.history.History`, of the last end of each run."""
+    """What the service asks of `agent.store.history.history.History`, of the last end of each run."""
 
     missing = ()
     covered_index = 0

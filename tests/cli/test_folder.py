@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from agent.cli.terminal import formatting
+from agent.project.checks.offline_checks import NoSuchJob, find_job
 from agent.project.folder import Folder, load_folder
 from agent.project.layout import find_folder
-from agent.project.offline_checks import NoSuchJob, find_job
 from tests.cli.terminal import SHOP
 
 PROJECT = """

@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from agent.jobspec import limits
 from agent.jobspec.errors import Severity
+from agent.project.checks.offline_checks import validate
 from agent.project.folder import load_folder
-from agent.project.offline_checks import validate
 from tests.cli.terminal import BROKEN, DATA, SHOP, prime
 from tests.effort import examples
 

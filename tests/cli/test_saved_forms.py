@@ -13,8 +13,8 @@ import pytest
 
 from agent.config.sources import gather
 from agent.jobspec.errors import Severity
+from agent.project.checks.offline_checks import bundle_of, compile_job, find_job, validate
 from agent.project.folder import load_folder
-from agent.project.offline_checks import bundle_of, compile_job, find_job, validate
 from agent.security import key_file, token_file
 from tests.cli.terminal import prime
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from agent.jobspec.render.resources import Resources
+from agent.project.checks.offline_checks import check, validate
 from agent.project.folder import load_folder
-from agent.project.offline_checks import check, validate
 from tests.cli.examples import INFERRED, MANUAL, WAREHOUSE, WRITTEN
 
 """It writes the same table as `core.order-facts` and has no schedule: it is drawn, and no run waits for it."""

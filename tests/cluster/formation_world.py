@@ -12,7 +12,7 @@ import random
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from agent.cluster.bootstrap_events import (
+from agent.cluster.bootstrap.events import (
     Action,
     Event,
     Fail,
@@ -27,8 +27,8 @@ from agent.cluster.bootstrap_events import (
     StoreRecord,
     Tick,
 )
-from agent.cluster.bootstrap_messages import AnyRequest, BootstrapState, Founder, FoundingSet, Record
-from agent.cluster.bootstrap_protocol import TICK_MS, BootstrapProtocol
+from agent.cluster.bootstrap.messages import AnyRequest, BootstrapState, Founder, FoundingSet, Record
+from agent.cluster.bootstrap.protocol import TICK_MS, BootstrapProtocol
 
 FAULTS_MS = 120_000
 ROUNDS_MAX = 100  # of ticks; 60 of them are the patience with a member that is not heard

@@ -7,13 +7,13 @@ from pathlib import Path
 
 from agent.backup import restore
 from agent.backup.snapshot_file import End, Header, Kind, Runs, Writer
-from agent.cluster.bootstrap_promises import PromiseFile
+from agent.cluster.bootstrap.promises import PromiseFile
 from agent.replication.history_writer import rows_of
 from agent.runtable import commands as c
 from agent.runtable.rows.model import OnAgentLost
 from agent.runtable.table import Table
 from agent.store import data_dir
-from agent.store.history import START, History, end_of, pack
+from agent.store.history.history import START, History, end_of, pack
 from agent.store.journal import Journal
 from consensus.disk.durable_log import DurableLog
 from consensus.disk.wal_identity import Identity as NodeIdentity

@@ -18,7 +18,7 @@ from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.levels import NEWEST
 from agent.runtable.rows.agent_rows import Agent
-from agent.store.history import History
+from agent.store.history.history import History
 from consensus.configuration import Change, ConfChange, ConfChangeKind
 from consensus.disk.durable_log import DurableLog
 from consensus.disk.wal_identity import Identity

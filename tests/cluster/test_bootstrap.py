@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from agent.cluster import bootstrap as module
-from agent.cluster import bootstrap_protocol
-from agent.cluster.bootstrap import Bootstrap, Join, Welcome
-from agent.cluster.bootstrap_events import Membership
-from agent.cluster.bootstrap_messages import Founder
-from agent.cluster.bootstrap_promises import PromiseFile
+from agent.cluster.bootstrap import bootstrap as module
+from agent.cluster.bootstrap import protocol as bootstrap_protocol
+from agent.cluster.bootstrap.bootstrap import Bootstrap, Join, Welcome
+from agent.cluster.bootstrap.events import Membership
+from agent.cluster.bootstrap.messages import Founder
+from agent.cluster.bootstrap.promises import PromiseFile
 from agent.cluster.rpc import Calls, Sender
 from agent.errors import AgentStopped, ConfigError, Refusal
 from agent.replication.peers import Peers

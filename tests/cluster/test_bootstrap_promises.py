@@ -9,8 +9,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from agent.cluster.bootstrap_messages import FOUNDERS_MAX, Founder, FoundingSet, Record
-from agent.cluster.bootstrap_promises import FILE, MAGIC, PromiseFile
+from agent.cluster.bootstrap.messages import FOUNDERS_MAX, Founder, FoundingSet, Record
+from agent.cluster.bootstrap.promises import FILE, MAGIC, PromiseFile
 from consensus.disk.filesystem import REAL, LogDisk
 from consensus.disk.vote_file import SLOT_BYTES, SlotFile
 from consensus.errors import LogDamaged, LogFailed

@@ -1,4 +1,4 @@
-"""Who founds, who joins, who waits: the rules of `agent.cluster.bootstrap_protocol`, one at a time."""
+"""Who founds, who joins, who waits: the rules of `agent.cluster.bootstrap.protocol`, one at a time."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import hashlib
 import msgspec
 import pytest
 
-from agent.cluster.bootstrap_events import (
+from agent.cluster.bootstrap.events import (
     Action,
     Fail,
     FoundCluster,
@@ -21,7 +21,7 @@ from agent.cluster.bootstrap_events import (
     StoreRecord,
     Tick,
 )
-from agent.cluster.bootstrap_messages import (
+from agent.cluster.bootstrap.messages import (
     BootstrapState,
     Founder,
     FoundingSet,
@@ -31,7 +31,7 @@ from agent.cluster.bootstrap_messages import (
     RefuseAsked,
     founding_hash,
 )
-from agent.cluster.bootstrap_protocol import ALIVE_MS, PATIENCE_MS, SETTLE_MS, TICK_MS, BootstrapProtocol
+from agent.cluster.bootstrap.protocol import ALIVE_MS, PATIENCE_MS, SETTLE_MS, TICK_MS, BootstrapProtocol
 from agent.errors import ConfigError
 from agent.util.ids import ALPHABET
 

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import pytest
 
-from agent.cluster.bootstrap_events import Action, FoundCluster, Membership
-from agent.cluster.bootstrap_messages import BootstrapState
-from agent.cluster.bootstrap_protocol import BootstrapProtocol
+from agent.cluster.bootstrap.events import Action, FoundCluster, Membership
+from agent.cluster.bootstrap.messages import BootstrapState
+from agent.cluster.bootstrap.protocol import BootstrapProtocol
 from tests.cluster.formation_world import World, failure
 from tests.effort import effort
 

@@ -10,7 +10,7 @@ import pytest
 from agent.cluster import history_backfill as module
 from agent.runtable.rows.agent_rows import Agent
 from agent.store.errors import HistoryError
-from agent.store.history import HistoryGap, end_of
+from agent.store.history.history import HistoryGap, end_of
 from tests.api.harness import in_loop
 from tests.cluster.replicas import Cluster, Member, cluster, drop_log, finish
 

@@ -6,8 +6,8 @@ from functools import partial
 from pathlib import Path
 
 from agent.maintenance.mirror_sync import Mirroring
-from agent.store.history import START
-from agent.store.mirror import Mirror
+from agent.store.history.history import START
+from agent.store.mirror.mirror import Mirror
 from agent.store.run_records import mirrored as decode
 from tests.api.harness import in_loop
 from tests.cluster.replicas import Cluster, Member, cluster, drop_log, finish

@@ -12,7 +12,7 @@ import pytest
 from agent.cluster import remote_history
 from agent.cluster.remote_history import REMOTE, RemoteHistory, serve_history
 from agent.store.errors import HistoryError
-from agent.store.history import START, History, RunFilter
+from agent.store.history.history import START, History, RunFilter
 from tests.api.harness import in_loop
 from tests.cluster.replicas import cluster, finish
 from tests.runtable.builders import START_MS

@@ -13,8 +13,8 @@ import pytest
 
 from agent.backup import restore, salvage
 from agent.cluster import ephemeral_dir, open_files
-from agent.cluster.bootstrap import JoinEphemeral
-from agent.cluster.bootstrap_messages import Founder
+from agent.cluster.bootstrap.bootstrap import JoinEphemeral
+from agent.cluster.bootstrap.messages import Founder
 from agent.cluster.rpc import Sender
 from agent.config.settings import AgentConfig, SettingsError
 from agent.config.sources import LoadedSettings

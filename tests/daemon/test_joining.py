@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from agent.backup import restore
-from agent.cluster.bootstrap import Join
-from agent.cluster.bootstrap_messages import Founder
+from agent.cluster.bootstrap.bootstrap import Join
+from agent.cluster.bootstrap.messages import Founder
 from agent.cluster.rpc import Sender
 from agent.config.settings import AgentConfig
 from agent.daemon.bootstrap import enter

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from agent.jobspec import dbt_models
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.dbt_models import ASSET, MODELS_MAX, Graph, Model
 from agent.jobspec.errors import Severity
 from agent.jobspec.render.resources import Resources, job_resources
+from agent.jobspec.tables import dbt_models
+from agent.jobspec.tables.dbt_models import ASSET, MODELS_MAX, Graph, Model
 from tests.jobspec.specs import AT, job
 
 ORDERS = Model("model.shop.orders", "main.orders", "01", ("raw.{{ odd }}",))

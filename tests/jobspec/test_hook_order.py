@@ -6,8 +6,8 @@ import pytest
 
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle, plan
+from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.errors import Problem
-from agent.jobspec.job_checks import check_job
 from tests.jobspec.specs import job
 
 JOB = """

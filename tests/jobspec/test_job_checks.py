@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from agent.jobspec.checks.job_checks import HOOKS_MAX, check_job, relocate
 from agent.jobspec.errors import Position, Problem
 from agent.jobspec.files.job import parse_job
 from agent.jobspec.files.plugin import parse_plugin
-from agent.jobspec.job_checks import HOOKS_MAX, check_job, relocate
 
 POSITIONS = {
     "task.config.A": Position("n/j/job.yaml", 7, 5),

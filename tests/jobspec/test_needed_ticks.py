@@ -5,10 +5,10 @@ from __future__ import annotations
 import msgspec
 import pytest
 
+from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.errors import Severity
 from agent.jobspec.files.job import dump_job, parse_job
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.job_checks import check_job
 from agent.jobspec.jobspec import NeedsTicks, WindowSpec
 from agent.jobspec.needed_ticks import needed_ticks
 from tests.jobspec.specs import job

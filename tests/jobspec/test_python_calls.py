@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from agent.jobspec import python_calls, task_outputs
+from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.files.job import JobSpec, dump_job, parse_job
-from agent.jobspec.job_checks import check_job
 from prime import _task, _values
 
 JOB = "version: 3\nname: load\nowner: me\ndependencies: [{job: orders}, {job: other/orders}]\n"

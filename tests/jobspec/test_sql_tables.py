@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.jobspec.sql_tables import DEPTH_MAX, SqlError, reading_of, tables_read, unknown_dialect
+from agent.jobspec.tables.sql_tables import DEPTH_MAX, SqlError, reading_of, tables_read, unknown_dialect
 
 VECTORS = json.loads((Path(__file__).parent.parent / "vectors/sql_upstreams.json").read_text())
 

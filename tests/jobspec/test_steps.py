@@ -11,13 +11,13 @@ import pytest
 
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle, plan
+from agent.jobspec.checks.dry_run import Trial, try_bundle
+from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.files.job import dump_job, parse_job
 from agent.jobspec.files.plugin import BUILTIN
 from agent.jobspec.instances import with_config
-from agent.jobspec.job_checks import check_job
 from agent.jobspec.jobspec import STEPS_MAX, TriggerRule
 from agent.jobspec.render.compile import compile_instance
-from agent.jobspec.render.dry_run import Trial, try_bundle
 from agent.jobspec.render.resources import tried_resources
 from agent.jobspec.template_lookups import Masked, TaskOutputs
 from agent.plugins import shipped

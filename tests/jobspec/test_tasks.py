@@ -8,9 +8,9 @@ import pytest
 
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle, before, plan
+from agent.jobspec.checks.dry_run import try_bundle
 from agent.jobspec.errors import Problem, SpecError
 from agent.jobspec.render.compile import Compiled, compile_instance
-from agent.jobspec.render.dry_run import try_bundle
 from agent.jobspec.template_lookups import Masked, TaskOutputs
 from tests.jobspec.specs import AT, STARTED, job, plugin
 

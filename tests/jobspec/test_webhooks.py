@@ -7,10 +7,10 @@ import json
 import pytest
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.checks.event_warnings import event_warnings
 from agent.jobspec.files.job import dump_job, parse_job
 from agent.jobspec.files.plugin import BUILTIN
 from agent.jobspec.jobspec import ParamType
-from agent.jobspec.render.event_warnings import event_warnings
 
 HEAD = "version: 3\nname: order\nowner: me\n"
 HOOK = "trigger: {webhook: {secret: HOOK}}\n"

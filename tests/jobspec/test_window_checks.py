@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.checks.window_checks import window_warnings
 from agent.jobspec.jobspec import JobSpec, ScheduleSpec, TaskSpec, WindowSpec
-from agent.jobspec.window_checks import window_warnings
 from tests.api.harness import in_loop, prime
 
 NOW = datetime(2026, 6, 10, 12, tzinfo=UTC)

@@ -12,7 +12,7 @@ from typing import Any
 
 from aiohttp import web
 
-from agent.leader.notifier import Notifier
+from agent.leader.notify.notifier import Notifier
 from tests.api.harness import Prime
 from tests.waiting import async_until, set_again
 

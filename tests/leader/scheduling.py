@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from agent.errors import Refusal
-from agent.leader.scheduler import Scheduler, Tick
+from agent.leader.schedules.scheduler import Scheduler, Tick
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied

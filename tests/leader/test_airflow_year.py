@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from agent.leader.due_ticks import Upcoming, decide, due_ms
+from agent.leader.schedules.due_ticks import Upcoming, decide, due_ms
 from agent.runtable.rows.schedule_rows import Schedule
-from agent.service.jobs.schedule_terms import terms_of
+from agent.service.schedules.terms import terms_of
 from agent.util.timestamps import milliseconds
 from tests.jobspec.airflow_year import BEGIN, END, read_jobs, ticks_of
 

@@ -8,13 +8,13 @@ from dataclasses import dataclass, field
 import pytest
 from msgspec.structs import replace
 
-from agent.leader.scheduler import Tick
+from agent.leader.schedules.scheduler import Tick
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job
 from agent.runtable.rows.model import InstancePlan, RunState
 from agent.runtable.rows.schedule_rows import MissedReason, ScheduleTerms, Timetable
-from agent.service.jobs.schedule_status import TickFinder, with_wait
+from agent.service.schedules.status import TickFinder, with_wait
 from tests.leader.scheduling import Timeline, at
 from tests.runtable.builders import HOUR_MS, mentions, task
 from tests.runtable.teams import govern, policy, submit

@@ -16,8 +16,8 @@ import pytest
 
 from agent.jobspec.jobspec import EndpointSpec
 from agent.jobspec.render.notifications import NotificationAddress, NotificationTarget
-from agent.leader.notification_payloads import PAGERDUTY_REFUSALS, SLACK_REFUSALS, Mail, Message, SlackPost, message
-from agent.leader.webhook_client import AGAIN
+from agent.leader.notify.payloads import PAGERDUTY_REFUSALS, SLACK_REFUSALS, Mail, Message, SlackPost, message
+from agent.leader.notify.webhook import AGAIN
 from agent.runtable.notify.notification_delivery import TEXT_MAX
 from agent.runtable.rows.notification_rows import Event, EventKind
 from tests.runtable.announcing import announcement

@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from agent.errors import Refusal
 from agent.jobspec.timeline import Part, Timeline
-from agent.leader.due_ticks import spec_of
-from agent.leader.earlier_ticks import EarlierRuns, Known, Result, earlier_spans
+from agent.leader.schedules.due_ticks import spec_of
+from agent.leader.schedules.earlier_ticks import EarlierRuns, Known, Result, earlier_spans
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.handlers.record_fills import SPANS_MAX
@@ -23,7 +23,7 @@ from agent.runtable.rows.schedule_rows import Schedule, ScheduleTerms, Timetable
 from agent.runtable.rows.tick_rows import RANGES_MAX, Period, Span, TickRecord, TickState
 from agent.runtable.table import Table
 from agent.runtable.ticks.awaited_ticks import awaited_tick_states
-from agent.store.history import History
+from agent.store.history.history import History
 from agent.util.timestamps import milliseconds
 from tests.leader.scheduling import at
 from tests.leader.upgrading import Upgrading

@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 
 from agent.errors import Refusal
-from agent.leader.scheduler import RETRY_MS_MAX, Tick
+from agent.leader.schedules.scheduler import RETRY_MS_MAX, Tick
 from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import JobResources
 from agent.runtable.rows.model import OnAgentLost, RunState

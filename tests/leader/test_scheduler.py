@@ -8,8 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from agent.errors import Refusal
-from agent.leader import scheduler
-from agent.leader.tick_deadlines import first_overdue, next_look_ms
+from agent.leader.schedules import scheduler
+from agent.leader.schedules.tick_deadlines import first_overdue, next_look_ms
 from agent.runtable import commands as c
 from agent.runtable.rows.audit import By
 from agent.runtable.rows.catalog_rows import JobResources
@@ -20,7 +20,7 @@ from agent.runtable.rows.tick_rows import TickRecord
 from agent.runtable.table import Table
 from agent.runtable.ticks import followers
 from agent.runtable.ticks.schedules import STRETCHES_MAX
-from agent.service.jobs.schedule_status import TickFinder
+from agent.service.schedules.status import TickFinder
 from agent.util.timestamps import milliseconds
 from tests.leader.scheduling import Timeline, at
 from tests.runtable.builders import HOUR_MS, hook, sensor, task

@@ -12,9 +12,9 @@ from urllib.parse import parse_qsl
 import pytest
 from aiohttp import web
 
-from agent.leader.notification_payloads import SlackPost
-from agent.leader.slack_client import SlackClient
-from agent.leader.webhook_client import DeliveryResult, WebhookClient
+from agent.leader.notify.payloads import SlackPost
+from agent.leader.notify.slack import SlackClient
+from agent.leader.notify.webhook import DeliveryResult, WebhookClient
 from tests.api.harness import in_loop, prime
 from tests.leader.receivers import Handler, Receiver, apply, breaks, delivering, job, receiver, run, says, secret
 from tests.runtable.builders import mentions

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from agent.leader.timelines import previous_ms, timeline_of
+from agent.leader.schedules.timelines import previous_ms, timeline_of
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied
 from agent.runtable.rows.catalog_rows import JobResources
@@ -28,7 +28,7 @@ from agent.runtable.ticks import schedule_ticks, spared_runs, tick_record
 from agent.runtable.ticks.awaited_ticks import awaited_tick_states
 from agent.runtable.ticks.tick_results import state_of_row
 from agent.runtable.views.explain_gates import explain_gates
-from agent.service.jobs.recorded_ticks import MEANING, newest_ranges
+from agent.service.schedules.recorded_ticks import MEANING, newest_ranges
 from agent.util.timestamps import milliseconds, moment
 from tests.leader.scheduling import Timeline, at
 from tests.runtable.builders import HOUR_MS, hook, mentions, task

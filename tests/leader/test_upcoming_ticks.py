@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 
 from agent.jobspec.ticks import next_tick
-from agent.leader.due_ticks import Upcoming, spec_of
+from agent.leader.schedules.due_ticks import Upcoming, spec_of
 from agent.runtable.rows.schedule_rows import Timetable
 from agent.util.timestamps import milliseconds, moment
 

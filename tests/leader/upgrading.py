@@ -13,17 +13,17 @@ from msgspec.structs import replace
 
 from agent.jobspec import bundle
 from agent.jobspec.jobspec import JobSpec, ScheduleSpec, TaskSpec
-from agent.leader.due_ticks import spec_of
-from agent.leader.record_fills import Round
-from agent.leader.scheduler import Tick
+from agent.leader.schedules.due_ticks import spec_of
+from agent.leader.schedules.record_fills import Round
+from agent.leader.schedules.scheduler import Tick
 from agent.runtable import codec, levels
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied
 from agent.runtable.rows.catalog_rows import JobResources
 from agent.runtable.rows.model import Limits, RunState
-from agent.service.jobs.recorded_ticks import newest_ranges
+from agent.service.schedules.recorded_ticks import newest_ranges
 from agent.store.errors import BlobMissing
-from agent.store.history import History
+from agent.store.history.history import History
 from agent.store.run_records import history_row
 from agent.util.timestamps import moment
 from tests.leader.scheduling import Timeline, at

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from agent.plugins.programs.dbt_arguments import with_utc_times
-from agent.plugins.programs.dbt_packages import install_packages
-from agent.plugins.programs.dbt_task import find_project
+from agent.plugins.programs.dbt.arguments import with_utc_times
+from agent.plugins.programs.dbt.packages import install_packages
+from agent.plugins.programs.dbt.task import find_project
 from agent.plugins.programs.reporting import FAILED, WRONG_CONFIG, Failure
 from tests.plugins.attempts import Host, write
 from tests.plugins.real_packages import DBT_DUCKDB, online, online_host, outputs_of

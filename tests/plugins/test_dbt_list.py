@@ -6,7 +6,7 @@ import shlex
 
 import pytest
 
-from agent.plugins.programs.dbt_list import graph_of, selection_of
+from agent.plugins.programs.dbt.listing import graph_of, selection_of
 from agent.plugins.programs.reporting import Failure
 
 

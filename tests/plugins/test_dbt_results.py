@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from agent.plugins.programs.dbt_results import (
+from agent.plugins.programs.dbt.results import (
     Progress,
     Result,
     digest,

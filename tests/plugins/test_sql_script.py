@@ -6,18 +6,18 @@ import pytest
 import sqlglot
 
 from agent.jobspec.template import render
-from agent.plugins.programs import sql_script
 from agent.plugins.programs.reporting import WRONG_CONFIG, Failure, masked
-from agent.plugins.programs.sql_dialects import DIALECTS, OTHER, dialect_of
-from agent.plugins.programs.sql_start import packages
-from agent.plugins.programs.sql_transaction import (
+from agent.plugins.programs.sql import script as sql_script
+from agent.plugins.programs.sql.dialects import DIALECTS, OTHER, dialect_of
+from agent.plugins.programs.sql.start import packages
+from agent.plugins.programs.sql.transaction import (
     Changes,
     check_ended,
     early_pragmas,
     for_one_transaction,
     rollback_warning,
 )
-from agent.plugins.programs.sql_url import parse_url
+from agent.plugins.programs.sql.url import parse_url
 
 
 def split(text: str, file: str, backend: str) -> list[sql_script.Statement]:

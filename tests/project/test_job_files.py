@@ -11,9 +11,9 @@ import pytest
 
 from agent.jobspec.errors import Severity
 from agent.jobspec.limits import FILES_BYTES_MAX
+from agent.project.checks.offline_checks import validate
 from agent.project.folder import load_folder
-from agent.project.job_files import Packed, Packer
-from agent.project.offline_checks import validate
+from agent.project.sent_files import Packed, Packer
 from agent.store import data_dir
 from agent.store.identity import load_identity
 from tests.project.trees import write

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from agent.jobspec.errors import Severity
+from agent.project.checks.offline_checks import validate
 from agent.project.folder import load_folder
-from agent.project.offline_checks import validate
 from tests.project.trees import write
 
 PROJECT = "version: 1\nproject: {name: shop}\nnamespaces: [{name: main, job: {path: jobs}}]\n"

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from agent.project.checks.offline_checks import validate
 from agent.project.folder import load_folder
-from agent.project.offline_checks import validate
 
 KEY = "behavior.wait_for_window"
 DAILY, WEDNESDAY = "0 2 * * *", "0 3 * * 3"

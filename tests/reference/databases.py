@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.plugins.programs.sql_dialects import DIALECTS, OTHER, Dialect
+from agent.plugins.programs.sql.dialects import DIALECTS, OTHER, Dialect
 
 
 def table(_now: str) -> str:

@@ -21,7 +21,7 @@ from agent.cluster.rpc import Request
 from agent.config.sources import BY_KEY
 from agent.daemon import main as _whole_agent  # noqa: F401  loads every message
 from agent.runtable.commands import Command
-from agent.store import mirror_tables
+from agent.store.mirror import tables as mirror_tables
 from executors import base
 from tests.reference import api, keys
 from tests.reference.cli import walk

@@ -25,7 +25,7 @@ from agent.runtable.levels import NEWEST
 from agent.runtable.rows.access_rows import Access, Policy
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.rows.model import RunState
-from agent.store.history import History
+from agent.store.history.history import History
 from consensus.disk.durable_log import DurableLog
 from consensus.disk.filesystem import RealFileSystem
 from consensus.disk.wal_identity import Identity

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from agent.leader.goal_ticks import InputsAt, TickInputs
-from agent.leader.repair_reconciler import QUIET_MS, Command, Reconciler
+from agent.leader.repairs.goal_ticks import InputsAt, TickInputs
+from agent.leader.repairs.reconciler import QUIET_MS, Command, Reconciler
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied

@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from agent.jobspec.dbt_models import Model
-from agent.plugins.programs.dbt_results import Progress, Result, digest, outputs_of
+from agent.jobspec.tables.dbt_models import Model
+from agent.plugins.programs.dbt.results import Progress, Result, digest, outputs_of
 from agent.service.tables.model_results import Outputs, view_of
 
 MEANING = {"success": "built", "error": "failed", "skipped": "skipped"}

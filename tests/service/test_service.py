@@ -15,10 +15,10 @@ from agent.jobspec.jobspec import BehaviorSpec, Overlap
 from agent.runtable import commands as c
 from agent.runtable.rows.model import Limits
 from agent.service import RunRequest
-from agent.service.jobs.schedule_terms import limits_of
 from agent.service.run_diff import ChangeView
+from agent.service.schedules.terms import limits_of
 from agent.store.blobs import name_of
-from agent.store.history import RunFilter
+from agent.store.history.history import RunFilter
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.blobs import damage, lose, stored
 from tests.service.calls import CALLER, code, file, refused

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.store.history import HistoryRow
+from agent.store.history.history import HistoryRow
 
 DAY_MS = 24 * 3600 * 1000
 

@@ -9,14 +9,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from agent.store.history import History, HistoryRow
-from agent.store.mirror import (
-    Mirror,
-    MirroredAttempt,
-    MirroredInstance,
-    MirroredRun,
-    open_database,
-)
+from agent.store.history.history import History, HistoryRow
+from agent.store.mirror.mirror import Mirror, MirroredAttempt, MirroredInstance, MirroredRun, open_database
 
 TABLES = ("prime_runs", "prime_instances", "prime_attempts", "prime_fence", "prime_gaps", "prime_schema")
 NOON_MS = 1_656_936_610_010  # 2022-07-04T12:10:10.010Z

@@ -16,7 +16,7 @@ from agent.daemon.components import Components
 from agent.daemon.main import serve
 from agent.errors import ConfigError
 from agent.store import data_dir as intact
-from agent.store.history import History
+from agent.store.history.history import History
 from agent.store.identity import FILE, load_identity
 from agent.store.journal import Journal
 from tests.cli.terminal import prime

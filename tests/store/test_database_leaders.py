@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from agent.store.errors import MirrorError
-from agent.store.history import START, History, HistoryGap, HistoryRow, end_of
-from agent.store.mirror import FencedOut, Mirror, MirroredRun, Progress, open_database
+from agent.store.history.history import START, History, HistoryGap, HistoryRow, end_of
+from agent.store.mirror.mirror import FencedOut, Mirror, MirroredRun, Progress, open_database
 from tests.store.mirrors import TABLES, decode, ended, mirrored, query, step_all, url
 
 __all__ = ["url"]  # a fixture: each test runs against SQLite and PostgreSQL

@@ -18,7 +18,7 @@ from agent.store import finished_blobs
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobError
 from agent.store.finished_blobs import FinishedBlobs, Root
-from agent.store.history import START, History, HistoryRow
+from agent.store.history.history import START, History, HistoryRow
 from tests.store.history_rows import ended
 
 LAST = 40  # of the log

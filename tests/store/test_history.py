@@ -14,17 +14,10 @@ from pathlib import Path
 
 import pytest
 
-from agent.store import history_listing
 from agent.store.errors import HistoryError, HistoryFull
-from agent.store.history import (
-    START,
-    History,
-    Namespaces,
-    RunFilter,
-    decode_cursor,
-    encode_cursor,
-)
-from agent.store.history_file import used_bytes
+from agent.store.history import listing as history_listing
+from agent.store.history.file import used_bytes
+from agent.store.history.history import START, History, Namespaces, RunFilter, decode_cursor, encode_cursor
 from tests.store.history_rows import DAY_MS, ended, ids
 
 
@@ -51,7 +44,8 @@ def test_a_run_is_read_back_as_it_was_appended(history: History) -> None:
 
 def test_what_was_appended_is_there_after_the_process_is_killed(path: Path) -> None:
     script = (
-        "import os, signal, sys; from pathlib import Path; from agent.store.history import History, HistoryRow\n"
+        "import os, signal, sys; from pathlib import Path\n"
+        "from agent.store.history.history import History, HistoryRow\n"
         "h = History.open(Path(sys.argv[1]))\n"
         "h.append([HistoryRow(1, 0, 'R', 'p', 'n', 'j', 'manual', 'success', None, 'u', 1, 1, 1, 1, b'x')])\n"
         "h.set_covered(1); os.kill(os.getpid(), signal.SIGKILL)"

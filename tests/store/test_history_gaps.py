@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from agent.store.errors import HistoryError
-from agent.store.history import START, History, HistoryBatch, HistoryGap, end_of, pack
+from agent.store.history.history import START, History, HistoryBatch, HistoryGap, end_of, pack
 from tests.store.history_rows import DAY_MS, ended, ids
 
 BIG = 2**20

@@ -22,15 +22,8 @@ from pathlib import Path
 import pytest
 
 from agent.store.errors import HistoryError, MirrorError
-from agent.store.history import START, History, HistoryRow
-from agent.store.mirror import (
-    FencedOut,
-    Mirror,
-    MirroredRun,
-    Progress,
-    open_database,
-    run,
-)
+from agent.store.history.history import START, History, HistoryRow
+from agent.store.mirror.mirror import FencedOut, Mirror, MirroredRun, Progress, open_database, run
 from tests.pgbouncer import pgbouncer
 from tests.postgresql import NoDatabase, without_database
 from tests.store.mirrors import NOON_MS, TABLES, decode, ended, mirrored, query, step_all, url
@@ -338,7 +331,7 @@ def test_a_url_that_is_none_is_refused_with_what_to_give_and_without_its_passwor
 
 
 def test_postgresql_without_its_driver_says_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.store.mirror.find_spec", lambda name: None)
+    monkeypatch.setattr("agent.store.mirror.mirror.find_spec", lambda name: None)
     with pytest.raises(MirrorError, match=r"postgresql://h:1/db .*psycopg") as caught:
         open_database("postgresql://u:secret@h:1/db?password=secret")
     assert "secret" not in str(caught.value)
@@ -347,7 +340,7 @@ def test_postgresql_without_its_driver_says_what_to_install(monkeypatch: pytest.
 def test_postgresql_gets_limits_so_that_a_dead_server_does_not_hold_the_thread(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("agent.store.mirror.find_spec", lambda name: name)
+    monkeypatch.setattr("agent.store.mirror.mirror.find_spec", lambda name: name)
     database = open_database("postgres://u@h/db?connect_timeout=3")
     assert database.database == "postgresql://u@h/db?connect_timeout=3"
     assert "connect_timeout" not in database.connect_params
@@ -360,8 +353,8 @@ WRITER = """
 import os, signal, sys
 from pathlib import Path
 sys.path[:0] = sys.argv[1].split(os.pathsep)
-from agent.store.mirror import Mirror, MirroredAttempt, MirroredInstance, MirroredRun
-from agent.store.history import History
+from agent.store.mirror.mirror import Mirror, MirroredAttempt, MirroredInstance, MirroredRun
+from agent.store.history.history import History
 from dataclasses import replace
 die_at, steps, url, path = int(sys.argv[4]), int(sys.argv[5]), sys.argv[3], Path(sys.argv[2])
 decoded = 0
@@ -454,7 +447,7 @@ class Watched(logging.Handler):
 
 @pytest.fixture
 def watch() -> Iterator[Callable[[], Watched]]:
-    logger = logging.getLogger("agent.store.mirror")
+    logger = logging.getLogger("agent.store.mirror.mirror")
     made: list[Watched] = []
 
     def make() -> Watched:
@@ -568,7 +561,7 @@ def test_the_backoff_grows_to_its_cap(history: History, tmp_path: Path, monkeypa
                 asyncio.current_task().cancel()  # type: ignore[union-attr]  # it runs in a task
             await sleep(0)
 
-        monkeypatch.setattr("agent.store.mirror.asyncio.sleep", count)
+        monkeypatch.setattr("agent.store.mirror.mirror.asyncio.sleep", count)
         await run(mirror, history, asyncio.Event(), generation=1, term=1, backoff_first_s=1, backoff_max_s=5)
 
     with pytest.raises(asyncio.CancelledError):

@@ -8,8 +8,8 @@ from urllib.parse import urlsplit
 import pytest
 
 from agent.store.errors import MirrorError
-from agent.store.history import History
-from agent.store.mirror import Mirror, open_database
+from agent.store.history.history import History
+from agent.store.mirror.mirror import Mirror, open_database
 from tests.store.mirrors import decode, query, step_all, url
 
 __all__ = ["url"]

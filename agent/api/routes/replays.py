@@ -22,7 +22,7 @@ from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.replay_rows import Progress, Replay, ReplayJob
 from agent.service import ReplayRequest
 from agent.service.auth.reach import Reach
-from agent.service.submit.replays import AcceptedReplay, Replays
+from agent.service.replays.replays import AcceptedReplay, Replays
 from agent.util.timestamps import moment
 
 

@@ -12,7 +12,7 @@ from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Route, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
-from agent.service.jobs.schedule_status import State
+from agent.service.schedules.status import State
 from agent.util.timestamps import moment
 
 

@@ -14,7 +14,7 @@ from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.schedule_rows import Timetable
 from agent.service.board.day_grid import JobFilter
 from agent.service.board.replay_grid import ReplayGrid
-from agent.service.jobs.recorded_ticks import MEANING, TickRange
+from agent.service.schedules.recorded_ticks import MEANING, TickRange
 from agent.util.timestamps import milliseconds, moment
 
 PAGE: Final = 100  # jobs and days of a replay's grid

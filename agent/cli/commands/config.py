@@ -107,7 +107,7 @@ def _part_faults(config: AgentConfig) -> Iterator[Fault]:
 
 
 def _check_database(url: str) -> None:
-    from agent.store.mirror import open_database  # only an agent with a database needs its libraries
+    from agent.store.mirror.mirror import open_database  # only an agent with a database needs its libraries
 
     open_database(url)
 

@@ -154,7 +154,7 @@ def _with_dags(project: str, folder: Path) -> str:
 
 def _place_for(root: Path, tasks: list[str]) -> tuple[str, str]:
     """Return the name of an existing project and the folder of its first namespace. Exits if a job would not work."""
-    from agent.project.offline_checks import has_job
+    from agent.project.checks.offline_checks import has_job
 
     folder = open_folder(root)
     assert folder.project is not None

@@ -218,9 +218,9 @@ def _adhoc(client: Client, file: Path, project: str | None) -> tuple[dict[str, A
     """Return a spec from a file of any name, the namespace and the project that contain it, and its config's names."""
     from agent.cli.project.plugin_files import refuse_unapplied
     from agent.jobspec.errors import has_errors
+    from agent.project.checks.offline_checks import names_of_config
     from agent.project.folder import Folder, load_folder, load_project
     from agent.project.layout import find_folder
-    from agent.project.offline_checks import names_of_config
 
     if file.suffix == ".py":
         fail(f"--file runs a YAML spec; apply the jobs of {file}, or run one here with `prime job exec NAME`", USAGE)
@@ -434,10 +434,10 @@ def validate(where: Path) -> None:
     """Check the jobs and tests of a project folder, of any other folder, or in one file. Needs no agent."""
     from agent.cli.project.dag_report import dag_report, dag_summary
     from agent.jobspec.errors import Severity
+    from agent.project.checks.offline_checks import Report, jobs_below
+    from agent.project.checks.offline_checks import validate as check
     from agent.project.environments import read_environments
     from agent.project.folder import load_folder
-    from agent.project.offline_checks import Report, jobs_below
-    from agent.project.offline_checks import validate as check
     from agent.testing.case_files import SUFFIX, read_tests
 
     folder = in_environment(load_folder(where))
@@ -501,7 +501,7 @@ def compile_(
     from agent.jobspec.render.resources import run_resources, with_declared
     from agent.jobspec.render.template_context import rfc3339
     from agent.jobspec.template_lookups import MASK, Masked
-    from agent.project import offline_checks
+    from agent.project.checks import offline_checks
 
     interval = interval_of(since, until)
     folder, job, bundle = local_run(name, interval, asset, config, param)

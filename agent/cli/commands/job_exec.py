@@ -86,7 +86,7 @@ def exec_(
     from agent.jobspec.python_calls import DAG_ROLE
     from agent.jobspec.render.template_context import rfc3339
     from agent.project.airflow.jobs import EARLIER_FILE
-    from agent.project.offline_checks import packed_files
+    from agent.project.checks.offline_checks import packed_files
 
     moment = read_moment(at or "0s", "--at").replace(microsecond=0)
     folder, job, bundle = local_run(name, interval_of(since, until), asset, config, param)
@@ -221,7 +221,7 @@ def _item(
     """Return the name under which an instance runs, and its value of `for_each` as JSON if it has one."""
     from agent.jobspec.instances import has_items
     from agent.jobspec.render.for_each import items_of
-    from agent.project.offline_checks import placed_problems
+    from agent.project.checks.offline_checks import placed_problems
 
     if not has_items(bundle.job, instance):
         if text is not None:
@@ -274,7 +274,7 @@ def _render(
     from agent.jobspec.render.compile import compile_instance, with_secrets_apart
     from agent.jobspec.template_lookups import Masked
     from agent.plugins import with_shipped
-    from agent.project.offline_checks import placed_problems
+    from agent.project.checks.offline_checks import placed_problems
 
     named = environment.secrets if environment is not None else {}
     values = {name: one if isinstance(one, str) else os.environ.get(one.name) for name, one in named.items()}

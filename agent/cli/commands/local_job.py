@@ -35,7 +35,7 @@ def local_run(
     """Return a job of the current folder, and the bundle that `job run` would make of it with these options."""
     from agent.jobspec.files import params
     from agent.jobspec.intervals import on_clock_of_window
-    from agent.project import offline_checks
+    from agent.project.checks import offline_checks
 
     folder, job, spec = find(name)
     job, spec = _changed(job, spec, config, assets_of(asset))
@@ -71,7 +71,7 @@ def _changed(
     """Return a job with other values of the task's config and other assets, as `job run` changes them for one run."""
     from agent.jobspec.bundle import check_asset_names
     from agent.jobspec.instances import with_config
-    from agent.project.offline_checks import names_of_config
+    from agent.project.checks.offline_checks import names_of_config
 
     try:
         check_asset_names(job.file.assets, assets)
@@ -83,8 +83,8 @@ def _changed(
 
 def find(name: str) -> tuple[Folder, FolderJob, JobSpec]:
     """Return a job of the current project folder. Errors elsewhere in the folder do not matter."""
+    from agent.project.checks.offline_checks import NoSuchJob, find_job
     from agent.project.folder import load_folder
-    from agent.project.offline_checks import NoSuchJob, find_job
 
     folder = in_environment(load_folder(Path()))
     if folder.project is None:
@@ -109,7 +109,7 @@ def _with_ticks(folder: Folder, spec: JobSpec) -> JobSpec:
 def checked(folder: Folder, work: Callable[[], T]) -> T:
     """Run `work`, which uses a spec. If the spec has errors, print them and exit with code 1."""
     from agent.jobspec.errors import Severity, SpecError
-    from agent.project.offline_checks import folder_problems
+    from agent.project.checks.offline_checks import folder_problems
 
     try:
         return work()

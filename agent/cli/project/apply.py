@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from agent.client import ApiPath, Client
     from agent.jobspec.jobspec import JobSpec
     from agent.project.folder import Folder, FolderJob
-    from agent.project.job_files import Packed
+    from agent.project.sent_files import Packed
 
 APPLY_BATCH_BYTES: Final = 24 * 1024 * 1024  # size of one request
 ARCHIVES_BATCH_BYTES: Final = 40 * 1024 * 1024  # in addition, if the agent lacks all of them
@@ -90,7 +90,7 @@ def _specs(jobs: Sequence[FolderJob], selection: Selection) -> list[dict[str, An
 
 def _add_input_warnings(responses: Sequence[dict[str, Any]], selection: Selection) -> None:
     """Add the warnings about missing files to the last response. An agent cannot see the folder."""
-    from agent.project.task_inputs import has_loose_checks, input_warnings
+    from agent.project.checks.task_inputs import has_loose_checks, input_warnings
 
     for job in selection.jobs:
         unchanged = selection.unchanged.get(job.file.path)
@@ -209,7 +209,7 @@ def _with_advice(error: Refused, client: Client, folder: Folder, jobs: Sequence[
 
 def _plugins_named(jobs: Sequence[FolderJob]) -> dict[tuple[str, str], str]:
     """Return the plugins that these jobs name, by the (file, key) that names them."""
-    from agent.project.offline_checks import plugins_named
+    from agent.project.checks.offline_checks import plugins_named
 
     return _names_by_position(jobs, plugins_named)
 

@@ -18,10 +18,10 @@ from agent.cli.terminal import formatting
 from agent.client import Client
 from agent.client_errors import Refused
 from agent.jobspec.errors import Problem, Severity, has_errors
+from agent.project.checks.offline_checks import duplicate_names, folder_problems
 from agent.project.environments import DEV, enter, read_environments
 from agent.project.folder import Folder, FolderJob, entries_of, load_folder, load_project
 from agent.project.layout import ENVIRONMENTS_FILE, PROJECT_FILE
-from agent.project.offline_checks import duplicate_names, folder_problems
 from agent.project.requests import project_body
 from agent.project.watch import Watch, project_paths
 

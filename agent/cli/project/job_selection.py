@@ -64,7 +64,7 @@ class Selection:
     def errors(self) -> list[dict[str, Any]]:
         """Return the errors that `job validate` finds, without the plugins that only an agent may have."""
         from agent.jobspec.errors import Severity
-        from agent.project.offline_checks import validate
+        from agent.project.checks.offline_checks import validate
 
         suspects = self.suspects()
         with Progress("checking jobs", len(suspects)) as progress:
@@ -178,7 +178,7 @@ def _unchanged(client: Client, selection: Selection, *, is_plan: bool) -> Iterat
 
 def _refuse_errors(selection: Selection, where: Path) -> None:
     from agent.jobspec.errors import has_errors
-    from agent.project.offline_checks import duplicate_names, files_problems, folder_problems, with_models
+    from agent.project.checks.offline_checks import duplicate_names, files_problems, folder_problems, with_models
 
     folder, changed = selection.folder, selection.changed
     problems = folder_problems(folder)

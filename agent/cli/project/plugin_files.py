@@ -13,9 +13,9 @@ from agent.client_errors import Refused
 from agent.jobspec.files.instance import INSTANCE_EXPECTED, INSTANCE_NAME
 from agent.jobspec.files.plugin import BUILTIN
 from agent.plugins import FILE_PREFIX, program_file, shipped, shipped_files
+from agent.project.checks.offline_checks import plugins_named
 from agent.project.folder import Folder, FolderJob
 from agent.project.layout import PLUGINS
-from agent.project.offline_checks import plugins_named
 
 
 def copy_shipped(folder: Folder, name: str, new_name: str) -> list[Path]:

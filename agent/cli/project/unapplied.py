@@ -65,7 +65,7 @@ def note_difference(client: Client, project: str, name: str) -> None:
         return  # other refusals are reported for the run itself
     if plan["name"] != name or plan["effect"] != "changed":
         return
-    from agent.jobspec.dbt_models import ASSET as MODELS
+    from agent.jobspec.tables.dbt_models import ASSET as MODELS
 
     names = [*(change["what"] for change in plan["changes"]), *plan["texts"]]
     if names != [f"assets/{MODELS}"]:

@@ -22,7 +22,7 @@ from agent.jobspec.yaml_document import Sequence as SequenceNode
 from agent.util.table_names import WILDCARD
 
 if TYPE_CHECKING:
-    from agent.jobspec.sql_tables import Table
+    from agent.jobspec.tables.sql_tables import Table
 
 KEY: Final = "asset_parsers"
 CACHED_MAX: Final = 20_000
@@ -111,7 +111,9 @@ def read_parser(reader: Reader, key: str) -> AssetParser:
         dialect_env=reader.string("dialect_env", "") or msgspec.UNSET,
     )
     if key not in _OPTIMUS and key != _SHIPPED_DIALECT:
-        from agent.jobspec.sql_tables import unknown_dialect  # imported late: it takes a while, and few plugins need it
+        from agent.jobspec.tables.sql_tables import (
+            unknown_dialect,  # imported late: it takes a while, and few plugins need it
+        )
 
         if (message := unknown_dialect(dialect)) is not None:
             reader.problem("", f"{message}; Optimus' parsers are bq and maxcompute")
@@ -213,7 +215,7 @@ def _with_dialect(parser: AssetParser, config: Mapping[str, str], problems: Prob
     dialect = config.get(parser.dialect_env, "").strip().lower() if parser.dialect_env else ""
     if not dialect:
         return parser
-    from agent.jobspec.sql_tables import unknown_dialect  # imported late: it takes a while, and few jobs need it
+    from agent.jobspec.tables.sql_tables import unknown_dialect  # imported late: it takes a while, and few jobs need it
 
     if (message := unknown_dialect(dialect)) is None:
         return replace(parser, dialect=dialect)
@@ -222,7 +224,7 @@ def _with_dialect(parser: AssetParser, config: Mapping[str, str], problems: Prob
 
 
 def _read(parser: AssetParser, table: Table, config: Mapping[str, str]) -> Read:
-    from agent.jobspec.sql_tables import name_rules  # imported late: it takes a while, and few jobs need it
+    from agent.jobspec.tables.sql_tables import name_rules  # imported late: it takes a while, and few jobs need it
 
     rules = name_rules(parser.dialect)
     *before, last = table.parts
@@ -358,7 +360,10 @@ def _known_tables(text: str, dialect: str) -> Tables:
 
 
 def _tables(text: str, dialect: str) -> Tables:
-    from agent.jobspec.sql_tables import SqlError, reading_of  # imported late: it takes a while, and few jobs need it
+    from agent.jobspec.tables.sql_tables import (  # imported late: it takes a while, and few jobs need it
+        SqlError,
+        reading_of,
+    )
 
     try:
         return *reading_of(text, dialect), ""

@@ -1,8 +1,8 @@
 """The reader of `job.yaml`: from text to a `JobSpec` and all its problems.
 
 `parse_job` reads a job with the `this.yaml` files above it. `agent.jobspec.jobspec` has the types,
-`agent.jobspec.files.job_dump` writes a job as YAML, and `agent.jobspec.job_checks` has the checks that need plugins or
-presets.
+`agent.jobspec.files.job_dump` writes a job as YAML, and `agent.jobspec.checks.job_checks` has the checks that need
+plugins or presets.
 """
 
 from __future__ import annotations

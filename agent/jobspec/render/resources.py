@@ -12,7 +12,6 @@ from datetime import datetime, timedelta
 from functools import cache
 from typing import Final
 
-from agent.jobspec import dbt_models
 from agent.jobspec.bundle import Bundle, spec_of
 from agent.jobspec.errors import Problem, Severity, SpecError
 from agent.jobspec.files.asset_parsers import NAME_CHARACTERS_MAX, RUN_VALUE, Read, Sources, sources_of
@@ -21,6 +20,7 @@ from agent.jobspec.jobspec import HookSpec, StepSpec, TaskSpec
 from agent.jobspec.render import for_each
 from agent.jobspec.render.compile import STEPS_MAX, Compiled, raw_config, render_instance, spec_file
 from agent.jobspec.render.declared_tables import Named, declared_tables, declares_tables
+from agent.jobspec.tables import dbt_models
 from agent.jobspec.template import Budget
 from agent.jobspec.template.errors import ValueRefused
 from agent.jobspec.template_lookups import MASK, TaskOutputs

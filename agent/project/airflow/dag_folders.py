@@ -22,8 +22,8 @@ from agent.project.airflow.facts import Dag, Facts
 from agent.project.airflow.jobs import DEFAULTS, PLUGIN, Translation
 from agent.project.airflow.secrets import VARIABLE, secret_name
 from agent.project.children import ChildFailed
-from agent.project.job_files import Packer
 from agent.project.jobs_files import Defined, as_yaml
+from agent.project.sent_files import Packer
 
 IMPORT_S: Final = 900.0  # of a whole folder; Airflow limits each file
 _START: Final = "import sys; sys.path[0] = sys.argv.pop(1); from programs.airflow.reader import main; main()"

@@ -1,4 +1,4 @@
-"""The changes of schedules, for the leader's agenda (`agent/leader/agenda.py`), and the runs that catch up.
+"""The changes of schedules, for the leader's agenda (`agent/leader/schedules/agenda.py`), and the runs that catch up.
 
 The agenda would otherwise have to look at every schedule after each command.
 """

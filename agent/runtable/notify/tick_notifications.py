@@ -6,8 +6,8 @@ Missed ticks are notified at once, to the channels of the job's failures. The no
 an incident in PagerDuty, which a replay of the whole range resolves.
 
 A deadline that counts from a tick is one of the tick's run (`sla.py`). If there is no run, whatever the reason, the
-leader notices that the deadline has passed (`agent/leader/tick_deadlines.py`). A run that is created later does not
-notify of the same deadline again.
+leader notices that the deadline has passed (`agent/leader/schedules/tick_deadlines.py`). A run that is created later
+does not notify of the same deadline again.
 """
 
 from __future__ import annotations

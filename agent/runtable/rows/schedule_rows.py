@@ -1,7 +1,7 @@
 """The rows of schedules: when each job is due, whether its schedule runs, and the ticks that got no run.
 
 The table stores when a job is due as the user wrote it. Only the leader computes ticks, because the time zone databases
-of two hosts can differ (`agent/leader/due_ticks.py`).
+of two hosts can differ (`agent/leader/schedules/due_ticks.py`).
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ from agent.service.auth.rights import ALL, Rights
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.queries import Queries
-from agent.service.submit.replay_request import ReplayRequest, range_of, text_of
+from agent.service.replays.request import ReplayRequest, range_of, text_of
 from agent.util.text import listed
 from agent.util.timestamps import milliseconds
 

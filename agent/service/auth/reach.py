@@ -12,7 +12,7 @@ from agent.runtable.rows.grant_rows import Grant
 from agent.runtable.table import Table
 from agent.service.auth.rights import Rights
 from agent.service.context import not_found
-from agent.store.history import Namespaces
+from agent.store.history.history import Namespaces
 from agent.util.text import listed
 
 NAMED_MAX: Final = 10  # jobs in a note

@@ -21,12 +21,12 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
-from agent.service.jobs.recorded_ticks import TickRange, ranges_within
 from agent.service.jobs.schedules import LOOKED_AT_MAX, SLICE, Schedules
-from agent.service.jobs.undecided_ticks import EARLIER
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problems import Problems
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks
+from agent.service.schedules.recorded_ticks import TickRange, ranges_within
+from agent.service.schedules.undecided_ticks import EARLIER
 from agent.service.submit.gates import timing_of
 from agent.store.errors import BlobError
 from agent.util.timestamps import milliseconds, moment

@@ -25,12 +25,12 @@ from agent.runtable.ticks.tick_runs import tick_run
 from agent.runtable.views.run_progress import LATE_MS, Progress, late_from_ms, progress_of
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
-from agent.service.jobs.schedule_status import INVALID, ScheduleStatus, TickFinder
 from agent.service.problems.open_ticks import OpenKind
 from agent.service.problems.problems import Problems
 from agent.service.problems.survey import Census, total
-from agent.store.history import START, HistoryGap
-from agent.store.history_summaries import RunSummary
+from agent.service.schedules.status import INVALID, ScheduleStatus, TickFinder
+from agent.store.history.history import START, HistoryGap
+from agent.store.history.summaries import RunSummary
 
 RECENT: Final = 20  # runs of a job
 SLICE: Final = 50  # jobs before other requests get their turn

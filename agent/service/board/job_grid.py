@@ -15,7 +15,7 @@ from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.problems.run_causes import cause
 from agent.service.queries import LIST_MAX, Queries
-from agent.store.history import RunFilter, encode_cursor
+from agent.store.history.history import RunFilter, encode_cursor
 
 PAGES_MAX: Final = 10  # of runs that are read to find some that no replay has created
 

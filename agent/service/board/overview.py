@@ -24,7 +24,7 @@ from agent.service.context import Context
 from agent.service.problems.problems import Problems
 from agent.service.problems.run_causes import cause
 from agent.service.queries import Queries, listing_scopes, unfinished_runs
-from agent.store.history import RunFilter
+from agent.store.history.history import RunFilter
 from agent.util.pacing import paced
 from agent.util.timestamps import moment
 

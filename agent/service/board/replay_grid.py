@@ -18,8 +18,8 @@ from agent.runtable.ticks.tick_runs import run_state, tick_run
 from agent.runtable.views.run_progress import progress_of
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
+from agent.service.replays.replays import Replays
 from agent.service.submit.gates import replayed_timeline
-from agent.service.submit.replays import Replays
 from agent.util.pacing import in_slices
 from agent.util.timestamps import moment
 

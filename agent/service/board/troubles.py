@@ -14,7 +14,6 @@ from agent.runtable.views.explain import explain
 from agent.runtable.views.run_progress import Progress
 from agent.service.auth.reach import Reach
 from agent.service.board.job_board import STATES, JobRow, JobState
-from agent.service.jobs.schedule_status import with_wait
 from agent.service.problems.endings import EndedRun, Endings
 from agent.service.problems.open_ticks import OpenKind
 from agent.service.problems.reports import cause_of
@@ -22,6 +21,7 @@ from agent.service.problems.survey import Survey
 from agent.service.problems.tick_ranges import UNFINISHED, job_of
 from agent.service.problems.wait_graph import UNREAD, WaitGraph
 from agent.service.problems.waits import holders_of, is_stuck
+from agent.service.schedules.status import with_wait
 from agent.util.pacing import Steps
 from agent.util.timestamps import timestamp
 

@@ -18,7 +18,7 @@ from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.jobs import job_links
 from agent.service.jobs.job_validation import invalid, placed
-from agent.service.jobs.schedule_terms import followed_key
+from agent.service.schedules.terms import followed_key
 
 ENTANGLED: Final = (
     "more than 1000 dependencies form circles of jobs that read from each other, and it does not wait for them"

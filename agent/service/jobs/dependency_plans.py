@@ -11,9 +11,9 @@ from typing import Final
 import msgspec
 
 from agent.errors import Refusal
+from agent.jobspec.checks.dry_run import trial_time
 from agent.jobspec.errors import PluginError
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.render.dry_run import trial_time
 from agent.jobspec.render.resources import tried_resources
 from agent.project.resource_rows import resource_row
 from agent.runtable.indexes.dependencies import JobKey
@@ -26,7 +26,7 @@ from agent.runtable.rows.schedule_rows import ScheduleTerms
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.jobs.dependencies import CROWDED, ENTANGLED, dependency_rows, is_crowded, job_key, relative_name
 from agent.service.jobs.job_validation import Scope
-from agent.service.jobs.schedule_terms import terms_of
+from agent.service.schedules.terms import terms_of
 
 
 class _Draft(FrozenRow, frozen=True):

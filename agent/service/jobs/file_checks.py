@@ -6,13 +6,13 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from agent.jobspec.checks.job_checks import check_files, relocate
 from agent.jobspec.errors import Problem
 from agent.jobspec.file_archive import Listing
 from agent.jobspec.file_entries import KEY
 from agent.jobspec.files.job import ParsedJob
 from agent.jobspec.files.plugin import Plugin
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.job_checks import check_files, relocate
 from agent.jobspec.yaml_document import shorten
 from agent.service.context import JobFile
 from agent.service.file_archives import FileArchives

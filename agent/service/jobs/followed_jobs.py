@@ -6,11 +6,11 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from itertools import chain
 
+from agent.jobspec.checks.job_checks import without_schedule
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.job_checks import without_schedule
 from agent.jobspec.render.compile import spec_file
-from agent.leader.timelines import FOLLOWED_MAX
+from agent.leader.schedules.timelines import FOLLOWED_MAX
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.table import Table
@@ -20,8 +20,8 @@ from agent.service.auth.reach import UNLIMITED, Reach, ask_owner, namespace_of
 from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import placed
 from agent.service.jobs.schedule_notes import NAMED_MAX
-from agent.service.jobs.schedule_status import INVALID, TickFinder
-from agent.service.jobs.schedule_terms import followed_key
+from agent.service.schedules.status import INVALID, TickFinder
+from agent.service.schedules.terms import followed_key
 from agent.util.pacing import Steps
 from agent.util.text import listed
 

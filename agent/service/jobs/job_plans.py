@@ -18,7 +18,7 @@ from agent.jobspec.files.job_dump import plain_job
 from agent.jobspec.files.project import runs_elsewhere
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec
-from agent.leader.due_ticks import Upcoming
+from agent.leader.schedules.due_ticks import Upcoming
 from agent.runtable.rows.catalog_rows import Job, Namespace, Project, Role
 from agent.runtable.rows.model import TableImage
 from agent.runtable.rows.schedule_rows import ScheduleTerms
@@ -42,10 +42,10 @@ from agent.service.jobs.followed_jobs import all_stranded
 from agent.service.jobs.job_parser import JobParser, parser_of
 from agent.service.jobs.job_validation import Scope, invalid, scope_of
 from agent.service.jobs.name_owners import refuse_foreign_names
-from agent.service.jobs.schedule_changes import ScheduleChangeView, schedule_changes, ticks_with_data
-from agent.service.jobs.schedule_status import TickFinder
-from agent.service.jobs.schedule_terms import terms_of
 from agent.service.run_diff import NO_TEXT, unified
+from agent.service.schedules.changes import ScheduleChangeView, schedule_changes, ticks_with_data
+from agent.service.schedules.status import TickFinder
+from agent.service.schedules.terms import terms_of
 from agent.store.blobs import name_of
 from agent.store.errors import BlobError
 from agent.util.pacing import paced

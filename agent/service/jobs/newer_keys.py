@@ -9,12 +9,12 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from agent.jobspec.dbt_models import listed_tasks
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import ParamType
 from agent.jobspec.python_calls import calls_function
 from agent.jobspec.render.declared_tables import declares_tables
 from agent.jobspec.render.notifications import targets_of
+from agent.jobspec.tables.dbt_models import listed_tasks
 from agent.runtable import levels
 from agent.runtable.rows.notification_rows import EventKind
 from agent.service.context import Context

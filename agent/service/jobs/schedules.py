@@ -31,13 +31,13 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import refuse_circle, relative_name
 from agent.service.jobs.followed_jobs import follower_notes, stranded
 from agent.service.jobs.name_owners import refuse_foreign_names
-from agent.service.jobs.recorded_ticks import TickRange, newest_ranges
 from agent.service.jobs.schedule_notes import NAMED_MAX, first_ticks
-from agent.service.jobs.schedule_statistics import ScheduleStatistics
-from agent.service.jobs.schedule_status import ScheduleStatus, State, TickFinder, state_of, ticks_after, with_wait
-from agent.service.jobs.schedule_terms import terms_of
 from agent.service.queries import Queries
-from agent.store.history import Namespaces, RunFilter
+from agent.service.schedules.recorded_ticks import TickRange, newest_ranges
+from agent.service.schedules.statistics import ScheduleStatistics
+from agent.service.schedules.status import ScheduleStatus, State, TickFinder, state_of, ticks_after, with_wait
+from agent.service.schedules.terms import terms_of
+from agent.store.history.history import Namespaces, RunFilter
 from agent.util.text import listed
 
 LOOKED_AT_MAX: Final = 10_000  # schedules in one request of a list

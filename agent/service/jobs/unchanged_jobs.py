@@ -14,8 +14,8 @@ from agent import __version__
 from agent.errors import Refusal
 from agent.jobspec.errors import Problem
 from agent.jobspec.jobspec import JobSpec
+from agent.project.checks.task_inputs import lacks_inputs
 from agent.project.job_digests import job_digest, text_digest
-from agent.project.task_inputs import lacks_inputs
 from agent.runtable.indexes.dependencies import awaited_jobs
 from agent.runtable.rows.catalog_rows import Job, Namespace, Project
 from agent.service.context import Context, JobFile

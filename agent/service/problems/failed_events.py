@@ -21,7 +21,7 @@ from agent.service.problems.problem_views import FailedEventView
 from agent.service.problems.problems import PATIENCE_S, SHARE, Kept
 from agent.service.problems.scopes import Scope
 from agent.service.queries import Queries
-from agent.store.history import RunFilter
+from agent.store.history.history import RunFilter
 from agent.util.timestamps import moment
 
 READ_MAX: Final = 10_000  # of the newest failed runs of events, closed or not (P12)

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from agent.leader.due_ticks import Upcoming
+from agent.leader.schedules.due_ticks import Upcoming
 from agent.runtable.indexes import sla
 from agent.runtable.rows.model import (
     INSTANCE_SUCCESSFUL,
@@ -35,10 +35,10 @@ from agent.runtable.ticks import job_names, schedule_ticks
 from agent.runtable.ticks.awaited_ticks import missed_range
 from agent.runtable.ticks.job_names import followed_jobs
 from agent.runtable.ticks.replay_ticks import has_had_run, is_ahead, key_of
-from agent.service.jobs.undecided_ticks import UNINTENDED, reasons, stopped
 from agent.service.problems.job_needs import ON_PURPOSE, Needs
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, Timelines, job_of, one_tick
 from agent.service.problems.waits import holders_of, is_stuck
+from agent.service.schedules.undecided_ticks import UNINTENDED, reasons, stopped
 
 UNFINISHED_MAX: Final = 5000  # ticks of one range that are looked at, the newest (P12)
 

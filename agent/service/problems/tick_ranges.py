@@ -10,8 +10,8 @@ import msgspec
 
 from agent.jobspec.tick_deadlines import deadline_of
 from agent.jobspec.timeline import Timeline
-from agent.leader.due_ticks import spec_of
-from agent.leader.timelines import timeline_of
+from agent.leader.schedules.due_ticks import spec_of
+from agent.leader.schedules.timelines import timeline_of
 from agent.runtable.rows.schedule_rows import Timetable
 from agent.runtable.rows.tick_rows import FOR_EVER, UNDER_WAY, TickState
 from agent.runtable.table import Table

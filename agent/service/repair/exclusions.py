@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from agent.leader.goal_ticks import TickInputs
+from agent.leader.repairs.goal_ticks import TickInputs
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, WhenDisabled
@@ -26,11 +26,11 @@ from agent.runtable.ticks.tick_data import awaited, has_newer_data, is_stale
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.auth.reach import ask_owner
 from agent.service.jobs.dependencies import relative_name
-from agent.service.jobs.undecided_ticks import UNINTENDED, stopped
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.tick_ranges import job_of, one_tick
 from agent.service.repair.plan import ELSEWHERE, Hold, LeftOut, PlannedJob, PlannedTick, RepairPlan
 from agent.service.repair.request import Rules, Selection
+from agent.service.schedules.undecided_ticks import UNINTENDED, stopped
 from agent.util.timestamps import timestamp
 
 ONLY_NAMED: Final = {

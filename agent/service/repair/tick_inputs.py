@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from agent.jobspec.data_windows import read_ticks
-from agent.leader.goal_ticks import TickInputs
+from agent.leader.repairs.goal_ticks import TickInputs
 from agent.runtable.rows.gate_rows import GateKind, GatePlan
 from agent.service.submit.gates import INLINE_TICKS_MAX, Upstreams, gates_at
 from agent.util.timestamps import moment

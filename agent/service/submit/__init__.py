@@ -1,1 +1,1 @@
-"""The use cases that create runs: by request, by schedule and by replay."""
+"""The use cases that create runs: by request, by schedule and by webhook."""

@@ -18,9 +18,9 @@ from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.timeline import Timeline
-from agent.leader.scheduler import Tick, Unrunnable
-from agent.leader.tick_deadlines import without_superseded
-from agent.leader.timelines import FOLLOWED_MAX, timeline_of
+from agent.leader.schedules.scheduler import Tick, Unrunnable
+from agent.leader.schedules.tick_deadlines import without_superseded
+from agent.leader.schedules.timelines import FOLLOWED_MAX, timeline_of
 from agent.runtable import commands as c
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.access_rows import Policy

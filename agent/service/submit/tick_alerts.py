@@ -5,7 +5,7 @@ from __future__ import annotations
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.files import params
-from agent.leader.scheduler import Tick
+from agent.leader.schedules.scheduler import Tick
 from agent.runtable import commands as c
 from agent.runtable.rows.model import Origin
 from agent.service.context import Context

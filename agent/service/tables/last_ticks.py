@@ -9,13 +9,13 @@ from typing import Final
 from agent.runtable.rows.model import NEVER, RUN_UNSUCCESSFUL, Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.service.auth.reach import Reach
-from agent.service.jobs.recorded_ticks import MEANING, TickRange, ranges_within
-from agent.service.jobs.undecided_ticks import EARLIER
 from agent.service.problems.endings import Ending, Endings
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problems import PATIENCE_S
 from agent.service.problems.run_causes import cause
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
+from agent.service.schedules.recorded_ticks import MEANING, TickRange, ranges_within
+from agent.service.schedules.undecided_ticks import EARLIER
 from agent.service.tables.progress import DataEnds, end_of
 from agent.service.tables.row_counts import TickRuns
 from agent.service.tables.views import TableTickView

@@ -7,8 +7,8 @@ import logging
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from agent.jobspec import dbt_models
-from agent.jobspec.dbt_models import Model
+from agent.jobspec.tables import dbt_models
+from agent.jobspec.tables.dbt_models import Model
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.problems.tick_ranges import job_of

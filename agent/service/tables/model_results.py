@@ -1,4 +1,4 @@
-"""What the newest attempt of a dbt job has made of a model, by the outputs of `plugins/programs/dbt_results.py`."""
+"""What the newest attempt of a dbt job has made of a model, by the outputs of `plugins/programs/dbt/results.py`."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from typing import Final
 import msgspec
 
 from agent.errors import Refusal
-from agent.jobspec import dbt_models
-from agent.jobspec.dbt_models import Model
+from agent.jobspec.tables import dbt_models
+from agent.jobspec.tables.dbt_models import Model
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import Attempt, Run
 from agent.service.context import Context
 from agent.service.queries import Queries
 from agent.service.tables.views import ModelView
 from agent.store.errors import BlobError
-from agent.store.history_listing import RunFilter
+from agent.store.history.listing import RunFilter
 from agent.util.pacing import in_slices
 
 log = logging.getLogger(__name__)

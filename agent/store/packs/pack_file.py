@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from agent.store.history_file import transaction, used_bytes
+from agent.store.history.file import transaction, used_bytes
 from agent.util.files import sync_directory
 
 log = logging.getLogger(__name__)

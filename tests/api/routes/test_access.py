@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from agent.leader.scheduler import Tick, Unrunnable
+from agent.leader.schedules.scheduler import Tick, Unrunnable
 from agent.project.job_digests import job_digest
 from agent.runtable import commands as c
 from agent.runtable.rows.access_rows import client_secret_key

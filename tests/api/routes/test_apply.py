@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from agent.jobspec.render import dry_run
+from agent.jobspec.checks import dry_run
 from agent.jobspec.render.compile import Rendering, render_instance
 from agent.service.jobs import catalog
 from tests.api.harness import Prime, in_loop, job_yaml, prime

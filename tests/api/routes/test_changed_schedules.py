@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from agent.leader.scheduler import Tick
+from agent.leader.schedules.scheduler import Tick
 from agent.runtable import commands as c
 from agent.runtable.rows.tick_rows import TickState
 from agent.util.timestamps import milliseconds, moment

@@ -17,7 +17,7 @@ from agent.cluster.membership import Contact, MemberContacts
 from agent.runtable import commands as c
 from agent.runtable.rows.model import Origin
 from agent.service import Caller, RunRequest
-from agent.store.mirror import MirrorStatus
+from agent.store.mirror.mirror import MirrorStatus
 from agent.worker.engine_retry import retry_until_answered
 from executors.errors import EngineUnreachable, ExecutorError
 from tests import certificates

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from agent.leader.scheduler import run_schedules
+from agent.leader.schedules.scheduler import run_schedules
 from agent.runtable.views import run_progress
 from agent.service.board import job_board, overview
 from agent.service.problems import problems

@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from agent.service.submit import replay_plans, replays
+from agent.service.replays import plans as replay_plans
+from agent.service.replays import replays
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.api.replays import PLANS, REPLAYS, ran
 

@@ -18,7 +18,7 @@ import pytest
 from agent.api import app as server
 from agent.api.access_policy import RateLimiter
 from agent.api.server import routing, sse
-from agent.store.history import History, RunFilter
+from agent.store.history.history import History, RunFilter
 from tests.api.asking import JOBS, MIB
 from tests.api.harness import Prime, in_loop, job_yaml, prime, refusal
 from tests.api.tokens import BOOTSTRAP, RUNS, TOKENS, bearer, make, wanted

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from agent.runtable.indexes.listing import Listing
-from agent.store.history import History
+from agent.store.history.history import History
 from tests.api.harness import Prime, in_loop, prime
 
 RUNS = "/api/v1/runs"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from agent.leader.scheduler import run_schedules
+from agent.leader.schedules.scheduler import run_schedules
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.api.periods import DAYS, PAST, SECONDS, asked, runs
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.leader.scheduler import run_schedules
+from agent.leader.schedules.scheduler import run_schedules
 from tests.api.asking import JOBS
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.api.periods import DAYS, PAST, SECONDS, WINDOW, asked, encoded, runs, spec

@@ -7,12 +7,12 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from agent.leader.scheduler import run_schedules
+from agent.leader.schedules.scheduler import run_schedules
 from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.schedule_rows import Missed, MissedReason, ScheduleTerms, Timetable
 from agent.runtable.ticks import schedule_ticks
-from agent.service.jobs.schedule_statistics import Group
+from agent.service.schedules.statistics import Group
 from tests.api.asking import metrics, of
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.times import time_at

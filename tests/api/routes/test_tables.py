@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from agent.jobspec import dbt_models
-from agent.jobspec.dbt_models import Graph, Model
+from agent.jobspec.tables import dbt_models
+from agent.jobspec.tables.dbt_models import Graph, Model
 from agent.service.tables import tables as use_case
 from tests.api.asking import JOBS
 from tests.api.harness import Prime, in_loop, prime

@@ -18,11 +18,11 @@ from agent.cluster.registration import AgentRegistration
 from agent.errors import Refusal
 from agent.leader.dispatcher import lead
 from agent.leader.http_sensors import HttpGates
-from agent.leader.record_fills import run_record_fills
-from agent.leader.repair_reconciler import run_repairs
+from agent.leader.repairs.reconciler import run_repairs
 from agent.leader.replay_scheduler import run_replays
-from agent.leader.scheduler import run_schedules
-from agent.leader.tick_deadlines import run_tick_deadlines
+from agent.leader.schedules.record_fills import run_record_fills
+from agent.leader.schedules.scheduler import run_schedules
+from agent.leader.schedules.tick_deadlines import run_tick_deadlines
 from agent.rendering.renderer import Renderer
 from agent.replication.cluster_clock import ClusterClock
 from agent.replication.history_writer import HistoryWriter, rows_of
@@ -35,8 +35,8 @@ from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.rows.model import Limits, TableImage
 from agent.runtable.table import Table
 from agent.service import Context, Service
-from agent.store import history_file
-from agent.store.history import History
+from agent.store.history import file as history_file
+from agent.store.history.history import History
 from agent.util.notify import Notify
 from agent.worker.preparation import Settings
 from agent.worker.worker import Worker

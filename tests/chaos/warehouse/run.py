@@ -17,7 +17,8 @@ from types import SimpleNamespace
 from typing import Final
 
 from agent import outbound_http
-from agent.leader import repair_reconciler, tick_deadlines
+from agent.leader.repairs import reconciler as repair_reconciler
+from agent.leader.schedules import tick_deadlines
 from agent.service import context
 from agent.worker import orphans
 from tests.chaos.agent import simulated_random

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from agent.runtable.rows.model import Instance, InstanceState, Reason, Run
-from agent.store.history import History
+from agent.store.history.history import History
 from agent.store.run_records import run_of
 from agent.worker.workspace_disk import WorkspaceDisk
 from tests.chaos.warehouse.model import Wrong

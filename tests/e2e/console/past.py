@@ -26,7 +26,7 @@ from agent.runtable.rows.model import (
 )
 from agent.runtable.runs.lifecycle import FinishedRun
 from agent.runtable.table import pack_run
-from agent.store.history import History, HistoryRow
+from agent.store.history.history import History, HistoryRow
 from agent.store.run_records import history_row
 from agent.util import ids
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from playwright.sync_api import Page, expect
 
-from agent.plugins.programs.dbt_results import Progress, Result, outputs_of
+from agent.plugins.programs.dbt.results import Progress, Result, outputs_of
 from agent.plugins.programs.reporting import encode_outputs
 from tests.e2e.agents import AgentProcess
 from tests.e2e.console.browser import cramped

@@ -7,11 +7,11 @@ from datetime import UTC, datetime
 import pytest
 
 from agent.jobspec.bundle import Bundle, Place, before, decode, encode, plan, spec_of, used_plugins
+from agent.jobspec.checks.dry_run import try_bundle
+from agent.jobspec.checks.job_checks import COMMANDS_MAX, check_job
 from agent.jobspec.files.job import dump_job, parse_job
-from agent.jobspec.job_checks import COMMANDS_MAX, check_job
 from agent.jobspec.jobspec import CommandDependencySpec, DependencyType, OnFailure
 from agent.jobspec.render.compile import Compiled, compile_instance
-from agent.jobspec.render.dry_run import try_bundle
 from agent.jobspec.render.launch import launch
 from agent.jobspec.template_lookups import Masked
 

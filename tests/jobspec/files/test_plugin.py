@@ -9,6 +9,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.errors import PluginError, Severity, has_errors
 from agent.jobspec.files.job import parse_job
 from agent.jobspec.files.plugin import (
@@ -22,7 +23,6 @@ from agent.jobspec.files.plugin import (
     parse_plugin,
     script_asset,
 )
-from agent.jobspec.job_checks import check_job
 from agent.jobspec.jobspec import HookType
 from tests.jobspec.problems import gist
 

@@ -8,11 +8,11 @@ from hashlib import sha256
 import pytest
 
 from agent.jobspec import bundle as bundles
+from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.errors import PluginError, Severity
 from agent.jobspec.files.job import parse_job
 from agent.jobspec.files.plugin import Plugin, parse_plugin
 from agent.jobspec.files.plugin_programs import BYTES_MAX, SEPARATOR, listed_programs, with_programs
-from agent.jobspec.job_checks import check_job
 from agent.jobspec.jobspec import JobSpec
 
 HEAD = "name: load\nplugintype: task\nexecutor: process\ncommand: run\n"

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.errors import Severity
 from agent.jobspec.files.job import parse_job
 from agent.jobspec.files.pools import labels_of, pool_of, pools_of
 from agent.jobspec.files.project import parse_project
-from agent.jobspec.job_checks import check_job
 from agent.jobspec.jobspec import SchedulerSpec
 
 JOB = "version: 3\nname: job\nowner: me\ntask: {name: shell, config: {SCRIPT: echo}}\n"

@@ -8,9 +8,9 @@ import pytest
 
 from agent.jobspec.files.job import ParsedJob, dump_job, parse_job
 from agent.jobspec.ticks import next_ticks
-from agent.leader.due_ticks import Upcoming
+from agent.leader.schedules.due_ticks import Upcoming
 from agent.runtable.rows.schedule_rows import Timetable
-from agent.service.submit.replay_request import ReplayRequest, period_of
+from agent.service.replays.request import ReplayRequest, period_of
 from agent.util.timestamps import milliseconds
 
 BEFORE = datetime(2024, 1, 1, tzinfo=UTC)

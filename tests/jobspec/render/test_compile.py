@@ -26,15 +26,15 @@ from agent.jobspec.bundle import (
     variables_of,
     with_window_rules,
 )
+from agent.jobspec.checks.dry_run import try_bundle
+from agent.jobspec.checks.job_checks import encoding_problems
 from agent.jobspec.errors import PluginError, Severity, SpecError
 from agent.jobspec.files.plugin import BUILTIN, DEFAULT, PluginVersion
 from agent.jobspec.intervals import interval_of
-from agent.jobspec.job_checks import encoding_problems
 from agent.jobspec.jobspec import TriggerRule, WindowSpec
 from agent.jobspec.quantity import cores, size_bytes
 from agent.jobspec.render import compile as compiling
 from agent.jobspec.render.compile import BREAK_MARKER, Compiled, compile_instance, with_secrets_apart
-from agent.jobspec.render.dry_run import try_bundle
 from agent.jobspec.render.launch import OWN_VARIABLES, instance_environment, job_labels, launch
 from agent.jobspec.template_lookups import Masked
 from agent.jobspec.ticks import schedule_of

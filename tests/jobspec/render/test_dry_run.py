@@ -7,10 +7,10 @@ from datetime import UTC, datetime
 import pytest
 
 from agent.jobspec.bundle import Bundle, Planned
+from agent.jobspec.checks import dry_run
+from agent.jobspec.checks.dry_run import Trial, can_be_tried, trial_time, try_bundle, unrelated, without_reported
+from agent.jobspec.checks.job_checks import relocate
 from agent.jobspec.errors import Position, Problem, Severity
-from agent.jobspec.job_checks import relocate
-from agent.jobspec.render import dry_run
-from agent.jobspec.render.dry_run import Trial, can_be_tried, trial_time, try_bundle, unrelated, without_reported
 from agent.jobspec.template_lookups import Masked, Secrets
 from tests.jobspec.specs import AT, job, plugin
 

@@ -10,15 +10,15 @@ from datetime import UTC, datetime
 import pytest
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.checks.dry_run import try_bundle
+from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.errors import SpecError
 from agent.jobspec.files.job import parse_job
 from agent.jobspec.files.job_dump import dump_job
 from agent.jobspec.files.params import defaults
 from agent.jobspec.files.plugin import BUILTIN
-from agent.jobspec.job_checks import check_job
 from agent.jobspec.jobspec import ITEMS_MAX, ForEachSpec, HookType
 from agent.jobspec.render.compile import compile_instance
-from agent.jobspec.render.dry_run import try_bundle
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.template_lookups import Masked, TaskOutputs
 

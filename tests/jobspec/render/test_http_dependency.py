@@ -9,12 +9,12 @@ from datetime import UTC, datetime
 import pytest
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.checks.dry_run import try_bundle
+from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.errors import Problem, SpecError
 from agent.jobspec.files.job import parse_job
 from agent.jobspec.files.plugin import BUILTIN
-from agent.jobspec.job_checks import check_job
 from agent.jobspec.render import http_dependency, notifications
-from agent.jobspec.render.dry_run import try_bundle
 from agent.jobspec.render.http_dependency import http_problems, http_request
 from agent.jobspec.render.template_context import fixed_context
 from agent.jobspec.template import Budget

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.errors import Severity
 from agent.jobspec.files.job import parse_job
-from agent.jobspec.job_checks import check_job
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.render import notifications
 from agent.jobspec.render.notifications import NotificationAddress, NotificationError, NotificationTarget

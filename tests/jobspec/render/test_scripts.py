@@ -13,12 +13,12 @@ from pathlib import Path
 import pytest
 
 from agent.jobspec.bundle import Bundle, used_plugins
+from agent.jobspec.checks.dry_run import Trial, try_bundle
+from agent.jobspec.checks.job_checks import encoding_problems
 from agent.jobspec.errors import Severity
 from agent.jobspec.files.job import parse_job
 from agent.jobspec.files.plugin import parse_plugin
-from agent.jobspec.job_checks import encoding_problems
 from agent.jobspec.render.compile import Compiled, compile_instance, with_secrets_apart
-from agent.jobspec.render.dry_run import Trial, try_bundle
 from agent.jobspec.render.launch import launch
 from agent.jobspec.template_lookups import Masked
 from agent.worker.attempt_folder import AttemptFolder

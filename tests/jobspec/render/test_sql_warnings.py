@@ -9,9 +9,9 @@ from datetime import UTC, datetime
 import pytest
 
 from agent.jobspec.bundle import Bundle, used_plugins
+from agent.jobspec.checks.dry_run import try_bundle
 from agent.jobspec.errors import Problem
 from agent.jobspec.files.job import parse_job
-from agent.jobspec.render.dry_run import try_bundle
 from agent.jobspec.template import TemplateError, render
 from agent.jobspec.template_lookups import Masked
 from agent.plugins import shipped

@@ -10,7 +10,7 @@ import pytest
 from agent.errors import Refusal
 from agent.jobspec.jobspec import JobSpec, RetrySpec, ScheduleSpec, TaskSpec
 from agent.service import Caller, JobFile, ReplayRequest, RunRequest
-from agent.service.submit.replay_request import period_of
+from agent.service.replays.request import period_of
 from tests.api.harness import Prime, in_loop, prime
 
 AT = datetime(2026, 3, 2, tzinfo=UTC)

@@ -8,9 +8,9 @@ from pathlib import Path
 
 from agent.jobspec.files.job import parse_job
 from agent.service import Caller, JobFile
-from agent.service.jobs.schedule_changes import FirstWindowView, ScheduleChangeView, schedule_changes
 from agent.service.jobs.schedule_notes import NAMED_MAX, schedule_notes
-from agent.service.jobs.schedule_status import TickFinder
+from agent.service.schedules.changes import FirstWindowView, ScheduleChangeView, schedule_changes
+from agent.service.schedules.status import TickFinder
 from tests.api.harness import in_loop, job_yaml, prime
 from tests.leader.scheduling import Timeline, at
 from tests.runtable.builders import mentions

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.model import Origin, TableImage, tick_key
 from agent.runtable.rows.schedule_rows import Missed, MissedReason, Schedule, ScheduleTerms, Stretch, Timetable
-from agent.service.jobs.schedule_status import ScheduleStatus, TickFinder
+from agent.service.schedules.status import ScheduleStatus, TickFinder
 
 HOUR = 3_600_000
 DAY = 24 * HOUR

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from agent.service.problems.alert_causes import reach_of_alerts
+from agent.service.alerts.alert_causes import reach_of_alerts
 from tests.api.harness import in_loop
 from tests.api.repairing import Warehouse, day, dismiss, job, settle, warehouse
 from tests.leader.receivers import Receiver, delivering, receiver, secret, waiting

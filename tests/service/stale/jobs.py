@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from msgspec.structs import replace
 
 from agent.jobspec.bundle import Bundle
-from agent.leader.timelines import timeline_of
+from agent.leader.schedules.timelines import timeline_of
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied
 from agent.runtable.codec import AnyCommand

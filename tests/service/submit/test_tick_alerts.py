@@ -10,9 +10,9 @@ import pytest
 
 from agent.errors import Refusal
 from agent.jobspec.timeline import Timeline
-from agent.leader import tick_deadlines
-from agent.leader.scheduler import Tick, run_schedules
-from agent.leader.tick_deadlines import run_tick_deadlines
+from agent.leader.schedules import tick_deadlines
+from agent.leader.schedules.scheduler import Tick, run_schedules
+from agent.leader.schedules.tick_deadlines import run_tick_deadlines
 from agent.runtable.rows.notification_rows import Event
 from agent.service.submit import scheduled_runs
 from agent.service.submit.runs import Runs

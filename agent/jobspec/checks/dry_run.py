@@ -1,0 +1,196 @@
+"""Dry runs of a job: whether all its instances can be rendered and started (P11).
+
+They are done before a job is applied, and before a run is accepted.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Final
+
+from agent.jobspec import bundle as bundles
+from agent.jobspec.bundle import Bundle, Place, Planned, spec_of
+from agent.jobspec.checks.event_warnings import event_warnings
+from agent.jobspec.checks.sql_warnings import sql_warnings
+from agent.jobspec.errors import PluginError, Problem, Severity, SpecError
+from agent.jobspec.instances import has_items, plugin_key
+from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.render.compile import STEPS_MAX, Compiled, Siblings, render_instance, spec_file, spec_path
+from agent.jobspec.render.for_each import items_of
+from agent.jobspec.render.http_dependency import http_problems
+from agent.jobspec.render.launch import launch
+from agent.jobspec.template import Budget
+from agent.jobspec.ticks import schedule_of
+
+_RESTS_ON: Final = re.compile(
+    r"hooks(\[\d+\])?|task|(task\.)?window\.preset|(task|hooks\[\d+\])\.(name|version)|steps(\.[^.]+)?|"
+    r"steps\..+\.(task|version|after)"
+)
+_ITEM: Final = re.compile(r"\[\d+\]$")  # an invalid item of a list is left out, and later items get other numbers
+
+
+@dataclass(frozen=True, slots=True)
+class Trial:
+    """The result of a dry run, each problem once.
+
+    Places are as in `compile_instance`. `job_checks.relocate` turns them into places in the author's files.
+
+    Attributes:
+        problems: what cannot be rendered or started.
+        missing: places that read a secret that does not exist.
+        planned: the instances in their order; () = there is no valid order.
+        tasks: the rendered task or steps, as far as they could be rendered.
+        warnings: what is left out, although the run can begin.
+    """
+
+    problems: tuple[Problem, ...]
+    missing: tuple[Problem, ...]
+    planned: tuple[Planned, ...]
+    tasks: tuple[Compiled, ...] = ()
+    warnings: tuple[Problem, ...] = ()
+
+
+def try_bundle(
+    bundle: Bundle,
+    *,
+    at: datetime,
+    secrets: Mapping[str, str],
+    assets: Mapping[str, bytes],
+    executor: Callable[[Planned], str] | None,
+) -> Trial:
+    """Render every instance of a run and check what would be executed. Stores nothing and raises nothing.
+
+    Args:
+        at: the scheduled time to try, aware.
+        secrets: the existing secrets, as `Masked`.
+        assets: {path: raw bytes}.
+        executor: returns the executor that an instance would get; None = do not check what would be executed.
+    """
+    try:
+        planned = bundles.plan(bundle)
+    except PluginError as error:
+        return Trial((Problem(spec_file(bundle.job), 1, 1, "hooks", str(error)),), (), ())
+    problems = _workspace_problems(bundle, planned)
+    missing: list[Problem] = []
+    warnings: list[Problem] = []
+    left_out: list[dict[str, Problem]] = []
+    tasks: list[Compiled] = []
+    budget, siblings = Budget(STEPS_MAX), Siblings(planned=planned)
+    for instance in planned:
+        items = None
+        try:
+            if has_items(bundle.job, instance.name):
+                items = items_of(bundle, instance.name, scheduled_at=at, started_at=at, budget=budget)
+        except SpecError as error:
+            problems += error.problems
+        if budget.used_up:  # the problem is already reported
+            break
+        try:
+            made = render_instance(
+                bundle,
+                instance.name,
+                scheduled_at=at,
+                started_at=at,
+                secrets=secrets,
+                assets=assets,
+                item=items[0] if items else None,
+                budget=budget,
+                siblings=siblings,
+            )
+            problems += made.problems
+            missing += made.missing
+            warnings += made.warnings
+            left_out.append(made.left_out)
+            if instance.place is Place.TASK:
+                tasks.append(made.compiled)
+            if executor is not None and not (made.problems or made.param_problems or made.output_problems):
+                launch(
+                    bundle, instance.name, {**made.compiled.environment, **made.compiled.secrets}, executor(instance)
+                )
+        except SpecError as error:
+            problems += error.problems
+        except PluginError as error:
+            key = plugin_key(spec_path(bundle.job, spec_of(bundle.job, instance.name)))
+            problems.append(Problem(spec_file(bundle.job), 1, 1, key, str(error)))
+    problems += _unreadable_assets(left_out)
+    warnings += sql_warnings(bundle, assets, tasks) if tasks and not problems else ()
+    http_found, http_missing = http_problems(bundle, at, secrets, budget)
+    problems += http_found
+    missing += http_missing
+    warnings += () if problems else event_warnings(bundle, assets, secrets)
+    return Trial(
+        tuple(dict.fromkeys(problems)),
+        tuple(dict.fromkeys(missing)),
+        planned,
+        tuple(tasks),
+        tuple(dict.fromkeys(warnings)),
+    )
+
+
+def _workspace_problems(bundle: Bundle, planned: Iterable[Planned]) -> list[Problem]:
+    """Return a problem if a job with a workspace has instances in pods, which cannot mount a folder of an agent."""
+    pods = [instance.name for instance in planned if instance.executor == "kubernetes"]
+    if not pods or bundle.job.behavior.workspace is not True:
+        return []
+    message = (
+        f"the executor kubernetes of {', '.join(pods)} cannot mount a folder of an agent; remove the key, and share "
+        "files through a volume in a pod template (metadata.kubernetes.pod_template)"
+    )
+    return [Problem(spec_file(bundle.job), 1, 1, "behavior.workspace", message)]
+
+
+def _unreadable_assets(left_out: list[dict[str, Problem]]) -> list[Problem]:
+    """Return the problems of assets that no instance could read.
+
+    Args:
+        left_out: for each instance that could be rendered, the assets that it cannot read.
+    """
+    first = left_out[0] if left_out else {}
+    return [
+        replace(problem, message=f"{problem.message}; no instance comes late enough to read this asset")
+        for path, problem in first.items()
+        if all(path in problems for problems in left_out)
+    ]
+
+
+def can_be_tried(found: Iterable[Problem]) -> bool:
+    """Return whether a job's texts can be rendered despite these problems: none concerns what rendering needs."""
+    return not any(problem.severity is Severity.ERROR and _RESTS_ON.fullmatch(problem.key) for problem in found)
+
+
+def unrelated(found: Iterable[Problem], reported: Iterable[Problem]) -> list[Problem]:
+    """Return the problems that are not caused by a reported error at the same key, above it or below it.
+
+    Args:
+        found: problems of a draft (`ParsedJob`), which leaves out invalid values.
+        reported: the reported problems.
+    """
+    error_keys = {
+        _ITEM.sub("", problem.key) for problem in reported if problem.severity is Severity.ERROR and problem.key
+    }
+    return [
+        problem
+        for problem in found
+        if not any(_holds(key, problem.key) or _holds(problem.key, key) for key in error_keys)
+    ]
+
+
+def _holds(above: str, key: str) -> bool:
+    return key == above or (bool(above) and key.startswith((f"{above}.", f"{above}[")))
+
+
+def without_reported(tried: Iterable[Problem], found: Iterable[Problem]) -> list[Problem]:
+    """Return the problems of a dry run at keys without a reported error."""
+    reported_keys = {problem.key for problem in found if problem.severity is Severity.ERROR}
+    return [problem for problem in tried if problem.key not in reported_keys]
+
+
+def trial_time(job: JobSpec, now: datetime) -> datetime:
+    """Return the time to try a job for: its next tick, or `now` (aware) if it has none."""
+    try:
+        return schedule_of(job).next(now)
+    except ValueError:
+        return now

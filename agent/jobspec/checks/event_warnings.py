@@ -1,0 +1,101 @@
+"""Warnings about a job with a webhook: its secret is missing, it drops events, or their text becomes code."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container, Iterator, Mapping
+from itertools import islice
+from typing import Final
+
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.checks.sql_warnings import NO_TEXT
+from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.instances import tasks_of, written_instances
+from agent.jobspec.jobspec import EVENT, JobSpec, Overlap
+from agent.jobspec.render.compile import ITEM, STEPS_MAX, spec_file
+from agent.jobspec.template import Budget, Template, join, parse_or_empty
+from agent.jobspec.template.flow import Printed, printed
+
+_WARNINGS_MAX: Final = 10
+_QUOTE: Final = "shellQuote"
+_CONFIG: Final = "config"  # the name of a template that is no asset
+_SHELL: Final = re.compile(r"#![^\n]*\b(ba|da|k|z)?sh\b|(?!#!)")  # the beginning of a shell's script
+_PROGRAMS: Final = (".py", ".js", ".rb", ".pl", ".r", ".R")
+_CLOSED: Final = re.compile(r"""\{\{.*?\}\}|\\.|'[^']*'|"[^"]*\"""")
+
+
+def event_warnings(bundle: Bundle, assets: Mapping[str, bytes], secrets: Container[str]) -> list[Problem]:
+    """Return the warnings about the webhook of a job, if it has one."""
+    job = bundle.job
+    if not job.trigger:
+        return []
+    found = list(islice(_Scripts(job, assets).warnings(bundle), _WARNINGS_MAX))
+    if (name := job.trigger.webhook.secret) not in secrets:
+        message = f"the webhook refuses every request until this secret exists: `prime secret set {name}`"
+        found.append(Problem(spec_file(job), 1, 1, "trigger.webhook.secret", message, Severity.WARNING))
+    if job.behavior.overlap is Overlap.SKIP:
+        message = "an event beyond the concurrency limit is accepted and never runs; use `overlap: queue` to run each"
+        found.append(Problem(spec_file(job), 1, 1, "behavior.overlap", message, Severity.WARNING))
+    return found
+
+
+class _Scripts:
+    """Finds the actions of scripts that print a text of the event, also through a config value or an item."""
+
+    def __init__(self, job: JobSpec, assets: Mapping[str, bytes]) -> None:
+        self._job, self._budget = job, Budget(STEPS_MAX)
+        self._texts = {path: data.decode(errors="replace") for path, data in assets.items() if b"{{" in data}
+        self._assets = join(parse_or_empty(text, path, self._budget) for path, text in self._texts.items())
+        self._carriers: list[tuple[str, ...]] = [("params", EVENT)]
+        tasks = tasks_of(job).values()
+        if any(self._prints_event(text) for task in tasks if task.for_each for text in task.for_each.values):
+            self._carriers.append((ITEM,))
+        keys = {key for task in tasks for key, text in task.config.items() if self._prints_event(text)}
+        self._carriers += [path for key in keys for path in (("task", key), (f"TASK__{key}",))]
+
+    def warnings(self, bundle: Bundle) -> Iterator[Problem]:
+        """Yield a warning for each such action."""
+        for path, instance in written_instances(self._job):
+            key = bundle.plugins[instance.name].script_key
+            text = instance.config.get(key, "")
+            for _one, message in self._unsafe(self._with_assets(text), _CONFIG, shell=bool(_SHELL.match(text))):
+                yield Problem(spec_file(self._job), 1, 1, f"{path}.config.{key}", message, Severity.WARNING)
+        for path, text in sorted(self._texts.items()):
+            if text.startswith("#!") or path.endswith((".sh", ".bash", *_PROGRAMS)):
+                shell = bool(_SHELL.match(text)) and not path.endswith(_PROGRAMS)
+                for one, message in self._unsafe(self._assets, path, shell=shell):
+                    line, column = one.source.place(one.action.position)
+                    yield Problem(one.source.name, line, column + 1, "", message, Severity.WARNING)
+
+    def _unsafe(self, template: Template, name: str, *, shell: bool) -> Iterator[tuple[Printed, str]]:
+        both = zip(
+            printed(template.trees, name, NO_TEXT), printed(template.trees, name, {*NO_TEXT, _QUOTE}), strict=True
+        )
+        for one, unquoted in both:
+            if not self._has_event(one):
+                continue
+            risk = f"{{{{ {one.action.pipeline} }}}} lets the sender of an event write code into this script"
+            if not shell:
+                yield one, f"{risk}; put it into a config value, and read that from the environment"
+            elif self._has_event(unquoted):
+                yield one, f"{risk}; write {{{{ {one.action.pipeline} | {_QUOTE} }}}} without quotes around it"
+            elif _is_in_quotes(one):
+                yield one, f"{risk}; {_QUOTE} writes its own quotes, so remove those around it"
+
+    def _with_assets(self, text: str) -> Template:
+        return join([self._assets, parse_or_empty(text, _CONFIG, self._budget)])
+
+    def _prints_event(self, text: str) -> bool:
+        actions = printed(self._with_assets(text).trees, _CONFIG, {*NO_TEXT, _QUOTE}) if "{{" in text else ()
+        return any(map(self._has_event, actions))
+
+    def _has_event(self, one: Printed) -> bool:
+        """Return whether an action prints a part of the event, or something that contains it."""
+        return any(path[: len(each)] == each[: len(path)] for path in one.paths for each in self._carriers)
+
+
+def _is_in_quotes(one: Printed) -> bool:
+    """Return whether a quoted text of the shell has begun before an action, in its line and its `$(`."""
+    text, at = one.source.text, one.action.position
+    before = text[max(at - 1000, 0) : at].rpartition("\n")[2].rpartition("{{")[0].rpartition("$(")[2]
+    return any(quote in _CLOSED.sub("", before) for quote in "'\"")

@@ -1,0 +1,1 @@
+"""The tables in a job's queries and dbt models."""

@@ -1,0 +1,1 @@
+"""The delivery of notifications: the leader's loop, and one file for each channel."""

@@ -1,0 +1,156 @@
+"""The notifier: the leader delivers events that are due in the table, and proposes each result as a command.
+
+Each endpoint gets one event at a time, and endpoints are served in parallel (`due_requests.py`). If a leader fails
+between a delivery and its command, the next one sends the event again under the same key. So an event is delivered at
+least once (R23).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from agent.config.settings import PAGERDUTY_URL, SLACK_URL
+from agent.errors import Refusal
+from agent.jobspec import bundle as bundles
+from agent.jobspec.render import notifications
+from agent.jobspec.render.notifications import NotificationAddress, NotificationError, NotificationTarget
+from agent.leader.due_requests import CONCURRENT_MAX, Busy, DueRequests, Send
+from agent.leader.notify.mail import MailClient
+from agent.leader.notify.payloads import NO_CAUSE, Cause, Mail, Payload, SlackPost, message
+from agent.leader.notify.slack import SlackClient
+from agent.leader.notify.webhook import DeliveryResult, WebhookClient
+from agent.rendering.renderer import Renderer
+from agent.replication.replica import Replica
+from agent.runtable import codec
+from agent.runtable import commands as c
+from agent.runtable.notify import notification_delivery
+from agent.runtable.rows.notification_rows import Event
+from agent.security.keyring import SecretError
+from agent.store.errors import StoreError
+from agent.util.proxies import Proxy
+
+log = logging.getLogger(__name__)
+
+Transmit = Callable[[Payload], Awaitable[DeliveryResult]]
+
+REFUSED_WAIT_S: Final = 1.0
+UNEXPECTED_ERROR_MS: Final = 60_000
+
+
+@dataclass(slots=True)
+class Notifier:
+    """The deliverer of notifications.
+
+    Args:
+        load: returns a blob from any agent.
+        pagerduty_url, slack_url: PagerDuty's Events API and Slack's Web API.
+        proxy: for all but mail.
+        public_url: where users open the console; "" = notifications have no link.
+        cause_of: returns what the logs and the upstream jobs add to an event.
+    """
+
+    replica: Replica
+    renderer: Renderer
+    load: Callable[[str], Awaitable[bytes]]
+    pagerduty_url: str = PAGERDUTY_URL
+    proxy: Proxy | None = None
+    slack_url: str = SLACK_URL
+    public_url: str = ""
+    cause_of: Callable[[Event], Awaitable[Cause]] | None = None
+
+    async def run_forever(self) -> None:
+        """Deliver events while this agent leads. Ends when cancelled."""
+        open_webhooks = WebhookClient.open(CONCURRENT_MAX, self.proxy)
+        async with open_webhooks as webhooks, MailClient.open(CONCURRENT_MAX) as mails:
+            slack = SlackClient(webhooks)
+
+            async def transmit(request: Payload) -> DeliveryResult:
+                if isinstance(request, SlackPost):
+                    return await slack.send(request)
+                return await (mails.send(request) if isinstance(request, Mail) else webhooks.send(request))
+
+            due = partial(self._due, transmit)
+            await DueRequests(self.replica, due, self._next_ms, self._has_failed, self._any_waits).run_forever()
+
+    def _any_waits(self) -> bool:
+        return bool(self.replica.table.outbox)
+
+    def _due(self, transmit: Transmit, now_ms: int, busy: Busy[str]) -> Iterator[tuple[str, Send]]:
+        for event in notification_delivery.due(self.replica.table, now_ms, self._skip(busy)):
+            yield event.endpoint, partial(self._deliver, transmit, event)
+
+    def _next_ms(self, now_ms: int, busy: Busy[str]) -> int | None:
+        return notification_delivery.next_check_ms(self.replica.table, now_ms, self._skip(busy))
+
+    def _skip(self, busy: Busy[str]) -> Callable[[str], bool]:
+        return lambda endpoint: endpoint in busy.keys or (busy.slow and self._has_failed(endpoint))
+
+    def _has_failed(self, endpoint: str) -> bool:
+        row = self.replica.table.rows.endpoints.get(endpoint)
+        return row is not None and row.failures > 0
+
+    async def _deliver(self, transmit: Transmit, event: Event, term: int) -> None:
+        """Try to deliver an event once, and propose the result."""
+        result = await self._try(transmit, event)
+        now_ms = self.replica.clock.now_ms()
+        command: codec.AnyCommand = c.Delivered(now_ms, event.id, result.wait_ms)
+        if result.error:
+            command = c.NotDelivered(now_ms, event.id, event.tries, result.error, result.wait_ms, result.final)
+            extra = {"event": event.id, "endpoint": event.endpoint, "error": result.error, "final": result.final}
+            log.warning("a notification was not delivered", extra=extra)
+        while self.replica.leads and self.replica.term == term:
+            try:
+                await self.replica.propose_in_term(command, term)
+            except Refusal as refusal:
+                log.warning("the result of a delivery was not accepted", extra={"code": refusal.code})
+                await asyncio.sleep(REFUSED_WAIT_S)
+            else:
+                return
+
+    async def _try(self, transmit: Transmit, event: Event) -> DeliveryResult:
+        try:
+            return await transmit(await self._request(event))
+        except NotificationError as error:
+            return DeliveryResult(str(error), final=True)
+        except msgspec.ValidationError:
+            return DeliveryResult("this release cannot read the bundle of the run")
+        except (StoreError, SecretError) as error:
+            return DeliveryResult(f"not sent: {error}")
+        except Exception as error:  # a job must not be able to stop the leader
+            log.exception("unexpected error in a delivery", extra={"event": event.id})
+            message = f"internal error ({type(error).__name__}); see the log of the agent"
+            return DeliveryResult(message, wait_ms=UNEXPECTED_ERROR_MS)
+
+    async def _request(self, event: Event) -> Payload:
+        """Return what to send. Raises what `_read` and `load` raise."""
+        sealed = self.renderer.secrets(self.replica.table, event.project, event.namespace)
+        data = await self.load(event.bundle)
+        secrets = self.renderer.opened(sealed)
+        rule, target = await self.renderer.in_thread(event.project, _read, data, event.place, secrets)
+        cause = await self.cause_of(event) if self.cause_of is not None else NO_CAUSE
+        return message(
+            event,
+            rule,
+            target,
+            now_ms=self.replica.clock.now_ms(),
+            pagerduty_url=self.pagerduty_url,
+            slack_url=self.slack_url,
+            public_url=self.public_url,
+            cause=cause,
+        )
+
+
+def _read(data: bytes, place: str, secrets: Mapping[str, str]) -> tuple[NotificationTarget, NotificationAddress]:
+    """Return the endpoint at this place of a bundle. Raises NotificationError, SecretError, msgspec.ValidationError."""
+    bundle = bundles.decode(data)
+    rule = notifications.find(bundle.job, place)
+    if rule is None:
+        raise NotificationError("the run's job has no such endpoint")
+    return rule, notifications.resolve(bundle, rule, secrets)

@@ -1,0 +1,165 @@
+"""The client for Slack's Web API: posts one message with a token, to a channel, a person or each member of a group.
+
+The API reports most failures with HTTP 200 and `"ok": false`. A description of a failure contains the error code of
+the response and no other part of it. Sources: Slack's reference of the methods in `SCOPES`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import re
+from collections.abc import Sequence
+from typing import Final, TypeVar
+from urllib.parse import urlencode
+
+import msgspec
+
+from agent.leader.notify.payloads import SLACK_PAUSE_MS, Message, SlackPost
+from agent.leader.notify.webhook import DeliveryResult, WebhookClient
+
+SCOPES: Final = {
+    "chat.postMessage": "chat:write",
+    "users.lookupByEmail": "users:read.email",
+    "usergroups.list": "usergroups:read",
+    "usergroups.users.list": "usergroups:read",
+}
+TRANSIENT: Final = frozenset(
+    {
+        *("ratelimited", "rate_limited", "request_timeout"),
+        *("internal_error", "fatal_error", "service_unavailable"),
+        *("team_added_to_org", "org_login_required"),  # the workspace is being migrated
+    }
+)
+_NEW_TOKEN: Final = "set the secret to a valid token"  # noqa: S105  a remedy
+_INVITE: Final = "check the name of the channel, and invite the Slack app to it"
+REMEDIES: Final = {
+    **dict.fromkeys(("invalid_auth", "not_authed", "account_inactive", "token_revoked", "token_expired"), _NEW_TOKEN),
+    **dict.fromkeys(("channel_not_found", "not_in_channel"), _INVITE),
+    "is_archived": "the channel is archived",
+    "users_not_found": "no user of the workspace has this mail address",
+}
+RESPONSE_BYTES_MAX: Final = 8 * 1024**2  # the list of all groups of a workspace comes in one piece
+LOOKUP_KEEP_S: Final = 300.0  # Slack allows about 20 lookups of groups in a minute
+KEPT_MAX: Final = 1_000  # lookups, and events that only some members have received (P12)
+_CODE: Final = re.compile(r"[a-z0-9_]{1,60}")
+
+K = TypeVar("K")
+T = TypeVar("T")
+
+
+class _Status(msgspec.Struct):
+    ok: bool
+    error: str = ""
+
+
+class _Object(msgspec.Struct):
+    id: str
+    handle: str = ""
+
+
+class _User(msgspec.Struct):
+    user: _Object
+
+
+class _Groups(msgspec.Struct):
+    usergroups: list[_Object]
+
+
+class _Members(msgspec.Struct):
+    users: list[str]
+
+
+class _Failure(Exception):
+    """A request to Slack has failed."""
+
+    def __init__(self, error: str, *, final: bool, wait_ms: int = 0) -> None:
+        super().__init__(error)
+        self.result = DeliveryResult(error, final, wait_ms)
+
+
+class SlackClient:
+    """A client that remembers lookups, and the members of a group who have an event. Both may be lost without harm."""
+
+    def __init__(self, webhooks: WebhookClient) -> None:
+        """webhooks: sends the requests."""
+        self._webhooks = webhooks
+        self._lookups: dict[tuple[bytes, str], tuple[float, Sequence[str]]] = {}  # (token's hash, to) -> (until, ids)
+        self._reached: dict[str, set[str]] = {}  # by event
+
+    async def send(self, post: SlackPost) -> DeliveryResult:
+        """Try once. Raises only CancelledError."""
+        key = (hashlib.sha256(post.token.encode()).digest(), post.to)
+        now_s = asyncio.get_running_loop().time()
+        try:
+            until_s, receivers = self._lookups.get(key, (now_s, ()))
+            if until_s <= now_s:
+                receivers = await self._look_up(post)
+                _keep(self._lookups, key, (now_s + LOOKUP_KEEP_S, receivers))
+            await self._post_to_each(post, receivers)
+        except _Failure as failure:
+            if failure.result.final:  # the next try follows a repair, which may have changed the receivers
+                self._lookups.pop(key, None)
+            return failure.result
+        return DeliveryResult(wait_ms=SLACK_PAUSE_MS)
+
+    async def _look_up(self, post: SlackPost) -> Sequence[str]:
+        """Return the channel, or the ids of the users, to post to. Raises _Failure."""
+        if post.to.startswith("#"):
+            return (post.to,)
+        if not post.to.startswith("@"):
+            return ((await self._call(post, "users.lookupByEmail", _User, email=post.to)).user.id,)
+        groups = (await self._call(post, "usergroups.list", _Groups)).usergroups
+        group = next((group for group in groups if group.handle == post.to.lstrip("@")), None)
+        if group is None:
+            raise _Failure("Slack has no user group with this handle; name a person by mail address", final=True)
+        members = (await self._call(post, "usergroups.users.list", _Members, usergroup=group.id)).users
+        if not members:
+            raise _Failure("the user group has no members", final=True)
+        return members
+
+    async def _post_to_each(self, post: SlackPost, receivers: Sequence[str]) -> None:
+        """Post to the receivers that lack the event, even if Slack refuses some of them. Raises _Failure."""
+        reached = self._reached.get(post.event_id, set())
+        _keep(self._reached, post.event_id, reached)
+        refused: list[_Failure] = []
+        for receiver in (receiver for receiver in receivers if receiver not in reached):
+            arguments = {"channel": receiver, "text": post.text, "as_user": "true", "unfurl_links": "false"}
+            try:
+                await self._call(post, "chat.postMessage", _Status, **arguments)
+            except _Failure as failure:
+                if not failure.result.final or len(receivers) == 1:
+                    raise
+                refused.append(failure)
+            else:
+                reached.add(receiver)
+        if refused:
+            raise _Failure(f"{len(refused)} of {len(receivers)} members did not get it: {refused[0]}", final=True)
+        self._reached.pop(post.event_id, None)
+
+    async def _call(self, post: SlackPost, method: str, shape: type[T], **arguments: str) -> T:
+        """Call a method of the API, and return its response. Raises _Failure."""
+        headers = {"Authorization": f"Bearer {post.token}", "Content-Type": "application/x-www-form-urlencoded"}
+        request = Message(f"{post.api.rstrip('/')}/{method}", headers, urlencode(arguments, errors="replace").encode())
+        result, body = await self._webhooks.exchange(request, RESPONSE_BYTES_MAX)
+        if result.error:
+            raise _Failure(f"Slack's {method}: {result.error}", final=result.final, wait_ms=result.wait_ms)
+        try:
+            status = msgspec.json.decode(body, type=_Status)
+            if status.ok:
+                return msgspec.json.decode(body, type=shape)
+        except (ValueError, msgspec.DecodeError, RecursionError):
+            error = f"Slack's {method}: the response is not one of Slack's API; check the agents' slack-url and proxy"
+            raise _Failure(error, final=False) from None
+        code = status.error if _CODE.fullmatch(status.error) else "an unknown error"
+        remedy = f"give the Slack app the scope {SCOPES[method]}" if code == "missing_scope" else REMEDIES.get(code)
+        error = f"Slack's {method}: {code}" + (f"; {remedy}" if remedy else "")
+        raise _Failure(error, final=code not in TRANSIENT, wait_ms=result.wait_ms)
+
+
+def _keep(kept: dict[K, T], key: K, value: T) -> None:
+    """Store a value as the newest one, and forget the oldest beyond KEPT_MAX."""
+    kept.pop(key, None)
+    kept[key] = value
+    if len(kept) > KEPT_MAX:
+        del kept[next(iter(kept))]

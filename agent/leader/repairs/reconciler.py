@@ -1,0 +1,281 @@
+"""The reconciler of repairs: after each change the leader compares their goals with the table, and starts ticks.
+
+It predicts nothing. What it remembers between two passes only saves time, so the next leader continues from the rows.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from typing import Final
+
+from msgspec.structs import replace
+
+from agent.errors import Refusal
+from agent.leader.repairs.goal_ticks import InputsAt, NoStart, TickSource, judge
+from agent.leader.repairs.watermarks import MovingWork, awaits_ticks
+from agent.leader.replay_scheduler import ticks_after
+from agent.replication.replica import Replica
+from agent.runtable import codec, levels
+from agent.runtable.commands import EndRepairPart, StartRepairTick
+from agent.runtable.indexes.dependencies import JobKey, in_order
+from agent.runtable.rows.model import NEVER
+from agent.runtable.rows.replay_rows import Replay
+from agent.runtable.rows.tick_rows import FOR_EVER
+from agent.runtable.runs.namespace_room import room_of_replayed
+from agent.runtable.runs.repair_ticks import free_places, terms_of
+from agent.runtable.table import Table
+from agent.runtable.ticks.claims import claimed_runs
+from agent.runtable.ticks.replay_ticks import has_had_run
+from agent.store.errors import BlobError
+from agent.util.pacing import in_slices
+
+log = logging.getLogger(__name__)
+
+PROPOSALS_MAX: Final = 200  # of one pass
+PAUSE_S: Final = 0.01  # after a pass without effect, and PAUSE_PER_JOB_S more for each of its jobs
+PAUSE_PER_JOB_S: Final = 0.0001
+AGAIN_MS: Final = 10_000  # until the next pass if the table does not change, and until the next try after an error
+QUIET_MS: Final = 5000  # before blocked ticks are given up, because a schedule above them pauses between two runs
+
+Command = StartRepairTick | EndRepairPart
+Part = tuple[str, int, int]  # a replay, the position of a job in it, and its round
+
+
+async def run_repairs(replica: Replica, source: TickSource, examine: Callable[[], Awaitable[int]]) -> None:
+    """Reconcile the repairs while this agent leads. Ends when cancelled.
+
+    examine: finds the ticks that results have made stale, and returns the number of the last result that it has seen.
+    """
+    reconciler = Reconciler(source)
+
+    def has_work() -> bool:
+        return replica.leads and bool(replica.table.replaying.repairs) and replica.table.rows.level == levels.NEWEST
+
+    while True:
+        changed, term = replica.changed_if(has_work), replica.term
+        if not has_work():
+            reconciler = Reconciler(source)
+            await asyncio.shield(changed)
+            continue
+        examined = await examine()
+        commands = await reconciler.proposals(replica.table, replica.clock.now_ms(), examined)
+        if not any(await asyncio.gather(*(_propose(replica, command, term) for command in commands))):
+            await asyncio.sleep(PAUSE_S + len(reconciler.upstreams) * PAUSE_PER_JOB_S)
+            await asyncio.wait([changed], timeout=(QUIET_MS if reconciler.is_quiet else AGAIN_MS) / 1000)
+
+
+async def _propose(replica: Replica, command: Command, term: int) -> bool:
+    try:
+        code = (await replica.propose_in_term(command, term)).code
+    except Refusal as refusal:
+        code = refusal.code
+    if code not in {"ok", "stale"}:
+        log.warning("a repair's tick was not accepted", extra={"replay": command.replay_id, "code": code})
+        await asyncio.sleep(1)
+    return code == "ok"
+
+
+@dataclass(slots=True)
+class _Goal:
+    """The ticks of one job in all repairs.
+
+    Attributes:
+        ticks: those that have had no run, oldest first.
+        judged: why ticks do not start. It holds while the job and its upstreams have the `rows` of that time.
+        quiet_ms: since when a part has had only blocked ticks left.
+        failed_ms: when a tick last could not be judged.
+    """
+
+    parts: list[Part]
+    ticks: dict[tuple[int, Part], None]
+    inputs: dict[Part, InputsAt] = field(default_factory=dict)
+    judged: dict[tuple[int, Part], NoStart] = field(default_factory=dict)
+    rows: list[object] = field(default_factory=list)
+    quiet_ms: dict[Part, int] = field(default_factory=dict)
+    failed_ms: int = NEVER
+
+
+@dataclass(slots=True)
+class _Pass:
+    """One pass over all repairs.
+
+    Attributes:
+        free: by repair, how many more runs it may have.
+        active: by job, the number of runs that repairs have made and that have not ended.
+    """
+
+    table: Table
+    now_ms: int
+    free: dict[str, int]
+    active: Counter[JobKey]
+    commands: list[Command] = field(default_factory=list)
+
+    def has_room(self, replay: Replay, position: int) -> bool:
+        """Return whether a repair may have one more run of a job."""
+        job = replay.plan.jobs[position]
+        if 0 < job.at_once <= self.active[job.project, job.job]:
+            return False
+        return self.free[replay.parts[0]] > 0 and bool(room_of_replayed(self.table, replay, position))
+
+    def start(self, replay: Replay, command: StartRepairTick) -> None:
+        """Add the start of a tick, which takes a place of its repair and of its job."""
+        job = replay.plan.jobs[command.job]
+        self.free[replay.parts[0]] -= 1
+        self.active[job.project, job.job] += 1
+        self.commands.append(replace(command, time_ms=self.now_ms))
+
+
+class Reconciler:
+    """The computation of the next commands of all repairs.
+
+    Attributes:
+        upstreams: of the jobs of the repairs and of all jobs above these, in the order of their dependencies.
+    """
+
+    def __init__(self, source: TickSource) -> None:
+        self._source = source
+        self.upstreams: dict[JobKey, list[JobKey]] = {}
+        self._goals: dict[JobKey, _Goal] = {}
+        self._job_changes = -1  # of the table, when `upstreams` was made
+        self._repairs: set[str] = set()  # whose jobs it has
+
+    async def proposals(self, table: Table, now_ms: int, examined: int) -> list[Command]:
+        """Return what to propose now. Proposing it twice is harmless. examined: as in `MovingWork`."""
+        while self._job_changes != table.job_changes or not self._repairs.issuperset(table.replaying.repairs):
+            await self._read_graph(table)
+        repairs = [table.rows.replays[replay_id] for replay_id in table.replaying.repairs]
+        runs = map(table.rows.runs.__getitem__, table.replaying.of_repairs())
+        free = {replay.parts[0]: free_places(table, replay) for replay in repairs}
+        now = _Pass(table, now_ms, free, Counter((run.project, run.job) for run in runs))
+        planned_ms = max((replay.created_at_ms for replay in repairs), default=NEVER)
+        moving, watermarks = MovingWork(table, examined), dict[JobKey, int]()
+        async for key, above in in_slices(self.upstreams.items()):
+            if len(now.commands) >= PROPOSALS_MAX:
+                break
+            above_ms = min(map(watermarks.__getitem__, above), default=FOR_EVER)
+            own_ms, parts = moving.earliest_ms(key), _parts(now, key)
+            watermarks[key] = min(above_ms, await self._reconcile(now, key, parts, above_ms, own_ms))
+            if watermarks[key] <= planned_ms and _needs_latest(table, key, parts):
+                watermarks[key] = NEVER  # a later success can stand for every earlier tick
+        return now.commands
+
+    @property
+    def is_quiet(self) -> bool:
+        """Whether a part is about to give up its blocked ticks."""
+        return any(goal.quiet_ms for goal in self._goals.values())
+
+    async def _read_graph(self, table: Table) -> None:
+        """Read the dependencies. If jobs change meanwhile, the caller must repeat that."""
+        if self._job_changes != table.job_changes:  # an awaited job may have another name, or other ticks
+            for goal in self._goals.values():
+                goal.inputs, goal.judged = {}, {}
+        self._job_changes, self._repairs = table.job_changes, set(table.replaying.repairs)
+        line = [(job.project, job.job) for one in table.replaying.repairs for job in table.rows.replays[one].plan.jobs]
+        found: dict[JobKey, list[JobKey]] = {}
+        async for key in in_slices(line):  # grows in the loop
+            if key not in found:
+                found[key] = self._source.upstreams(key)
+                line += found[key]
+        if self._job_changes == table.job_changes:  # else the edges could form a circle
+            self.upstreams = {key: found[key] for key in in_order(found.__getitem__, found)}
+            self._goals = {key: goal for key, goal in self._goals.items() if key in found}
+
+    async def _reconcile(self, now: _Pass, key: JobKey, parts: dict[Part, Replay], above_ms: int, own_ms: int) -> int:
+        """Start the ready ticks of a job, and end its finished parts. Return its earliest tick with moving work.
+
+        above_ms, own_ms: the earliest ticks with moving work above the job, and in it.
+        """
+        if not parts:
+            self._goals.pop(key, None)
+            return own_ms
+        goal = await self._goal(now.table, key, parts)
+        if now.now_ms < goal.failed_ms + AGAIN_MS:
+            return NEVER
+        try:
+            next_ms, own_ms = await self._start_ticks(now, goal, parts, above_ms, own_ms)
+        except (Refusal, BlobError, ValueError) as error:  # the other jobs go on
+            log.warning("a repair's next tick is not known", extra={"job": "/".join(key), "error": str(error)})
+            goal.failed_ms = now.now_ms
+            return NEVER
+        for part, replay in parts.items():
+            if next_ms <= replay.plan.jobs[part[1]].stretches[-1][1]:
+                goal.quiet_ms.pop(part, None)
+            else:
+                own_ms = min(own_ms, _end_part(now, goal, part, replay))
+        return own_ms
+
+    async def _goal(self, table: Table, key: JobKey, parts: dict[Part, Replay]) -> _Goal:
+        """Return what is remembered of a job, as far as it is still true."""
+        goal = self._goals.get(key)
+        if goal is None or goal.parts != list(parts):
+            ticks = []
+            for part, replay in parts.items():
+                ahead = ticks_after(replay.plan, part[1], replay.progress[part[1]].cursor)  # 0.21.0 has moved cursors
+                ticks += [(tick_ms, part) async for tick_ms in in_slices(ahead)]
+            goal = self._goals[key] = _Goal(list(parts), dict.fromkeys(sorted(ticks)))
+        names = ["/".join(each) for each in (key, *self.upstreams[key])]
+        rows: list[object] = [*map(table.rows.records.get, names), *map(table.rows.schedules.get, names)]
+        if rows != goal.rows:
+            goal.rows, goal.judged = rows, {}
+        return goal
+
+    async def _start_ticks(
+        self, now: _Pass, goal: _Goal, parts: dict[Part, Replay], above_ms: int, own_ms: int
+    ) -> tuple[int, int]:
+        """Start ticks, oldest first. Return the first tick that waits or starts, and the first with moving work."""
+        next_ms, done = FOR_EVER, []
+        async for tick_ms, part in in_slices(goal.ticks):
+            replay, position = parts[part], part[1]
+            if has_had_run(now.table, replay, position, tick_ms):
+                done.append((tick_ms, part))
+                continue
+            if tick_ms >= above_ms or (tick_ms > own_ms and codec.run_of(replay.plan.jobs[position]).depends_on_past):
+                next_ms = min(next_ms, tick_ms)
+                break
+            if (tick_ms, part) in goal.judged:
+                continue
+            if not now.has_room(replay, position):
+                next_ms, own_ms = min(next_ms, tick_ms), min(own_ms, tick_ms)
+                break
+            if part not in goal.inputs:
+                is_backfill = terms_of(replay).backfill is not None
+                goal.inputs[part] = await self._source.inputs_of(replay.plan.jobs[position], backfill=is_backfill)
+            start = await judge(now.table, replay, position, tick_ms, goal.inputs[part], self._source)
+            if isinstance(start, NoStart):
+                goal.judged[tick_ms, part] = start
+            else:
+                next_ms, own_ms = min(next_ms, tick_ms), min(own_ms, tick_ms)
+                now.start(replay, start)
+        for each in done:
+            del goal.ticks[each]
+        return next_ms, own_ms
+
+
+def _parts(now: _Pass, key: JobKey) -> dict[Part, Replay]:
+    """Return the unfinished parts that a job has in the repairs of a pass."""
+    found = {}
+    for replay_id, position in now.table.replaying.of_jobs.get(key, {}).items():
+        replay = now.table.rows.replays[replay_id]
+        if replay.parts[0] in now.free and not replay.progress[position].exhausted:
+            found[replay_id, position, replay.round] = replay
+    return found
+
+
+def _needs_latest(table: Table, key: JobKey, parts: dict[Part, Replay]) -> bool:
+    row = table.rows.schedules.get("/".join(key))
+    if row is not None and row.terms.supersedes:
+        return True
+    return any(position in terms_of(replay).latest for (_id, position, _round), replay in parts.items())
+
+
+def _end_part(now: _Pass, goal: _Goal, part: Part, replay: Replay) -> int:
+    """End a part in which no tick waits or can start. Return the earliest tick whose run begins at that end."""
+    blocked = sum(of == part and why is NoStart.BLOCKED for (_tick_ms, of), why in goal.judged.items())
+    if not blocked or now.now_ms >= goal.quiet_ms.setdefault(part, now.now_ms) + QUIET_MS:
+        now.commands.append(EndRepairPart(now.now_ms, *part, blocked))
+    released = claimed_runs(now.table, replay, replay.plan.jobs[part[1]])
+    return min((run.scheduled_at_ms for run in released if not awaits_ticks(run)), default=FOR_EVER)

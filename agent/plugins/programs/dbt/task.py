@@ -1,0 +1,333 @@
+"""The task `dbt`: runs one command of dbt Core in this process (docs/dbt.md).
+
+Two functions are wrapped for this. dbt's filter of selected nodes lets a retry run exactly the nodes that are left,
+whatever ARGS select: dbt's command line cannot name a node by its id. `duckdb.connect` waits for a locked file.
+"""
+
+from __future__ import annotations
+
+import atexit
+import gc
+import importlib.util
+import json
+import os
+import signal
+import socket
+import sys
+import tempfile
+import threading
+from collections.abc import Callable, Collection, Sequence
+from datetime import datetime, timezone
+from pathlib import Path
+from typing import Any, Final
+
+from .. import environment
+from ..file_locks import when_unlocked
+from ..reporting import STOPPED, WRONG_CONFIG, Failure, job_folder, masked, say, warn, write_outputs
+from .arguments import option, with_utc_times
+from .packages import PROJECT_FILE, install_packages
+from .results import Progress, Result, digest, failure_of, outputs_of, progress_of, result_of, with_unreached
+
+OUTPUTS_BYTES_MAX: Final = 60_000
+POD_OUTPUTS_BYTES_MAX: Final = 4000
+_NODE_COMMANDS: Final = frozenset({"build", "run", "test", "seed", "snapshot", "clone"})
+_OF_DBT: Final = frozenset({"package-lock.yml", ".user.yml", "__pycache__"})  # what dbt itself writes into a project
+_FILES_NAMED_MAX: Final = 20
+
+
+def find_project(root: Path, named: str) -> Path:
+    """Return the folder DIR, by default the only one with a project at the top of `root`. Raises Failure."""
+    if (root / named / PROJECT_FILE).is_file():
+        return root / named
+    found = sorted(path.parent for path in root.glob(f"*/{PROJECT_FILE}"))
+    if not named and len(found) == 1:
+        return found[0]
+    wrong = f"the folder {named} (config DIR) has no {PROJECT_FILE}" if named else "the config DIR is not set"
+    names = " or ".join(path.name for path in found)
+    remedy = f"set DIR to {names}" if found else "list the project's folder under `files`, and name it in DIR"
+    raise Failure(f"{wrong}; {remedy}", WRONG_CONFIG)
+
+
+def writable_project(project: Path, scratch: Path) -> Path:
+    """Return the project in a copy of `in/`, which can be read-only. Local packages are outside the project."""
+    root = job_folder("in")
+    if not project.is_relative_to(root):
+        return project
+    environment.copy_inputs(scratch / "in")
+    return scratch / "in" / project.relative_to(root)
+
+
+def files_of(folder: Path, left_out: Collection[Path] = ()) -> dict[Path, tuple[int, int]]:
+    """Return the size and the time of each file below a folder, except for those that dbt itself writes."""
+    found = {}
+    for above, folders, names in os.walk(folder):
+        folders[:] = (name for name in folders if name not in _OF_DBT and Path(above, name) not in left_out)
+        for path in (Path(above, name) for name in names if name not in _OF_DBT):
+            status = path.lstat()
+            found[path] = status.st_size, status.st_mtime_ns
+    return found
+
+
+def install_declared(arguments: Sequence[str], scratch: Path, check: Callable[[str, Any], None]) -> None:
+    """Run `dbt deps` if the project needs it, with those of the arguments that it reads.
+
+    check: gets a command's name and its result, and raises if it has failed.
+    """
+    from dbt.cli.main import dbtRunner
+
+    start = Path.cwd()
+    project = start / (option(arguments, "--project-dir") or _variable("PROJECT_DIR") or "")
+    common = ["deps", "--project-dir", str(project), "--vars", option(arguments, "--vars") or "{}"]
+
+    def deps(*more: str) -> None:
+        ending = dbtRunner().invoke([*common, *more])
+        os.chdir(start)
+        check("dbt deps", ending)
+
+    install_packages(project, scratch, deps)
+
+
+class Attempt:
+    """One invocation of dbt, and what is observed of it."""
+
+    def __init__(self, scratch: Path, before: Progress) -> None:
+        self._scratch, self._before = scratch.resolve(), before
+        self._stop = threading.Event()
+        self._signals = 0
+        self._selected: set[str] | None = None  # without ephemeral models, which have no result
+        self._matches: list[bool] = []  # for each selection of the command, whether it has found a node
+        self._unmatched: set[str] = set()  # the criteria that have found none
+        self._databases: set[str] = set()  # of DuckDB
+
+    def run(self, arguments: Sequence[str]) -> None:
+        """Run dbt in the current folder, and write the outputs. Raises Failure, KeyboardInterrupt."""
+        for number in (signal.SIGTERM, signal.SIGINT):
+            signal.signal(number, self._on_signal)
+        try:
+            import dbt.graph.selector  # noqa: F401  dbt 2 lacks it
+            from dbt.cli.main import dbtRunner
+            from dbt.flags import get_flags
+        except ImportError as error:
+            remedy = 'PACKAGES, or the image if INSTALL is "false", must have dbt-core 1.8 or a later 1.x'
+            raise Failure(f"dbt cannot be imported ({error}); {remedy}", WRONG_CONFIG) from None
+        if arguments[0] != "deps":
+            install_declared(arguments, self._scratch, self._raise_error)
+        self._watch_selection()
+        self._watch_duckdb()
+        files = files_of(self._scratch / "in")
+        started = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S")
+        ending = dbtRunner(callbacks=[self._on_event]).invoke(list(arguments))
+        flags = get_flags()
+        self._warn_of_written(files, flags)
+        results = _results(flags, started)
+        if results is None:  # the outputs of the attempt before stay, and with them its nodes
+            self._raise_error("dbt", ending)
+            self._check_selection(flags)
+            return
+        if self._selected is not None:
+            results = with_unreached(results, self._selected)
+        elif flags.WHICH == "freshness":
+            results += _unreadable_sources(ending.result, {result.node for result in results})
+        missing = self._before.again - {digest(result.node) for result in results}
+        self._write_outputs(results, resumable=self._selected is not None and not missing)
+        if not self._stop.is_set() and (failure := failure_of(results)):
+            raise failure
+        self._raise_error("dbt", ending)
+        if missing:
+            raise Failure(f"dbt did not select {len(missing)} nodes of the attempt before; a retry runs all nodes")
+        self._check_selection(flags)
+
+    def _check_selection(self, flags: Any) -> None:
+        """Raise Failure if the command has selected nothing, and warn about each criterion without a node."""
+        if getattr(flags, "STATE", None):  # nothing may have changed
+            return
+        has_nodes = any(self._matches) if self._selected is None else bool(self._selected)
+        if self._matches and not has_nodes and _needs_nodes(flags):
+            what = "sources with a `freshness`" if flags.WHICH == "freshness" else "nodes"
+            raise Failure(f"dbt has selected no {what}; correct the selection in ARGS", WRONG_CONFIG)
+        for criterion in sorted(self._unmatched):
+            warn(f"warning: {criterion} selects no node; correct it in ARGS, or remove it")
+
+    def _warn_of_written(self, before: dict[Path, tuple[int, int]], flags: Any) -> None:
+        """Name the files that models, hooks and macros have written into the copy."""
+        copy = self._scratch / "in"
+        artifacts = [Path(path).resolve() for name in ("TARGET_PATH", "LOG_PATH") if (path := getattr(flags, name, ""))]
+        named = {Path(path).resolve() for path in self._databases}
+        found = files_of(copy, artifacts).items() if flags.WHICH != "deps" else ()
+        paths = [path for path, state in found if before.get(path) != state and path not in named]
+        for path in sorted(paths)[:_FILES_NAMED_MAX]:
+            warn(
+                f"warning: dbt has written {path.relative_to(copy)}, which is deleted with the attempt's folder; "
+                "give it an absolute path or a URL to keep it"
+            )
+        if len(paths) > _FILES_NAMED_MAX:
+            warn(f"warning: {len(paths) - _FILES_NAMED_MAX} more files are deleted in the same way")
+
+    def _on_event(self, event: Any) -> None:
+        if event.info.name == "NoNodesForSelectionCriteria":
+            self._unmatched.add(event.data.spec_raw)
+
+    def _on_signal(self, _number: int, _frame: object) -> None:
+        """Interrupt dbt once. It then cancels its queries; SIGTERM would end it at once."""
+        self._signals += 1
+        if self._signals == 1:
+            self._stop.set()
+            raise KeyboardInterrupt
+
+    def _raise_error(self, command: str, ending: Any) -> None:
+        if self._stop.is_set():
+            raise KeyboardInterrupt
+        if ending.exception is not None:
+            raise Failure(f"{command} failed: {str(ending.exception) or repr(ending.exception)}", WRONG_CONFIG)
+        if not ending.success:
+            raise Failure(f"{command} failed; its output has the reason")
+
+    def _watch_selection(self) -> None:
+        """Note the nodes that dbt selects, and leave out those that an earlier attempt has done."""
+        from dbt.flags import get_flags
+        from dbt.graph.selector import NodeSelector
+
+        original = getattr(NodeSelector, "filter_selection", None)
+        if original is None:
+            warn("this version of dbt cannot be limited to the failed nodes: each attempt runs all nodes")
+            self._before = Progress()
+            return
+
+        def filter_selection(selector: Any, *arguments: Any, **named: Any) -> set[str]:
+            nodes: set[str] = original(selector, *arguments, **named)
+            self._matches.append(bool(nodes))
+            if get_flags().WHICH not in _NODE_COMMANDS:
+                return nodes
+            if self._before.again:
+                nodes = {node for node in nodes if digest(node) in self._before.again}
+            known = selector.manifest.nodes
+            lasting = {node for node in nodes if not (node in known and known[node].is_ephemeral_model)}
+            self._selected = lasting | (self._selected or set())  # `build` selects with and without unit tests
+            return nodes
+
+        NodeSelector.filter_selection = filter_selection
+        if self._before.again:
+            say(f"running only the nodes that failed or were skipped in the attempt before: {len(self._before.again)}")
+
+    def _watch_duckdb(self) -> None:
+        """Note the files of DuckDB, and wait for those that are locked."""
+        if importlib.util.find_spec("dbt.adapters.duckdb") is None:
+            return
+        import duckdb
+
+        original = duckdb.connect
+
+        def connect(database: Any = ":memory:", *arguments: Any, **named: Any) -> Any:
+            path = str(database)
+            if (arguments or named) and path not in self._databases:  # without options: a helper of the adapter
+                self._databases.add(path)
+                if ":" not in path and self._vanishes(path):
+                    warn(
+                        f"warning: the database {path} is deleted with the attempt's folder; "
+                        "give it an absolute path in profiles.yml to keep it"
+                    )
+            return when_unlocked(lambda: original(database, *arguments, **named), path, self._stop)
+
+        duckdb.connect = connect
+
+    def _vanishes(self, database: str) -> bool:
+        if database.startswith(("md:", "motherduck:")):
+            return False
+        folders = (self._scratch, job_folder("in").resolve(), job_folder("out").resolve())
+        return database.startswith(":memory:") or any(map(Path(database).resolve().is_relative_to, folders))
+
+    def _write_outputs(self, results: Sequence[Result], *, resumable: bool) -> None:
+        in_pod = "KUBERNETES_SERVICE_HOST" in os.environ
+        outputs = outputs_of(
+            results,
+            self._before,
+            resumable=resumable and not any(map(self._vanishes, self._databases)),
+            host=socket.gethostname() if any(Path(path).is_file() for path in self._databases) else "",
+            bytes_max=POD_OUTPUTS_BYTES_MAX if in_pod else OUTPUTS_BYTES_MAX,
+        )
+        write_outputs(outputs)
+
+
+def _needs_nodes(flags: Any) -> bool:
+    """Return whether a command is pointless without nodes. `compile` or `docs generate` is so only with a selection."""
+    selects = any(getattr(flags, name, None) for name in ("SELECT", "MODELS", "SELECTOR"))
+    return selects or flags.WHICH in {*_NODE_COMMANDS, "freshness"}
+
+
+def _results(flags: Any, started: str) -> list[Result] | None:
+    """Return the results that dbt has written since a time, None if there are none."""
+    target = Path(getattr(flags, "TARGET_PATH", None) or "target")
+    for path in (target / "run_results.json", target / "sources.json"):  # the second is of `source freshness`
+        try:
+            content = json.loads(path.read_bytes())
+        except (FileNotFoundError, ValueError):  # a stop can interrupt the writing
+            continue
+        if content["metadata"]["generated_at"] >= started:
+            results = map(result_of, content["results"])
+            return [result._replace(message=_without_secrets(result.message)) for result in results]
+    return None
+
+
+def _unreadable_sources(freshness: Any, listed: Collection[str]) -> list[Result]:
+    """Return the results of the sources whose query has failed, which `sources.json` leaves out."""
+    return [
+        Result(one.node.unique_id, str(one.status), _without_secrets(one.message or ""))
+        for one in getattr(freshness, "results", ())
+        if one.status == "runtime error" and one.node.unique_id not in listed
+    ]
+
+
+def _variable(name: str) -> str | None:
+    """Return a setting of dbt from its variable."""
+    return os.environ.get(f"DBT_ENGINE_{name}") or os.environ.get(f"DBT_{name}")
+
+
+def _without_secrets(text: str) -> str:
+    return masked(text, (value for name, value in os.environ.items() if name.startswith("DBT_ENV_SECRET")))
+
+
+def set_defaults(scratch: Path) -> None:
+    """Set the variables of dbt that the config does not set."""
+    defaults = {
+        "SEND_ANONYMOUS_USAGE_STATS": "false",
+        "USE_COLORS": "false",
+        "WRITE_JSON": "true",
+        "TARGET_PATH": str(scratch / "target"),
+        "LOG_PATH": str(scratch / "logs"),
+    }
+    for name, value in defaults.items():
+        if f"DBT_ENGINE_{name}" not in os.environ:
+            os.environ.setdefault(f"DBT_{name}", value)
+
+
+def _end_helper() -> None:
+    """End the process that tracks dbt's semaphores. It would outlive this one, and be reported as left behind."""
+    tracker = getattr(sys.modules.get("multiprocessing.resource_tracker"), "_resource_tracker", None)
+    if stop := getattr(tracker, "_stop", None):
+        stop()
+
+
+def main() -> int:
+    """Run the task, and return its exit code."""
+    atexit.register(_end_helper)  # before dbt's import, so that it runs after the semaphores are released
+    atexit.register(gc.freeze)
+    gc.set_threshold(50_000, 20, 100)  # with the defaults, the collector takes a fifth of dbt's start
+    arguments = environment.words("ARGS")
+    arguments = (arguments[1:] if arguments[:1] == ["dbt"] else arguments) or ["build"]
+    left = job_folder("in") / ".outputs.json"
+    before = progress_of(json.loads(left.read_bytes()) if left.exists() else {}, socket.gethostname())
+    try:
+        project = find_project(job_folder("in"), os.environ.get("DIR", "").strip())
+        with tempfile.TemporaryDirectory(prefix="dbt-", dir=job_folder("out"), ignore_cleanup_errors=True) as folder:
+            os.chdir(writable_project(project, Path(folder)))
+            set_defaults(Path(folder))
+            Attempt(Path(folder), before).run(with_utc_times(arguments, os.environ))
+    except KeyboardInterrupt:
+        return Failure("dbt was stopped", STOPPED).report()
+    except Failure as failure:
+        return Failure(_without_secrets(str(failure)), failure.code).report()
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

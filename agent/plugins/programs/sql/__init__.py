@@ -1,0 +1,1 @@
+"""The task `sql` (docs/sql.md)."""

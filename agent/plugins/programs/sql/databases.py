@@ -1,0 +1,292 @@
+"""Connections of the task `sql`. Each imports its driver when it is opened. `alchemy.py` has the other databases.
+
+PostgreSQL, DuckDB and SQLite are used without SQLAlchemy, whose import takes longer than most loads. No statement has
+parameters, so no driver gives `%`, `?` or `:1` a meaning.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import threading
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from contextlib import closing
+from itertools import islice
+from typing import Any, Final, NamedTuple
+from urllib.parse import quote, urlencode
+
+from ..file_locks import when_unlocked
+from ..reporting import masked, say, warn
+from .foreign_keys import ForeignKeys
+from .script import Statement
+from .transaction import early_pragmas
+from .url import Url, malformed
+
+_BATCH_ROWS: Final = 10_000
+WRITES: Final = frozenset({"INSERT", "UPDATE", "DELETE", "MERGE", "REPLACE"})
+
+
+class Count(NamedTuple):
+    """The rows that a statement has written or returned."""
+
+    rows: int
+    written: bool
+
+
+class Sample(NamedTuple):
+    """The first rows of a query."""
+
+    columns: Sequence[str]
+    rows: Sequence[Sequence[object]]
+
+
+class Explanation(NamedTuple):
+    """An error of a database.
+
+    Attributes:
+        details: further lines.
+        offset: the character of the statement at which the error is, 0 if unknown.
+    """
+
+    message: str
+    details: str = ""
+    offset: int = 0
+
+
+class Database(ABC):
+    """A connection. One thread uses it, and another one may call `cancel`."""
+
+    def __init__(self, url: Url, stop: threading.Event, *, transaction: bool) -> None:
+        self._url, self._stop, self._transaction = url, stop, transaction
+        self._connection: Any = None
+
+    @abstractmethod
+    def connect(self) -> None:
+        """Open the connection. Raises Failure, and the errors of the driver, as all other methods do."""
+
+    def begin(self) -> None:
+        """Begin the transaction."""
+        self._connection.execute("BEGIN")
+
+    def before_transaction(self, statements: Sequence[Statement]) -> list[Statement]:  # noqa: ARG002
+        """Return the statements of a script that must run before `begin`. It needs no connection."""
+        return []
+
+    @abstractmethod
+    def execute(self, statement: Statement) -> Count | None:
+        """Run a statement to its end. Return None if the database reports no number of rows."""
+
+    def end_query(self) -> None:  # noqa: B027 - only SQLite needs it
+        """Raise Failure if the statements have left wrong data. The checks follow."""
+
+    def sample(self, statement: Statement, rows: int) -> Sample | None:
+        """Return the first rows of a query, or None for a statement that is no query."""
+        return sample_of(self._connection.execute(statement.text), rows)
+
+    def commit(self) -> None:
+        """Commit the transaction, if one is open."""
+        self._connection.commit()
+
+    def commit_statement(self) -> None:  # noqa: B027 - most drivers do it by themselves
+        """Commit the last statement, which has run outside of any transaction."""
+
+    def roll_back(self) -> str:
+        """Undo the transaction, here or in `close`. Return why changes may stay all the same, else ""."""
+        return ""
+
+    def cancel(self) -> None:
+        """Ask the database to end the statement that runs."""
+        if self._connection is not None:
+            self._connection.interrupt()
+
+    def close(self) -> None:
+        """Close the connection, which rolls back an open transaction."""
+        if self._connection is not None:
+            self._connection.close()
+
+    def explain(self, error: Exception, statement: Statement | None) -> Explanation:  # noqa: ARG002
+        """Return the parts of an error."""
+        return Explanation(str(error).strip() or type(error).__name__)
+
+
+def window_ends() -> str:
+    """Return a pattern for the values of `.DSTART` and `.DEND`."""
+    return f"(?:{'|'.join(re.escape(os.environ[name]) for name in ('DSTART', 'DEND') if name in os.environ) or '(?!)'})"
+
+
+def sample_of(cursor: Any, rows: int) -> Sample | None:
+    """Return the first rows of a cursor's result, None if it has none."""
+    if not cursor.description:
+        return None
+    return Sample([column[0] for column in cursor.description], cursor.fetchmany(rows))
+
+
+def drain(cursor: Any) -> int:
+    """Read all rows, and return their number. Some databases compute a row only when it is read."""
+    rows = 0
+    while batch := cursor.fetchmany(_BATCH_ROWS):
+        rows += len(batch)
+    return rows
+
+
+class PostgreSQL(Database):
+    """PostgreSQL through psycopg."""
+
+    # A killed client cannot cancel. With these settings the server notices that it is gone, also with its host.
+    _WATCH_CLIENT: Final = (
+        "client_connection_check_interval = 1000",
+        "tcp_keepalives_idle = 30",
+        "tcp_keepalives_interval = 10",
+        "tcp_keepalives_count = 3",
+    )
+
+    def connect(self) -> None:
+        import psycopg
+
+        try:
+            options: dict[str, Any] = psycopg.conninfo.conninfo_to_dict(f"postgresql://{self._url.rest}")
+        except (psycopg.Error, UnicodeError):
+            raise malformed(self._url) from None
+        name = " ".join(filter(None, ("prime", os.environ.get("JOB_NAME"), os.environ.get("PRIME_RUN_ID"))))
+        options = {"fallback_application_name": name, "client_encoding": "utf8", **options, **self._url.arguments}
+        self._connection = psycopg.connect(autocommit=True, prepare_threshold=None, **options)
+        self._connection.add_notice_handler(
+            lambda notice: say(masked(f"{notice.severity}: {notice.message_primary}", self._url.secrets()))
+        )
+        if not self._transaction:
+            self._watch_client("SET")
+
+    def begin(self) -> None:
+        super().begin()
+        if not self._watch_client("SET LOCAL"):  # LOCAL: a pooler gives the session to other clients afterwards
+            self._connection.execute("ROLLBACK")
+            super().begin()
+
+    def _watch_client(self, command: str) -> bool:
+        """Return whether the server has taken the settings. Versions before 14 and some platforms do not."""
+        import psycopg
+
+        try:
+            self._connection.execute("; ".join(f"{command} {setting}" for setting in self._WATCH_CLIENT))
+        except psycopg.Error:
+            if self._connection.broken:
+                raise
+            say("this server refuses client_connection_check_interval: the statement of a killed task runs to its end")
+            return False
+        return True
+
+    def execute(self, statement: Statement) -> Count | None:
+        cursor = self._connection.execute(statement.text)
+        if cursor.rowcount < 0:
+            return None
+        return Count(cursor.rowcount, cursor.description is None or cursor.statusmessage.split()[0] in WRITES)
+
+    def sample(self, statement: Statement, rows: int) -> Sample | None:
+        import psycopg
+
+        cursor = self._connection.cursor()
+        try:
+            with closing(cursor.stream(statement.text)) as stream:  # `execute` would load all rows into memory
+                found = list(islice(stream, rows))
+                return Sample([column.name for column in cursor.description or ()], found)
+        except psycopg.ProgrammingError as error:
+            if error.sqlstate is None:  # not from the server: the statement has no result
+                return None
+            raise
+
+    def cancel(self) -> None:
+        if self._connection is not None:
+            self._connection.cancel_safe(timeout=2)
+
+    def explain(self, error: Exception, statement: Statement | None) -> Explanation:
+        found = getattr(error, "diag", None)
+        if found is None or not found.message_primary:
+            return super().explain(error, statement)
+        details = str(error).partition(found.message_primary)[2].strip("\n")
+        return Explanation(found.message_primary, details, int(found.statement_position or 1) - 1)
+
+
+class DuckDB(Database):
+    """DuckDB. Only one process at a time can open a file for writing."""
+
+    def connect(self) -> None:
+        import duckdb
+
+        path = self._url.path()
+        options = self._url.options | self._url.arguments
+        self._connection = when_unlocked(lambda: duckdb.connect(path, config=options), path, self._stop)
+
+    def execute(self, statement: Statement) -> Count | None:
+        cursor = self._connection.execute(statement.text)
+        columns = [column[0] for column in cursor.description or ()]
+        if columns == ["Count"] and not self._is_query(statement):
+            row = cursor.fetchone()
+            return Count(row[0], written=True) if row else None
+        return None if columns in ([], ["Success"]) else Count(drain(cursor), statement.verb in WRITES)
+
+    def sample(self, statement: Statement, rows: int) -> Sample | None:
+        return super().sample(statement, rows) if self._is_query(statement) else None
+
+    def _is_query(self, statement: Statement) -> bool:
+        """DuckDB returns a table for every statement, so the result does not show this."""
+        if statement.verb == "WITH":
+            return bool(self._connection.extract_statements(statement.text)[-1].type.name == "SELECT")
+        return statement.verb in ("SELECT", "FROM", "VALUES", "TABLE", "PIVOT", "UNPIVOT", "CALL")
+
+    def explain(self, error: Exception, statement: Statement | None) -> Explanation:
+        message, _, details = super().explain(error, statement).message.partition("\n")
+        line = re.search(r"^LINE (\d+):", details, re.MULTILINE)
+        before = statement.text.split("\n")[: int(line[1]) - 1] if line and statement else []
+        return Explanation(message, details.strip("\n"), sum(len(text) + 1 for text in before))
+
+
+class SQLite(Database):
+    """SQLite. The module's own handling of transactions is off, because it leaves out CREATE and DROP."""
+
+    _WAIT_FOR_LOCKS: Final = "PRAGMA busy_timeout = 2000000000"  # ms; the attempt's timeout ends the wait
+    _CREATE_AS: Final = re.compile(r"CREATE\s+(?:TEMP\w*\s+)?TABLE\s+((?:\"[^\"]*\"|[\w.])+)\s+AS\b", re.IGNORECASE)
+    _foreign_keys: ForeignKeys | None = None
+
+    def connect(self) -> None:
+        import sqlite3
+
+        uri = f"file:{quote(self._url.path())}?{urlencode(self._url.options | self._url.arguments)}"
+        self._connection = sqlite3.connect(uri, uri=True, isolation_level=None)
+        self._connection.text_factory = lambda data: data.decode(errors="replace")
+        self._connection.execute(self._WAIT_FOR_LOCKS)
+
+    def begin(self) -> None:
+        # IMMEDIATE: of two transactions that first read and then write, one would fail without waiting.
+        self._connection.execute("PRAGMA busy_timeout = 0")
+        when_unlocked(lambda: self._connection.execute("BEGIN IMMEDIATE"), self._url.path(), self._stop)
+        self._connection.execute(self._WAIT_FOR_LOCKS)
+        self._foreign_keys = ForeignKeys(self._connection)
+
+    def end_query(self) -> None:
+        if self._foreign_keys:
+            self._foreign_keys.end()
+
+    def before_transaction(self, statements: Sequence[Statement]) -> list[Statement]:
+        return early_pragmas(statements)
+
+    def roll_back(self) -> str:
+        mode = self._connection.execute("PRAGMA journal_mode").fetchone()[0]
+        return "journal_mode is OFF" if mode == "off" else ""
+
+    def execute(self, statement: Statement) -> Count | None:
+        if compared := re.search(rf"([<>]=?|BETWEEN)\s*'{window_ends()}'", statement.text, re.IGNORECASE):
+            what = "SQLite compares .DSTART and .DEND as texts, and their T sorts after the space of its own times"
+            warn(f"warning: {statement.place(compared.start())}: {what}; put datetime() around both sides")
+        if self._foreign_keys:
+            self._foreign_keys.before(statement)
+        cursor = self._connection.execute(statement.text)
+        returned = drain(cursor)
+        if statement.verb in WRITES or (statement.verb == "WITH" and not cursor.description):
+            return Count(self._number("SELECT changes()"), written=True)
+        if created := self._CREATE_AS.match(statement.text):
+            return Count(self._number(f"SELECT count(*) FROM {created[1]}"), written=True)  # noqa: S608 - the user's SQL
+        return Count(returned, written=False) if cursor.description else None
+
+    def _number(self, query: str) -> int:
+        return int(self._connection.execute(query).fetchone()[0])

@@ -1,0 +1,43 @@
+"""The start of the task `sql`: finds an interpreter with the driver for the config URL, and runs `task` in it."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from typing import Final
+
+from .. import environment
+from ..reporting import Failure
+from .url import DUCKDB, POSTGRESQL, SQLITE, parse_url
+
+_PACKAGES: Final = {
+    POSTGRESQL: ("psycopg[binary]>=3.2",),
+    DUCKDB: ("duckdb>=1.1", "pytz"),  # DuckDB needs pytz to return a time with a zone
+    SQLITE: (),
+    "": ("sqlalchemy>=2",),
+}
+
+
+def packages(driver: str, named: list[str]) -> list[str]:
+    """Return the packages of the config, and those that a driver needs and the config does not name."""
+
+    def name(requirement: str) -> str:
+        return re.split(r"[^\w.-]", requirement)[0].lower()
+
+    names = set(map(name, named))
+    return [*(package for package in _PACKAGES[driver] if name(package) not in names), *named]
+
+
+def main() -> None:
+    """Replace this process by the task."""
+    try:
+        url = parse_url(os.environ.get("URL", ""))
+    except Failure as failure:
+        sys.exit(failure.report())
+    python = environment.prepare(packages=packages(url.driver, environment.words("PACKAGES")))
+    environment.execute_module(python, "sql.task")
+
+
+if __name__ == "__main__":
+    main()

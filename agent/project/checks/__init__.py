@@ -1,0 +1,1 @@
+"""The errors and warnings of a project folder. They need no agent."""

@@ -1,0 +1,63 @@
+"""Warnings about the queries that the task `sql` reads from a job's `files`. They are neither rendered nor searched.
+
+`jobspec/checks/sql_warnings.py` has those about assets.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+from agent.jobspec.checks.sql_warnings import idle_checks, sql_instances
+from agent.jobspec.file_archive import Unpacker
+from agent.jobspec.files.asset_parsers import sources_of
+from agent.jobspec.instances import task_path, tasks_of
+from agent.jobspec.jobspec import JobSpec
+from agent.plugins import shipped
+from agent.project.layout import ASSETS
+from agent.project.sent_files import Packed
+
+_PLUGIN: Final = "sql"
+# Not `{{1,2},{3,4}}` and `{{"a"}}`, which are arrays of PostgreSQL.
+_ACTION: Final = re.compile(r"\{\{-? *(?:\w+ +)*[(.$]+[A-Za-z][^{}\n]*\}\}")
+
+
+def sql_file_warnings(spec: JobSpec, archives: Iterable[Packed]) -> Iterator[tuple[str, str]]:
+    """Yield the warnings of a job, each after its key."""
+    instances = sql_instances(spec, [_PLUGIN])
+    tasks = {task_path(task): task.config for task in tasks_of(spec).values()}
+    loads = {one.file: tasks[one.key] for one in instances if one.key in tasks}
+    for archive in archives if instances else ():
+        paths = archive.listing.files
+        # A shared folder has the files of other jobs too. Only its own checks/ can be meant for this one.
+        beside = tuple(
+            f"{one.file.rpartition('/')[0]}/checks/"
+            for one in instances
+            if "CHECKS" not in tasks.get(one.key, spec.task.config)
+        )
+        near = [path for path in paths if path.startswith(beside) or any(one.has_in_checks(path) for one in instances)]
+        yield from (("files", message) for _path, message in idle_checks(instances, near))
+        for path, data in _contents(archive, {path for path in paths if any(one.runs(path) for one in instances)}):
+            if action := _ACTION.search(data.decode(errors="replace")):
+                yield "files", f"{path} is no template, so {action[0]} stays as it is; move the file into {ASSETS}/"
+            elif path in loads and _lacks_upstreams(spec, loads[path], path, data):
+                cure = f"move it into {ASSETS}/, or name the jobs that write its tables under `dependencies`"
+                yield "files", f"no upstreams are inferred from {path}; {cure}"
+
+
+def _contents(archive: Packed, wanted: set[str]) -> Iterator[tuple[str, bytes]]:
+    unpacker = Unpacker.of(archive.data)
+    for member in unpacker.listing.files.values() if wanted else ():
+        data = b"".join(unpacker.content(member))  # the archive is one stream
+        if member.path in wanted:
+            yield member.path, data
+
+
+def _lacks_upstreams(spec: JobSpec, config: Mapping[str, str], path: str, query: bytes) -> bool:
+    """Return whether a scheduled job would wait for no other, although its query reads a table besides its own."""
+    if not spec.schedule.text or spec.dependencies:
+        return False
+    config = {**config, "FILE": path, "DATABASE": ""}
+    read = sources_of(shipped()[_PLUGIN].asset_parsers, {path: query}, config).names
+    return any(name.lower() != f"sql:///{config.get('TABLE', '').lower()}" for name in read)

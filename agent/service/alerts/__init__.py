@@ -1,0 +1,1 @@
+"""Alerts about problems: when one is announced, and which cause it names."""

@@ -1,0 +1,81 @@
+"""The cause that an alert names: the error line of its failed attempt, or what holds up its run.
+
+The leader looks it up at delivery, because the run table has no logs. An alert never fails for lack of its cause.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import Final
+
+from agent.errors import Refusal
+from agent.leader.notify.payloads import NO_CAUSE, Cause
+from agent.runtable.rows.model import Run, RunState
+from agent.runtable.rows.notification_rows import Event, EventKind
+from agent.runtable.views.explain_gates import gate_sentence
+from agent.service.auth.reach import Reach
+from agent.service.problems.endings import Endings
+from agent.service.problems.outlooks import Outlooks
+from agent.service.queries import Queries
+from agent.store.errors import StoreError
+from agent.util.timestamps import milliseconds, timestamp
+
+log: Final = logging.getLogger(__name__)
+
+PATIENCE_S: Final = 5.0  # an alert waits no longer for its cause
+_WITH_CAUSE: Final = frozenset({EventKind.FAILURE, EventKind.RETRY, EventKind.SLA_MISS})
+
+
+def reach_of_alerts(project: str, namespace: str) -> Reach:
+    """Return what the alerts of a namespace may reveal. Of other jobs they have only the name and the owner."""
+    return Reach(namespaces=frozenset({(project, namespace)}))
+
+
+class AlertCauses:
+    """The use case."""
+
+    def __init__(self, queries: Queries, endings: Endings, outlooks: Outlooks) -> None:
+        self._queries, self._endings, self._outlooks = queries, endings, outlooks
+
+    async def of(self, event: Event) -> Cause:
+        """Return the cause of an event, as far as it can be read now."""
+        if not event.run_id or event.kind not in _WITH_CAUSE:
+            return NO_CAUSE
+        found = NO_CAUSE
+        try:
+            async with asyncio.timeout(PATIENCE_S):
+                run = await self._queries.run(event.run_id)
+                if event.failed:
+                    return Cause(error=await self._error_line(run, event))
+                if run.shut_by is not None:
+                    found = Cause(upstream=gate_sentence(run.shut_by))
+                if run.state is RunState.UPSTREAM_FAILED or any(gate.waits for gate in run.gates):
+                    return await self._root(run) or found
+        except (Refusal, StoreError, OSError, TimeoutError) as error:
+            log.warning("the cause of an alert is not available", extra={"event": event.id, "error": str(error)})
+        return found
+
+    async def _error_line(self, run: Run, event: Event) -> str:
+        """Return the last line of the attempt that had failed at the time of an event. Later ones may exist by now."""
+        instance = run.instance(event.failed)
+        ended = [
+            attempt
+            for attempt in (instance.attempts if instance is not None else ())
+            if not attempt.open and attempt.assigned_at_ms <= event.at_ms
+        ]
+        if event.kind is EventKind.RETRY:
+            ended = [attempt for attempt in ended if attempt.number <= event.attempt]
+        if not ended or ended[-1].reason is None:
+            return ""
+        return await self._endings.last_line(run, event.failed, ended[-1].number)
+
+    async def _root(self, run: Run) -> Cause | None:
+        """Return the tick at the top of what holds up a run, if that is another run's."""
+        outlook = await self._outlooks.of(run, reach_of_alerts(run.project, run.namespace))
+        root = next((root for root in (outlook.roots if outlook else ()) if root.ticks.run != run.id), None)
+        if root is None:
+            return None
+        ticks = root.ticks
+        tick = f"{ticks.project}/{ticks.job} {timestamp(milliseconds(ticks.last))}"
+        return Cause(error=root.output, upstream=f"{tick}: {ticks.kind.replace('_', ' ')} ({root.why})")

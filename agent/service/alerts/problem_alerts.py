@@ -1,0 +1,263 @@
+"""The event `problem`: the leader's loop that sends one message for each problem, and one when it is gone.
+
+An endpoint gets the problems that include an open tick of a job which names it. It sees them as the job's namespace
+does. The id of a problem follows its cause, so it changes during a retry, or while a log is out of reach. An
+announcement therefore has an anchor too, one root tick. It stands for the problem with that id, or with that root.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import logging
+import shlex
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec.structs import replace
+
+from agent.errors import Refusal
+from agent.jobspec.render.notifications import NotificationTarget, targets_of
+from agent.runtable import commands as c
+from agent.runtable import levels
+from agent.runtable.rows.notification_rows import Announcement, EventKind, ProblemFacts
+from agent.runtable.ticks import job_names
+from agent.service.alerts.alert_causes import reach_of_alerts
+from agent.service.context import Context
+from agent.service.jobs.catalog import Catalog
+from agent.service.notifications import endpoint_name
+from agent.service.problems.job_needs import BATCH
+from agent.service.problems.open_ticks import OpenKind
+from agent.service.problems.problem_views import JobTicksView, ProblemGroupView
+from agent.service.problems.problems import Problems
+from agent.service.problems.reports import open_below
+from agent.service.problems.scopes import ALL_JOBS, JOBS_MAX
+from agent.service.problems.survey import Group, Survey
+from agent.service.problems.tick_ranges import Ticks, job_of
+from agent.service.problems.wait_graph import UNREAD
+from agent.service.submit.tick_alerts import TickAlerts
+from agent.store.errors import StoreError
+from agent.util.pacing import Steps, in_slices, paced
+from agent.util.timestamps import milliseconds, timestamp
+
+log: Final = logging.getLogger(__name__)
+
+LOOK_S: Final = 5.0  # between two looks; a message needs two that agree, so jobs that fail together share it
+IDLE_S: Final = 30.0  # the same while the table does not change; deadlines pass without a change
+NAMED_MAX: Final = 20  # jobs in each list of a message (P12)
+TEXT_MAX: Final = 500  # characters of a cause
+
+Place = tuple[str, str]  # project, namespace
+Subscribers = dict[str, Sequence[NotificationTarget]]  # by `project/job`
+
+
+@dataclass(frozen=True, slots=True)
+class _Wanted:
+    """A problem of which an endpoint should know. job: the `project/job` that names the endpoint."""
+
+    group: Group
+    endpoint: str
+    job: str
+    place: str
+
+
+class ProblemAlerts:
+    """The loop. What it remembers may be lost without harm."""
+
+    def __init__(self, context: Context, catalog: Catalog, problems: Problems, alerts: TickAlerts) -> None:
+        self._context, self._catalog, self._problems, self._alerts = context, catalog, problems, alerts
+        self._targets: dict[str, Sequence[NotificationTarget]] = {}  # by spec, of the jobs with open ticks
+        self._seen: set[str] = set()  # the keys of the messages that the last look would have sent
+
+    async def run_forever(self) -> None:
+        """Announce problems while this agent leads. Ends when cancelled."""
+        replica, index, looked_s = self._context.replica, 0, 0.0
+        while True:
+            await asyncio.sleep(LOOK_S)
+            if not replica.leads_in_time or replica.table.rows.level < levels.NEWEST:
+                self._seen = set()
+            elif self._seen or replica.applied_index != index or time.monotonic() > looked_s + IDLE_S:
+                index, looked_s = replica.applied_index, time.monotonic()
+                try:
+                    await self.look()
+                except Exception:  # a job must not be able to stop the leader
+                    log.exception("problems cannot be announced")
+
+    async def look(self) -> None:
+        """Compare the problems with the announcements. Propose each difference that the last look has found too."""
+        replica, seen = self._context.replica, set[str]()
+        term = replica.term
+        places = await self._subscribers()
+        announced: dict[Place, dict[str, Announcement]] = {place: {} for place in places}
+        for key, row in replica.table.rows.announced.items():
+            announced.setdefault((row.project, row.namespace), {})[key] = row
+        for place, rows in announced.items():
+            try:
+                survey = await self._problems.survey(reach=reach_of_alerts(*place))
+                await self._reconcile(survey, places.get(place, {}), rows, seen, term)
+            except (Refusal, StoreError) as error:
+                log.warning("a problem was not announced", extra={"namespace": "/".join(place), "error": str(error)})
+        self._seen = seen
+
+    async def _subscribers(self) -> dict[Place, Subscribers]:
+        """Return the jobs with open ticks that want the event."""
+        census = await self._problems.census()
+        applied = [(key, self._catalog.applied(*job_of(key))) async for key in in_slices(list(census.open))]
+        jobs = {key: job for key, job in applied if job is not None}
+        targets = {job.spec: self._targets[job.spec] for job in jobs.values() if job.spec in self._targets}
+        unread = [job for job in jobs.values() if job.spec not in targets]
+        for at in range(0, len(unread), BATCH):
+            for spec, blob in (await self._catalog.job_blobs(unread[at : at + BATCH])).items():
+                targets[spec] = [target for target in targets_of(blob.job) if target.on == EventKind.PROBLEM]
+        self._targets, found = targets, dict[Place, Subscribers]()
+        for key, job in jobs.items():
+            if targets.get(job.spec):
+                found.setdefault((job_of(key)[0], job.namespace), {})[key] = targets[job.spec]
+        return found
+
+    async def _reconcile(
+        self, survey: Survey, subscribers: Subscribers, rows: dict[str, Announcement], seen: set[str], term: int
+    ) -> None:
+        """Make the announcements of a namespace match its problems. seen: the keys of due messages are added."""
+        known, index = set(), await paced(_Index.of(survey))
+        async for key, row in in_slices(rows.items()):
+            groups = index.groups_of(row)
+            known |= {(row.endpoint, group.id) for group in groups}
+            if groups and (moved := index.moved(row, groups)) != row:
+                await self._propose(key, moved, term)
+            elif not (groups or survey.unread or index.is_open(row)):
+                seen.add(key)
+                if key in self._seen:
+                    await self._propose(key, None, term)
+        for wanted in await paced(_wanted(survey, subscribers)):
+            if (wanted.endpoint, wanted.group.id) not in known:
+                root = _anchor(survey, wanted.group)
+                key = _key(wanted.endpoint, wanted.group.id, root)
+                seen.add(key)
+                if key in self._seen:
+                    await self._propose(key, await self._announcement(survey, wanted, root, key), term)
+
+    async def _announcement(self, survey: Survey, wanted: _Wanted, root: Ticks, key: str) -> Announcement:
+        (view,) = (await self._problems.reports.of(survey, ALL_JOBS, wanted.group.id, 1)).problems
+        project, job = job_of(wanted.job)
+        bundle, digest = await self._alerts.stored_bundle(project, job)
+        return Announcement(
+            endpoint=wanted.endpoint,
+            place=wanted.place,
+            project=project,
+            namespace=bundle.namespace,
+            job=job,
+            bundle=digest,
+            facts=_facts(view, key),
+            problem=wanted.group.id,
+            root=root.key,
+            root_ms=root.first_ms,
+        )
+
+    async def _propose(self, key: str, row: Announcement | None, term: int) -> None:
+        command = c.AnnounceProblem(self._context.now_ms(), key, row)
+        applied = await self._context.replica.propose_in_term(command, term)
+        if not applied.ok:
+            raise Refusal(applied.code, f"the run table has refused it ({applied.code})", 409)
+
+
+@dataclass(frozen=True, slots=True)
+class _Index:
+    """The groups of a survey by each of their ids, and its roots by job."""
+
+    survey: Survey
+    by_id: dict[str, Group]
+    roots: dict[str, list[tuple[Ticks, Group]]]
+
+    @classmethod
+    def of(cls, survey: Survey) -> Steps[_Index]:
+        index = cls(survey, dict(survey.groups), {})
+        for number, group in survey.group_of.items():
+            ticks = survey.graph.nodes[number].ticks
+            index.roots.setdefault(ticks.key, []).append((ticks, group))
+            index.by_id.setdefault(group.former.get(number, group.id), group)
+            yield
+        return index
+
+    def groups_of(self, row: Announcement) -> list[Group]:
+        """Return the groups that an announcement stands for, first the one with its id."""
+        return [group for group in (self.by_id.get(row.problem), self._with_root(row)) if group is not None]
+
+    def moved(self, row: Announcement, groups: Sequence[Group]) -> Announcement:
+        """Return an announcement with the id and the anchor that its problem has now."""
+        if groups[0].kind != OpenKind.REPAIRING and not self.survey.unread:
+            row = replace(row, problem=groups[0].id)
+        if self._with_root(row) is None:
+            root = _anchor(self.survey, groups[0])
+            row = replace(row, root=root.key, root_ms=root.first_ms)
+        return row
+
+    def is_open(self, row: Announcement) -> bool:
+        """Return whether the anchor of an announcement is open. It need not be a root any more."""
+        found = self.survey.census.open.get(self._job(row), ())
+        return any(ticks.first_ms <= row.root_ms <= ticks.last_ms for ticks in found)
+
+    def _with_root(self, row: Announcement) -> Group | None:
+        found = self.roots.get(self._job(row), ())
+        return next((group for ticks, group in found if ticks.first_ms <= row.root_ms <= ticks.last_ms), None)
+
+    def _job(self, row: Announcement) -> str:
+        return job_names.meant(self.survey.census.finder.table, row.root)
+
+
+def _wanted(survey: Survey, subscribers: Subscribers) -> Steps[list[_Wanted]]:
+    """Return each problem with each of its endpoints. One that is being repaired, or is not read yet, is left out."""
+    graph, found = survey.graph, dict[tuple[str, str], _Wanted]()
+    for group in survey.groups.values() if subscribers else ():
+        if group.kind == OpenKind.REPAIRING or graph.cause(group.roots[0]).why == UNREAD:
+            continue
+        nodes = (graph.nodes[number] for number in (*group.roots, *(yield from open_below(graph, group.roots))))
+        for key in dict.fromkeys(node.ticks.key for node in nodes if node.kind is not None):
+            for endpoint, place in _endpoints(survey, key, subscribers.get(key, ())):
+                found.setdefault((group.id, endpoint), _Wanted(group, endpoint, key, place))
+            yield
+    return list(found.values())
+
+
+def _endpoints(survey: Survey, key: str, targets: Sequence[NotificationTarget]) -> Iterator[tuple[str, str]]:
+    project, name = job_of(key)
+    job = survey.census.finder.table.rows.jobs.get(project, {}).get(name)
+    if job is not None:
+        yield from ((endpoint_name(project, job.namespace, target), target.place) for target in targets)
+
+
+def _anchor(survey: Survey, group: Group) -> Ticks:
+    """Return the oldest root of a group."""
+    return min((survey.graph.nodes[number].ticks for number in group.roots), key=lambda one: (one.first_ms, one.key))
+
+
+def _key(endpoint: str, problem: str, root: Ticks) -> str:
+    text = f"{endpoint}/{problem}/{root.key}/{root.first_ms}"
+    return hashlib.sha256(text.encode(errors="surrogatepass")).hexdigest()[:24]
+
+
+def _facts(view: ProblemGroupView, key: str) -> ProblemFacts:
+    since_ms, command = milliseconds(view.since), view.command
+    if view.root_jobs <= JOBS_MAX:  # a message is read later, when the problem may have another id
+        by_name = shlex.join((*_names(view.roots), "--since", timestamp(since_ms)))
+        command = command.replace(f"--problem {view.id}", by_name)
+    return ProblemFacts(
+        key=key,
+        kind=view.kind,
+        why=(f"step {view.step}: {view.why}" if view.step else view.why)[:TEXT_MAX],
+        error=view.output,
+        since_ms=since_ms,
+        ticks=view.root_ticks,
+        jobs=_names(view.roots),
+        job_count=view.root_jobs,
+        blocked=_names(view.blocks),
+        blocked_count=view.blocked_jobs,
+        command=command,
+        advice=tuple(view.advice),
+    )
+
+
+def _names(jobs: Sequence[JobTicksView]) -> tuple[str, ...]:
+    return tuple(f"{each.project}/{each.job}" for each in jobs[:NAMED_MAX])

@@ -1,0 +1,1 @@
+"""The use cases of replays: their requests, their plans and their parts."""

@@ -1,0 +1,228 @@
+"""What a changed schedule means for the ticks of a job. `job plan` and `job apply` both report it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from itertools import islice
+from typing import Final
+
+import msgspec
+
+from agent.jobspec.bundle import find_preset, with_window_rules
+from agent.jobspec.intervals import is_incremental, window_at
+from agent.jobspec.jobspec import JobSpec, WindowSpec
+from agent.jobspec.timeline import BEGINNING_MS, END_MS, Part, Timeline, reaching_back
+from agent.leader.schedules.due_ticks import spec_of
+from agent.leader.schedules.timelines import FOLLOWED_MAX, timeline_of
+from agent.runtable.rows.schedule_rows import ScheduleTerms
+from agent.runtable.rows.tick_rows import WROTE, Span, TickState
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names, revisions
+from agent.runtable.ticks.schedules import key_of
+from agent.runtable.ticks.tick_record import period_of
+from agent.service.schedules.terms import terms_of
+from agent.util.timestamps import milliseconds, moment, timestamp
+
+AT_A_TIME: Final = 200  # jobs that are looked up in the table before other requests get their turn
+LEFT_MAX: Final = 5  # ranges of ticks that waited for a job which is no longer followed
+
+
+class FirstWindowView(msgspec.Struct, frozen=True):
+    """An incremental window of unusual length. `usual_start`: where the new schedule alone would begin it."""
+
+    start: datetime
+    end: datetime
+    usual_start: datetime
+
+
+class TicksToReplayView(msgspec.Struct, frozen=True):
+    """Past ticks that get no run by the schedule, and the command that runs them.
+
+    - `reason`: `added` by an earlier `start_date`, or `unfollowed`: they waited for the job in the old `after`.
+    """
+
+    first: datetime
+    last: datetime
+    count: int
+    reason: str
+    command: str
+
+
+class ScheduleChangeView(msgspec.Struct, frozen=True):
+    """What a changed schedule means for the ticks of a job.
+
+    - `last_old_tick`, `first_new_tick`: null if there is none.
+    - `first_window`: that of the first new tick; null unless it is incremental and longer or shorter than usual.
+    - `notes`: all this in sentences.
+    """
+
+    last_old_tick: datetime | None
+    first_new_tick: datetime | None
+    first_window: FirstWindowView | None
+    replays: list[TicksToReplayView]
+    notes: list[str]
+
+
+@dataclass(frozen=True, slots=True)
+class _Change:
+    """A job whose ticks an apply changes.
+
+    Attributes:
+        later: the timetable from now on; None = there is none.
+        only_dates: nothing but `start_date` and `end_date` changes.
+        left: ticks that wait for a job which this one no longer follows.
+    """
+
+    job: JobSpec
+    old: Timeline
+    later: Part | None
+    only_dates: bool
+    left: Sequence[Span]
+
+
+async def schedule_changes(
+    table: Table, project: str, jobs: Sequence[JobSpec], presets: Mapping[str, Mapping[str, str]], now_ms: int
+) -> dict[str, ScheduleChangeView]:
+    """Return what it means to apply these jobs now, for those whose ticks change. Without tick records it is empty."""
+    scheduled = [job for job in jobs if key_of(project, job.name) in table.rows.records]
+    planned = (
+        await asyncio.to_thread(lambda: {key_of(project, job.name): terms_of(project, job) for job in jobs})
+        if scheduled
+        else {}
+    )
+    found: dict[str, ScheduleChangeView] = {}
+    for first in range(0, len(scheduled), AT_A_TIME):
+        changes = [_change(table, project, job, planned, now_ms) for job in scheduled[first : first + AT_A_TIME]]
+        found |= await asyncio.to_thread(dict, _views(project, filter(None, changes), presets, now_ms))
+    return found
+
+
+def _change(
+    table: Table, project: str, job: JobSpec, planned: Mapping[str, ScheduleTerms], now_ms: int
+) -> _Change | None:
+    key, rows = key_of(project, job.name), table.rows
+    if key not in rows.records:  # it was renamed meanwhile
+        return None
+    before, after = period_of(table, rows.schedules[key].terms), period_of(table, planned[key])
+    if before == after:
+        return None
+    terms = planned[key]
+    for _ in range(FOLLOWED_MAX):
+        followed = terms.after if terms.after in planned else job_names.meant(table, terms.after)
+        if followed not in planned and followed not in rows.schedules:
+            break
+        terms = planned.get(followed) or rows.schedules[followed].terms
+    later = Part(spec_of(terms.timetable), now_ms, END_MS) if terms.timetable.interval else None
+    try:
+        old = timeline_of(table, project, job.name)
+    except ValueError:  # as in `_views`
+        return None
+    kinds = {(period.timetable.interval, period.timetable.location, period.after) for period in (before, after)}
+    left = (span for span in rows.records[key].states.within() if span.state is TickState.FOLLOWING)
+    return _Change(job, old, later, len(kinds) == 1, list(islice(left, LEFT_MAX)))
+
+
+def _views(
+    project: str, changes: Iterator[_Change], presets: Mapping[str, Mapping[str, str]], now_ms: int
+) -> Iterator[tuple[str, ScheduleChangeView]]:
+    for change in changes:
+        try:
+            view = _view(project, change, presets, now_ms)
+        except ValueError:  # the old schedule has a time zone that this host lacks, and the apply may correct that
+            continue
+        if view is not None:
+            yield change.job.name, view
+
+
+def _view(
+    project: str, change: _Change, presets: Mapping[str, Mapping[str, str]], now_ms: int
+) -> ScheduleChangeView | None:
+    """Return what a change means; None = no tick up to the next one changes, and only dates do."""
+    old, later = change.old, change.later
+    new = reaching_back((*old.cut(BEGINNING_MS, now_ms), *([] if later is None else [later])))
+    last_ms, first_ms = old.latest_ms(now_ms), new.next_ms(now_ms)
+    oldest_ms = old.next_ms(BEGINNING_MS)
+    added_ms = now_ms if oldest_ms is None else min(now_ms, oldest_ms - 1)
+    past = [(BEGINNING_MS, added_ms, "added"), *((one.after_ms, one.through_ms, "unfollowed") for one in change.left)]
+    replays = [found for ticks in past if (found := _replay(project, change.job.name, new, *ticks)) is not None]
+    if change.only_dates and first_ms == old.next_ms(now_ms) and not replays:
+        return None
+    window, seam, (job, spec) = None, "", _window_of(change.job, presets)
+    if later is not None and first_ms is not None and not is_incremental(job, spec):
+        seam = "" if last_ms is None else _seam(job, spec, last_ms, later.before_ms(first_ms), first_ms)
+    elif later is not None and first_ms is not None:
+        start_ms, usual_ms = new.previous_ms(first_ms), later.before_ms(first_ms)
+        if start_ms is not None and start_ms != usual_ms:
+            window = FirstWindowView(moment(start_ms), moment(first_ms), moment(usual_ms))
+    last, first = (None if at_ms is None else moment(at_ms) for at_ms in (last_ms, first_ms))
+    notes = [_boundary(last_ms, first_ms) + _of_window(window) + seam, *map(_of_replay, replays)]
+    return ScheduleChangeView(last, first, window, replays, notes)
+
+
+def _replay(
+    project: str, job: str, timeline: Timeline, after_ms: int, through_ms: int, reason: str
+) -> TicksToReplayView | None:
+    extent = timeline.extent(after_ms, through_ms)
+    if extent is None:
+        return None
+    first_ms, last_ms, count = extent
+    command = f"prime replay create {job} {timestamp(first_ms)} {timestamp(last_ms)} --reprocess none -p {project}"
+    return TicksToReplayView(moment(first_ms), moment(last_ms), count, reason, command)
+
+
+def _window_of(job: JobSpec, presets: Mapping[str, Mapping[str, str]]) -> tuple[JobSpec, WindowSpec | None]:
+    window = job.task.window
+    preset = find_preset(presets, window.preset) if window is not None else None
+    return with_window_rules(job), window if preset is None else WindowSpec(**preset)
+
+
+def _seam(job: JobSpec, spec: WindowSpec | None, last_ms: int, usual_ms: int, first_ms: int) -> str:
+    """Say whether the first new window repeats data or leaves a gap, if the windows of the new ticks meet.
+
+    usual_ms: the tick before the first new one, by the new timetable.
+    """
+    last, usual, first = (window_at(job, spec, moment(at_ms)) for at_ms in (last_ms, usual_ms, first_ms))
+    hours = round((milliseconds(first.start) - milliseconds(last.end)) / 3_600_000, 3)
+    if not hours or usual.end != first.start or first.start == first.end:
+        return ""
+    return (
+        f"; no window covers the {hours:g}h between them" if hours > 0 else f"; its window repeats {-hours:g}h of data"
+    )
+
+
+def _boundary(last_ms: int | None, first_ms: int | None) -> str:
+    old = "the old schedule had no tick" if last_ms is None else f"the last old tick is {timestamp(last_ms)}"
+    return f"{old}, and no tick follows" if first_ms is None else f"{old}, the first new one is {timestamp(first_ms)}"
+
+
+def _of_window(window: FirstWindowView | None) -> str:
+    if window is None:
+        return ""
+    own, usual = ((window.end - start).total_seconds() / 3600 for start in (window.start, window.usual_start))
+    length = "longer" if own > usual else "shorter"
+    return f"; its incremental window is {length} than usual ({round(own, 3):g}h, not {round(usual, 3):g}h)"
+
+
+def _of_replay(ticks: TicksToReplayView) -> str:
+    number = "1 past tick" if ticks.count == 1 else f"{ticks.count} past ticks"
+    why = "the earlier start_date adds" if ticks.reason == "added" else "the job that it ran after has not ended"
+    return f"{why} {number}, which only a replay runs: `{ticks.command}`"
+
+
+def ticks_with_data(table: Table, project: str, name: str, terms: ScheduleTerms) -> int:
+    """Return how many ticks keep their data after a change of a job; 0 if its revision changes or could do nothing."""
+    key = key_of(project, name)
+    row = table.rows.schedules.get(key)
+    if row is None or key not in table.rows.records:
+        return 0
+    if row.terms.revision != terms.revision or not revisions.has_effect(row, terms):
+        return 0
+    spans = [span for span in table.rows.records[key].states.within() if span.state in WROTE]
+    try:
+        timeline = timeline_of(table, project, name)
+        return sum(timeline.count(span.after_ms, span.through_ms) for span in spans)
+    except ValueError:  # the old schedule has a time zone that this host lacks, and the apply may correct that
+        return 0

@@ -1,0 +1,119 @@
+"""The tick record of a job as people read it: ranges of ticks, each with its state and what that means."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from itertools import groupby, islice
+from typing import Final
+
+from agent.errors import Refusal
+from agent.jobspec.timeline import Timeline
+from agent.leader.schedules.timelines import timeline_of
+from agent.runtable.rows.tick_rows import WITHOUT_RUN, Span, TickState
+from agent.runtable.table import Table
+from agent.runtable.ticks.tick_runs import tick_run
+from agent.service.schedules.undecided_ticks import EARLIER, ELSEWHERE, reasons
+
+MEANING: Final[dict[str, str]] = {
+    EARLIER: "no run: the schedule began later in this cluster",
+    ELSEWHERE: "no result: another scheduler runs the job and has not reported it",
+    TickState.NONE: "no run yet",
+    TickState.FORGOTTEN: "its result is forgotten",
+    TickState.RUNNING: "its run waits or is under way; see `run explain`",
+    TickState.SUCCESS: "",
+    TickState.SKIPPED: "its run was skipped",
+    TickState.FAILED: "its run failed",
+    TickState.CANCELLED: "its run was cancelled",
+    TickState.UPSTREAM_FAILED: "its run could not start because of a dependency or an earlier tick",
+    TickState.FAILED_AFTER_TASK: "its task ended well, and a hook failed",
+    TickState.CANCELLED_AFTER_TASK: "its task ended well, and then the run was cancelled",
+    TickState.FAILED_ELSEWHERE: "another scheduler reported a failure",
+    TickState.MARKED_FAILED: "an operator has marked its data as bad",
+    TickState.LOST: "its work was lost, and may have written data",
+    TickState.STARTED_LATE: "its run could not start in time (behavior.start_within)",
+    TickState.OVERLAP_SKIPPED: "its run was skipped for an earlier one (behavior.overlap)",
+    TickState.OVERLAP_CANCELLED: "its run was cancelled for a later one (behavior.overlap)",
+    TickState.OUTAGE: "no run: the cluster could not create it in time",
+    TickState.LATE: "no run: it would have started too late",
+    TickState.DISABLED: "no run: the schedule was disabled",
+    TickState.FAILURES: "no run: the schedule had disabled itself (behavior.disable_after)",
+    TickState.RESTORED: "no run: the cluster was restored, and may have run it before",
+    TickState.INVALID: "no run: none could be made of the job",
+    TickState.FOLLOWING: "no run yet: the job that it runs after has not ended",
+    TickState.DUE: "no run yet: the job that it runs after has just succeeded",
+    TickState.FOLLOWED_FAILED: "no run: the job that it runs after has failed",
+    TickState.FOLLOWED_SKIPPED: "no run: the job that it runs after was skipped",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class TickRange:
+    """Successive ticks with one state.
+
+    Attributes:
+        state: a key of `MEANING`.
+        run_id: of a single tick whose run the table still knows; else "".
+        apart: it is the time of a run, and no tick.
+    """
+
+    first_ms: int
+    last_ms: int
+    count: int
+    state: str
+    stale: bool = False
+    dismissed: bool = False
+    run_id: str = ""
+    apart: bool = False
+
+
+def newest_ranges(
+    table: Table, project: str, job: str, after_ms: int, through_ms: int, limit: int
+) -> tuple[list[TickRange], bool]:
+    """Return the newest ranges of ticks after one time and up to another, and whether there are more.
+
+    Raises Refusal("no_schedule", "invalid").
+    """
+    if f"{project}/{job}" not in table.rows.records:
+        raise Refusal("no_schedule", f"the job {job} has never had a schedule here, so it has no ticks", 422)
+    try:
+        ranges = ranges_within(table, f"{project}/{job}", timeline_of(table, project, job), after_ms, through_ms)
+        found = list(islice(_joined(ranges), limit + 1))
+    except ValueError as error:
+        raise Refusal("invalid", f"the ticks of {job} cannot be computed on this agent: {error}", 422) from error
+    return found[:limit], len(found) > limit
+
+
+def ranges_within(table: Table, key: str, timeline: Timeline, after_ms: int, through_ms: int) -> Iterator[TickRange]:
+    """Yield the ranges of a job's record that have ticks, newest first. key: `project/job`."""
+    record, (project, _, job) = table.rows.records[key], key.partition("/")
+    for span in reversed(list(record.states.within(after_ms, through_ms))):
+        for first_ms, last_ms, state, stale, dismissed in reversed(list(_parts(table, key, span))):
+            ticks = _ticks(timeline, first_ms, last_ms, own=span.state not in WITHOUT_RUN)
+            if ticks is not None:
+                run = tick_run(table, project, job, ticks[0]) if ticks[2] == 1 else None
+                apart = last_ms - first_ms == 1 and timeline.next_ms(first_ms) != last_ms
+                yield TickRange(*ticks, state, stale, dismissed, run[0] if run is not None else "", apart)
+
+
+def _parts(table: Table, key: str, span: Span) -> Iterator[tuple[int, int, str, bool, bool]]:
+    """Cut a span where anything that is shown changes. Yields after, through, state, stale and dismissed."""
+    record = table.rows.records[key]
+    for after_ms, through_ms, state in reasons(table, key, span) if span.state is TickState.NONE else (span,):
+        for stale in record.stale.within(after_ms, through_ms):
+            for part in record.dismissed.within(stale.after_ms, stale.through_ms):
+                dismissed = part.state is not TickState.NONE and state is not TickState.SUCCESS
+                yield part.after_ms, part.through_ms, state, stale.state is not TickState.NONE, dismissed
+
+
+def _ticks(timeline: Timeline, after_ms: int, through_ms: int, *, own: bool) -> tuple[int, int, int] | None:
+    """Return the first and the last tick of a span and their number. own: its one millisecond may be that of a run."""
+    return (through_ms, through_ms, 1) if own and through_ms - after_ms == 1 else timeline.extent(after_ms, through_ms)
+
+
+def _joined(ranges: Iterator[TickRange]) -> Iterator[TickRange]:
+    """Join neighbours that only a range without ticks had separated. A time that is no tick stays alone."""
+    for _alike, group in groupby(ranges, lambda one: (one.state, one.stale, one.dismissed, one.apart and one.first_ms)):
+        newest, *older = group
+        count = newest.count + sum(ticks.count for ticks in older)
+        yield replace(newest, first_ms=older[-1].first_ms, count=count, run_id="") if older else newest

@@ -1,0 +1,1 @@
+"""The history: finished runs in a SQLite file on this agent's disk."""

@@ -1,0 +1,535 @@
+"""The history: finished runs on this agent's disk, compressed, immutable, and in the order in which the log ended them.
+
+It is one SQLite file. `prime run show/list/diff` read it on any agent, and the mirror follows it (P5). No decision
+depends on it. A run may end more than once, if an operator clears it. So a record is identified by its position (index,
+ordinal): the log index of the command that ended the run, and its number among the runs that this command ended. Lists
+and look-ups return the latest end of each run.
+
+The file's format and connections are described in `file.py`.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import sys
+import threading
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, TypeAlias
+
+import msgspec
+
+from agent.store.errors import HistoryError, HistoryFull
+from agent.store.history import gaps as history_gaps
+from agent.store.history import listing as history_listing
+from agent.store.history import summaries as history_summaries
+from agent.store.history.file import open_file, pruned, transaction, used_bytes
+from agent.store.history.gaps import HistoryGap
+from agent.store.history.listing import Namespaces, RunFilter, decode_cursor, encode_cursor
+from agent.store.history.rows import COLUMNS, START, HistoryRow, Position, StoredRun, end_of, pack
+from agent.store.history.summaries import RunSummary
+
+__all__ = [
+    "START",
+    "History",
+    "HistoryBatch",
+    "HistoryGap",
+    "HistoryRow",
+    "Namespaces",
+    "Position",
+    "RunFilter",
+    "StoredRun",
+    "Tail",
+    "decode_cursor",
+    "encode_cursor",
+    "end_of",
+    "pack",
+]
+
+TESTS_KEEP_MS: Final = 86_400_000
+UNMIRRORED_MAX_BYTES: Final = 20 * 1024**3
+
+_PRUNE_ROWS: Final = 500  # deleting this many rows blocks the writer for some milliseconds
+_VACUUM_PAGES: Final = 16384  # 64 MiB at most are returned to the file system per prune
+_TAIL_BYTES: Final = 4 * 1024**2  # compressed records per `tail`
+_ROW_BYTES: Final = 200  # approximate size of a row without its record
+_LAST_CHARACTER: Final = "\U0010ffff"
+
+
+@dataclass(frozen=True, slots=True)
+class Tail:
+    """A consistent view of what follows a position.
+
+    Attributes:
+        runs: the next records, in order, up to the first possible gap.
+        behind: number of records after the position, counted up to a limit.
+        pruned: the latest pruned position. A reader whose position is before it has missed records.
+        end: the latest position that is, was or should be here.
+        missing: what must be fetched before the reader can continue. None: no gap among `runs` or directly after them.
+        lost: gaps after the position that no agent can fill, in order.
+    """
+
+    runs: Sequence[HistoryRow]
+    behind: int
+    pruned: Position
+    end: Position = START
+    missing: HistoryGap | None = None
+    lost: Sequence[HistoryGap] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class HistoryBatch:
+    """The response to another agent that needs the records after a position.
+
+    Attributes:
+        rows: the next records.
+        complete: `rows` has all runs that ended up to this position. If this history has nothing directly after the
+            requested position, it is that position.
+        resumes: in that case, the position after which records exist again. None: they may still arrive.
+    """
+
+    rows: Sequence[StoredRun]
+    complete: Position
+    resumes: Position | None = None
+
+
+_LAST: Position = end_of(2**62)
+
+_Runs: TypeAlias = list[HistoryRow]  # `list` means the method inside the class
+_Rows: TypeAlias = list[StoredRun]
+_Ids: TypeAlias = list[str]
+_Summaries: TypeAlias = list[RunSummary]
+_Counts: TypeAlias = list[tuple[int, str, int]]
+
+
+class History:
+    """The finished runs of this agent. Thread-safe; every call is short.
+
+    Every method raises HistoryError if the file cannot be read or written: full disk, damage (P9), or use after
+    `close`. A failed write leaves no trace.
+    """
+
+    def __init__(self, path: Path, writer: sqlite3.Connection, reader: sqlite3.Connection) -> None:
+        self._path = path
+        self._writer = writer
+        self._reader = reader
+        self._write_lock = threading.Lock()
+        self._read_lock = threading.Lock()
+        self._gaps = history_gaps.read(writer)
+
+    @classmethod
+    def open(cls, path: Path) -> History:
+        """Open the history at `path`. It is created (0600) or migrated if needed; its folder must exist.
+
+        Raises HistoryError if it cannot be opened, is not a history, or was written by a newer prime.
+        """
+        writer, reader = open_file(path)
+        return cls(path, writer, reader)
+
+    def close(self) -> None:
+        """Close the file. Idempotent."""
+        with self._read_lock:
+            self._reader.close()
+        with self._write_lock:
+            self._writer.close()
+
+    def append(self, runs: Sequence[HistoryRow]) -> None:
+        """Make `runs` durable, all or none, in one fsynced transaction.
+
+        Records that already exist or were pruned are skipped. Also raises HistoryError if another run has the same
+        position: then this file does not belong to this log.
+        """
+        with self._write() as sql:
+            pruned_to = pruned(sql)
+            for run in runs:
+                if run.position > pruned_to:
+                    self._insert(sql, pack(run))
+
+    def _insert(self, sql: sqlite3.Connection, row: StoredRun) -> None:
+        at = row.position
+        present = sql.execute("SELECT run_id FROM finished_run WHERE (log_index, ordinal) = (?, ?)", at).fetchone()
+        if present is not None:
+            if present[0] != row.run_id:
+                raise HistoryError(
+                    f"history {self._path}: run {present[0]} ended at {at}, where the log says {row.run_id}: this file "
+                    "belongs to another log; move it away and restart the agent"
+                )
+            return
+        sql.execute(
+            "UPDATE finished_run SET latest = 0 WHERE run_id = ? AND latest = 1 AND (log_index, ordinal) < (?, ?)",
+            (row.run_id, *at),
+        )
+        later = sql.execute(
+            "SELECT 1 FROM finished_run WHERE run_id = ? AND (log_index, ordinal) > (?, ?)", (row.run_id, *at)
+        ).fetchone()
+        sql.execute(
+            f"INSERT INTO finished_run ({COLUMNS}, latest) VALUES ({'?, ' * 17}?)",  # noqa: S608 - constants only
+            (*msgspec.structs.astuple(row), int(later is None)),
+        )
+
+    def get(self, run_id: str) -> HistoryRow | None:
+        """Return the latest end of this run, or None."""
+        with self._read() as sql:
+            row = sql.execute(
+                f"SELECT {COLUMNS} FROM finished_run WHERE run_id = ? "  # noqa: S608 - constants only
+                "ORDER BY log_index DESC, ordinal DESC LIMIT 1",
+                (run_id,),
+            ).fetchone()
+        return None if row is None else self._unpack(StoredRun(*row))
+
+    def find(self, prefix: str, limit: int) -> _Ids:
+        """Return at most `limit` run ids that begin with `prefix`, in order."""
+        return self._ids("run_id", "run_id >= ? AND run_id < ?", (prefix, prefix + _LAST_CHARACTER), limit)
+
+    def find_pipelines(self, prefix: str, limit: int) -> _Ids:
+        """Return at most `limit` pipeline ids that begin with `prefix`, in order."""
+        condition = "pipeline <> '' AND pipeline >= ? AND pipeline < ?"
+        return self._ids("pipeline", condition, (prefix, prefix + _LAST_CHARACTER), limit)
+
+    def runs_of(self, pipeline: str) -> _Ids:
+        """Return the ids of the pipeline's runs, in order."""
+        return self._ids("run_id", "pipeline <> '' AND pipeline = ?", (pipeline,), -1)
+
+    def _ids(self, column: str, condition: str, values: tuple[str, ...], limit: int) -> _Ids:
+        """Return the different values of a column in order. A negative limit means all."""
+        with self._read() as sql:
+            rows = sql.execute(
+                f"SELECT DISTINCT {column} FROM finished_run WHERE {condition} ORDER BY {column} LIMIT ?",  # noqa: S608 - constants only
+                (*values, limit),
+            ).fetchall()
+        return [found for (found,) in rows]
+
+    def list(self, filter: RunFilter, limit: int, cursor: str | None = None) -> tuple[_Runs, str | None]:  # noqa: A002 - the field's word
+        """Return at most `limit` runs that match `filter`, newest first, and the cursor for the next ones.
+
+        None: no more runs. Runs are ordered by creation, so a cursor stays valid while runs end, end again or are
+        pruned. Also raises HistoryError for an invalid cursor.
+        """
+        with self._read() as sql:
+            rows = history_listing.select(sql, filter, limit + 1, cursor)
+        runs = [self._unpack(row) for row in rows[:limit]]
+        more = len(rows) > limit and bool(runs)
+        return runs, encode_cursor(runs[-1].created_at_ms, runs[-1].run_id) if more else None
+
+    def newest(self, jobs: Iterable[tuple[str, str]], limit: int, before_ms: int | None = None) -> _Summaries:
+        """See `history_summaries.newest`."""
+        with self._read() as sql:
+            return history_summaries.newest(sql, jobs, limit, before_ms)
+
+    def durations(self, jobs: Iterable[tuple[str, str]], limit: int) -> Sequence[Sequence[int]]:
+        """See `history_summaries.durations`."""
+        with self._read() as sql:
+            return history_summaries.durations(sql, jobs, limit)
+
+    def run_of_tick(self, project: str, job: str, tick_ms: int, state: str) -> str | None:
+        """See `history_summaries.run_of_tick`."""
+        with self._read() as sql:
+            return history_summaries.run_of_tick(sql, project, job, tick_ms, state)
+
+    def summaries_after(self, position: Position, limit: int) -> _Summaries:
+        """See `history_summaries.after`."""
+        with self._read() as sql:
+            return history_summaries.after(sql, position, limit)
+
+    def among(self, run_ids: Iterable[str], within: Namespaces) -> _Ids:
+        """See `history_summaries.among`."""
+        with self._read() as sql:
+            return history_summaries.among(sql, run_ids, within)
+
+    def counts(
+        self, since_ms: int, step_ms: int, project: str | None = None, within: Namespaces | None = None
+    ) -> _Counts:
+        """See `history_summaries.counts`."""
+        with self._read() as sql:
+            return history_summaries.counts(sql, since_ms, step_ms, project, within)
+
+    def after(self, index: int, ordinal: int, limit: int) -> _Runs:
+        """Return at most `limit` records after this position, in the order in which they ended."""
+        with self._read() as sql:
+            return [self._unpack(row) for row in self._rows(sql, (index, ordinal), _LAST, None, limit)[0]]
+
+    def tail(self, position: Position, limit: int, *, count_limit: int = 100_000) -> Tail:
+        """Return at most `limit` records, and some MiB, after `position`, as a consistent `Tail`.
+
+        count_limit: where to stop counting `behind`, because counting takes time.
+        """
+        with self._read() as sql:
+            (behind,) = sql.execute(
+                "SELECT count(*) FROM (SELECT 1 FROM finished_run WHERE (log_index, ordinal) > (?, ?) LIMIT ?)",
+                (*position, count_limit),
+            ).fetchone()
+            known = history_gaps.read(sql)
+            missing = next((gap for gap in known if not gap.lost and gap.to > position), None)
+            to = missing.after if missing is not None else _LAST
+            rows, cut = self._rows(sql, position, to, _TAIL_BYTES, limit)
+            return Tail(
+                [self._unpack(row) for row in rows],
+                behind,
+                pruned(sql),
+                max(self._last(sql), *(gap.to for gap in known), START),
+                None if cut else missing,
+                [gap for gap in known if gap.lost and gap.to > position],
+            )
+
+    def last(self) -> Position:
+        """Return the latest position that is or was recorded. START: there was none."""
+        with self._read() as sql:
+            return self._last(sql)
+
+    def _last(self, sql: sqlite3.Connection) -> Position:
+        row = sql.execute(
+            "SELECT log_index, ordinal FROM finished_run ORDER BY log_index DESC, ordinal DESC LIMIT 1"
+        ).fetchone()
+        return max(pruned(sql), START if row is None else (row[0], row[1]))
+
+    def pruned(self) -> Position:
+        """Return the latest pruned position. Nothing at or before it exists or comes back."""
+        with self._read() as sql:
+            return pruned(sql)
+
+    # -- completeness ------------------------------------------------------------------------------------------------
+
+    @property
+    def covered_index(self) -> int:
+        """All runs ended up to this log index are here, except for pruned ones and `holes`. 0 at first."""
+        with self._read() as sql:
+            return int(sql.execute("SELECT covered_index FROM mark").fetchone()[0])
+
+    def set_covered(self, index: int) -> None:
+        """Record durably that every run ended up to this log index is here or known to be missing. It never decreases.
+
+        The caller must have appended these runs, and must call this before it publishes a snapshot that covers `index`.
+        """
+        with self._write() as sql:
+            sql.execute("UPDATE mark SET covered_index = max(covered_index, ?)", (index,))
+
+    def check_covers(self, snapshot_index: int, last_index: int) -> None:
+        """Check at start that this file belongs to the log: it has the runs that the log dropped, or records the gaps.
+
+        snapshot_index: the log begins after it. last_index: the log's end. Raises HistoryError (P4, P9).
+        """
+        with self._write() as sql:
+            history_gaps.clip(sql, snapshot_index)
+        last, covered = self.last()[0], history_gaps.covered(self._gaps, self.covered_index)
+        if covered < snapshot_index and snapshot_index > 1:
+            raise HistoryError(
+                f"{self._path}: has finished runs up to {covered}, and the log begins after {snapshot_index}: "
+                "records of runs are missing; restore the whole data directory from one copy"
+            )
+        if last > last_index:
+            raise HistoryError(
+                f"{self._path}: has runs up to {last}, and the log ends at {last_index}: they do not belong together; "
+                "restore the whole data directory from one copy"
+            )
+
+    # -- gaps --------------------------------------------------------------------------------------------------------
+
+    @property
+    def gaps(self) -> tuple[HistoryGap, ...]:
+        """The known gaps, in order, without what was pruned. Does not access the disk."""
+        return self._gaps
+
+    @property
+    def missing(self) -> tuple[HistoryGap, ...]:
+        """The gaps that other agents may be able to fill."""
+        return tuple(gap for gap in self._gaps if not gap.lost)
+
+    def note_missing(self, held_index: int, up_to_index: int) -> None:
+        """Record durably that the runs are missing that ended after held_index and up to up_to_index.
+
+        The log skips them. All runs ended up to held_index must be here. Call this before the log is deleted.
+        """
+        with self._write() as sql:
+            history_gaps.note(sql, held_index, up_to_index)
+
+    def part(self, after: Position, up_to_index: int, bytes_max: int) -> HistoryBatch:
+        """Return the records after `after`, for another agent that lacks them.
+
+        Args:
+            up_to_index: the last log index to include. All runs ended up to there must have been appended, except for
+                `holes`.
+            bytes_max: maximum size of the records. One record is always returned.
+        """
+        with self._read() as sql:
+            at, stop = max(after, pruned(sql)), end_of(up_to_index)
+            for gap in history_gaps.read(sql):
+                if gap.covers(at):
+                    at = gap.to
+                elif gap.after >= at:
+                    stop = min(stop, gap.after)
+                    break
+            if at > after:
+                return HistoryBatch((), after, at)
+            rows, cut = self._rows(sql, after, stop, bytes_max, None)
+            return HistoryBatch(rows, rows[-1].position if cut else max(after, stop))
+
+    def _rows(
+        self, sql: sqlite3.Connection, after: Position, to: Position, bytes_max: int | None, limit: int | None
+    ) -> tuple[_Rows, bool]:
+        """Return stored rows after one position and up to another, and whether there are more. None: no limit."""
+        rows: _Rows = []
+        left = bytes_max
+        with closing(
+            sql.execute(
+                f"SELECT {COLUMNS} FROM finished_run WHERE (log_index, ordinal) > (?, ?) "  # noqa: S608 - constants only
+                "AND (log_index, ordinal) <= (?, ?) ORDER BY log_index, ordinal",
+                (*after, *to),
+            )
+        ) as cursor:
+            for row in cursor:
+                stored = StoredRun(*row)
+                if left is not None:
+                    left -= len(stored.packed) + _ROW_BYTES
+                if len(rows) == limit or (rows and left is not None and left < 0):
+                    return rows, True
+                rows.append(stored)
+        return rows, False
+
+    def fill(self, after: Position, part: HistoryBatch) -> None:
+        """Store another agent's records for the gap that begins after `after`, in one fsynced transaction.
+
+        Also raises HistoryError for damaged or wrong rows: then nothing is stored.
+        """
+        for row in part.rows:
+            if not row.sound or not after < row.position <= part.complete:
+                raise HistoryError(f"history {self._path}: run {row.run_id!r} at {row.position} was damaged on its way")
+        with self._write() as sql:
+            pruned_to = pruned(sql)
+            for row in part.rows:
+                if row.position > pruned_to:
+                    self._insert(sql, row)
+            history_gaps.close(sql, after, part.complete)
+
+    def give_up(self, after: Position, to: Position) -> None:
+        """Record that no agent has the missing runs after `after` and up to `to` any more."""
+        with self._write() as sql:
+            history_gaps.lose(sql, after, to)
+
+    # -- pruning -----------------------------------------------------------------------------------------------------
+
+    def prune(
+        self,
+        now_ms: int,
+        keep_ms: int = sys.maxsize,
+        max_bytes: int = sys.maxsize,
+        *,
+        mirrored: Position | None = None,
+        unmirrored_max_bytes: int = UNMIRRORED_MAX_BYTES,
+        blob_bytes: Callable[[int], int] = lambda _index: 0,
+    ) -> int:
+        """Remove the oldest records that are older than `keep_ms` or exceed `max_bytes`. Returns their number.
+
+        Args:
+            now_ms: milliseconds since the epoch.
+            mirrored: the position up to which the database has the records. None: there is no database.
+            unmirrored_max_bytes: with a database, records that it lacks are kept until all records exceed this size
+                (P5).
+            blob_bytes: returns the size of the blobs that are kept only for the records from a log index on. It counts
+                for both limits. The indexes of the calls never decrease.
+
+        A record that is dated in the future is pruned with the next record that is dated in the past.
+
+        It uses short transactions. A crash between them only leaves the rest to be removed.
+        """
+        removed = self._prune_tests(now_ms - TESTS_KEEP_MS)
+        while batch := self._prune_batch(now_ms, keep_ms, max_bytes, mirrored, unmirrored_max_bytes, blob_bytes):
+            removed += batch
+        if removed:
+            with self._write_lock, self._errors():
+                # executescript runs the statement to its end; each step frees one page.
+                self._writer.executescript(f"PRAGMA incremental_vacuum({_VACUUM_PAGES})")
+        return removed
+
+    def _prune_tests(self, before_ms: int) -> int:
+        """Remove the records of old tests. Databases do not have them."""
+        with self._write() as sql:
+            return sql.execute(
+                "DELETE FROM finished_run WHERE finished_at_ms < ? AND run_id IN "
+                "(SELECT run_id FROM finished_run WHERE origin = 'test' AND latest = 1)",  # `by_origin` has only these
+                (before_ms,),
+            ).rowcount
+
+    def _prune_batch(
+        self,
+        now_ms: int,
+        keep_ms: int,
+        max_bytes: int,
+        mirrored: Position | None,
+        unmirrored_max_bytes: int,
+        blob_bytes: Callable[[int], int],
+    ) -> int:
+        with self._write() as sql:
+            used = used_bytes(sql)
+            rows = sql.execute(
+                "SELECT log_index, ordinal, finished_at_ms, length(record) FROM finished_run "
+                "ORDER BY log_index, ordinal LIMIT ?",
+                (_PRUNE_ROWS,),
+            ).fetchall()
+            last: Position | None = None
+            count = ended_ms = 0
+            in_future = False
+            for index, ordinal, finished_at_ms, size in rows:
+                if finished_at_ms <= now_ms:
+                    ended_ms = finished_at_ms
+                elif not in_future:
+                    ended_ms = _next_end_ms(sql, (index, ordinal), now_ms)
+                in_future = finished_at_ms > now_ms
+                safe = mirrored is None or (index, ordinal) <= mirrored
+                total = used + blob_bytes(index)
+                if not (safe and (ended_ms < now_ms - keep_ms or total > max_bytes)) and total <= unmirrored_max_bytes:
+                    break
+                last = (index, ordinal)
+                count += 1
+                used -= size
+            if last is not None:
+                sql.execute("DELETE FROM finished_run WHERE (log_index, ordinal) <= (?, ?)", last)
+                sql.execute("UPDATE mark SET pruned_index = ?, pruned_ordinal = ?", last)
+                history_gaps.prune(sql, last)
+            return count
+
+    def _unpack(self, stored: StoredRun) -> HistoryRow:
+        if not stored.sound:
+            raise HistoryError(
+                f"history {self._path}: the record of run {stored.run_id!r} at {stored.position} is damaged: check the "
+                "disk, then move the file away; the agent starts a new one"
+            )
+        return stored.unpack()
+
+    @contextmanager
+    def _errors(self) -> Iterator[None]:
+        try:
+            yield
+        except sqlite3.Error as error:
+            if getattr(error, "sqlite_errorcode", 0) & 0xFF == sqlite3.SQLITE_FULL:
+                raise HistoryFull(f"history {self._path}: no space left; free some space") from error
+            raise HistoryError(f"history {self._path}: {error}; check the disk and its free space") from error
+
+    @contextmanager
+    def _write(self) -> Iterator[sqlite3.Connection]:
+        """Run a transaction. It is on disk when the block ends, or has no effect."""
+        with self._write_lock, self._errors():
+            with transaction(self._writer):
+                yield self._writer
+            self._gaps = history_gaps.read(self._writer)
+
+    @contextmanager
+    def _read(self) -> Iterator[sqlite3.Connection]:
+        """Provide one consistent snapshot for all statements of the block."""
+        with self._read_lock, self._errors():
+            self._reader.execute("BEGIN")
+            try:
+                yield self._reader
+            finally:
+                self._reader.execute("ROLLBACK")
+
+
+def _next_end_ms(sql: sqlite3.Connection, after: Position, now_ms: int) -> int:
+    """Return the end of the first later record that is not in the future; now_ms if there is none."""
+    found = sql.execute(
+        "SELECT finished_at_ms FROM finished_run WHERE (log_index, ordinal) > (?, ?) AND +finished_at_ms <= ? "
+        "ORDER BY log_index, ordinal LIMIT 1",  # the plus keeps SQLite from using an index of times
+        (*after, now_ms),
+    ).fetchone()
+    return now_ms if found is None else int(found[0])

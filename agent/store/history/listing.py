@@ -1,0 +1,100 @@
+"""Lists of finished runs: their filter, their order, and the cursor with which a list continues."""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import sqlite3
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from agent.store.errors import HistoryError
+from agent.store.history.rows import COLUMNS, StoredRun
+
+Namespaces: TypeAlias = tuple[tuple[str, str], ...]
+"""The namespaces that a caller may read: (project, namespace), with "" for all namespaces of the project."""
+
+
+@dataclass(frozen=True, slots=True)
+class RunFilter:
+    """Filter for listed runs; None accepts any.
+
+    since_ms (inclusive) and until_ms (exclusive) limit the creation time, and `scheduled_ms` the scheduled time in
+    the same way.
+    """
+
+    project: str | None = None
+    namespace: str | None = None
+    job: str | None = None
+    state: str | None = None
+    origin: str | None = None
+    since_ms: int | None = None
+    until_ms: int | None = None
+    within: Namespaces | None = None
+    scheduled_ms: range | None = None
+
+
+def within_term(within: Namespaces) -> tuple[str, list[str]]:
+    """Return the condition that a run is in one of some namespaces, and its values.
+
+    Every index of lists has both columns. The plus keeps SQLite from reading an index once for each project, and then
+    sorting all runs that it found.
+    """
+    by_project: dict[str, list[str]] = {}
+    for project, namespace in within:
+        by_project.setdefault(project, []).append(namespace)
+    terms, values = [], []
+    for project, names in by_project.items():
+        whole = "" in names
+        terms.append("+project = ?" if whole else f"+project = ? AND namespace IN ({', '.join('?' * len(names))})")
+        values += [project] if whole else [project, *names]
+    if len(by_project) == 1:  # the index of this project spares the runs of the others
+        return terms[0].removeprefix("+"), values
+    return f"({' OR '.join(terms) or 0})", values
+
+
+def encode_cursor(created_at_ms: int, run_id: str) -> str:
+    """Return the cursor for this run. A listing continues with runs created before it."""
+    return base64.urlsafe_b64encode(f"{created_at_ms}:{run_id}".encode()).decode("ascii").rstrip("=")
+
+
+def decode_cursor(cursor: str) -> tuple[int, str]:
+    """Return (created_at_ms, run_id) of the run that the cursor names. Raises HistoryError for an invalid one."""
+    try:
+        padded = cursor.encode("ascii") + b"=" * (-len(cursor) % 4)
+        created, colon, run_id = base64.b64decode(padded, altchars=b"-_", validate=True).decode().partition(":")
+        created_at_ms = int(created)
+    except (ValueError, binascii.Error) as error:
+        raise HistoryError(f"{cursor!r} is not a cursor of this list: use next_cursor unchanged") from error
+    if not colon or abs(created_at_ms) >= 2**63:
+        raise HistoryError(f"{cursor!r} is not a cursor of this list: use next_cursor unchanged")
+    return created_at_ms, run_id
+
+
+def select(sql: sqlite3.Connection, filter: RunFilter, limit: int, cursor: str | None) -> list[StoredRun]:  # noqa: A002  the field's word
+    """Return at most `limit` runs that match `filter`, newest first. Raises HistoryError for an invalid cursor."""
+    terms, values = ["latest = 1"], list[str | int]()
+    for column in ("project", "namespace", "job", "state", "origin"):
+        if (value := getattr(filter, column)) is not None:
+            terms.append(f"{column} = ?")
+            values.append(value)
+    for term, bound in (("created_at_ms >= ?", filter.since_ms), ("created_at_ms < ?", filter.until_ms)):
+        if bound is not None:
+            terms.append(term)
+            values.append(bound)
+    if filter.scheduled_ms is not None:
+        terms.append("scheduled_at_ms >= ? AND scheduled_at_ms < ?")
+        values += filter.scheduled_ms.start, filter.scheduled_ms.stop
+    if filter.within is not None:
+        term, names = within_term(filter.within)
+        terms.append(term)
+        values += names
+    if cursor is not None:
+        terms.append("(created_at_ms, run_id) < (?, ?)")
+        values.extend(decode_cursor(cursor))
+    rows = sql.execute(
+        f"SELECT {COLUMNS} FROM finished_run WHERE {' AND '.join(terms)} "  # noqa: S608 - constants only
+        "ORDER BY created_at_ms DESC, run_id DESC LIMIT ?",
+        (*values, limit),
+    )
+    return [StoredRun(*row) for row in rows]

@@ -1,0 +1,99 @@
+"""Reads of the history that need no records: the newest runs of many jobs, and how many runs there were."""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from agent.store.history.listing import Namespaces, within_term
+from agent.store.history.rows import Position
+
+_COLUMNS: Final = (
+    "run_id, project, job, origin, state, scheduled_at_ms, created_at_ms, started_at_ms, finished_at_ms, "
+    "log_index, ordinal"
+)
+
+
+class RunSummary(NamedTuple):
+    """A finished run without its instances."""
+
+    run_id: str
+    project: str
+    job: str
+    origin: str
+    state: str
+    scheduled_at_ms: int
+    created_at_ms: int
+    started_at_ms: int | None
+    finished_at_ms: int | None
+    log_index: int = 0
+    ordinal: int = 0
+
+
+def newest(
+    sql: sqlite3.Connection, jobs: Iterable[tuple[str, str]], limit: int, before_ms: int | None = None
+) -> list[RunSummary]:
+    """Return the newest runs of each job, `limit` of each, without those of replays. before_ms: created before it."""
+    statement = (
+        f"SELECT {_COLUMNS} FROM finished_run WHERE latest = 1 AND project = ? AND job = ? AND origin <> 'replay' "  # noqa: S608 - constants only
+        "AND created_at_ms < ? ORDER BY created_at_ms DESC, run_id DESC LIMIT ?"
+    )
+    end_ms = 2**62 if before_ms is None else before_ms
+    return [RunSummary(*row) for key in jobs for row in sql.execute(statement, (*key, end_ms, limit))]
+
+
+def durations(sql: sqlite3.Connection, jobs: Iterable[tuple[str, str]], limit: int) -> list[list[int]]:
+    """Return how many milliseconds the newest successful runs of each job took, `limit` of each."""
+    statement = (
+        "SELECT finished_at_ms - started_at_ms FROM finished_run WHERE latest = 1 AND project = ? AND job = ? "
+        "AND state = 'success' ORDER BY created_at_ms DESC, run_id DESC LIMIT ?"
+    )
+    return [[took for (took,) in sql.execute(statement, (*key, limit)) if took is not None] for key in jobs]
+
+
+def run_of_tick(sql: sqlite3.Connection, project: str, job: str, tick_ms: int, state: str) -> str | None:
+    """Return the id of the newest run of a tick that has ended in a state, or None."""
+    row = sql.execute(
+        "SELECT run_id FROM finished_run WHERE latest = 1 AND project = ? AND job = ? AND state = ? "
+        "AND scheduled_at_ms = ? AND origin IN ('schedule', 'replay') ORDER BY created_at_ms DESC, run_id DESC LIMIT 1",
+        (project, job, state, tick_ms),
+    ).fetchone()
+    return None if row is None else str(row[0])
+
+
+def after(sql: sqlite3.Connection, position: Position, limit: int) -> list[RunSummary]:
+    """Return the runs that ended after a position, in order."""
+    rows = sql.execute(
+        f"SELECT {_COLUMNS} FROM finished_run WHERE (log_index, ordinal) > (?, ?) "  # noqa: S608 - constants only
+        "ORDER BY log_index, ordinal LIMIT ?",
+        (*position, limit),
+    )
+    return [RunSummary(*row) for row in rows]
+
+
+def among(sql: sqlite3.Connection, run_ids: Iterable[str], within: Namespaces) -> list[str]:
+    """Return those of some runs that are in one of these namespaces."""
+    term, names = within_term(within)
+    rows = sql.execute(
+        "SELECT DISTINCT run_id FROM finished_run INDEXED BY by_run "  # noqa: S608 - constants only
+        f"WHERE run_id IN (SELECT value FROM json_each(?)) AND {term}",
+        (json.dumps(list(run_ids)), *names),
+    )
+    return [run_id for (run_id,) in rows]
+
+
+def counts(
+    sql: sqlite3.Connection, since_ms: int, step_ms: int, project: str | None, within: Namespaces | None
+) -> list[tuple[int, str, int]]:
+    """Return (number of the step, state, number of runs) for the runs created since a time."""
+    scope, values = ("", []) if project is None else ("AND project = ? ", [project])
+    if within is not None:
+        term, names = within_term(within)
+        scope, values = f"{scope}AND {term} ", [*values, *names]
+    return sql.execute(
+        "SELECT (created_at_ms - ?) / ? AS step, state, count(*) FROM finished_run "  # noqa: S608 - constants only
+        f"WHERE latest = 1 AND created_at_ms >= ? {scope}GROUP BY step, state",
+        (since_ms, step_ms, since_ms, *values),
+    ).fetchall()

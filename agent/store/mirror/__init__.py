@@ -1,0 +1,1 @@
+"""The mirror: finished runs in a database of the operator."""
