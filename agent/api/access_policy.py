@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ipaddress
-import time
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -13,6 +12,7 @@ from typing import Final
 from agent.config.settings import AgentConfig, host_port, is_loopback
 from agent.security import token_file
 from agent.service.auth.tokens import digest_of
+from agent.util.clock import loop_time
 
 TRIES: Final = 20  # wrong tokens that an address may send at once
 TRY_EVERY_S: Final = 3.0  # after each such time it may send one more
@@ -31,7 +31,7 @@ class RateLimiter:
     It remembers the ASKERS_MAX clients that it saw last. A forgotten client starts with a full bucket.
     """
 
-    def __init__(self, at_once: float, every_s: float, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, at_once: float, every_s: float, clock: Callable[[], float] = loop_time) -> None:
         """Create a limiter.
 
         Args:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import cache
@@ -57,6 +56,7 @@ from agent.api.server.routing import (
 )
 from agent.errors import Refusal
 from agent.runtable.rows.catalog_rows import Role
+from agent.util.clock import loop_time
 from agent.util.shares import Shares
 
 log = logging.getLogger(__name__)
@@ -252,14 +252,14 @@ async def _add_agents(request: web.Request, response: web.StreamResponse) -> Non
 @web.middleware
 async def _observe(request: web.Request, handler: problems.Handler) -> web.StreamResponse:
     """Log and count each request. The path is logged only if it matches a route, because it may contain a secret."""
-    begin_s, status = time.monotonic(), GONE
+    begin_s, status = loop_time(), GONE
     try:
         response = await handler(request)
         status = response.status
         return response
     finally:
         route = problems.route_of(request)
-        took_s = time.monotonic() - begin_s
+        took_s = loop_time() - begin_s
         request.app[CONTEXT].metrics.request(request.method, route, status, took_s)
         known = auth.known_caller()
         fields = {"method": request.method, "route": route, "status": status, "ms": round(took_s * 1000)}

@@ -15,18 +15,23 @@ from typing import Final
 
 from agent.plugins import shipped_texts
 from agent.runtable import released
+from agent.service.jobs.newer_keys import released_keys
 from executors.local import programs
 
 PACKAGES: Final = ("agent", "consensus", "executors", "transport")
 
 
 def keep_in_memory() -> None:
-    """Read the modules that are not imported yet, the programs, the plugins and the earlier rules. Raises OSError."""
+    """Read the modules that are not imported yet, the programs, the plugins and what earlier releases had.
+
+    Raises OSError.
+    """
     modules = (module for package in PACKAGES for module in programs.modules_of(package))
     sys.meta_path.insert(0, _Finder({name: _Source(name, path) for name, path in modules if name not in sys.modules}))
     programs.archive()
     shipped_texts()
     released.archives()
+    released_keys()
 
 
 class _Source(SourceFileLoader):

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable, Container
 
 from agent.errors import Refusal
 from agent.replication.replica import Replica
 from agent.runtable.assignment.planner import next_deadline_ms, plan
+from agent.util.clock import loop_time
 
 log = logging.getLogger(__name__)
 
@@ -34,8 +34,8 @@ async def lead(replica: Replica, silent: Callable[[], Container[int]] = frozense
             await asyncio.shield(changed)
             continue
         if term != replica.term:
-            term, since_s = replica.term, time.monotonic()
-        led_ms = 1000 * (time.monotonic() - since_s)
+            term, since_s = replica.term, loop_time()
+        led_ms = 1000 * (loop_time() - since_s)
         commands = plan(replica.table, replica.clock.now_ms(), silent(), led_ms)
         if commands:
             try:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import partial
 from http import HTTPStatus
@@ -30,6 +29,7 @@ from agent.runtable.indexes.gate_index import GateKey
 from agent.runtable.rows.model import Run
 from agent.security.keyring import SecretError
 from agent.store.errors import BlobError
+from agent.util.clock import loop_time
 from agent.util.proxies import Proxy
 
 log = logging.getLogger(__name__)
@@ -92,9 +92,9 @@ class HttpGates:
             return
         gate = run.gates[number]
         name, response_count = gate.plan.name, gate.asked
-        began_s = time.monotonic()
+        began_s = loop_time()
         met, message = await self._send(client, run, name)
-        self._record_duration(_dependency(run, number), time.monotonic() - began_s)
+        self._record_duration(_dependency(run, number), loop_time() - began_s)
         extra = {"run": run_id, "dependency": name}
         log.info("polled an http dependency", extra={**extra, "met": met, "response": message})
         command = c.GateAnswered(self._replica.clock.now_ms(), run_id, number, response_count, met, message)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
@@ -14,6 +13,7 @@ from agent.maintenance.log_retention import LogKeep
 from agent.replication.replica import Replica
 from agent.store.errors import StoreError
 from agent.store.logs import LogRef, LogStore
+from agent.util.clock import loop_time
 from consensus.messages import NONE
 
 log = logging.getLogger(__name__)
@@ -39,14 +39,14 @@ class LogPacker:
     async def run_forever(self) -> None:
         """Pack at intervals. Failures are logged and tried again. Ends when cancelled."""
         while True:
-            began_s = time.monotonic()
+            began_s = loop_time()
             try:
                 await self.pack()
             except StoreError as error:
                 log.warning("ended output cannot be packed", extra={"error": str(error)})
-            rested_s = began_s + SCAN_SHARE * (time.monotonic() - began_s)
+            rested_s = began_s + SCAN_SHARE * (loop_time() - began_s)
             await asyncio.sleep(EVERY_S)
-            while not self._logs.packs() and time.monotonic() < rested_s:  # noqa: ASYNC110 - the level has no event
+            while not self._logs.packs() and loop_time() < rested_s:  # noqa: ASYNC110 - the level has no event
                 await asyncio.sleep(EVERY_S)
 
     async def pack(self, quiet_ms: int = QUIET_MS) -> None:

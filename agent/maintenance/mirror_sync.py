@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -17,6 +16,7 @@ from agent.replication.replica import Replica
 from agent.store.errors import MirrorError
 from agent.store.history.history import START, Position
 from agent.store.mirror import mirror as database
+from agent.util.clock import loop_time
 from consensus.ready import Role
 
 log = logging.getLogger(__name__)
@@ -67,10 +67,10 @@ class Mirroring:
         check_at_s = 0.0
         while not self._replica.leads:
             leader_changed, changed = self._replica.leader_changed(), self._replica.changed()
-            left_s = check_at_s - time.monotonic()
+            left_s = check_at_s - loop_time()
             if left_s <= 0:
                 await self._check()
-                check_at_s = time.monotonic() + self._check_s
+                check_at_s = loop_time() + self._check_s
                 continue
             # An elected agent leads once it has applied an entry of its own term.
             elected = self._replica.driver.node.role is Role.LEADER

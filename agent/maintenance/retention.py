@@ -6,7 +6,6 @@ import asyncio
 import logging
 import random
 import sys
-import time
 from collections.abc import Awaitable, Callable, Collection, Container, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -25,6 +24,7 @@ from agent.store.history.history import UNMIRRORED_MAX_BYTES
 from agent.store.log_tombstones import LogTombstones, Tombstone
 from agent.store.logs import LogRef, LogStore, Usage
 from agent.store.run_records import run_of
+from agent.util.clock import loop_time
 from agent.util.pacing import in_batches
 from agent.worker.worker import Worker
 
@@ -253,7 +253,7 @@ class Housekeeper:
         A missing root prevents removal for a day at most, because every copy may be lost. A damaged one can be repaired
         by hand, so it has no time limit (P9).
         """
-        now_s = time.monotonic()
+        now_s = loop_time()
         self._missing_since = {root: self._missing_since.get(root, now_s) for root in reachable.missing}
         waited_for = reachable.damaged | {
             root for root, since_s in self._missing_since.items() if now_s - since_s < MISSING_MAX_S

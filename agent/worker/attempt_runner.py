@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import logging
 import secrets
-import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -28,6 +27,7 @@ from agent.security.keyring import SecretError
 from agent.store.errors import BlobDamaged, BlobMissing, StoreError, is_full
 from agent.store.journal import JournalEntry
 from agent.store.logs import LogStore
+from agent.util.clock import loop_time
 from agent.worker.attempt import EndNote, LocalAttempt, StartNote
 from agent.worker.attempt_finder import AttemptFinder
 from agent.worker.attempt_records import MESSAGE_MAX, AttemptRecords
@@ -215,7 +215,7 @@ class AttemptRunner:
 
         Raises DiskFull.
         """
-        begin_s = time.monotonic()
+        begin_s = loop_time()
         try:
             started = await executor.start(spec)
         except Unsettled as error:
@@ -233,7 +233,7 @@ class AttemptRunner:
             return self._records.not_started(attempt, error.reason, str(error))
         else:
             failed = None
-            self.on_started(attempt, time.monotonic() - begin_s)
+            self.on_started(attempt, loop_time() - begin_s)
             attempt.started = StartNote.of(started)  # journaled when it is reported, so not at all for short work
         if failed is None:
             self.starts += 1

@@ -9,13 +9,13 @@ import asyncio
 import logging
 import math
 import os
-import time
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from agent.store.journal import Journal
+from agent.util.clock import loop_time
 from agent.worker.attempt_folder import AttemptFolder
 from agent.worker.engine_retry import ENGINE_WAIT_S
 from executors.base import Executor, Privileged
@@ -54,7 +54,7 @@ class AttemptCleaner:
 
     def add(self, name: str, executor: str, directory: Path) -> None:
         """Schedule the removal of an ended attempt, `keep_s` seconds from now."""
-        self._waiting.append((time.monotonic() + self._keep_s, name, executor, directory))
+        self._waiting.append((loop_time() + self._keep_s, name, executor, directory))
         self._added.set()
 
     async def run_forever(self) -> None:
@@ -63,8 +63,8 @@ class AttemptCleaner:
             await self._added.wait()
             self._added.clear()
             while self._waiting:
-                await asyncio.sleep(max(0.0, self._waiting[0][0] - time.monotonic()))
-                await self._remove_due(time.monotonic() + BATCH_S)
+                await asyncio.sleep(max(0.0, self._waiting[0][0] - loop_time()))
+                await self._remove_due(loop_time() + BATCH_S)
 
     async def remove_now(self, timeout_s: float) -> None:
         """Remove all waiting attempts within `timeout_s` seconds, when the agent stops."""

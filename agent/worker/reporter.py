@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, Protocol
 
@@ -18,6 +17,7 @@ from agent.replication.replica import Replica
 from agent.runtable import commands as c
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobError, is_full
+from agent.util.clock import loop_time
 from agent.worker.attempt import LocalAttempt
 from agent.worker.attempt_records import ends_the_agent
 
@@ -115,9 +115,9 @@ class Reporter:
         announced: Report | None = None
         while True:
             try:
-                if outputs is not None and time.monotonic() - replicated_s > SPREAD_AGAIN_S:
+                if outputs is not None and loop_time() - replicated_s > SPREAD_AGAIN_S:
                     await self._replicate_outputs(outputs)
-                    replicated_s = time.monotonic()
+                    replicated_s = loop_time()
             except Refusal as refusal:
                 log.warning("outputs cannot be replicated yet", extra=_details(report, refusal))
             except BlobError as error:

@@ -22,7 +22,6 @@ from agent.cluster.registration import AgentRegistration
 from agent.cluster.rpc import Calls
 from agent.daemon import departure as departure_module
 from agent.daemon.departure import Departure
-from agent.leader import dispatcher as leader_module
 from agent.leader.dispatcher import lead
 from agent.leader.http_sensors import HttpGates
 from agent.leader.notify.notifier import Notifier
@@ -38,7 +37,6 @@ from agent.runtable.rows.model import Run
 from agent.security.keyring import Keyring
 from agent.service import Context, Service
 from agent.util import pacing
-from agent.worker import cleanup as cleanup_module
 from agent.worker import engine_retry as engine_retry_module
 from agent.worker.attempt import Intent, LocalAttempt
 from agent.worker.output_collector import CollectedOutputs
@@ -58,10 +56,8 @@ if TYPE_CHECKING:
 KEYS: Final = Keyring([bytes(32)])  # no job here has a secret
 NOWHERE: Final = Path("/nonexistent/attempts")
 TIMED: Final = (
-    leader_module,
     presence_module,
     replica_module,
-    cleanup_module,
     engine_retry_module,
     gossip_module,
     pacing,

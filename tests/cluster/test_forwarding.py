@@ -131,7 +131,7 @@ async def test_what_not_every_agent_knows_is_refused_wherever_it_is_proposed(tmp
         for each in (leader, member, other):
             await each.replica.caught_up()
             rows = each.replica.table.rows
-            rows.level = rows.agents["a3"].level = levels.PREVIOUS
+            rows.level = rows.agents["a3"].level = 17  # which lacks the command below
         new = c.EndRepairPart(START_MS, "none", 0, 0, 0)
         for replica in (leader.replica, member.replica):
             with refused("feature_level", 409) as caught:

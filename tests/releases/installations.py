@@ -16,9 +16,8 @@ from typing import Final
 import pytest
 
 ROOT: Final = Path(__file__).parents[2]
-PACKAGES: Final = ("agent", "consensus", "executors", "transport")
-ADDED: Final = "prime"  # the package that releases up to 0.21.0 lack
-EARLIER: Final = "7649826b"  # the previous release, from which a cluster is upgraded agent by agent
+PACKAGES: Final = ("agent", "consensus", "executors", "transport", "prime")
+EARLIER: Final = "08464393"  # the previous release, from which a cluster is upgraded agent by agent
 PYTHON: Final = (sys.executable, "-S", "-P")  # without the hook of `.venv`, which would find modules in this clone
 
 
@@ -42,7 +41,7 @@ def unpack_earlier(folder: Path) -> Path:
 
 def copy_current(folder: Path) -> Path:
     """Put the packages of this clone into a folder, with their compiled files, and return it."""
-    for package in (*PACKAGES, ADDED):
+    for package in PACKAGES:
         shutil.copytree(ROOT / package, folder / package)
     return folder
 
@@ -57,16 +56,15 @@ class Installation:
 
     def uninstall(self) -> None:
         """Remove the packages, which pip does first."""
-        for package in (*PACKAGES, ADDED):
+        for package in PACKAGES:
             if (self.folder / package).exists():
                 shutil.rmtree(self.folder / package)
 
     def install(self, release: Path) -> None:
         """Replace the packages by those in the folder `release`, which is on the same disk."""
         self.uninstall()
-        for package in (*PACKAGES, ADDED):
-            if (release / package).exists():
-                shutil.copytree(release / package, self.folder / package, copy_function=os.link)
+        for package in PACKAGES:
+            shutil.copytree(release / package, self.folder / package, copy_function=os.link)
 
     def python(self, program: str) -> subprocess.Popen[str]:
         """Start a program that imports from this folder. Its input and output are pipes."""

@@ -63,7 +63,7 @@ def test_a_new_cluster_has_the_newest_level_and_masks_secrets(driver: Driver) ->
     assert (driver.table.rows.level, driver.table.rows.limits.mask_secrets) == (NEWEST, True)
 
 
-@pytest.mark.parametrize("level", [1, 3, PREVIOUS])
+@pytest.mark.parametrize("level", [1, 3, 17])
 def test_the_released_rules_apply_the_log_until_the_last_agent_is_upgraded(level: int) -> None:
     driver = Driver(table_at(level), level=level).found()
     driver.submit(run_id="old")
@@ -74,6 +74,12 @@ def test_the_released_rules_apply_the_log_until_the_last_agent_is_upgraded(level
     assert up(driver, "a1", NEWEST) == "ok"
     assert driver.say(c.EndRepairPart(START_MS, "r-1", 0, 1)).code == "unknown_replay"
     assert not driver.table.rows.limits.mask_secrets, "an upgrade changes no log"
+
+
+def test_the_rules_of_the_previous_release_know_its_commands() -> None:
+    driver = Driver(table_at(PREVIOUS), level=PREVIOUS).found()
+    assert driver.say(c.EndRepairPart(START_MS, "r-1", 0, 1)).code == "unknown_replay"
+    assert (up(driver, "a1", NEWEST), driver.table.rows.level) == ("ok", NEWEST)
 
 
 def test_a_command_that_only_released_rules_apply_changes_nothing(driver: Driver) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Mapping
 
 import msgspec
@@ -22,6 +21,7 @@ from agent.runtable.rows.model import RUN_FINAL
 from agent.service.board.job_board import Board, JobKey, JobState, RecentRun
 from agent.service.jobs.graph import GraphAnswer, NodeView
 from agent.service.pipelines import AcceptedPipeline, Pipeline, Scope
+from agent.util.clock import loop_time
 from agent.util.pacing import Steps, paced
 from agent.util.timestamps import milliseconds
 
@@ -59,12 +59,12 @@ async def _show(request: web.Request, _parameters: s.ReadQuery) -> p.PipelineAns
 
 async def _wait(request: web.Request, parameters: p.PipelineWaitQuery) -> p.PipelineAnswer:
     """Long poll: respond when all runs have ended or the timeout has passed."""
-    until_s = time.monotonic() + parameters.timeout
+    until_s = loop_time() + parameters.timeout
     service = context_of(request).service
     async with request.app[sse.WAITING].place(request):
         while True:
             pipeline = await service.pipelines.show(request.match_info["pipeline"], reach(request))
-            left_s = until_s - time.monotonic()
+            left_s = until_s - loop_time()
             if pipeline.state in RUN_FINAL or left_s <= 0 or sse.has_left(request):
                 return _answer(pipeline, request)
             replica = service.context.replica

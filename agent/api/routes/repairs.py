@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections import Counter
 from collections.abc import Sequence
 from datetime import date
@@ -25,6 +24,7 @@ from agent.runtable.rows.replay_rows import Replay, ReplayState
 from agent.service.jobs.job_choice import JobChoice
 from agent.service.repair.plan import INCLUDED_BY, Hold, LeftOut, PlannedTick, RepairPlan
 from agent.service.repair.request import Backfill, NamedTick, RepairRequest, TickRange
+from agent.util.clock import loop_time
 from agent.util.pacing import in_slices
 from agent.util.timestamps import milliseconds, moment
 
@@ -163,11 +163,11 @@ async def _show(request: web.Request, _parameters: s.ReadQuery) -> r.RepairAnswe
 
 async def _wait(request: web.Request, parameters: s.WaitQuery) -> r.RepairAnswer:
     """Long poll: respond when the repair has ended or the timeout has passed."""
-    until_s = time.monotonic() + parameters.timeout
+    until_s = loop_time() + parameters.timeout
     async with request.app[sse.WAITING].place(request):
         while True:
             going = next((part for part in _find(request) if not part.final), None)
-            left_s = until_s - time.monotonic()
+            left_s = until_s - loop_time()
             if going is None or left_s <= 0 or sse.has_left(request):
                 return await _show(request, parameters)
             await asyncio.wait([request.app[ROW_WATCHERS].next(going.id)], timeout=min(left_s, sse.HEARTBEAT_S))

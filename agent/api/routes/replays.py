@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 
 import msgspec
 from aiohttp import web
@@ -23,6 +22,7 @@ from agent.runtable.rows.replay_rows import Progress, Replay, ReplayJob
 from agent.service import ReplayRequest
 from agent.service.auth.reach import Reach
 from agent.service.replays.replays import AcceptedReplay, Replays
+from agent.util.clock import loop_time
 from agent.util.timestamps import moment
 
 
@@ -164,11 +164,11 @@ async def _show(request: web.Request, _parameters: s.ReadQuery) -> r.ReplayAnswe
 
 async def _wait(request: web.Request, parameters: s.WaitQuery) -> r.ReplayAnswer:
     """Long poll: respond when the replay has ended or the timeout has passed."""
-    until_s = time.monotonic() + parameters.timeout
+    until_s = loop_time() + parameters.timeout
     async with request.app[sse.WAITING].place(request):
         while True:
             row = _find(request)
-            left_s = until_s - time.monotonic()
+            left_s = until_s - loop_time()
             if row.final or left_s <= 0 or sse.has_left(request):
                 return await _detail(request, row)
             await asyncio.wait([request.app[ROW_WATCHERS].next(row.id)], timeout=min(left_s, sse.HEARTBEAT_S))

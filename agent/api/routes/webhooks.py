@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from typing import Final
 
 from aiohttp import web
@@ -15,6 +14,7 @@ from agent.api.server.auth import WEBHOOK
 from agent.api.server.routing import Route, Within, catch_up, context_of, receive
 from agent.errors import Refusal
 from agent.service.submit.webhooks import SECRET_CHARACTERS_MIN, Delivery, DeliveryView
+from agent.util.clock import loop_time
 
 log = logging.getLogger(__name__)
 
@@ -33,12 +33,12 @@ async def _deliver(request: web.Request) -> DeliveryView:
         signature=_header(request, "X-Hub-Signature-256"),
         address=request.remote or "",
     )
-    until_s = time.monotonic() + REFUSAL_S
+    until_s = loop_time() + REFUSAL_S
     try:
         await _admit(request, delivery)
     except Refusal as refusal:
         context_of(request).metrics.turned_away(refusal.code)
-        await asyncio.sleep(until_s - time.monotonic())
+        await asyncio.sleep(until_s - loop_time())
         raise
     key = idempotency_key(request) or idempotency_key(request, "X-GitHub-Delivery")
     return await context_of(request).service.webhooks.submit(delivery, key)

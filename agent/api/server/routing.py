@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import re
-import time
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from enum import Enum, StrEnum
@@ -22,6 +21,7 @@ from agent.jobspec.errors import Problem
 from agent.jobspec.yaml_document import nearest
 from agent.replication.replica import Replica
 from agent.runtable.rows.catalog_rows import Role
+from agent.util.clock import loop_time
 
 CONTEXT: Final = web.AppKey("context", ApiContext)
 ROLES: Final = web.AppKey[dict[object, Role | None]]("roles")  # by the handler that the router has
@@ -157,11 +157,11 @@ def role_of(request: web.Request) -> Role | None:
 
 async def read_query(request: web.Request, kind: type[Request]) -> Request:
     """Return the query parameters, for a read as soon as this agent is as fresh as they demand. Raises Refusal."""
-    parameters, began_s = _query(request, kind), time.monotonic()
+    parameters, began_s = _query(request, kind), loop_time()
     if isinstance(parameters, ReadQuery):
         await _await_freshness(context_of(request).service.context.replica, parameters)
     if isinstance(parameters, WaitQuery):  # that wait counts towards the timeout of a long poll
-        return msgspec.structs.replace(parameters, timeout=parameters.timeout - (time.monotonic() - began_s))
+        return msgspec.structs.replace(parameters, timeout=parameters.timeout - (loop_time() - began_s))
     return parameters
 
 
@@ -292,7 +292,7 @@ async def receive(request: web.Request, bytes_max: int) -> bytes:
     too_large = Refusal("too_large", f"the body is too large; the limit is {_size(bytes_max)}", 413)
     if request.content_length is not None and request.content_length > bytes_max:
         raise too_large
-    data, began_s = bytearray(), time.monotonic()
+    data, began_s = bytearray(), loop_time()
     try:
         async with asyncio.timeout(BODY_WAIT_S):
             async for piece in request.content.iter_any():
@@ -303,7 +303,7 @@ async def receive(request: web.Request, bytes_max: int) -> bytes:
         raise Refusal("body_timeout", f"the body did not arrive within {BODY_WAIT_S:.0f} seconds", 408) from error
     except (HttpProcessingError, web.RequestPayloadError) as error:
         raise Refusal("bad_body", f"the body cannot be read: {' '.join(str(error).split())}", 400) from error
-    if time.monotonic() - began_s >= LATE_BODY_S and LATE_BODY in request.app:
+    if loop_time() - began_s >= LATE_BODY_S and LATE_BODY in request.app:
         await request.app[LATE_BODY](request)
     return bytes(data)
 

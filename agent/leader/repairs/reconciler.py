@@ -19,7 +19,7 @@ from agent.leader.repairs.goal_ticks import InputsAt, NoStart, TickSource, judge
 from agent.leader.repairs.watermarks import MovingWork, awaits_ticks
 from agent.leader.replay_scheduler import ticks_after
 from agent.replication.replica import Replica
-from agent.runtable import codec, levels
+from agent.runtable import codec
 from agent.runtable.commands import EndRepairPart, StartRepairTick
 from agent.runtable.indexes.dependencies import JobKey, in_order
 from agent.runtable.rows.model import NEVER
@@ -53,7 +53,7 @@ async def run_repairs(replica: Replica, source: TickSource, examine: Callable[[]
     reconciler = Reconciler(source)
 
     def has_work() -> bool:
-        return replica.leads and bool(replica.table.replaying.repairs) and replica.table.rows.level == levels.NEWEST
+        return replica.leads and bool(replica.table.replaying.repairs) and replica.is_recent
 
     while True:
         changed, term = replica.changed_if(has_work), replica.term

@@ -11,7 +11,6 @@ import asyncio
 import hashlib
 import logging
 import shlex
-import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -21,7 +20,6 @@ from msgspec.structs import replace
 from agent.errors import Refusal
 from agent.jobspec.render.notifications import NotificationTarget, targets_of
 from agent.runtable import commands as c
-from agent.runtable import levels
 from agent.runtable.rows.notification_rows import Announcement, EventKind, ProblemFacts
 from agent.runtable.ticks import job_names
 from agent.service.alerts.alert_causes import reach_of_alerts
@@ -39,6 +37,7 @@ from agent.service.problems.tick_ranges import Ticks, job_of
 from agent.service.problems.wait_graph import UNREAD
 from agent.service.submit.tick_alerts import TickAlerts
 from agent.store.errors import StoreError
+from agent.util.clock import loop_time
 from agent.util.pacing import Steps, in_slices, paced
 from agent.util.timestamps import milliseconds, timestamp
 
@@ -76,10 +75,10 @@ class ProblemAlerts:
         replica, index, looked_s = self._context.replica, 0, 0.0
         while True:
             await asyncio.sleep(LOOK_S)
-            if not replica.leads_in_time or replica.table.rows.level < levels.NEWEST:
+            if not replica.leads_in_time or not replica.is_recent:
                 self._seen = set()
-            elif self._seen or replica.applied_index != index or time.monotonic() > looked_s + IDLE_S:
-                index, looked_s = replica.applied_index, time.monotonic()
+            elif self._seen or replica.applied_index != index or loop_time() > looked_s + IDLE_S:
+                index, looked_s = replica.applied_index, loop_time()
                 try:
                     await self.look()
                 except Exception:  # a job must not be able to stop the leader

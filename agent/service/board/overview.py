@@ -25,6 +25,7 @@ from agent.service.problems.problems import Problems
 from agent.service.problems.run_causes import cause
 from agent.service.queries import Queries, listing_scopes, unfinished_runs
 from agent.store.history.history import RunFilter
+from agent.util.clock import loop_time
 from agent.util.pacing import paced
 from agent.util.timestamps import moment
 
@@ -135,7 +136,7 @@ class Overviews:
         reach.require_project(self._context.replica.table, project)
         part = _Part(project, reach)
         async with self._making:
-            board, now_s = await self._board.read(min_index), time.monotonic()
+            board, now_s = await self._board.read(min_index), loop_time()
             known = self._kept.get(part)
             if known is not None and known.index >= min_index:
                 age_s = now_s - known.at_s
@@ -221,13 +222,13 @@ class Overviews:
 
     async def _counted(self, part: _Part, since_ms: int) -> Counts:
         known = self._ended.get(part)
-        if known is not None and known[1] == since_ms and time.monotonic() < known[0]:
+        if known is not None and known[1] == since_ms and loop_time() < known[0]:
             return known[2]
         replica = self._context.replica
         await replica.history_settled()  # these counts are used for a while
-        began_s = time.monotonic()
+        began_s = loop_time()
         counts = await asyncio.to_thread(replica.history.counts, since_ms, STEP_MS, part.project, part.runs().within)
-        now_s = time.monotonic()
+        now_s = loop_time()
         self._ended = {key: each for key, each in self._ended.items() if each[1] == since_ms}
         self._ended[part] = now_s + min(KEPT_S, SHARE * (now_s - began_s)), since_ms, counts
         return counts

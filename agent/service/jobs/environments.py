@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Final
 
 from agent.errors import Refusal
 from agent.runtable import commands as c
-from agent.runtable import levels
 from agent.service.context import Context, one_line
 
 if TYPE_CHECKING:
@@ -22,10 +21,8 @@ def environment_of(context: Context, project: str) -> str:
 
 async def store_settings(context: Context, command: c.PutProject) -> Applied:
     """Propose the settings of a project. Raises Refusal("other_environment") with the names of both environments."""
-    if command.environment:
-        context.replica.refuse_newer(levels.NEWEST, "the environment of a project")
-        if one_line(command.environment, "environment") != command.environment:
-            raise Refusal("invalid", f"environment: expected a name on one line, got {command.environment!r}", 422)
+    if command.environment and one_line(command.environment, "environment") != command.environment:
+        raise Refusal("invalid", f"environment: expected a name on one line, got {command.environment!r}", 422)
     try:
         return await context.propose(command)
     except Refusal as error:

@@ -1,22 +1,22 @@
 """What a job can use only once every agent of the cluster has this release.
 
-An agent of the previous release would ignore a new key or fail to render the job. The next release empties the list.
+An agent of the previous release would ignore a new key or fail to render the job. `released_keys.txt` has the keys and
+choices that it knows, so a new one is refused without an entry here. `make release` writes that file.
 """
 
 from __future__ import annotations
 
+import dataclasses
+import pkgutil
 from collections.abc import Iterable, Iterator
+from enum import Enum
+from functools import cache
 
 import msgspec
 
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.jobspec import ParamType
-from agent.jobspec.python_calls import calls_function
-from agent.jobspec.render.declared_tables import declares_tables
-from agent.jobspec.render.notifications import targets_of
-from agent.jobspec.tables.dbt_models import listed_tasks
+from agent.jobspec.template.functions import FUNCTIONS
 from agent.runtable import levels
-from agent.runtable.rows.notification_rows import EventKind
 from agent.service.context import Context
 
 
@@ -26,52 +26,39 @@ async def refuse_newer_keys(context: Context, blobs: Iterable[JobBlob]) -> None:
         return
     for blob in blobs:
         assets = [await context.load(digest) for digest in blob.assets.values()]
-        for what in _newer_keys(blob, assets):
+        for what in (*_newer_keys(blob.job, ""), *_newer_values(blob, assets)):
             context.replica.refuse_newer(levels.NEWEST, f"{what} in the job {blob.job.name}")
 
 
-def _newer_keys(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
-    """Yield the name of each thing in a job that the previous release lacks."""
+@cache
+def released_keys() -> frozenset[str]:
+    """Return `TYPE.NAME` for each field and choice of the previous release's jobs, and its template functions."""
+    return frozenset((pkgutil.get_data(__package__, "released_keys.txt") or b"").decode().split())
+
+
+def _newer_keys(value: object, key: str) -> Iterator[str]:
+    """Yield the keys and choices in a part of a job that the previous release lacks. A key at its default is unused."""
+    if isinstance(value, Enum):
+        if f"{type(value).__name__}.{value.name}" not in released_keys():
+            yield f"{key}: {value.value}"
+    elif dataclasses.is_dataclass(value):
+        for field in dataclasses.fields(value):
+            part, path = getattr(value, field.name), f"{key}.{field.name}".lstrip(".")
+            if f"{type(value).__name__}.{field.name}" in released_keys():
+                yield from _newer_keys(part, path)
+            elif part != (field.default_factory() if callable(field.default_factory) else field.default):
+                yield f"the key {path}"
+    elif isinstance(value, dict):
+        for name, part in value.items():
+            yield from _newer_keys(part, f"{key}.{name}")
+    elif isinstance(value, tuple):
+        for part in value:
+            yield from _newer_keys(part, key)
+
+
+def _newer_values(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
+    """Yield the texts in a job to which only this release gives a meaning. These checks are written by hand."""
     texts = (msgspec.json.encode(blob.job), *assets)
-    for function in ("sqlQuote", "withPrefix"):
-        if any(function.encode() in text for text in texts):
+    for function in FUNCTIONS:
+        if f"function.{function}" not in released_keys() and any(function.encode() in text for text in texts):
             yield f"the template function {function}"
-    if blob.job.steps:
-        yield "steps"
-    if blob.job.behavior.max_active_steps:
-        yield "behavior.max_active_steps"
-    if blob.job.behavior.wait_for_window:
-        yield "behavior.wait_for_window"
-    if "T" in blob.job.schedule.start_date + blob.job.schedule.end_date:
-        yield "a start_date or end_date with a time"
-    if blob.job.api:
-        yield "the key api"
-    if blob.job.metadata.kubernetes.large_outputs:
-        yield "metadata.kubernetes.large_outputs"
-    if blob.job.inputs:
-        yield "the key inputs"
-    if calls_function(blob.job):
-        yield "a Python function"
-    if blob.job.trigger:
-        yield "the key trigger"
-    if any(target.on == EventKind.PROBLEM for target in targets_of(blob.job)):
-        yield "the event problem"
-    yield from _newer_params(blob)
-    yield from _newer_data_keys(blob)
-
-
-def _newer_data_keys(blob: JobBlob) -> Iterator[str]:
-    if declares_tables(blob.job):
-        yield "reads or writes"
-    if listed_tasks(blob.job):
-        yield "the config MODELS"
-    if blob.job.revision or blob.job.revision_since:
-        yield "revision or revision_since"
-
-
-def _newer_params(blob: JobBlob) -> Iterator[str]:
-    for param in blob.job.params.values():
-        if param.choices:
-            yield "params.NAME.choices"
-        if param.type in {ParamType.DATE, ParamType.JSON}:
-            yield f"a param of the type {param.type}"

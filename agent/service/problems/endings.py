@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-import time
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from http import HTTPStatus
 from typing import Final, Literal
@@ -27,6 +26,7 @@ from agent.service.problems.run_causes import cause, first_failed, how_it_failed
 from agent.service.problems.waits import strict_gates
 from agent.store.errors import HistoryError, LogsError
 from agent.store.run_records import run_of
+from agent.util.clock import loop_time
 
 log = logging.getLogger(__name__)
 
@@ -104,7 +104,7 @@ class Endings:
     def get(self, run: EndedRun, reach: Reach = UNLIMITED) -> Ending | None:
         """Return how a run has ended, or None if that is not read yet. A run beyond the reach reveals no message."""
         found = self._known.get(run)
-        if found is not None and found.again_s is not None and found.again_s < time.monotonic():
+        if found is not None and found.again_s is not None and found.again_s < loop_time():
             self._known[run] = msgspec.structs.replace(found, again_s=None)
             self._want([run])
         if found is not None and found.scope is not None and not reach.has(*found.scope):
@@ -165,7 +165,7 @@ class Endings:
                 await asyncio.sleep(PAUSE_S)
 
     async def _ending(self, wanted: EndedRun) -> Ending:
-        replica, later_s = self._context.replica, time.monotonic() + AGAIN_S
+        replica, later_s = self._context.replica, loop_time() + AGAIN_S
         run, run_id = None, wanted[0]
         try:
             if len(wanted) != 2:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import statistics
-import time
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
@@ -15,6 +14,7 @@ from agent.service.context import Context
 from agent.service.problems.tick_ranges import UNFINISHED, job_of
 from agent.service.problems.wait_graph import WaitGraph
 from agent.service.problems.waits import is_stuck
+from agent.util.clock import loop_time
 from agent.util.pacing import Steps
 
 RUNS_MIN: Final = 3  # successful runs that make a usual duration
@@ -41,7 +41,7 @@ class UsualDurations:
 
     async def of(self, keys: Iterable[str]) -> dict[str, int]:
         """Return the durations by `project/job`, without jobs that have too little history."""
-        replica, now_s = self._context.replica, time.monotonic()
+        replica, now_s = self._context.replica, loop_time()
         known = {key: self._known.get(key, (0.0, 0)) for key in keys}
         found = {key: usual_ms for key, (until_s, usual_ms) in known.items() if until_s > now_s}
         missing = [key for key in known if key not in found]

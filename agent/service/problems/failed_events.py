@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Sequence
 from itertools import takewhile
 from typing import Final, NamedTuple
@@ -22,6 +21,7 @@ from agent.service.problems.problems import PATIENCE_S, SHARE, Kept
 from agent.service.problems.scopes import Scope
 from agent.service.queries import Queries
 from agent.store.history.history import RunFilter
+from agent.util.clock import loop_time
 from agent.util.timestamps import moment
 
 READ_MAX: Final = 10_000  # of the newest failed runs of events, closed or not (P12)
@@ -71,8 +71,8 @@ class FailedEvents:
         async with self._reading:
             seen = self._context.replica.applied_index, 0
             if self._kept is None or not self._kept.serves(seen, min_index, SHARE):
-                began_s = time.monotonic()
-                self._kept = Kept(await self._read(), seen, time.monotonic(), time.monotonic() - began_s)
+                began_s = loop_time()
+                self._kept = Kept(await self._read(), seen, loop_time(), loop_time() - began_s)
             found, index = self._kept.result, self._kept.seen[0]
         places = {
             (project, namespace, job)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from typing import Final
 
@@ -24,6 +23,7 @@ from agent.service.problems.survey import Census, Survey, stale_id
 from agent.service.problems.tick_ranges import job_of, one_tick
 from agent.service.problems.wait_graph import WaitGraph, reach
 from agent.service.problems.waits import holders_of, is_stuck
+from agent.util.clock import loop_time
 from agent.util.pacing import Steps, in_slices, paced
 from agent.util.timestamps import moment
 
@@ -43,16 +43,16 @@ class Outlooks:
         if run.final and run.state not in RUN_UNSUCCESSFUL:
             return await paced(_of_success(await self._problems.census(), run, within))
         finder = await self._problems.finder(all_needs=False)
-        endings, until_s = self._problems.endings, time.monotonic() + PATIENCE_S
+        endings, until_s = self._problems.endings, loop_time() + PATIENCE_S
         while True:
             graph = WaitGraph(finder, endings, within)
             awaited, above = await paced(_starts(graph, run))
             reached = await paced(reach(above, graph.above))
             runs = {graph.nodes[number].ended_run for number in reached}
             unread = [each for each in most_urgent(graph) if each in runs]
-            if not unread or time.monotonic() > until_s:
+            if not unread or loop_time() > until_s:
                 break
-            await endings.read(unread, READS_MAX, until_s - time.monotonic())
+            await endings.read(unread, READS_MAX, until_s - loop_time())
         roots = _newest_of_each_job(graph, [number for number in reached if not graph.above(number)])
         ends = await self._problems.reports.ends(graph, [*awaited, *roots[:ROOTS_MAX]], [f"{run.project}/{run.job}"])
         in_pipeline = any(gate.waits and gate.plan.kind is GateKind.RUN for gate in run.gates)

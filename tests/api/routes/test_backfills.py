@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from agent.runtable import levels
 from tests.api.harness import in_loop
 from tests.api.incidents import problems
 from tests.api.repairing import BAD, PLANS, REPAIRS, REPLAYS, Warehouse, job, short, warehouse
@@ -151,8 +150,6 @@ async def test_wrong_requests_are_refused(tmp_path: Path) -> None:
         assert await refused("POST", PLANS, days(1, 2, jobs=["lod*"])) == (404, "unknown_job")
         assert (await refused("POST", PLANS, days(1, 2, match="x")))[1] == "invalid"
         assert (await refused("POST", PLANS, {"backfill": {"from": "0001-01-01", "to": "9999-12-31"}}))[1] == "invalid"
-        house.agent.replica.table.rows.level = levels.PREVIOUS
-        assert await refused("POST", REPAIRS, days(1, 2)) == (409, "feature_level")
 
 
 @in_loop

@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 from agent.plugins import shipped
-from agent.runtable import levels
 from tests.api.harness import in_loop, job_yaml, prime
 
 P = "/api/v1/projects/p"
@@ -106,12 +105,9 @@ async def test_p8_a_secret_is_used_and_never_shown(tmp_path: Path) -> None:
 
 
 @in_loop
-async def test_a_project_gets_an_environment_only_when_all_agents_know_that(tmp_path: Path) -> None:
+async def test_a_project_keeps_the_environment_that_it_was_applied_with(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
-        agent.replica.table.rows.level = levels.PREVIOUS
-        assert await agent.refused("PUT", P, {"environment": "staging"}) == (409, "feature_level")
         await agent.ok("PUT", P, {"variables": {"v": "1"}})
-        agent.replica.table.rows.level = levels.NEWEST
         for name in ("a\nb", "x" * 5000):
             assert await agent.refused("PUT", P, {"environment": name}) == (422, "invalid")
         assert await agent.refused("PUT", f"{P}/namespaces/n", {"environment": "staging"}) == (409, "other_environment")

@@ -262,8 +262,8 @@ async def test_a_costly_answer_takes_only_its_share_of_a_processor(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, module: ModuleType, share: float
 ) -> None:
     cost_s, seconds, now_s, answers = 0.1, 20, 0.0, []
-    clock = SimpleNamespace(monotonic=lambda: now_s, thread_time=count(step=cost_s).__next__)
-    monkeypatch.setattr(module, "time", clock)
+    monkeypatch.setattr(module, "time", SimpleNamespace(thread_time=count(step=cost_s).__next__))
+    monkeypatch.setattr(module, "loop_time", lambda: now_s)
     monkeypatch.setattr(problems, "CHEAP_S", CHEAP_S)  # as in the product
     async with prime(tmp_path) as agent:
         for number in range(seconds):  # somebody asks all the time, and things change

@@ -2,45 +2,48 @@
 
 from pathlib import Path
 
+import pytest
+
 from agent.runtable import levels
+from agent.service.jobs import newer_keys
 from tests.api.harness import in_loop, job_yaml, prime
+from tests.releases.keys import job_keys
 
 JOBS = "/api/v1/projects/p/namespaces/n/jobs"
-QUOTED = '{{ sqlQuote "it" }}'
 REFUSED = (409, "feature_level")
 
 
+@pytest.mark.parametrize(
+    ("lacking", "keys", "named"),
+    [
+        ("JobSpec.api", "api: true", "the key api"),
+        ("KubernetesSpec.large_outputs", "metadata: {kubernetes: {large_outputs: true}}", "kubernetes.large_outputs"),
+        ("ParamSpec.choices", "params: {x: {choices: [a]}}", "the key params.x.choices"),
+        ("ParamType.DATE", "params: {x: {type: date}}", "params.x.type: date"),
+        ("DependencySpec.job", "dependencies: [{job: hello}]", "the key dependencies.job"),
+        ("function.sqlQuote", "description: '{{ sqlQuote 1 }}'", "the template function sqlQuote"),
+    ],
+)
 @in_loop
-async def test_a_job_that_the_previous_release_cannot_render_waits_for_the_last_upgrade(tmp_path: Path) -> None:
+async def test_a_job_with_a_key_that_the_previous_release_lacks_waits_for_the_last_upgrade(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, lacking: str, keys: str, named: str
+) -> None:
+    known = newer_keys.released_keys()
+    assert lacking in known
+    monkeypatch.setattr(newer_keys, "released_keys", lambda: known - {lacking})
     async with prime(tmp_path) as agent:
-        await agent.apply()
-        sent = {"specs": [{"path": "new/job.yaml", "yaml": job_yaml("new", QUERY=QUOTED)}]}
         agent.replica.table.rows.level = levels.PREVIOUS
-        assert await agent.refused("POST", JOBS, sent) == REFUSED
-        run = {"config": {"QUERY": QUOTED}}
-        assert await agent.refused("POST", "/api/v1/projects/p/jobs/hello/runs", run) == REFUSED
-        for param in ("{choices: [a]}", "{type: date}", "{type: json}"):
-            spec = {"path": "new/job.yaml", "yaml": job_yaml("new", f"params: {{x: {param}}}\n")}
-            assert await agent.refused("POST", JOBS, {"specs": [spec]}) == REFUSED
-        for text in (
-            job_yaml("new", "dependencies: [{job: hello}]\ninputs: [hello]\n"),
-            job_yaml("new", "trigger: {webhook: {secret: HOOK}}\n"),
-            job_yaml("new", "revision: 2\n"),
-            job_yaml("new", "revision_since: 2024-01-01\n"),
-            job_yaml("new", PRIME_CALL="x"),
-            job_yaml("new", ALL='{{ withPrefix "A" .proj }}'),
-            job_yaml("new", "api: true\n"),
-            "{version: 3, name: new, owner: me, task: {name: dbt, config: {MODELS: 'true'}}}",
-            job_yaml("new", "writes: [raw.orders]\n"),
-            job_yaml("new", "schedule: {start_date: 2024-01-01T06:20}\n"),
-            job_yaml("new", "metadata: {kubernetes: {large_outputs: true}}\n"),
-        ):
-            assert await agent.refused("POST", JOBS, {"specs": [{"path": "new/job.yaml", "yaml": text}]}) == REFUSED
-        told = job_yaml("new", "behavior: {notify: [{on: problem, channels: ['slack://#data']}]}\n")
-        assert await agent.refused("POST", JOBS, {"specs": [{"path": "new/job.yaml", "yaml": told}]}) == REFUSED
-        await agent.apply("plain")
+        await agent.apply()
+        sent = {"specs": [{"path": "new/job.yaml", "yaml": job_yaml("new", f"{keys}\n")}]}
+        status, refusal = await agent.call("POST", JOBS, sent)
+        assert (status, refusal["code"]) == REFUSED
+        assert named in refusal["detail"]
         agent.replica.table.rows.level = levels.NEWEST
         await agent.ok("POST", JOBS, sent)
+
+
+def test_the_record_names_only_keys_that_jobs_still_have() -> None:
+    assert newer_keys.released_keys() <= job_keys(), "a renamed type or field must be renamed in the record too"
 
 
 @in_loop

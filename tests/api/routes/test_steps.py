@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 from typing import Any
 
-from agent.runtable import levels
-from tests.api.asking import JOBS
 from tests.api.harness import in_loop
 from tests.api.repairing import Warehouse, hook, job, warehouse
 
@@ -120,15 +117,6 @@ async def test_a_repair_keeps_finished_steps_unless_they_or_those_before_them_ha
         assert plan["ticks"][0]["keeps"] == ["side"]
         await house.apply(graph(**steps | {"c": step("b"), "new": step("c")}))
         assert ((await house.repair())["state"], taken(house)) == ("success", ["c", "new"])
-
-
-@in_loop
-async def test_steps_wait_for_the_last_upgrade(tmp_path: Path) -> None:
-    async with warehouse(tmp_path) as house:
-        house.agent.replica.table.rows.level = levels.PREVIOUS
-        for file in (graph(a=step()), job("dag", behavior={"max_active_steps": 1})):
-            sent = {"specs": [{"path": "job.yaml", "yaml": json.dumps(file)}]}
-            assert await house.agent.refused("POST", JOBS, sent) == (409, "feature_level")
 
 
 @in_loop

@@ -1,0 +1,14 @@
+"""The clock for durations and time-outs on the event loop. Simulations control it by running their own loop."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+
+
+def loop_time() -> float:
+    """Return the time of the running event loop in seconds. Outside a loop, return the clock that real loops read."""
+    try:
+        return asyncio.get_running_loop().time()
+    except RuntimeError:
+        return time.monotonic()
