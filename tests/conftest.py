@@ -35,6 +35,9 @@ gc.set_threshold(10_000, 10, 10)  # with the default of 700, the collector takes
 def pytest_configure(config: pytest.Config) -> None:
     """Hypothesis asks the collector what refers to its generator, and the collector does not see frozen objects."""
     config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed an object")
+    config.addinivalue_line(
+        "markers", "system: costly, and not the main proof of a feature; `scripts/check all` runs it"
+    )
 
 
 def pytest_collection_finish() -> None:
