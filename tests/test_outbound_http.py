@@ -12,8 +12,7 @@ from yarl import URL
 from agent import outbound_http
 from agent.jobspec.render.http_dependency import HttpRequest
 from agent.leader.http_sensors import get
-from agent.leader.notify.payloads import Message
-from agent.leader.notify.webhook import DeliveryResult, WebhookClient
+from agent.leader.notify.post import DeliveryResult, Message, WebhookClient
 from agent.outbound_http import ReservedAddress, check, checked_socket, reserved
 from agent.util.proxies import Proxy
 from tests.api.harness import in_loop

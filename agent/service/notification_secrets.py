@@ -4,16 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Final
 
 from agent.jobspec.render import notifications
 from agent.jobspec.render.notifications import NotificationTarget
-from agent.leader.notify.mail import MailServer
+from agent.leader.notify.notifier import SECRET_CHECKS
 from agent.rendering.renderer import SecretUnread
 from agent.security.keyring import SecretError
 from agent.service.context import Context
-
-PAGERDUTY_KEY_CHARACTERS: Final = 32
 
 SecretCheck = Callable[[NotificationTarget], None]
 
@@ -31,12 +28,8 @@ def _check(secrets: Mapping[str, str], target: NotificationTarget) -> None:
         return
     except SecretError as error:
         raise notifications.NotificationError(f"{target.shown} cannot be notified: {error}") from None
-    if target.scheme == notifications.PAGERDUTY and len(value) != PAGERDUTY_KEY_CHARACTERS:
-        raise notifications.unusable(
-            target, name, f"expected an integration key of {PAGERDUTY_KEY_CHARACTERS} characters"
-        )
-    if target.scheme == notifications.MAIL:
+    if target.scheme in SECRET_CHECKS:
         try:
-            MailServer.parse(value)
+            SECRET_CHECKS[target.scheme](value)
         except ValueError as error:
             raise notifications.unusable(target, name, str(error)) from None

@@ -18,8 +18,8 @@ from msgspec import structs
 
 from agent.leader import http_sensors, replay_scheduler
 from agent.leader.notify import notifier
-from agent.leader.notify.payloads import message
-from agent.leader.notify.webhook import DeliveryResult, WebhookClient
+from agent.leader.notify.notifier import message
+from agent.leader.notify.post import DeliveryResult, WebhookClient
 from agent.leader.replay_scheduler import ticks_after
 from agent.leases.manager import Leases
 from agent.runtable import apply

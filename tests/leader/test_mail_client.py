@@ -11,9 +11,9 @@ import pytest
 
 from agent.jobspec.render.notifications import NotificationAddress, NotificationTarget
 from agent.leader.notify import mail as mail_client
-from agent.leader.notify.mail import MailClient, MailServer
-from agent.leader.notify.payloads import SUBJECT_CHARACTERS, Mail, message
-from agent.leader.notify.webhook import DeliveryResult
+from agent.leader.notify.mail import SUBJECT_CHARACTERS, Mail, MailClient, MailServer
+from agent.leader.notify.notifier import message
+from agent.leader.notify.post import DeliveryResult
 from agent.runtable.rows.notification_rows import Event, EventKind
 from tests.api.harness import in_loop
 from tests.leader.addresses import reserve

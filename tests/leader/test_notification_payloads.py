@@ -16,8 +16,11 @@ import pytest
 
 from agent.jobspec.jobspec import EndpointSpec
 from agent.jobspec.render.notifications import NotificationAddress, NotificationTarget
-from agent.leader.notify.payloads import PAGERDUTY_REFUSALS, SLACK_REFUSALS, Mail, Message, SlackPost, message
-from agent.leader.notify.webhook import AGAIN
+from agent.leader.notify.mail import Mail
+from agent.leader.notify.notifier import message
+from agent.leader.notify.pagerduty import PAGERDUTY_REFUSALS
+from agent.leader.notify.post import AGAIN, Message
+from agent.leader.notify.slack import SLACK_REFUSALS, SlackPost
 from agent.runtable.notify.notification_delivery import TEXT_MAX
 from agent.runtable.rows.notification_rows import Event, EventKind
 from tests.runtable.announcing import announcement

@@ -20,8 +20,9 @@ from aiohttp.test_utils import TestServer
 
 from agent import outbound_http
 from agent.leader import due_requests
-from agent.leader.notify.payloads import PAGERDUTY_REFUSALS, SLACK_REFUSALS, Message
-from agent.leader.notify.webhook import WebhookClient
+from agent.leader.notify.pagerduty import PAGERDUTY_REFUSALS
+from agent.leader.notify.post import Message, WebhookClient
+from agent.leader.notify.slack import SLACK_REFUSALS
 from agent.rendering.external_secrets import ExternalSecrets
 from tests import certificates
 from tests.api.harness import in_loop, prime

@@ -12,9 +12,8 @@ from urllib.parse import parse_qsl
 import pytest
 from aiohttp import web
 
-from agent.leader.notify.payloads import SlackPost
-from agent.leader.notify.slack import SlackClient
-from agent.leader.notify.webhook import DeliveryResult, WebhookClient
+from agent.leader.notify.post import DeliveryResult, WebhookClient
+from agent.leader.notify.slack import SlackClient, SlackPost
 from tests.api.harness import in_loop, prime
 from tests.leader.receivers import Handler, Receiver, apply, breaks, delivering, job, receiver, run, says, secret
 from tests.runtable.builders import mentions

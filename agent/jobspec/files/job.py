@@ -17,6 +17,7 @@ from msgspec import UNSET
 
 from agent.jobspec.errors import Position, Problem, Severity
 from agent.jobspec.file_entries import normal_entry
+from agent.jobspec.files import channels
 from agent.jobspec.files.declared_params import read_params
 from agent.jobspec.files.dependency_patterns import JobNames, Patterns, written_name
 from agent.jobspec.files.inherit import inherit
@@ -352,10 +353,7 @@ def _notify(reader: Reader) -> NotifySpec:
     )
     for channel in notify.channels:
         if not _CHANNEL.fullmatch(channel):
-            message = (
-                f"{shorten(channel)} is not a channel; expected slack://#name, pagerduty://#name or mail://ADDRESS"
-            )
-            reader.problem("channels", message)
+            reader.problem("channels", f"{shorten(channel)} is not a channel; {channels.EXPECTED}")
     reader.find("channel")
     config = reader.child("config")
     for key in ("duration", "after_tick"):

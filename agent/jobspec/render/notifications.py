@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 
 from agent.jobspec.bundle import Bundle, instance_name
 from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.files.channels import CHANNELS, EXPECTED, MAIL, PAGERDUTY, SLACK
 from agent.jobspec.instances import task_path, tasks_of
 from agent.jobspec.jobspec import EndpointSpec, JobSpec, NotifySpec, SlaMissAlert
 from agent.jobspec.render.template_context import fixed_context
@@ -39,10 +40,6 @@ EVENTS: Final = {
 """The valid values of `on`, and their events."""
 SLA_MISS: Final = "sla_miss"
 DEADLINES: Final = ("after_tick", "by")  # keys of `config`
-SLACK: Final = "slack"
-PAGERDUTY: Final = "pagerduty"
-MAIL: Final = "mail"
-SECRETS: Final = {SLACK: "NOTIFY_SLACK", PAGERDUTY: "NOTIFY_PAGERDUTY", MAIL: "NOTIFY_MAIL"}
 MAIL_ADDRESS: Final = re.compile(r"[A-Za-z0-9!#$%&'*+/=?^_`{|}~.-]{1,64}@[A-Za-z0-9.-]{1,253}")
 TARGETS_MAX: Final = 100  # per job; the run table accepts no more for a run
 TOO_MANY: Final = f"has too many different notifications; the limit for a run is {TARGETS_MAX}"
@@ -254,8 +251,8 @@ def problems(job: JobSpec) -> Iterator[tuple[str, str, Severity]]:
 def _channel_problem(channel: str) -> str:
     """Return why nothing can be sent to a channel, "" if something can."""
     scheme, _colon, name = channel.partition("://")
-    if scheme not in SECRETS:
-        return "slack://, pagerduty:// and mail:// are known"
+    if scheme not in CHANNELS:
+        return EXPECTED
     if scheme == MAIL and not MAIL_ADDRESS.fullmatch(name):
         return "expected one mail address, such as mail://data@example.com"
     return ""
@@ -325,7 +322,7 @@ def secret_of(target: NotificationTarget, secrets: Mapping[str, str]) -> tuple[s
     In Optimus the key of a PagerDuty service is `notify_<service>`. For a service such as `slack` that is the name of
     another channel's secret, which PagerDuty must not get.
     """
-    general, channel = SECRETS[target.scheme], re.sub("[^A-Za-z0-9]", "_", target.name).upper()
+    general, channel = CHANNELS[target.scheme].secret, re.sub("[^A-Za-z0-9]", "_", target.name).upper()
     in_optimus = (f"NOTIFY_{channel}",) if target.scheme == PAGERDUTY else ()
     own = (f"{general}_{channel}", *in_optimus)
     for name in (name for name in (*own, general) if name in secrets):

@@ -1,4 +1,4 @@
-"""The client for mail servers: sends one mail. The address of the server is a secret that users set.
+"""The channel `mail://`. The address of the server is a secret that users set.
 
 Descriptions of a failure contain the status codes of a response, but not its text: it may quote the user name.
 Sources: RFC 5321 (SMTP), 3207 (STARTTLS), 3463 (enhanced status codes), 4954 (login), 3834 (automatic messages).
@@ -21,9 +21,10 @@ from yarl import URL
 
 from agent import outbound_http
 from agent.jobspec.render.notifications import MAIL_ADDRESS
-from agent.leader.notify.payloads import Mail
-from agent.leader.notify.webhook import DeliveryResult
+from agent.leader.notify.notice import Notice, details_of, explanation, summary
+from agent.leader.notify.post import DeliveryResult
 from agent.outbound_http import ReservedAddress, Resolver
+from agent.runtable.rows.notification_rows import EventKind
 from agent.util.timestamps import moment
 
 if TYPE_CHECKING:
@@ -31,10 +32,43 @@ if TYPE_CHECKING:
 
 TIMEOUT_S: Final = 30.0  # for a mail: servers delay strangers on purpose, and search the content before they accept it
 QUIT_S: Final = 2.0
+SUBJECT_CHARACTERS: Final = 200
 LOGIN_NEEDED: Final = 530
 PORTS: Final = {"smtp": 587, "smtps": 465}
 SHAPE: Final = "smtp://USER:PASSWORD@HOST:587?from=ADDRESS"
 RELAY: Final = "prime cannot log in with OAuth, so use a relay: docs/reference/notifications.md"
+
+
+@dataclass(frozen=True, slots=True)
+class Mail:
+    """A mail about an event. Its texts contain printable characters only, so none can begin another header.
+
+    server: the secret with the address of the mail server.
+    """
+
+    server: str = field(repr=False)
+    to: str
+    event_id: str
+    at_ms: int
+    subject: str
+    text: str
+
+
+def payload(notice: Notice) -> Mail:
+    """Return the mail about an event."""
+    event, first = notice.event, _printable(summary(notice))
+    lines = [first, "", *map(_printable, (*explanation(notice), *details_of(notice)))]
+    if notice.link:
+        lines += ["", notice.link]
+    if event.run_id and event.kind is not EventKind.REPLAY:
+        lines += ["", f"prime run explain {event.run_id}"]
+    subject = first if len(first) <= SUBJECT_CHARACTERS else f"{first[:SUBJECT_CHARACTERS]}..."
+    return Mail(notice.address.url, notice.rule.name, event.id, event.at_ms, subject, "\n".join(lines))
+
+
+def _printable(text: str) -> str:
+    """Return a text as one line: line ends and other control characters become spaces."""
+    return "".join(character if character.isprintable() else " " for character in text)
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,13 +19,13 @@ import msgspec
 from agent.config.settings import PAGERDUTY_URL, SLACK_URL
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
+from agent.jobspec.files.channels import MAIL, PAGERDUTY, SLACK
 from agent.jobspec.render import notifications
 from agent.jobspec.render.notifications import NotificationAddress, NotificationError, NotificationTarget
 from agent.leader.due_requests import CONCURRENT_MAX, Busy, DueRequests, Send
-from agent.leader.notify.mail import MailClient
-from agent.leader.notify.payloads import NO_CAUSE, Cause, Mail, Payload, SlackPost, message
-from agent.leader.notify.slack import SlackClient
-from agent.leader.notify.webhook import DeliveryResult, WebhookClient
+from agent.leader.notify import mail, pagerduty, slack, webhook
+from agent.leader.notify.notice import NO_CAUSE, Cause, Notice, link_of
+from agent.leader.notify.post import DeliveryResult, Message, WebhookClient
 from agent.rendering.renderer import Renderer
 from agent.replication.replica import Replica
 from agent.runtable import codec
@@ -38,10 +38,16 @@ from agent.util.proxies import Proxy
 
 log = logging.getLogger(__name__)
 
+Payload = Message | mail.Mail | slack.SlackPost
 Transmit = Callable[[Payload], Awaitable[DeliveryResult]]
 
 REFUSED_WAIT_S: Final = 1.0
 UNEXPECTED_ERROR_MS: Final = 60_000
+SECRET_CHECKS: Final[Mapping[str, Callable[[str], object]]] = {
+    PAGERDUTY: pagerduty.check_secret,
+    MAIL: mail.MailServer.parse,
+}
+"""What raises ValueError for a secret that cannot work, by scheme."""
 
 
 @dataclass(slots=True)
@@ -68,13 +74,13 @@ class Notifier:
     async def run_forever(self) -> None:
         """Deliver events while this agent leads. Ends when cancelled."""
         open_webhooks = WebhookClient.open(CONCURRENT_MAX, self.proxy)
-        async with open_webhooks as webhooks, MailClient.open(CONCURRENT_MAX) as mails:
-            slack = SlackClient(webhooks)
+        async with open_webhooks as webhooks, mail.MailClient.open(CONCURRENT_MAX) as mails:
+            slacks = slack.SlackClient(webhooks)
 
             async def transmit(request: Payload) -> DeliveryResult:
-                if isinstance(request, SlackPost):
-                    return await slack.send(request)
-                return await (mails.send(request) if isinstance(request, Mail) else webhooks.send(request))
+                if isinstance(request, slack.SlackPost):
+                    return await slacks.send(request)
+                return await (mails.send(request) if isinstance(request, mail.Mail) else webhooks.send(request))
 
             due = partial(self._due, transmit)
             await DueRequests(self.replica, due, self._next_ms, self._has_failed, self._any_waits).run_forever()
@@ -145,6 +151,32 @@ class Notifier:
             public_url=self.public_url,
             cause=cause,
         )
+
+
+def message(
+    event: Event,
+    rule: NotificationTarget,
+    target: NotificationAddress,
+    *,
+    now_ms: int,
+    pagerduty_url: str = PAGERDUTY_URL,
+    slack_url: str = SLACK_URL,
+    public_url: str = "",
+    cause: Cause = NO_CAUSE,
+) -> Payload:
+    """Return what to send.
+
+    Args:
+        now_ms: the time of sending, which is part of the signature.
+        public_url: where users open the console; "" = there is no link.
+    """
+    cause = cause if event.problem is None else Cause(event.problem.error)
+    notice = Notice(event, rule, target, link_of(event, public_url), cause)
+    if rule.webhook is not None:
+        return webhook.payload(notice, now_ms)
+    if rule.scheme == MAIL:
+        return mail.payload(notice)
+    return slack.payload(notice, slack_url) if rule.scheme == SLACK else pagerduty.payload(notice, pagerduty_url)
 
 
 def _read(data: bytes, place: str, secrets: Mapping[str, str]) -> tuple[NotificationTarget, NotificationAddress]:

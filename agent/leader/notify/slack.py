@@ -1,23 +1,34 @@
-"""The client for Slack's Web API: posts one message with a token, to a channel, a person or each member of a group.
+"""The channel `slack://`: an incoming webhook, or the Web API with a token, which also reaches people and groups.
 
 The API reports most failures with HTTP 200 and `"ok": false`. A description of a failure contains the error code of
-the response and no other part of it. Sources: Slack's reference of the methods in `SCOPES`.
+the response and no other part of it. Sources: Slack, "Sending messages using incoming webhooks", "Rate limits" and
+the reference of the methods in `SCOPES` (docs.slack.dev).
 """
 
 from __future__ import annotations
 
 import asyncio
 import hashlib
+import json
 import re
 from collections.abc import Sequence
+from dataclasses import dataclass, field
 from typing import Final, TypeVar
 from urllib.parse import urlencode
 
 import msgspec
 
-from agent.leader.notify.payloads import SLACK_PAUSE_MS, Message, SlackPost
-from agent.leader.notify.webhook import DeliveryResult, WebhookClient
+from agent.leader.notify.notice import Notice, details_of, explanation, summary
+from agent.leader.notify.post import DeliveryResult, Message, WebhookClient
 
+SLACK_CHARACTERS: Final = 4_000  # per text; Slack advises against more and truncates it at 40,000
+SLACK_PAUSE_MS: Final = 1_000  # a channel accepts one message a second, with short bursts
+SLACK_REFUSALS: Final = {
+    400: "Slack does not accept this message",
+    403: "the webhook may not post to this channel",
+    404: "the webhook was removed, or there is no such channel",
+    410: "the channel is archived",
+}
 SCOPES: Final = {
     "chat.postMessage": "chat:write",
     "users.lookupByEmail": "users:read.email",
@@ -46,6 +57,43 @@ _CODE: Final = re.compile(r"[a-z0-9_]{1,60}")
 
 K = TypeVar("K")
 T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class SlackPost:
+    """A message for Slack's Web API at `api`. to: `#channel`, `@group`, or the mail address of a person."""
+
+    api: str
+    token: str = field(repr=False)
+    to: str
+    event_id: str
+    text: str
+
+
+def payload(notice: Notice, api: str) -> Message | SlackPost:
+    """Return the post for the Web API if the secret is a token, or else the request to an incoming webhook.
+
+    The webhook of an app has one fixed channel; a legacy integration uses the requested one. Neither can address people
+    by their mail address, so the text names them.
+    """
+    rule, address, event_id = notice.rule, notice.address, notice.event.id
+    if address.key:
+        to = rule.name if "@" in rule.name and "://#" not in rule.channel else f"#{rule.name}"
+        return SlackPost(api, address.key, to, event_id, _text(notice))
+    by_mail = "@" in rule.name
+    body = (
+        {"text": _text(notice, f"for {rule.name}")} if by_mail else {"channel": f"#{rule.name}", "text": _text(notice)}
+    )
+    headers = {"Content-Type": "application/json", "Idempotency-Key": event_id}
+    return Message(address.url, headers, json.dumps(body).encode(), SLACK_PAUSE_MS, SLACK_REFUSALS)
+
+
+def _text(notice: Notice, *more: str) -> str:
+    """Return the text of a message for Slack. `&`, `<` and `>` are markup there, so they are escaped."""
+    last_line = f"\n<{notice.link}|Open in the console>" if notice.link else ""
+    lines = (summary(notice), *explanation(notice), ", ".join((*details_of(notice), *more)))
+    text = "\n".join(lines)[: SLACK_CHARACTERS - len(last_line)]
+    return text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;") + last_line
 
 
 class _Status(msgspec.Struct):

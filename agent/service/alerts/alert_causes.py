@@ -10,7 +10,7 @@ import logging
 from typing import Final
 
 from agent.errors import Refusal
-from agent.leader.notify.payloads import NO_CAUSE, Cause
+from agent.leader.notify.notice import NO_CAUSE, Cause
 from agent.runtable.rows.model import Run, RunState
 from agent.runtable.rows.notification_rows import Event, EventKind
 from agent.runtable.views.explain_gates import gate_sentence

@@ -128,7 +128,7 @@ def test_a_draft_whose_time_is_none_is_judged_all_the_same() -> None:
     [
         (notify("{on: failur, channels: ['slack://#a']}"), "", "behavior.notify[0].on", "there is no event 'failur'"),
         (webhook("http://h", on="ended"), "", "behavior.webhook[0].on", "nothing is sent"),
-        (notify("{on: failure, channels: ['fax://x']}"), "", "behavior.notify[0].channels[0]", "mail:// are known"),
+        (notify("{on: failure, channels: ['fax://x']}"), "", "behavior.notify[0].channels[0]", "mail://ADDRESS"),
         (
             notify("{on: failure, channels: ['mail://a@b, c@d']}"),
             "",

@@ -1,0 +1,180 @@
+"""What a notification says, whatever its channel. docs/reference/notifications.md has the formats."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Final
+from urllib.parse import quote
+
+from agent.jobspec.render.notifications import NotificationAddress, NotificationTarget
+from agent.runtable.rows.notification_rows import PROBLEM_GONE, Event, EventKind, ProblemFacts
+from agent.runtable.views.explain_gates import replay_command
+from agent.util.text import NAMES_MAX
+from agent.util.timestamps import timestamp
+
+LABEL_CHARACTERS: Final = 100  # of a severity and a team, as they are sent
+_TEXTS: Final = {
+    EventKind.FAILURE: "has failed",
+    EventKind.SUCCESS: "has succeeded",
+    EventKind.RETRY: "will be tried again",
+    EventKind.SLA_MISS: "is late",
+    EventKind.REPLAY: "is replayed",
+    EventKind.RESOLVED: "has succeeded after it had failed",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Cause:
+    """Why an event has happened, beyond what the run table knows.
+
+    Attributes:
+        error: the masked last line of the failed attempt, which may be that of an upstream job.
+        upstream: what holds up the run; "" = nothing.
+    """
+
+    error: str = ""
+    upstream: str = ""
+
+
+NO_CAUSE: Final = Cause()
+
+
+@dataclass(frozen=True, slots=True)
+class Notice:
+    """An event on its way to one endpoint. link: its page in the console, "" = there is none."""
+
+    event: Event
+    rule: NotificationTarget
+    address: NotificationAddress = field(repr=False)
+    link: str
+    cause: Cause
+
+
+def link_of(event: Event, public_url: str) -> str:
+    """Return the page of the console for an event: the overview, its replay, its run with the log, or its job."""
+    if not public_url:
+        return ""
+    console = f"{public_url.rstrip('/')}/ui"
+    if event.problem is not None:
+        return f"{console}/"
+    if not event.run_id:
+        return f"{console}/jobs/{quote(event.project, safe='')}/{quote(event.job, safe='')}"
+    if event.kind is EventKind.REPLAY:
+        return f"{console}/replays/{event.run_id}"
+    log = f"{event.instance}/{event.attempt}" if event.kind is EventKind.RETRY else event.failed
+    return f"{console}/runs/{event.run_id}" + (f"?instance={quote(log)}" if log else "")
+
+
+def described(notice: Notice) -> dict[str, object]:
+    """Return an event as JSON for a webhook. Fields may be added, but never removed or given another meaning."""
+    event, rule, link, cause = notice.event, notice.rule, notice.link, notice.cause
+    return {
+        "id": event.id,
+        "event": str(event.kind),
+        "at": timestamp(event.at_ms),
+        "project": event.project,
+        "namespace": event.namespace,
+        "job": event.job,
+        "run": event.run_id or None,
+        "scheduled_at": timestamp(event.scheduled_at_ms),
+        "state": event.state,
+        "reason": event.reason or None,
+        "instance": event.instance or None,
+        "attempt": event.attempt or None,
+        "message": event.message or None,
+        "severity": rule.severity[:LABEL_CHARACTERS] or None,
+        "team": rule.team[:LABEL_CHARACTERS] or None,
+        "missed": _missed(event),
+        "exit_code": event.exit_code,
+        "failed_instance": event.failed or None,
+        "item": json.loads(event.item) if event.item else None,
+        "url": link or None,
+        "error": cause.error or None,
+        "upstream": cause.upstream or None,
+        "problem": None if event.problem is None else _problem(event.problem),
+    }
+
+
+def _problem(facts: ProblemFacts) -> dict[str, object]:
+    return {
+        "key": facts.key,
+        "kind": facts.kind,
+        "why": facts.why,
+        "ticks": facts.ticks,
+        "jobs": facts.jobs,
+        "job_count": facts.job_count,
+        "blocked": facts.blocked,
+        "blocked_count": facts.blocked_count,
+        "command": facts.command or None,
+        "advice": facts.advice,
+    }
+
+
+def _missed(event: Event) -> dict[str, object] | None:
+    """Return the missed ticks of an event, and the command that runs them; None = it is about something else."""
+    if not event.ticks:
+        return None
+    first_ms, last_ms = event.scheduled_at_ms, event.last_tick_ms
+    return {
+        "from": timestamp(first_ms),
+        "to": timestamp(last_ms),
+        "count": event.ticks,
+        "replay": replay_command(f"{event.project}/{event.job}", first_ms, last_ms),
+    }
+
+
+def summary(notice: Notice) -> str:
+    """Return what has happened, in one sentence."""
+    event, cause = notice.event, notice.cause
+    if event.problem is not None:
+        return _problem_summary(event.problem, gone=event.state == PROBLEM_GONE)
+    what = f"{event.project}/{event.job}" + (f" ({event.instance})" if event.instance else "")
+    if cause.upstream and event.kind is EventKind.FAILURE:
+        return f"{what} did not start, because of {cause.upstream}"
+    runs = f"{event.ticks} scheduled runs" if event.ticks > 1 else "a scheduled run"
+    text = f"has missed {runs} ({event.reason})" if event.kind is EventKind.MISSED else _TEXTS[event.kind]
+    if event.exit_code:
+        text += f" {'with' if event.kind is EventKind.FAILURE else 'after'} exit code {event.exit_code}"
+    if event.item:
+        text += f" for the item {event.item}"
+    text += f": {event.message}" if event.message else ""
+    return f"{what} {text}" + (f"; it waits for {cause.upstream}" if cause.upstream else "")
+
+
+def _problem_summary(facts: ProblemFacts, *, gone: bool) -> str:
+    jobs = _some(facts.jobs[:NAMES_MAX], facts.job_count)
+    if gone:
+        return f"the problem of {jobs} is gone ({facts.why})"
+    ticks = f"{facts.ticks} ticks" if facts.ticks > 1 else "1 tick"
+    return f"problem of {jobs}: {ticks} {facts.kind.replace('_', ' ')} ({facts.why})"
+
+
+def _some(names: Sequence[str], count: int) -> str:
+    return ", ".join(names) + (f" and {count - len(names)} more" if count > len(names) else "")
+
+
+def explanation(notice: Notice) -> list[str]:
+    """Return the lines below the summary: the error, and for a problem what it blocks and what repairs it."""
+    event, cause, facts = notice.event, notice.cause, notice.event.problem
+    if facts is not None and event.state == PROBLEM_GONE:
+        return []
+    lines = [f"error: {cause.error}"] if cause.error else []
+    if facts is not None:
+        lines += [f"blocks: {_some(facts.blocked, facts.blocked_count)}"] if facts.blocked else []
+        lines += [f"repair: {facts.command}"] if facts.command else []
+        lines += [f"note: {advice}" for advice in facts.advice]
+    return lines
+
+
+def details_of(notice: Notice) -> list[str]:
+    """Return the run, the times and the labels of an event."""
+    event, rule = notice.event, notice.rule
+    missed = _missed(event)
+    details = [f"run {event.run_id}"] if event.run_id else []
+    details += [f"{'scheduled at' if event.problem is None else 'since'} {timestamp(event.scheduled_at_ms)}"]
+    details += [f"last at {missed['to']}", f"to run them: {missed['replay']}"] if missed is not None else []
+    details += [f"severity {rule.severity}"] if rule.severity else []
+    details += [f"team {rule.team}"] if rule.team else []
+    return details
