@@ -1,1 +1,1 @@
-"""Airflow's DAG files as jobs (ARCHITECTURE.md, "DAG files"). Nothing here imports Airflow."""
+"""Airflow's DAG files as jobs (docs/design/dags.md). Nothing here imports Airflow."""

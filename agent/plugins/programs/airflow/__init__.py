@@ -1,4 +1,4 @@
-"""The task `airflow`, and the reader of DAG files. Both use the Airflow of the project (ARCHITECTURE.md)."""
+"""The task `airflow`, and the reader of DAG files. Both use the Airflow of the project (docs/design/dags.md)."""
 
 import sys
 from pathlib import Path
