@@ -12,6 +12,8 @@ from datetime import date, datetime, time, timedelta, timezone
 TYPE_CHECKING = False  # `typing` takes longer to import than all of this package
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
+    from os import PathLike
+    from pathlib import Path
     from types import FrameType
     from typing import Any, TypeAlias, TypeVar, overload
 
@@ -31,7 +33,20 @@ else:
         """The annotation of an argument that gets the value of each upstream tick in the run's window, oldest first."""
 
 
-__all__ = ["Client", "Fail", "Job", "RequestFailed", "Run", "RunFailed", "Secret", "Skip", "Ticks", "job", "spec"]
+__all__ = [
+    "Client",
+    "Fail",
+    "File",
+    "Job",
+    "RequestFailed",
+    "Run",
+    "RunFailed",
+    "Secret",
+    "Skip",
+    "Ticks",
+    "job",
+    "spec",
+]
 
 
 class Skip(Exception):
@@ -40,6 +55,21 @@ class Skip(Exception):
 
 class Fail(Exception):
     """A failure that a retry cannot mend. The task fails at once."""
+
+
+class File:
+    """A file that a function returns with its bytes. Each reader gets a `File` whose `path` is its own copy."""
+
+    def __init__(self, path: str | PathLike[str]) -> None:
+        from pathlib import Path
+
+        self.path: Path = Path(path).absolute()
+
+    def __fspath__(self) -> str:
+        return str(self.path)
+
+    def __repr__(self) -> str:
+        return f"prime.File({str(self.path)!r})"
 
 
 class Run:
