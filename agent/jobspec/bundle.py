@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from graphlib import CycleError, TopologicalSorter
 from heapq import heappop, heappush
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import msgspec
 
@@ -30,6 +30,7 @@ from agent.jobspec.jobspec import (
     TriggerRule,
     WindowSpec,
 )
+from agent.jobspec.python_calls import has_sources
 from agent.jobspec.timeline import Part, Timeline
 from agent.jobspec.timing.window import Interval
 from agent.jobspec.yaml_document import nearest
@@ -142,6 +143,11 @@ class Bundle:
         return (*self.assets.values(), *(self.files or {}).values(), *programs)
 
     @property
+    def open_params(self) -> set[str]:
+        """The params that have no value yet, and will have one in every run."""
+        return {name for name, param in self.job.params.items() if param.must_be_set and name not in self.params}
+
+    @property
     def timeline(self) -> Timeline:
         """The ticks of the job."""
         return Timeline(self.timetables) if self.timetables else Timeline.of(self.job.schedule)
@@ -169,6 +175,9 @@ _decoder: Final = msgspec.json.Decoder(Bundle)
 
 def encode(bundle: Bundle) -> bytes:
     """Return the blob of a bundle. The same bundle gives the same bytes."""
+    if bundle.params and has_sources(bundle.job):  # a function gets the keys of a JSON value in their order
+        params: dict[str, Any] = {name: msgspec.Raw(msgspec.json.encode(one)) for name, one in bundle.params.items()}
+        bundle = replace(bundle, params=params)
     return _encoder.encode(bundle)
 
 

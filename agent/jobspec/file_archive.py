@@ -22,6 +22,7 @@ import msgspec
 from agent.jobspec.errors import ArchiveError, ArchiveTooLarge
 from agent.jobspec.file_entries import place_of
 from agent.jobspec.limits import ARCHIVE_BYTES_MAX, FILES_BYTES_MAX, FILES_MAX, RESERVED, leaves_folder, name_problem
+from agent.jobspec.python_calls import CALL_FILE
 from agent.jobspec.yaml_document import shorten
 
 MARK: Final = b"prime files 1\n"
@@ -248,7 +249,7 @@ def _entry_problems(place: str, listing: Listing, assets: Collection[str]) -> It
     elif place and not f"{listing.common}/".startswith(f"{place}/"):
         yield f"expected only files at or below {shorten(place)} in its archive"
     for name in sorted(listing.tops):
-        if name in (*RESERVED, LEFT_FILE) or name.startswith(OWN_PREFIX):
+        if name in (*RESERVED, LEFT_FILE, CALL_FILE, ".values") or name.startswith(OWN_PREFIX):
             yield f"prime itself writes {shorten(f'in/{name}')}; rename the file, or {LEAVE_OUT}"
     for asset in sorted(assets):
         if path := listing.collision("/".join(part for part in asset.split("/") if part not in ("", "."))):

@@ -8,6 +8,7 @@ from zoneinfo import ZoneInfo
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.jobspec import JobSpec, WindowSpec
+from agent.jobspec.python_calls import has_sources
 from agent.jobspec.ticks import latest_tick, schedule_of
 from agent.jobspec.timeline import Timeline
 from agent.jobspec.timing import window
@@ -26,14 +27,22 @@ def interval_of(bundle: Bundle, scheduled_at: datetime) -> Interval:
     """
     spec = bundle.preset or bundle.job.task.window
     if bundle.interval is not None:
-        zone = zone_of(bundle)
-        try:
-            return Interval(window.on_clock(bundle.interval.start, zone), window.on_clock(bundle.interval.end, zone))
-        except OverflowError as error:
-            raise ValueError("the window must be in the years 1 to 9999 on the clock of its location") from error
-    if _by_timeline(bundle, scheduled_at):
-        return _between(bundle.timeline, scheduled_at)
-    return window_at(bundle.job, spec, scheduled_at)
+        return _on_clock(bundle.interval, zone_of(bundle))
+    by_timeline = _by_timeline(bundle, scheduled_at)
+    found = _between(bundle.timeline, scheduled_at) if by_timeline else window_at(bundle.job, spec, scheduled_at)
+    return _on_clock(found, zone_of(bundle)) if _has_zone_of_schedule(bundle) else found
+
+
+def _on_clock(interval: Interval, zone: ZoneInfo) -> Interval:
+    try:
+        return Interval(window.on_clock(interval.start, zone), window.on_clock(interval.end, zone))
+    except OverflowError as error:
+        raise ValueError("the window must be in the years 1 to 9999 on the clock of its location") from error
+
+
+def _has_zone_of_schedule(bundle: Bundle) -> bool:
+    """Return whether a window is the incremental one of a function. That of other jobs is in UTC, as in Optimus."""
+    return has_sources(bundle.job) and _is_incremental(bundle.job, bundle.preset or bundle.job.task.window)
 
 
 def _by_timeline(bundle: Bundle, scheduled_at: datetime) -> bool:
@@ -72,6 +81,8 @@ def on_clock_of_window(bundle: Bundle, interval: Interval) -> Interval:
 
 def zone_of(bundle: Bundle) -> ZoneInfo:
     """Return the time zone of a job's window."""
+    if _has_zone_of_schedule(bundle):
+        return load_location(bundle.job.schedule.location)
     spec = bundle.preset or bundle.job.task.window
     return load_location(spec.location if spec is not None and bundle.job.version >= 3 else "")
 

@@ -421,6 +421,7 @@ class ParamSpec:
 
     pattern: restricts the values of a string (`param_pattern.py`). UNSET = any text.
     choices: the only values that it takes, as written. UNSET = any.
+    required: False if a run may have no value for it, else UNSET.
     """
 
     type: ParamType = ParamType.STRING
@@ -428,6 +429,12 @@ class ParamSpec:
     description: str = ""
     pattern: str | UnsetType = UNSET
     choices: tuple[str, ...] | UnsetType = UNSET
+    required: bool | UnsetType = UNSET
+
+    @property
+    def must_be_set(self) -> bool:
+        """Whether each request for a run must give it a value."""
+        return self.default is None and self.required is not False
 
     @property
     def is_free_text(self) -> bool:
@@ -482,3 +489,4 @@ class JobSpec:
     api: bool | UnsetType = UNSET  # True: its attempts may read and start runs
     reads: tuple[str, ...] | UnsetType = UNSET  # templates of the names of tables, besides those that plugins find
     writes: tuple[str, ...] | UnsetType = UNSET
+    requires_prime: str | UnsetType = UNSET  # the oldest release that can run it. Those before 0.23 refuse the key

@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
+import json
+from datetime import UTC, datetime
+
 import pytest
 
-from agent.jobspec import python_calls, task_outputs
+from agent.jobspec import bundle as bundles
+from agent.jobspec import intervals, python_calls, task_outputs
 from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.files.job import JobSpec, dump_job, parse_job
+from agent.jobspec.files.params import values
+from agent.jobspec.render.compile import render_instance
+from agent.jobspec.render.for_each import items_of
 from prime import _task, _values
 
 JOB = "version: 3\nname: load\nowner: me\ndependencies: [{job: orders}, {job: other/orders}]\n"
@@ -31,9 +38,88 @@ def test_an_input_is_an_upstream_of_the_same_project(name: str, keys: list[str])
 )
 def test_a_function_fails_without_a_retry_unless_its_job_has_a_rule(config: str, rules: str, actions: object) -> None:
     job = job_with(f"behavior: {{retry: {{rules: [{rules}]}}}}", config)
-    assert [rule.action for rule in python_calls.task_retry(job).rules] == actions
+    assert [rule.action for rule in python_calls.with_no_retry(job.task, job.behavior.retry).rules] == actions
 
 
 def test_the_package_has_the_numbers_of_the_agent() -> None:
     theirs = python_calls.NO_RETRY, task_outputs.OUTPUTS_BYTES_MAX, task_outputs.DEPTH_MAX, task_outputs.RETURN_KEY
     assert theirs == (_task.NO_RETRY, _values.BYTES_MAX, _values.DEPTH_MAX, _values.RETURN_KEY)
+
+
+AT = datetime(2026, 3, 1, 17, tzinfo=UTC)
+PARAMS = (
+    "params: {day: {type: date, required: false}, n: {type: number, default: 1}, event: {type: json, default: '1'}}"
+)
+
+
+def bundle_of(call: str, more: str = "", task: str = "", **params: object) -> bundles.Bundle:
+    config = json.dumps({"PRIME_CALL": call, "PRIME_VALUES": "{}"})
+    job = parse_job(f"{JOB}{PARAMS}\n{more}\ntask: {{name: shell, config: {config}, {task}}}", "job.yaml").job
+    given, wrong = values(job.params, params)
+    assert not wrong
+    return bundles.Bundle(job=job, project="p", namespace="n", plugins=bundles.used_plugins(job, {}), params=given)
+
+
+def resolved(sources: dict, item: object = None, *, head: dict | None = None, **params: object) -> dict:
+    call = json.dumps({"function": "m:f", **(head or {}), "sources": sources})
+    bundle = bundle_of(call, task="for_each: {values: [a]}", **params)
+    made = render_instance(
+        bundle, "shell", scheduled_at=AT, started_at=AT, secrets={}, assets={}, item=json.dumps(item)
+    )
+    return json.loads(made.compiled.files[python_calls.CALL_FILE])
+
+
+def test_a_param_is_in_the_call_only_if_the_run_has_a_value() -> None:
+    sources = {"day": {"param": "any"}, "n": {"param": "number"}, "event": {"param": "json"}, "other": {"param": "any"}}
+    usual = {"n": {"number": 1}, "event": {"value": 1}}
+    assert resolved({**sources, "run": {"run": True}})["arguments"] == {**usual, "run": {"run": True}}
+    assert resolved(sources, day="2026-03-01")["arguments"] == {**usual, "day": {"date": "2026-03-01"}}
+
+
+@pytest.mark.parametrize(
+    ("form", "item", "source"),
+    [
+        ("split", {"position": 3, "label": "a", "hash": "b"}, {"element": 3}),
+        ("split", "a", {"value": "a"}),
+        ("tagged", "a", {"tagged": "a"}),
+    ],
+)
+def test_an_item_is_a_value_or_an_element_of_a_list(form: str, item: object, source: dict) -> None:
+    assert resolved({"item": {"item": form}}, item) == {"function": "m:f", "arguments": {"item": source}}
+
+
+def test_an_idle_item_and_a_split_do_not_call_the_function() -> None:
+    assert (resolved({}, python_calls.IDLE)["idle"], resolved({}, head={"split": "a"})["split"]) == (True, "a")
+    calls = ('{"function": "a.b:f", "sources": {}}', '{"function": "a.b:f", "split": "a", "sources": {}}')
+    files = [python_calls.module_files(bundle_of(call).job.task) for call in calls]
+    assert files == [("a/b.py", "a/b/__init__.py", "src/a/b.py", "src/a/b/__init__.py"), ()]
+
+
+def test_a_call_that_was_written_by_hand_is_refused() -> None:
+    made = render_instance(bundle_of("{}"), "shell", scheduled_at=AT, started_at=AT, secrets={}, assets={})
+    assert [problem.key for problem in made.problems] == ["task.config.PRIME_CALL"]
+
+
+def test_a_function_gets_params_and_items_with_their_keys_in_order() -> None:
+    bundle = bundle_of("x", task="""for_each: {values: '[{"z": 1, "a": 2}]'}""", event={"z": 1, "a": 2})
+    assert [*bundles.decode(bundles.encode(bundle)).params["event"]] == ["z", "a"]
+    assert items_of(bundle, scheduled_at=AT, started_at=AT) == ('{"z":1,"a":2}',)
+
+
+def test_the_incremental_window_of_a_function_has_the_zone_of_its_schedule() -> None:
+    schedule = "schedule: {interval: 0 2 * * *, start_date: '2026-01-01', location: Asia/Tokyo}"
+    bundle = bundle_of("x", schedule, "window: {preset: incremental}")
+    assert intervals.interval_of(bundle, AT).start.isoformat() == "2026-03-01T02:00:00+09:00"
+
+
+def test_only_steps_that_call_functions_inherit_the_keys_of_a_task() -> None:
+    steps = "steps: {a: {task: shell}, b: {task: shell, config: {PRIME_VALUES: '{}'}}}"
+    parents = [("this.yaml", "task: {name: sql, executor: docker}")]
+    job = parse_job(JOB + steps, "job.yaml", parents).job
+    assert [(step.name, step.executor) for step in job.steps] == [("shell", ""), ("shell", "docker")]
+
+
+@pytest.mark.parametrize(("release", "keys"), [("0.23", []), ("0.9", []), ("999.0", ["requires_prime"])])
+def test_a_job_for_a_later_release_is_refused(release: str, keys: list[str]) -> None:
+    parsed = parse_job(f"{JOB}task: {{name: shell}}\nrequires_prime: {release}", "job.yaml")
+    assert [problem.key for problem in parsed.problems] == keys

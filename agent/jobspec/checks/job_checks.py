@@ -99,7 +99,7 @@ def check_job(
     _check_needs_ticks(job, presets, report)
     _check_scheduler(job.metadata.scheduler, pools, queues, report)
     for name, declared in job.params.items() if job.schedule.text else ():
-        if declared.default is None:
+        if declared.must_be_set:
             message = "has no default, so runs of the schedule would have no value"
             report(f"params.{name}", message, Severity.WARNING)
     _check_dependencies(job, positions or {}, report)

@@ -35,6 +35,7 @@ def read_params(job: Reader) -> dict[str, ParamSpec]:
             except ValueError as error:
                 reader.problem("default", str(error))
                 default = None
+        spec = replace(spec, required=UNSET if reader.boolean("required", True) else False)
         declared[name] = replace(spec, default=default, description=reader.string("description", ""))
         reader.close()
     return declared

@@ -6,7 +6,7 @@ Merging works on located nodes, before any value is read from them. So an inheri
 - scalars fill keys that are absent or null; mappings (`labels`, `config`, `metadata`, ...) merge key by key. In
   `labels` and `config` a key without a value counts as given;
 - a key replaces inherited keys that say the same in another way, as `schedule.after` replaces `interval`;
-- a job with `steps` inherits only the window of `task`;
+- a job with `steps` inherits only the window of `task`. Steps that call functions inherit its other keys;
 - of a window a job inherits only the keys that its version has;
 - lists of `LIST_KEYS` merge item by item if the items' keys are equal, and other inherited items are appended;
 - lists of `UNIONS` keep their own items and append the inherited ones that are new. `files: []` inherits none;
@@ -20,6 +20,7 @@ from functools import lru_cache
 from typing import Final
 
 from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.python_calls import VALUES
 from agent.jobspec.yaml_document import Entry, MappingNode, Node, Problems, Scalar, compose, is_null
 from agent.jobspec.yaml_document import Sequence as SequenceNode
 
@@ -71,7 +72,7 @@ def inherit(node: Node | None, parents: Sequence[tuple[str, str]], problems: Pro
     if not (parents and isinstance(node, MappingNode)):
         return node
     node = _with_window_of_version(node)
-    return _window_at_top(node) if has_steps else node
+    return _window_at_top(_with_task_in_calls(node, problems)) if has_steps else node
 
 
 def _window_in_task(job: Node | None) -> MappingNode:
@@ -79,6 +80,15 @@ def _window_in_task(job: Node | None) -> MappingNode:
     assert isinstance(job, MappingNode)
     task = MappingNode({key: entry for key, entry in job.entries.items() if key == "window"}, job.position)
     return MappingNode({**_without(job, {"window"}).entries, "task": Entry(job.position, task)}, job.position)
+
+
+def _with_task_in_calls(job: MappingNode, problems: Problems) -> MappingNode:
+    """Merge the inherited keys of `task` into each step that calls a function, as a job with one function has them."""
+    steps, task = job.entries["steps"].value, _without(job.entries["task"].value, {"name", "window", "for_each"})
+    for name, entry in steps.entries.items() if isinstance(steps, MappingNode) else ():
+        if _text_at(entry.value, f"config.{VALUES}"):
+            steps = _with(steps, name, _merge(entry.value, task, "task", problems))
+    return _with(job, "steps", steps)
 
 
 def _window_at_top(job: MappingNode) -> MappingNode:

@@ -15,6 +15,7 @@ from typing import Final
 
 from msgspec import UNSET
 
+from agent import __version__
 from agent.jobspec.errors import Position, Problem, Severity
 from agent.jobspec.file_entries import normal_entry
 from agent.jobspec.files import channels
@@ -116,6 +117,7 @@ _UPSTREAM_EXPECTED = "a job's name, project/name, or a pattern for jobs of this 
 _EVENT = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
 _URL = re.compile(r"(https?://|\{\{).*", re.DOTALL)
 _CHANNEL = re.compile(r"[a-z][a-z0-9+.\-]*://.+", re.DOTALL)
+_RELEASE = re.compile(r"[0-9]{1,4}\.[0-9]{1,4}")
 _CLOCK = re.compile(r"([01][0-9]|2[0-3]):[0-5][0-9]")
 # The Kubernetes quantities that make sense here: no negative ones, no exponents.
 _CPU = re.compile(r"[0-9]+(\.[0-9]+)?m?")
@@ -209,6 +211,7 @@ def read_job(reader: Reader, patterns: Patterns | None = None) -> JobSpec:
         api=reader.boolean("api", False) or UNSET,
         reads=read_tables(reader, "reads"),
         writes=read_tables(reader, "writes"),
+        requires_prime=_required_release(reader) or UNSET,
     )
     for key in ("asset", "notify"):
         reader.find(key)
@@ -224,6 +227,13 @@ def _with_revision(job: JobSpec, reader: Reader) -> JobSpec:
     if revision != 1 and not (job.schedule.interval or job.schedule.after):
         reader.problem("revision", "has no effect; only the ticks of a schedule can become stale", Severity.WARNING)
     return replace(job, revision=UNSET if revision == 1 else revision, revision_since=since or UNSET)
+
+
+def _required_release(reader: Reader) -> str:
+    release = reader.string("requires_prime", "", pattern=_RELEASE, expected='a release such as "0.23"')
+    if release and [*map(int, release.split("."))] > [*map(int, __version__.split(".")[:2])]:
+        reader.problem("requires_prime", f"the job needs prime {release}, and this is {__version__}; upgrade prime")
+    return release
 
 
 def _files(reader: Reader) -> tuple[str, ...]:

@@ -133,6 +133,6 @@ def values(declared: Mapping[str, ParamSpec], given: Mapping[str, object]) -> tu
         except ValueError as error:
             wrong[name] = str(error)
     for name, spec in declared.items():
-        if name not in made and name not in wrong:
+        if spec.must_be_set and name not in made and name not in wrong:
             wrong[name] = f"{_expected(spec)} is required, as the job gives no default: --param {name}=VALUE"
     return made, wrong

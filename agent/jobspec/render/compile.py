@@ -23,6 +23,7 @@ from agent.jobspec.instances import has_items, plugin_key, task_called, task_pat
 from agent.jobspec.intervals import interval_of
 from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec, WindowSpec
 from agent.jobspec.limits import ENVIRONMENT_BYTES_MAX, JOB_ASSETS_BYTES_MAX, argument_problem, asset_problems
+from agent.jobspec.python_calls import CALL, CALL_FILE, VALUES, call_file
 from agent.jobspec.render.launch import LABELS, OWN_VARIABLES, job_labels, script_file
 from agent.jobspec.render.template_context import fixed_context, system_variables
 from agent.jobspec.render.text_assets import BYTE_ORDER_MARK, UNRENDERED, as_tasks_read, not_included
@@ -300,7 +301,7 @@ class _Compiler:
         self.problems: list[Problem] = []
         self.missing: list[Problem] = []
         self.secrets = Secrets(secrets)
-        self.open_params = bundle.job.params.keys() - bundle.params.keys()
+        self.open_params = bundle.open_params
         self.param_problems: list[Problem] = []
         self.output_problems: list[Problem] = []
         self.left_out: dict[str, Problem] = {}
@@ -350,6 +351,8 @@ class _Compiler:
             self.siblings.common = _Common(
                 self.interval, system, task_config, files, config_steps, left - self.budget.left
             )
+        if VALUES in config and config.get(CALL):
+            files = {**files, CALL_FILE: self._call(config[CALL], path)}
         labels = job_labels(self.bundle)
         self._check_environment(config, system, labels, path)
         given = {key: value for key, value in config.items() if key not in system and key not in OWN_VARIABLES}
@@ -370,6 +373,14 @@ class _Compiler:
             archives=self.bundle.files or {},
             script=script_file(self.bundle.plugins[spec.name], given),
         )
+
+    def _call(self, text: str, path: str) -> bytes:
+        """Return the call of a Python function for this run and item."""
+        try:
+            return call_file(text, self.job, self.bundle.params, self.context.get(ITEM))
+        except ValueError as error:
+            self._problem(_config_path(path, CALL), f"is not the call that `prime job apply` writes: {error}")
+            return b""
 
     def _pays(self, steps: int) -> bool:
         """Spend steps if the budget has them. If not, rendering finds the place where it is used up."""

@@ -112,7 +112,7 @@ class _Names:
 
     def _is_of_run(self, path: Sequence[str]) -> bool:
         """Return whether a template reads an output, or a param that has no value yet."""
-        open_params = self._bundle.job.params.keys() - self._bundle.params.keys()
+        open_params = self._bundle.open_params
         return path[0] == "tasks" or (path[0] == "params" and not open_params.isdisjoint(path[1:2] or open_params))
 
     def _items_of(self, task: TaskSpec) -> Sequence[str] | None:

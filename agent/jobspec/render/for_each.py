@@ -14,6 +14,7 @@ from agent.jobspec.files.item_lists import listed, without_null
 from agent.jobspec.instances import has_items, task_called, task_path
 from agent.jobspec.intervals import interval_of
 from agent.jobspec.jobspec import ITEMS_BYTES_MAX, ITEMS_MAX, TaskSpec
+from agent.jobspec.python_calls import has_sources
 from agent.jobspec.render.compile import STEPS_MAX, spec_file
 from agent.jobspec.render.template_context import fixed_context, system_variables
 from agent.jobspec.template import Budget, TemplateError, evaluate
@@ -57,7 +58,7 @@ def items_of(
         job.version, interval_of(bundle, at), scheduled_at=at, started_at=started_at.astimezone(UTC)
     )
     context = {**fixed_context(bundle, {}), **system, "inst": system, "tasks": tasks}
-    open_params = job.params.keys() - bundle.params.keys()
+    open_params = bundle.open_params
     found: list[object] = []
     for text in for_each.values:
         if "{{" not in text:
@@ -82,7 +83,8 @@ def items_of(
             raise _refused(bundle, key, str(error)) from error
     if len(found) > ITEMS_MAX:
         raise _refused(bundle, key, f"there are {len(found)} values; a task has at most {ITEMS_MAX}")
-    items = tuple(msgspec.json.encode(value, order="deterministic").decode() for value in found)
+    encoder = msgspec.json.Encoder(order=None if has_sources(job) else "deterministic")  # a function gets keys in order
+    items = tuple(encoder.encode(value).decode() for value in found)
     if sum(map(len, items)) > ITEMS_BYTES_MAX:
         raise _refused(
             bundle, key, f"its values have more than {ITEMS_BYTES_MAX} bytes; give names, and keep data elsewhere"

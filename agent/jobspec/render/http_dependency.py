@@ -58,7 +58,7 @@ def http_problems(
         return (), ()
     problems: list[Problem] = []
     missing: list[Problem] = []
-    open_params = bundle.job.params.keys() - bundle.params.keys()
+    open_params = bundle.open_params
     known = Secrets(secrets)
     try:
         context = _context(bundle, at, at, known)  # once for all requests, as it may be large

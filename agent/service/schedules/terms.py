@@ -42,7 +42,7 @@ def followed_key(project: str, after: str) -> JobKey:
 
 def _obstacle(job: JobSpec) -> str:
     """Return why the schedule cannot give a run to any tick, or ""."""
-    missing = [name for name, param in job.params.items() if param.default is None]
+    missing = [name for name, param in job.params.items() if param.must_be_set]
     if not missing:
         return ""
     return f"a scheduled run needs a default for each parameter, and params.{missing[0]} has none"

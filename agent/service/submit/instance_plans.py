@@ -19,7 +19,7 @@ from agent.jobspec.jobspec import (
     TaskSpec,
 )
 from agent.jobspec.jobspec import RetryRule as RetryRuleSpec
-from agent.jobspec.python_calls import task_retry
+from agent.jobspec.python_calls import with_no_retry
 from agent.runtable.rows.model import InstanceKind, InstancePlan, RetryPolicy, RetryRule, SensorPlan
 from agent.service.jobs.job_validation import Scope
 from agent.service.jobs.pod_templates import template_of
@@ -94,9 +94,9 @@ def _sensor(job: JobSpec, position: int) -> SensorPlan:
 
 
 def _retry_of(job: JobSpec, spec: TaskSpec | HookSpec) -> RetrySpec:
-    if not isinstance(spec, HookSpec | StepSpec):
-        return task_retry(job)
-    return spec.retry.over(job.behavior.retry) if isinstance(spec.retry, HookRetrySpec) else job.behavior.retry
+    own = spec.retry if isinstance(spec, HookSpec | StepSpec) else None
+    retry = own.over(job.behavior.retry) if isinstance(own, HookRetrySpec) else job.behavior.retry
+    return retry if isinstance(spec, HookSpec) else with_no_retry(spec, retry)
 
 
 def _retry(spec: RetrySpec) -> RetryPolicy:
