@@ -21,6 +21,7 @@ from prime import _values
 
 TEMPORARY: Final = (429, 502, 503, 504)
 WAIT_S: Final = 20  # of one request that waits for a run
+QUICK_S: Final = 0.5  # a task keeps its slot for a wait that ends so soon
 _LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
 
 
@@ -104,20 +105,29 @@ class Client:
         Raises RunFailed, RequestFailed, and TimeoutError, after which the run continues.
         """
         path = f"runs/{quote(run_id, safe='')}"
-        until_s = time.monotonic() + (float("inf") if timeout_s is None else timeout_s)
-        while True:
-            wait_s = max(0.0, min(WAIT_S, until_s - time.monotonic()))
-            run = self.request(f"{path}/wait?timeout={wait_s:.3f}")["run"]
-            if run["finished_at"]:
-                break
-            if time.monotonic() >= until_s:
-                raise TimeoutError(f"the run {run_id} of {run['job']} is still {run['state']}")
+        run = self._wait(path, time.monotonic() + (float("inf") if timeout_s is None else timeout_s))
+        if not run["finished_at"]:
+            raise TimeoutError(f"the run {run_id} of {run['job']} is still {run['state']}")
         if run["state"] == "skipped":
             return None
         if run["state"] != "success":
             raise RunFailed(f"the run {run_id} of {run['job']} is {run['state']}; see `prime run show {run_id}`", run)
         found = self.request(f"{path}/outputs?consistent=true")["outputs"]
         return _result(run, {one["instance"]: one["outputs"] for one in found})
+
+    def _wait(self, path: str, until_s: float) -> dict[str, Any]:
+        """Return a run when it has ended, or at a time. A task lends its slot meanwhile, which the run may need."""
+        is_lent, wait_s = False, QUICK_S
+        while True:
+            wait_s = max(0.0, min(wait_s, until_s - time.monotonic()))
+            run: dict[str, Any] = self.request(f"{path}/wait?timeout={wait_s:.3f}")["run"]
+            if run["finished_at"] or time.monotonic() >= until_s:
+                break
+            wait_s = WAIT_S
+            is_lent = (self._in_task and _lend_slot(self, "waiting")) or is_lent  # another thread may have taken it
+        if is_lent:
+            _take_slot(self)
+        return run
 
     def request(self, path: str, body: Any = None, *, method: str = "", key: str = "") -> Any:
         """Send a request to a path below /api/v1, and return the JSON of the response. Raises RequestFailed.
@@ -156,6 +166,23 @@ class Client:
         proxies = ProxyHandler({} if self._in_task or urlsplit(url).hostname in _LOOPBACK else None)
         with build_opener(proxies, HTTPSHandler(context=self._tls)).open(request, timeout=2 * WAIT_S) as response:
             return json.loads(response.read() or "null")
+
+
+def _lend_slot(client: Client, state: str) -> bool:
+    """Lend the slot of this task. Return False if an agent's release is too old for that. Raises RequestFailed."""
+    try:
+        client.request("slot", {"state": state}, method="PUT", key=state)
+    except RequestFailed as error:
+        if error.status != 404 and error.code != "feature_level":
+            raise
+        return False
+    return True
+
+
+def _take_slot(client: Client) -> None:
+    """Wait until this task has its slot again. Raises RequestFailed."""
+    while not client.request("slot", {"state": "working"}, method="PUT", key="working")["has_slot"]:
+        pass
 
 
 def _plain(value: object) -> object:

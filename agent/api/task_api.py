@@ -10,7 +10,7 @@ import asyncio
 from contextvars import ContextVar
 from dataclasses import replace
 from datetime import datetime
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
 from aiohttp import web
@@ -39,7 +39,7 @@ from agent.jobspec.timing.window import Interval
 from agent.runtable.rows.catalog_rows import Job, Role, tested_project
 from agent.runtable.rows.grant_rows import Grant
 from agent.runtable.rows.model import Run
-from agent.service import Caller
+from agent.service import Caller, slots
 from agent.service.auth.rights import Rights
 from agent.service.context import not_found
 from agent.store.history.history import RunFilter
@@ -49,6 +49,7 @@ from agent.util.text import listed
 from agent.util.timestamps import milliseconds, moment
 
 NO_ATTEMPT: Final = "no attempt on this agent has this capability"
+SLOT_WAIT_S: Final = 20.0  # of one request for a slot
 _TASK: Final = "task:"  # before the name of such a caller
 _EVER: Final = 2**62  # milliseconds
 _OWN: Final[ContextVar[Run]] = ContextVar("own run")
@@ -94,6 +95,18 @@ class StatesAnswer(s.View, frozen=True):
 
     runs: list[StateView]
     next_cursor: str | None
+
+
+class SlotBody(s.Request, frozen=True):
+    """`waiting` lends the attempt's slot, `deferred` also those of its pool, and `working` asks for them again."""
+
+    state: Literal["waiting", "deferred", "working"]
+
+
+class SlotAnswer(s.View, frozen=True):
+    """Whether the attempt has its slot. Repeat `working` until it has."""
+
+    has_slot: bool
 
 
 def add_to(app: web.Application) -> None:
@@ -265,6 +278,17 @@ def _state(run: Run, window: Interval | None) -> StateView:
     )
 
 
+async def _slot(request: web.Request, sent: SlotBody) -> SlotAnswer:
+    context = context_of(request)
+    if (key := context.worker.key_of(request.match_info["capability"])) is None:
+        raise Refusal("forbidden", NO_ATTEMPT, 403)
+    if sent.state != "working":
+        await slots.lend(context.service.context, key, deferred=sent.state == "deferred")
+        return SlotAnswer(has_slot=False)
+    async with request.app[sse.WAITING].place(request):
+        return SlotAnswer(has_slot=await slots.take_back(context.service.context, key, SLOT_WAIT_S))
+
+
 ROUTES: Final = (
     *(_PUBLIC[name] for name in ("showRun", "waitForRun", "runOutputs")),
     replace(_PUBLIC["listRuns"], handler=_list),
@@ -277,5 +301,14 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.IN_PROJECT,
         handler=_states,
+    ),
+    Route(
+        method="PUT",
+        path="/api/v1/slot",
+        name="setSlot",
+        summary="Lend the slot of this attempt while it only waits, or take it back",
+        role=Role.VIEWER,
+        scope=Within.ANY,
+        handler=_slot,
     ),
 )

@@ -16,7 +16,7 @@ from agent.jobspec.errors import Problem
 from agent.runtable.commands import InstanceEnded, InstanceStarted
 from agent.runtable.rows.audit import Audit
 from agent.runtable.rows.catalog_rows import Job, Project
-from agent.runtable.rows.model import Attempt, Gate, Instance, InstanceKind, Run
+from agent.runtable.rows.model import Attempt, Gate, Instance, InstanceKind, Run, Slot
 from agent.runtable.rows.notification_rows import Event
 from agent.runtable.rows.schedule_rows import Missed
 from agent.runtable.views.explain import Explanation
@@ -147,6 +147,7 @@ def _attempt(row: Attempt) -> r.AttemptView:
         facts=row.facts,
         outputs=row.outputs,
         waited=row.waited,
+        lends_slot=row.open and row.slot is not Slot.TAKEN,
     )
 
 

@@ -39,6 +39,7 @@ from agent.runtable.rows.model import (
     InstanceState,
     Origin,
     Run,
+    Slot,
     TableImage,
     first_image,
     tick_key,
@@ -67,6 +68,8 @@ class Table:
         ready: instances that can be assigned, oldest first.
         waiting: the same instances, in the order in which the planner serves them.
         assigned: by agent, the instances of which it has open attempts.
+        lenders: by agent, those of them that hold no slot.
+        wanting: the attempts that have lent their slots and want them back, in the order of their requests.
         taken: the pool slots that open attempts take.
         unfinished: the number of runs by `project/namespace`.
         claims: which namespace may claim to write which resource.
@@ -142,6 +145,17 @@ class Table:
         """Return what an instance requires."""
         return need_of(run, instance, self.rows.access)
 
+    def held(self, run: Run, instance: Instance) -> SchedulingKey:
+        """Return the part of its need that the last attempt of an instance holds while it is open."""
+        need, attempt = self.need(run, instance), instance.attempts[-1]
+        if attempt.slot is Slot.TAKEN:
+            return need
+        return SchedulingKey(need.executor, pools=() if attempt.lends_pool else need.pools)
+
+    def busy(self, agent: str) -> int:
+        """Return how many slots of an agent are taken."""
+        return len(self.assigned.get(agent, ())) - len(self.lenders.get(agent, ()))
+
     @property
     def graph(self) -> JobGraph:
         """The dependencies of the applied jobs. After a change of many jobs it takes long, unless `graph_steps` ran."""
@@ -206,7 +220,7 @@ class Table:
         size = len(data) + len(key) if row is not None else 0
         # Earlier releases lack the last fields of these rows, and must agree on whether the table is full.
         if isinstance(row, Run):
-            size -= 2 + 2 * len(row.instances)
+            size -= 2 + 2 * sum([1 + len(instance.attempts) for instance in row.instances])
         elif isinstance(row, Replay) and row.plan.repair is not None:
             size -= 4
         elif isinstance(row, TickRecord):
@@ -238,19 +252,38 @@ class Table:
     def hand_over(self, run: Run, instance: Instance, agent: Agent) -> None:
         """Give the open attempt of an instance to another agent, whose journal has its own sequence numbers."""
         key, attempt = (run.id, instance.plan.name), instance.attempts[-1]
+        self._count_held(run, instance, -1)
         self.assigned[attempt.agent].discard(key)
         self.assigned.setdefault(agent.id, set()).add(key)
         attempt.earlier = (*attempt.earlier, attempt.agent)[-EARLIER_MAX:]
         attempt.agent, attempt.epoch, attempt.seq = agent.id, agent.epoch, 0
+        self._count_held(run, instance, 1)
+
+    def put_slot(self, run: Run, instance: Instance, slot: Slot, *, lends_pool: bool) -> None:
+        """Change what the open attempt of an instance holds."""
+        self._count_held(run, instance, -1)
+        instance.attempts[-1].slot, instance.attempts[-1].lends_pool = slot, lends_pool
+        self._count_held(run, instance, 1)
+
+    def _count_held(self, run: Run, instance: Instance, sign: int) -> None:
+        """Add what the last attempt of an instance holds to the indexes (sign 1), or remove it (-1)."""
+        key, attempt = (run.id, instance.plan.name), instance.attempts[-1]
+        self.taken.count(self.held(run, instance), sign)
+        if attempt.slot is not Slot.TAKEN:
+            lenders = self.lenders.setdefault(attempt.agent, set())
+            (lenders.add if sign > 0 else lenders.discard)(key)
+            self.wanting.pop(key, None)
+        if attempt.slot is Slot.WANTED and sign > 0:
+            self.wanting[key] = attempt
 
     def _index_attempt(self, run: Run, instance: Instance, attempt: Attempt) -> None:
         key, attempts = (run.id, instance.plan.name), self.assigned.get(attempt.agent, set())
         if attempt.open and key not in attempts:
             self.assigned.setdefault(attempt.agent, attempts).add(key)
-            self.taken.count(self.need(run, instance), 1)
+            self._count_held(run, instance, 1)
         elif not attempt.open and key in attempts:
             attempts.discard(key)
-            self.taken.count(self.need(run, instance), -1)
+            self._count_held(run, instance, -1)
         if attempt.engine:
             orphans = self.orphans.setdefault((instance.plan.executor, attempt.engine), {})
             if instance.state is InstanceState.UNKNOWN:
@@ -435,7 +468,7 @@ class Table:
             run = self.rows.runs[run_id]
             instance = run.instance(name)
             assert instance is not None
-            self.taken.count(self.need(run, instance), 1)
+            self.taken.count(self.held(run, instance), 1)
         claims, self.claims = self.claims, Claims(access)
         if claims.writes != self.claims.writes:
             self.job_changes += 1
@@ -510,6 +543,8 @@ class Table:
         self.ready: dict[tuple[str, str], None] = {}
         self.waiting = Waiting(self.rows.access)
         self.assigned: dict[str, set[tuple[str, str]]] = {}
+        self.lenders: dict[str, set[tuple[str, str]]] = {}
+        self.wanting: dict[tuple[str, str], Attempt] = {}
         self.orphans: dict[tuple[str, str], dict[tuple[str, str], None]] = {}
         self.outbox: dict[str, dict[str, None]] = {}
         self.taken = Taken()

@@ -277,6 +277,11 @@ class Worker:
             return None
         return self.replica.table.rows.runs.get(attempt.run_id)
 
+    def key_of(self, capability: str) -> AttemptKey | None:
+        """Return the attempt with this capability. None: there is none."""
+        attempt = self._with_capability(capability)
+        return None if attempt is None else attempt.key
+
     async def has_api(self, run: Run) -> bool:
         """Return whether the attempts of a run may use the API for tasks."""
         return (await asyncio.to_thread(self._renderer.bundle, run.bundle)).job.api is True

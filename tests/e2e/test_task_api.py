@@ -17,13 +17,15 @@ print(client.result(client.run("answer")))
 """
 
 
-def test_the_requests_of_a_task_outlast_a_restart_of_its_agent(start_agent: Start, tmp_path: Path) -> None:
-    agent, gate = start_agent("a"), tmp_path / "gate"
+def test_a_task_lends_the_only_slot_to_its_run_and_outlasts_a_restart_of_its_agent_p10(
+    start_agent: Start, tmp_path: Path
+) -> None:
+    agent, gate = start_agent("a", "--slots", "1"), tmp_path / "gate"
     waits = f"while [ ! -e {gate} ]; do sleep 0.2; done"
     agent.apply("answer", f"""{waits}\necho '{{"rows": 42}}' > "$JOB_DIR/out/outputs.json\"""")
     agent.apply("asks", f"{sys.executable} -c {shlex.quote(PROGRAM)}", extra="api: true\n")
     run_id = agent.submit("asks")
-    until(lambda: agent.client().get(path("runs"), job="answer")["runs"])
+    until(lambda: agent.client().get(path("runs"), job="answer", state="running")["runs"])
     agent.kill()
     gate.touch()
     agent.start()

@@ -261,6 +261,8 @@ def _check_indexes(table: Table, fresh: Table) -> None:
     assert dict.fromkeys(sorted(table.ready)) == dict.fromkeys(sorted(fresh.ready)), "ready"
     held = {agent: keys for agent, keys in table.assigned.items() if keys}
     assert held == fresh.assigned, "assigned"
+    assert {agent: keys for agent, keys in table.lenders.items() if keys} == fresh.lenders, "lent slots"
+    assert table.wanting == fresh.wanting, "wanted slots"
     orphans = [{engine: keys for engine, keys in index.orphans.items() if keys} for index in (table, fresh)]
     assert orphans[0] == orphans[1], "what another agent is to take over"
     assert (table.taken.slots, table.taken.replays) == (fresh.taken.slots, fresh.taken.replays), "pools"

@@ -39,6 +39,7 @@ from agent.runtable.rows.model import (
     RetryPolicy,
     RetryRule,
     RunState,
+    Slot,
     TriggerRule,
 )
 from agent.runtable.rows.notification_rows import EventKind, NotificationRule
@@ -458,6 +459,13 @@ class RunTableMachine(RuleBasedStateMachine):
     def start(self, pick: int) -> None:
         for run_id, name in self._picked(pick):
             self.driver.start(name, run_id)
+
+    @rule(pick=PICK, slot=st.sampled_from(Slot), pool=st.booleans())
+    def lend_a_slot_or_take_it_back(self, pick: int, slot: Slot, pool: bool) -> None:
+        for run_id, name in self._picked(pick):
+            self.driver.say(
+                c.SetSlot(self.driver.now_ms, run_id, name, self.driver.attempt(name, run_id).number, slot, pool)
+            )
 
     @rule(target=attempts, pick=PICK)
     def an_owner_writes_down_its_attempt(self, pick: int) -> MultipleResults[Owned]:

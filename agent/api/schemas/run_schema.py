@@ -208,6 +208,7 @@ class AttemptView(View, frozen=True):
     - `facts`: details from the executor, such as the image's digest.
     - `outputs`: the SHA-256 of the attempt's outputs, null if it has none. `GET .../outputs` returns them.
     - `waited`: whether a failed attempt has only reported that something is not ready yet.
+    - `lends_slot`: whether a running attempt only waits, and holds no slot.
     """
 
     number: int
@@ -223,6 +224,7 @@ class AttemptView(View, frozen=True):
     facts: dict[str, str]
     outputs: str | None
     waited: bool
+    lends_slot: bool
 
 
 class InstanceView(View, frozen=True):

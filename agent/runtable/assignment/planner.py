@@ -4,8 +4,8 @@ The work is proportional to what changed. Due deadlines come from the top of a h
 until the slots or the step are full. Instances that need the same kind of agent or the same pool are skipped together
 if none is free. A step looks at every agent and at most every kind of need, but never at every instance, run or job.
 
-Work that another agent can adopt is assigned first. Free slots of a pool are kept for the instance whose turn it is
-(`reservations.py`).
+Work that another agent can adopt is assigned first, and then attempts get back the slots that they have lent. Free
+slots of a pool are kept for the instance whose turn it is (`reservations.py`).
 """
 
 from __future__ import annotations
@@ -16,10 +16,11 @@ from collections.abc import Container, Iterator
 from itertools import chain, islice
 from typing import Final
 
+from agent.runtable.assignment import lent_slots
 from agent.runtable.assignment.placement import able, adopts, lasts_for
 from agent.runtable.assignment.reservations import Reservations
 from agent.runtable.codec import AnyCommand
-from agent.runtable.commands import Adopt, AdvanceTime, Assign
+from agent.runtable.commands import Adopt, AdvanceTime, Assign, SetSlot
 from agent.runtable.indexes.ready_queue import InstanceKey, SchedulingKey
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.table import Table
@@ -60,7 +61,7 @@ def _adoptions(table: Table, now_ms: int, silent: Container[int]) -> Iterator[Ad
     work.
     """
     reachable = [agent for agent in table.rows.agents.values() if agent.node not in silent]
-    load = {agent.id: len(table.assigned.get(agent.id, ())) - agent.slots for agent in reachable}
+    load = {agent.id: table.busy(agent.id) - agent.slots for agent in reachable}
     for (executor, engine), keys in table.orphans.items():
         candidates = [agent for agent in reachable if adopts(agent, SchedulingKey(executor), engine)]
         for run_id, name in keys if candidates else ():
@@ -77,15 +78,16 @@ def _adoptions(table: Table, now_ms: int, silent: Container[int]) -> Iterator[Ad
             yield Adopt(now_ms, run_id, name, attempt.number, attempt.agent, attempt.epoch, agent.id, agent.epoch)
 
 
-def _assignments(table: Table, now_ms: int, silent: Container[int]) -> Iterator[Assign]:
+def _assignments(table: Table, now_ms: int, silent: Container[int]) -> Iterator[Assign | SetSlot]:
     """Yield assignments in fair order until slots or pools are full.
 
     Only needs that fit an agent with a free slot count.
     """
     free = _free_slots(table, silent)
-    if not free or not table.waiting.needs:
+    if not free or not (table.waiting.needs or table.wanting):
         return
     agents, reservations = {name: table.rows.agents[name] for name in free}, Reservations(table, silent)
+    yield from lent_slots.returns(table, now_ms, free, reservations.capacity)
     queue = reservations.queue
     candidates: dict[SchedulingKey, list[Agent]] = {}
     placed: dict[str, Agent] = {}  # by run, where this step has put its workspace
@@ -133,7 +135,7 @@ def _free_slots(table: Table, silent: Container[int]) -> dict[str, int]:
     """Return the free slots by agent, for agents that have some and can be reached."""
     free = {}
     for agent in table.rows.agents.values():
-        count = agent.slots - len(table.assigned.get(agent.id, ()))
+        count = agent.slots - table.busy(agent.id)
         if count > 0 and not agent.lost and agent.node not in silent:
             free[agent.id] = count
     return free

@@ -1,8 +1,8 @@
 """The limits of pools, which are slots of a project that its instances share, and of replays.
 
-An attempt takes its plan's `pool_slots` from its assignment until its end is known. The planner, `apply` and `explain`
-all use this check. The project's current slots count. If they are reduced, running attempts continue, and no new one
-starts until it fits.
+An attempt takes its plan's `pool_slots` from its assignment until its end is known, unless it lends them
+(`lent_slots.py`). The planner, `apply` and `explain` all use this check. The project's current slots count. If they are
+reduced, running attempts continue, and no new one starts until it fits.
 
 An instance that names an unknown pool waits, as with a pool without slots. A limit that silently limits nothing is
 worse than one that waits and gives the reason.

@@ -115,7 +115,7 @@ class Reservations:
         """Return whether a need could start if nothing else ran, or with a workspace if its pools were free."""
         if need not in self._possible:
             agents = (agent for agent in able(self._table.rows.agents, need) if agent.node not in self._silent)
-            busy = len(self._table.assigned.get(need.agent, ()))
+            busy = self._table.busy(need.agent)
             placed = any(agent.slots > busy for agent in agents)
             self._possible[need] = placed and all(
                 slots <= (slots_of(self._table, key) or 0) for key, slots in need.pools

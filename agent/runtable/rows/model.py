@@ -10,7 +10,7 @@ Times are milliseconds since the epoch, UTC.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from enum import StrEnum
+from enum import IntEnum, StrEnum
 
 from agent.enums import OnAgentLost as OnAgentLost
 from agent.enums import Overlap as Overlap
@@ -73,6 +73,14 @@ class AttemptState(StrEnum):
     FAILED = "failed"
     CANCELLED = "cancelled"
     SKIPPED = "skipped"  # its exit code means that there was nothing to do
+
+
+class Slot(IntEnum):
+    """What an open attempt does with its slot."""
+
+    TAKEN = 0
+    LENT = 1  # it only waits, so other work can use the slot
+    WANTED = 2  # its wait is over, and it goes on when it has a slot again
 
 
 class Reason(StrEnum):
@@ -272,6 +280,7 @@ class Attempt(Row):
             `Agent.adoptable`.
         earlier: the agents that had it before the current one, oldest first; at most the last EARLIER_MAX.
         waited: it has found that something is not ready yet. Only the newest WAITED_KEPT of these are kept.
+        lends_pool: while it lacks its slot, it holds no slots of its pool either.
     """
 
     number: int
@@ -295,6 +304,8 @@ class Attempt(Row):
     engine: str = ""
     earlier: tuple[str, ...] = ()
     waited: bool = False
+    slot: Slot = Slot.TAKEN
+    lends_pool: bool = False
 
     @property
     def open(self) -> bool:

@@ -11,7 +11,17 @@ from agent.runtable.assignment.placement import adopts, fits, lasts_for, may_run
 from agent.runtable.indexes.ready_queue import InstanceKey, SchedulingKey
 from agent.runtable.rows.agent_rows import Agent, Pause
 from agent.runtable.rows.audit import MARK_ENDED, MARK_FAILED
-from agent.runtable.rows.model import Attempt, Audit, Instance, InstanceKind, InstanceState, Reason, Run, TriggerRule
+from agent.runtable.rows.model import (
+    Attempt,
+    Audit,
+    Instance,
+    InstanceKind,
+    InstanceState,
+    Reason,
+    Run,
+    Slot,
+    TriggerRule,
+)
 from agent.runtable.runs import items, sensors
 from agent.runtable.runs.lifecycle import as_seen, tries
 from agent.runtable.table import Table
@@ -32,6 +42,11 @@ _STATE_VERBS: Final = {
     InstanceState.UPSTREAM_FAILED: "failed",
 }
 STOP_GRACE_MS: Final = 10_000  # between SIGTERM and SIGKILL, as the worker requests it
+_SLOTS: Final = {
+    Slot.TAKEN: "",
+    Slot.LENT: "; it only waits, and holds no slot",
+    Slot.WANTED: "; its wait is over, and it goes on when its agent, pool and namespace have a free slot",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,7 +199,7 @@ def _why_open(table: Table, run: Run, instance: Instance, silent: Container[str]
     if instance.state is InstanceState.RUNNING:
         assert attempt is not None
         before = f", which has adopted it from {attempt.earlier[-1]}" if attempt.earlier else ""
-        return f"attempt {attempt.number} is running on {attempt.agent}{before}"
+        return f"attempt {attempt.number} is running on {attempt.agent}{before}{_SLOTS[attempt.slot]}"
     if attempt is not None:
         how = f"adopted from {attempt.earlier[-1]} by" if attempt.earlier else "assigned to"
         return f"attempt {attempt.number} was {how} {attempt.agent}, which has not reported its start yet"
@@ -374,7 +389,7 @@ def _why_not_assigned(table: Table, need: SchedulingKey, key: InstanceKey, silen
     no_room = why_no_room(table, need, key)
     if no_room is not None:
         return no_room
-    if any(len(table.assigned.get(agent.id, ())) < agent.slots for agent in able):
+    if any(table.busy(agent.id) < agent.slots for agent in able):
         return "is about to be assigned"
     full = f"all {len(able)} agents {_with(need)} are full" if len(able) > 1 else f"agent {able[0].id} is full"
     slots = sum(agent.slots for agent in able)

@@ -95,7 +95,7 @@ def _holders(table: Table, pool: PoolKey) -> str:
             assert instance is not None
             attempt = instance.open_attempt
             assert attempt is not None
-            if pool in dict(required_slots(table.need(run, instance))):
+            if pool in dict(required_slots(table.held(run, instance))):
                 found.append((attempt.assigned_at_ms, f"{run_id}/{name}"))
     return listed([name for _since_ms, name in sorted(found)], HOLDERS_MAX)
 

@@ -106,7 +106,7 @@ def ephemeral_demand(table: Table) -> tuple[int, int]:
                     break
                 capacity.take(need)
                 ready += 1
-    return ready, sum(len(table.assigned.get(agent.id, ())) for agent in agents if takes(agent))
+    return ready, sum(table.busy(agent.id) for agent in agents if takes(agent))
 
 
 def _waits_for(table: Table, reservations: Reservations, need: SchedulingKey) -> str:

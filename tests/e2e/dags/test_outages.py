@@ -1,4 +1,4 @@
-"""DAGs on three agents: tasks that lose their agent, are cancelled, or are deferred for longer than one attempt."""
+"""DAGs on three agents: tasks that lose their agent, are cancelled, or are deferred."""
 
 from __future__ import annotations
 
@@ -78,10 +78,20 @@ def test_cancelling_calls_on_kill_but_no_callback_and_ends_the_command(project: 
     assert [one["exit_code"] for one in attempts(project, run, "bash")] == [143]  # it has needed no SIGKILL
 
 
-def test_a_trigger_starts_again_in_the_next_attempt(project: DagProject) -> None:
-    run = project.start("patient")
-    until(lambda: len(attempts(project, run, "patient")) > 2, "the trigger has had its minute", PATIENCE_S)
+def test_a_trigger_holds_no_slot_and_is_made_again_only_when_its_agent_drains(project: DagProject) -> None:
+    run, client = project.start("patient"), project.agent.client()
+
+    def waiting(number: int) -> str | None:
+        found = attempts(project, run, "patient")
+        return found[-1]["agent"] if len(found) == number and found[-1]["lends_slot"] else None
+
+    first = until(lambda: waiting(2), "the trigger runs without a slot", PATIENCE_S)
+    client.post(path("cluster", "agents", first, "drain"), {"on": True})
+    try:
+        assert until(lambda: waiting(3), "the trigger runs on another agent", PATIENCE_S) != first
+    finally:
+        client.post(path("cluster", "agents", first, "drain"), {"on": False})
     (project.marks / "late_gate").touch()
     assert project.result(run) == ("success", {"success": "patient"})
     assert (project.marked("patient.submitted"), project.marked("patient.done")) == ([True], [["rows", True, 7]])
-    assert b"deferred: waiting for remote.FileAppears" in project.agent.output(run, "patient", attempt=2)
+    assert len(attempts(project, run, "patient")) == 3

@@ -1,4 +1,4 @@
-"""The trigger of a deferred task. An attempt runs it for a while in place of Airflow's triggerer."""
+"""The trigger of a deferred task. An attempt runs it in place of Airflow's triggerer, and lends its slot meanwhile."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ from collections.abc import Callable, Mapping
 from datetime import datetime, timezone
 from typing import Any, Final, NoReturn
 
-HOLD_S: Final = 60.0
+HOLD_S: Final = 60.0  # for how long a trigger runs if it cannot lend its slot
+QUICK_S: Final = 1.0  # a trigger that fires so soon keeps its slot
+LOOK_S: Final = 10.0  # between the checks whether the agent drains
 FAIL: Final = "__fail__"  # Airflow's name for the method after a trigger has failed
 END: Final = "end_as_the_trigger_says"
 
@@ -20,33 +22,86 @@ Resume = tuple[str, dict[str, Any]]
 
 
 def resume_with(deferral: Mapping[str, Any], instance: Any, decode: Callable[[Any], Any], ask: Any) -> Resume:
-    """Run a trigger, and return the method that follows it with its arguments. Ends the process if no event comes."""
-    left_s = float("inf") if deferral["deadline"] is None else deferral["deadline"] - time.time()
+    """Run a trigger, and return the method that follows it with its arguments. Ends the process if it must move."""
+    slot = _Slot()
+    resume = _run_trigger(deferral, instance, decode, ask, slot)
+    if not slot.take_back():
+        _give_up(deferral, ask, None)
+    ask("Resumed")
+    return resume
 
-    def give_up(until: datetime | None) -> NoReturn:
-        # The trigger is never cancelled: many triggers then stop the remote work that they watch.
-        sys.stdout.write(f"deferred: waiting for {deferral['classpath']}\n")
-        ask("StillDeferred", until=until and until.isoformat())
-        sys.stdout.flush()
-        os._exit(0)
+
+class _Slot:
+    """The slot of this attempt, and those of its pool."""
+
+    def __init__(self) -> None:
+        from prime._client import Client
+
+        self._client = Client() if os.environ.get("PRIME_API") else None
+        self._began_s, self._has_asked, self._is_lent = time.monotonic(), False, False
+
+    def may_stay(self) -> bool:
+        """Lend the slot if the agent allows it. Return whether the trigger may go on in this process."""
+        from prime._client import RequestFailed, _lend_slot
+
+        if self._client is not None:
+            self._has_asked = True
+            try:
+                self._is_lent = _lend_slot(self._client, "deferred") or self._is_lent
+            except RequestFailed as error:  # the agent has its limit of waiting tasks, or is away
+                if error.code == "draining":
+                    return False
+        return self._is_lent or time.monotonic() < self._began_s + HOLD_S
+
+    def take_back(self) -> bool:
+        """Wait until the task may work again. Return False if the agent cannot be asked."""
+        from prime._client import RequestFailed, _take_slot
+
+        try:
+            if self._client is not None and self._has_asked:  # a request can have its effect without a response
+                _take_slot(self._client)
+        except RequestFailed as error:
+            return error.status == 404  # an earlier release, with which no task lends its slot
+        return True
+
+
+def _give_up(deferral: Mapping[str, Any], ask: Any, until: datetime | None) -> NoReturn:
+    """End the process, so that a later attempt makes the trigger again.
+
+    The trigger is never cancelled: many triggers then stop the remote work that they watch.
+    """
+    sys.stdout.write(f"deferred: waiting for {deferral['classpath']}\n")
+    ask("StillDeferred", until=until and until.isoformat())
+    sys.stdout.flush()
+    os._exit(0)
+
+
+def _run_trigger(
+    deferral: Mapping[str, Any], instance: Any, decode: Callable[[Any], Any], ask: Any, slot: _Slot
+) -> Resume:
+    def left_s() -> float:
+        return float("inf") if deferral["deadline"] is None else float(deferral["deadline"] - time.time())
 
     async def first_event(trigger: Any) -> Any:
         event = asyncio.ensure_future(anext(trigger.run()))
-        done, _ = await asyncio.wait([event], timeout=min(HOLD_S, left_s))
-        if not done and left_s > HOLD_S:
-            await asyncio.to_thread(give_up, None)
-        if done:
-            await trigger.cleanup()
-        return event.result() if done else None
+        await asyncio.wait([event], timeout=min(QUICK_S, left_s()))
+        while not event.done() and left_s() > 0:
+            if not await asyncio.to_thread(slot.may_stay) and not event.done():
+                await asyncio.to_thread(_give_up, deferral, ask, None)
+            await asyncio.wait([event], timeout=min(LOOK_S, left_s()))
+        if not event.done():
+            return None
+        await trigger.cleanup()
+        return event.result()
 
     try:
         module, _, name = deferral["classpath"].rpartition(".")
         trigger = getattr(importlib.import_module(module), name)(**decode(deferral["trigger_kwargs"]))
         trigger.task_instance = instance
         moment = getattr(trigger, "moment", None) if name == "DateTimeTrigger" else None
-        if moment and left_s > 0 and (moment - datetime.now(timezone.utc)).total_seconds() > 15:
-            give_up(moment)
-        event = asyncio.run(first_event(trigger)) if left_s > 0 else None
+        if moment and left_s() > 0 and (moment - datetime.now(timezone.utc)).total_seconds() > 15:
+            _give_up(deferral, ask, moment)
+        event = asyncio.run(first_event(trigger)) if left_s() > 0 else None
     except Exception:
         return FAIL, {"error": "Trigger failure", "traceback": traceback.format_exc().splitlines()}
     if event is None:

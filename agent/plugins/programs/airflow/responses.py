@@ -31,6 +31,7 @@ class Responder:
     Attributes:
         state: what the process has reported; "" = nothing yet.
         began: whether it has loaded its task.
+        resumed: whether the trigger of a deferred task has ended.
         passed_on: the params for the DAGs that its outlets start. Airflow 2 gives them its data interval.
         cause: the last line for the log, if the task has failed.
         refusal: what prime could not do. The task fails then, even if its code has caught the error.
@@ -39,7 +40,7 @@ class Responder:
     def __init__(self, attempt: Attempt) -> None:
         self._attempt, self._record, self._runs = attempt, attempt.record, attempt.runs
         self.state = self.cause = self.refusal = ""
-        self.began = False
+        self.began = self.resumed = False
         self.passed_on: dict[str, str] = {}
 
     def respond(self, message: Message) -> Message | None:
@@ -82,6 +83,9 @@ class Responder:
         self._record.deferral["next_kwargs"] = message["next_kwargs"]
         self._record.deferral["deadline"] = None if seconds is None else now().timestamp() + seconds
         self.state, self._record.not_before = WAITING, now().isoformat()
+
+    def resume(self, _message: Message) -> None:
+        self.resumed = True
 
     def still_deferred(self, message: Message) -> None:
         until = time_of(message["until"]) if message["until"] else self._attempt.next_look()
@@ -295,9 +299,10 @@ _HANDLERS: Final[dict[str, Callable[[Responder, Message], Message | None]]] = {
     "Began": Responder.begin,
     "Failed": Responder.failed,
     "IsStopped": Responder.is_stopped,
+    "Resumed": Responder.resume,
     "StillDeferred": Responder.still_deferred,
     "GetXComRows": Responder.xcom_rows,
-    "GetRunRows": Responder.run_rows,  # these six are prime's own
+    "GetRunRows": Responder.run_rows,  # these seven are prime's own
     **dict.fromkeys(("SucceedTask", "TaskState", "RetryTask"), Responder.ended),
     "RescheduleTask": Responder.reschedule,
     "DeferTask": Responder.defer,

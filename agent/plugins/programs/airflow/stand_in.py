@@ -53,6 +53,9 @@ class StandIn:
         if attempt.is_stopped and responder.state not in ("success", "skipped", WAITING):
             attempt.save("")  # if prime repeats the attempt, it has used up no try
             return STOPPED
+        if record.deferral and code < 0 and not (responder.state or responder.resumed):
+            warn(f"the process of the trigger was killed by {signal.Signals(-code).name}; the trigger is made again")
+            responder.still_deferred({"until": None})
         failure = RETRY if attempt.may_retry else "failed"
         if not responder.state:
             how = f"was killed by {signal.Signals(-code).name}" if code < 0 else f"has ended with exit code {code}"
