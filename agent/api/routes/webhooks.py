@@ -11,9 +11,10 @@ from aiohttp import web
 from agent.api.access_policy import RateLimiter, host_of
 from agent.api.routes.runs import idempotency_key
 from agent.api.server.auth import WEBHOOK
-from agent.api.server.routing import Route, Within, catch_up, context_of, receive
+from agent.api.server.routing import Route, Within, catch_up, context_of, json_response, receive
 from agent.errors import Refusal
-from agent.service.submit.webhooks import SECRET_CHARACTERS_MIN, Delivery, DeliveryView
+from agent.service.submit.senders import Delivery, Sender
+from agent.service.submit.webhooks import SECRET_CHARACTERS_MIN, DeliveryView, HandshakeView
 from agent.util.clock import loop_time
 
 log = logging.getLogger(__name__)
@@ -23,54 +24,50 @@ REFUSAL_S: Final = 0.25  # every refusal of a proof takes so long, whether or no
 NAME_MAX: Final = 256  # characters of a name that are logged
 
 
-async def _deliver(request: web.Request) -> DeliveryView:
-    scheme, _space, token = _header(request, "Authorization").partition(b" ")
+async def _deliver(request: web.Request) -> DeliveryView | web.Response:
     delivery = Delivery(
         project=request.match_info["project"],
         job=request.match_info["job"],
         body=await receive(request, BODY_BYTES_MAX),
-        bearer=token.strip() if scheme.lower() == b"bearer" else b"",
-        signature=_header(request, "X-Hub-Signature-256"),
+        headers={name.lower(): value.encode(errors="surrogateescape") for name, value in request.headers.items()},
         address=request.remote or "",
     )
     until_s = loop_time() + REFUSAL_S
     try:
-        await _admit(request, delivery)
+        sender = await _admit(request, delivery)
     except Refusal as refusal:
         context_of(request).metrics.turned_away(refusal.code)
         await asyncio.sleep(until_s - loop_time())
         raise
     key = idempotency_key(request) or idempotency_key(request, "X-GitHub-Delivery")
-    return await context_of(request).service.webhooks.submit(delivery, key)
+    done = await context_of(request).service.webhooks.submit(delivery, sender, key)
+    return json_response(done) if isinstance(done, HandshakeView) else done
 
 
-def _header(request: web.Request, name: str) -> bytes:
-    return request.headers.get(name, "").encode(errors="surrogateescape")
-
-
-async def _admit(request: web.Request, delivery: Delivery) -> None:
-    """Raise Refusal unless a delivery is proven and within its rate.
+async def _admit(request: web.Request, delivery: Delivery) -> Sender:
+    """Return the sender of a delivery. Raises Refusal unless it is proven and within its rate.
 
     Right proofs count for their job, and wrong ones for their address. So a stranger cannot use up the rate of the true
     sender, even behind the same proxy, and cannot make the agent remember names.
     """
     context = context_of(request)
     webhooks, replica = context.service.webhooks, context.service.context.replica
-    if doubt := await webhooks.doubt(delivery):
+    if isinstance(found := await webhooks.sender_of(delivery), str):
         _pace(request, context.access.wrong_proofs, host_of(delivery.address), "wrong proofs from this address")
     else:
         _pace(request, context.access.events, f"{delivery.project}/{delivery.job}", "events for this job")
     if not replica.leads:  # another agent may have changed the job or its secret a moment ago (P6)
         await catch_up(replica)
-        doubt = await webhooks.doubt(delivery)
-    if doubt:
+        found = await webhooks.sender_of(delivery)
+    if isinstance(found, str):
         job = f"{delivery.project[:NAME_MAX]}/{delivery.job[:NAME_MAX]}"
-        log.warning("webhook refused", extra={"job": job, "why": doubt, "address": delivery.address})
+        log.warning("webhook refused", extra={"job": job, "why": found, "address": delivery.address})
         text = (
             f"expected a job with a webhook, and its secret of at least {SECRET_CHARACTERS_MIN} characters as "
-            "`Authorization: Bearer SECRET` or as the key of `X-Hub-Signature-256`; the agent's log has the reason"
+            "`Authorization: Bearer SECRET` or in the proof of a known sender; the agent's log has the reason"
         )
         raise Refusal("bad_proof", text, 401)
+    return found
 
 
 def _pace(request: web.Request, limiter: RateLimiter, client: str, what: str) -> None:
@@ -92,5 +89,6 @@ ROUTES: Final = (
         refusals=(401, 408, 409, 413, 422),
         idempotency_key=True,
         any_body=True,
+        other_successes=((200, HandshakeView),),
     ),
 )

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import hashlib
-import hmac
-from dataclasses import dataclass, field
+import re
+from collections.abc import Mapping
 from typing import Final
 
 import msgspec
@@ -19,26 +19,12 @@ from agent.service.auth.caller import Caller
 from agent.service.context import Context, RunRequest
 from agent.service.jobs.catalog import Catalog
 from agent.service.submit.runs import Runs
+from agent.service.submit.senders import SENDERS, SIGNED_AGE_MAX_S, Delivery, Sender
 from agent.store.errors import BlobError
 
 SECRET_CHARACTERS_MIN: Final = 16  # a right proof is never limited, so only its length keeps a secret from guesses
 SENDER: Final = "webhook"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Delivery:
-    """One request to a webhook.
-
-    Attributes:
-        bearer, signature: the proofs, the latter as `sha256=HEX`. Empty = none.
-    """
-
-    project: str
-    job: str
-    body: bytes = field(repr=False)
-    bearer: bytes = field(repr=False)
-    signature: bytes = field(repr=False)
-    address: str
+_PLAIN_ID: Final = re.compile(r"[!-~]{1,200}")
 
 
 class DeliveryView(msgspec.Struct, frozen=True, kw_only=True):
@@ -51,14 +37,23 @@ class DeliveryView(msgspec.Struct, frozen=True, kw_only=True):
     duplicate: bool
 
 
+class HandshakeView(msgspec.Struct, frozen=True):
+    """The response to a request with which a sender only tries the address. It starts no run.
+
+    - `challenge`: the text that Slack wants back, else empty.
+    """
+
+    challenge: str
+
+
 class Webhooks:
     """The use case."""
 
     def __init__(self, context: Context, catalog: Catalog, runs: Runs) -> None:
         self._context, self._catalog, self._runs = context, catalog, runs
 
-    async def doubt(self, delivery: Delivery) -> str:
-        """Return why a delivery is not proven, or "" if it is. The reason is for the agent's log only."""
+    async def sender_of(self, delivery: Delivery) -> Sender | str:
+        """Return the sender whose proof a delivery has, or why it is not proven. That is for the agent's log only."""
         row = self._catalog.applied(delivery.project, delivery.job)
         if row is None:
             return "there is no such job"
@@ -71,7 +66,10 @@ class Webhooks:
             return str(error)
         if len(secret) < SECRET_CHARACTERS_MIN:
             return f"the secret {trigger.webhook.secret} is missing, or shorter than {SECRET_CHARACTERS_MIN} characters"
-        return "" if _proves(delivery, secret.encode()) else "the proof is wrong"
+        sender = next((sender for sender in SENDERS if sender.proves(delivery, secret.encode())), None)
+        if sender is not None and not sender.is_recent(delivery, self._context.now_ms() / 1000):
+            return f"the time that {sender.name} has signed is more than {SIGNED_AGE_MAX_S} s from the cluster's"
+        return sender or "the proof is wrong"
 
     async def _secret(self, project: str, namespace: str, name: str) -> str:
         """Return a secret, "" if there is none. It takes no thread of the renderer, which runs are waiting for."""
@@ -83,27 +81,26 @@ class Webhooks:
             sealed[name] = await renderer.external.read(unread.secret)
             return renderer.opened(sealed)[name]
 
-    async def submit(self, delivery: Delivery, key: str) -> DeliveryView:
+    async def submit(self, delivery: Delivery, sender: Sender, key: str) -> DeliveryView | HandshakeView:
         """Start the run of a proven delivery, or return that of an earlier one (P2). Raises Refusal.
 
-        key: the sender's name for the event, "" = the hash of its body.
+        key: from the headers, "" = the hash of the body. An id that the sender has signed replaces it.
         """
         try:
             text = delivery.body.decode()
-            params.read(ParamType.JSON, text)
+            value = params.read(ParamType.JSON, text)
         except ValueError as error:
             raise Refusal("bad_json", f"body: {error}; send the event as application/json", 400) from None
+        event = value if isinstance(value, Mapping) else {}
+        if (challenge := sender.handshake(delivery, event)) is not None:
+            return HandshakeView(challenge)
         digest = hashlib.sha256(delivery.body).hexdigest()
+        if isinstance(signed := sender.signed_id(delivery, event), str) and signed:
+            digest = hashlib.sha256(signed.encode(errors="replace")).hexdigest()  # a retry can have another body
+            key = signed if _PLAIN_ID.fullmatch(signed) else ""
         key = key or f"sha256:{digest}"
         request = RunRequest(key=key, body_hash=digest, origin=Origin.EVENT, params={EVENT: text}, why=f"event {key}")
-        sender = Caller(f"{SENDER}:{delivery.job}", SENDER, address=delivery.address)  # each job has its own keys
-        done = await self._runs.submit(delivery.project, delivery.job, request, sender)
+        caller = Caller(f"{SENDER}:{delivery.job}", SENDER, address=delivery.address)  # each job has its own keys
+        done = await self._runs.submit(delivery.project, delivery.job, request, caller)
         assert done.run is not None
         return DeliveryView(run_id=done.run.id, duplicate=done.duplicate)
-
-
-def _proves(delivery: Delivery, secret: bytes) -> bool:
-    """Return whether one of the proofs is right. The time that it takes reveals neither the secret nor its length."""
-    signature = f"sha256={hmac.new(secret, delivery.body, hashlib.sha256).hexdigest()}".encode()
-    as_bearer = hmac.compare_digest(hashlib.sha256(delivery.bearer).digest(), hashlib.sha256(secret).digest())
-    return hmac.compare_digest(delivery.signature, signature) or as_bearer
