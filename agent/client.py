@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field
-from typing import Any, Final, NoReturn, Protocol
+from typing import Any, Final, NoReturn, Protocol, Self, TypeVar
 from urllib.parse import quote, urlencode
 
 import urllib3
@@ -19,8 +19,9 @@ from agent.util.proxies import Proxy
 
 __all__ = ["Client", "ClientError", "Event", "Refused", "Unreachable", "parse_events", "path"]
 
-ApiPath = str | list[str]
-"""A whole path such as `"/readyz"`, or the parts after `/api/v1`, which the client quotes: `["runs", run_id]`."""
+T = TypeVar("T")
+ApiPath = str | Sequence[str]
+"""A whole path such as `"/readyz"`, or the parts after `/api/v1`, which the client quotes: `("runs", run_id)`."""
 
 READ_S: Final = 60.0
 SLOW_S: Final = 5.0  # without a response, before the user is notified
@@ -192,7 +193,7 @@ class Client:
             self.hosts.append(self.hosts.pop(0))  # another host may work better
             time.sleep(wait_s)
 
-    def patient(self, request: Callable[[], Any]) -> Any:
+    def patient(self, request: Callable[[], T]) -> T:
         """Repeat a request for half a minute while no agent responds. For waiting on work that does not need us."""
         for wait_s in RESUME_S:
             try:
@@ -382,9 +383,9 @@ class Client:
             self._noted.add(text.partition(";")[0])
             self.notify(text)
 
-    def copy(self) -> Client:
+    def copy(self) -> Self:
         """Return another client of the same agents, for another thread."""
-        return Client(
+        return type(self)(
             list(self.hosts),
             self.user,
             self.limit_s,

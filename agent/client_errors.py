@@ -7,7 +7,7 @@ ClientError
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 
@@ -22,7 +22,7 @@ class Unreachable(ClientError):
 class Refused(ClientError):
     """An agent refused the request (RFC 9457). problems: errors in the texts that were sent."""
 
-    def __init__(self, status: int, code: str, detail: str, problems: Sequence[Mapping[str, Any]] = ()) -> None:
+    def __init__(self, status: int, code: str, detail: str, problems: Sequence[Any] = ()) -> None:
         super().__init__(detail)
         self.status = status
         self.code = code

@@ -9,7 +9,7 @@ import re
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar, cast
 
 import click
 
@@ -20,8 +20,9 @@ from agent.client_errors import Refused, Unreachable
 if TYPE_CHECKING:
     from datetime import datetime
 
+    from agent.cli import api
     from agent.cli.connection.target import Target
-    from agent.client import Client
+    from agent.jobspec.errors import Problem
     from agent.project.environments import Environment
     from agent.project.folder import Folder
 
@@ -34,6 +35,7 @@ TARGET: Final = "prime.target"
 ENVIRONMENT: Final = "prime.environment"
 UNAUTHORIZED: Final = 401
 AGO: Final = re.compile(r"(?=.)(?:(?P<days>[0-9]+)d)?(?P<rest>(?:[0-9.]+(?:h|m|s|ms))*)")
+T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 
 
@@ -76,9 +78,9 @@ def reason_option(command: F) -> F:
     return click.option("--reason", default="", help="Why. It is kept in the audit log.", metavar="TEXT")(command)
 
 
-def with_reason(body: dict[str, Any], reason: str) -> dict[str, Any]:
+def with_reason(body: T, reason: str) -> T:
     """Return the body of a request with the reason, if one is given. Agents of older releases do not know the key."""
-    return {**body, "reason": reason} if reason else body
+    return cast("T", {**cast("Any", body), "reason": reason}) if reason else body
 
 
 def online(command: F) -> F:
@@ -118,13 +120,18 @@ def listed(names: Sequence[str]) -> str:
     return ", ".join(names[:LISTED_MAX]) + (", ..." if len(names) > LISTED_MAX else "")
 
 
+def without(document: Mapping[str, object], *keys: str) -> dict[str, object]:
+    """Return a JSON object without some keys."""
+    return {key: value for key, value in document.items() if key not in keys}
+
+
 def fail(message: str, code: int) -> NoReturn:
     """Print an error message and exit with `code`."""
     formatting.note(f"{formatting.coloured('error', 'red', sys.stderr)}: {message}")
     raise SystemExit(code)
 
 
-def make_client() -> Client:
+def make_client() -> api.Client:
     """Return a client for the agents that the command line, the environment, the context or the folder names."""
     from agent.cli.connection import target
 
@@ -142,14 +149,14 @@ def cluster_option() -> str:
     return f" --context {target.context}" if target.context else f" --host {','.join(target.hosts)}"
 
 
-def client_of(text: str) -> Client:
+def client_of(text: str) -> api.Client:
     """Return a client for the hosts that a file of the project names, separated by commas."""
     from agent.cli.connection import target
 
     return _client(lambda options: target.of_project(options, text))
 
 
-def _client(find: Callable[[Mapping[str, str]], Target]) -> Client:
+def _client(find: Callable[[Mapping[str, str]], Target]) -> api.Client:
     """Return a client for the agents that `find` returns for the command's options. Exits with code 2 on errors."""
     from agent.cli.connection.known_agents import KnownAgents
     from agent.client import Client
@@ -165,7 +172,7 @@ def _client(find: Callable[[Mapping[str, str]], Target]) -> Client:
     if target.ca:
         _check_authorities(target.ca)
     proxies = {} if target.local else from_environment(os.environ)
-    return Client(
+    client = Client(
         list(target.hosts),
         user_name(),
         token=target.token,
@@ -174,6 +181,7 @@ def _client(find: Callable[[Mapping[str, str]], Target]) -> Client:
         known=KnownAgents(target.token, target.ca, proxies),
         proxies=proxies,
     )
+    return cast("api.Client", client)
 
 
 def _check_authorities(ca_file: str) -> None:
@@ -378,7 +386,7 @@ def moment(text: str, flag: str) -> str:
     return read_moment(text, flag).isoformat().replace("+00:00", "Z")
 
 
-def period_of_ticks(since: str | None, until: str | None, at: str | None = None) -> dict[str, str]:
+def period_of_ticks(since: str | None, until: str | None, at: str | None = None) -> Any:
     """Return `since` and `until` of some ticks as RFC 3339, both included. A date stands for its whole day."""
     if at is not None and (since is not None or until is not None):
         fail("expected either --at, or --since and --until", USAGE)
@@ -425,7 +433,7 @@ def project_option(command: F) -> F:
     return click.option("-p", "--project", help="Project. Default: from optimus.yaml.")(command)
 
 
-def problem_view(problem: Any) -> dict[str, Any]:
+def problem_view(problem: Problem) -> api.ProblemView:
     """Return a problem in its JSON form."""
     return {
         "file": problem.file,
@@ -437,19 +445,19 @@ def problem_view(problem: Any) -> dict[str, Any]:
     }
 
 
-def show_problems(problems: Iterable[Mapping[str, Any]], folder: Folder | None) -> None:
+def show_problems(problems: Iterable[api.ProblemView], folder: Folder | None) -> None:
     """Print problems to stderr, with file names relative to the current folder."""
     formatting.problems(placed(problems, folder))
 
 
-def placed(problems: Iterable[Mapping[str, Any]], folder: Folder | None) -> list[dict[str, Any]]:
+def placed(problems: Iterable[api.ProblemView], folder: Folder | None) -> list[api.ProblemView]:
     """Return the problems with file names relative to the current folder."""
-    return [_placed(problem, folder) if folder and problem["file"] else dict(problem) for problem in problems]
+    return [_placed(problem, folder) if folder and problem["file"] else problem for problem in problems]
 
 
-def _placed(problem: Mapping[str, Any], folder: Folder) -> dict[str, Any]:
+def _placed(problem: api.ProblemView, folder: Folder) -> api.ProblemView:
     """Return a problem as `placed` does. That of a job in a jobs file is at the line that defines the job."""
-    found = {**problem, "file": folder.shown(problem["file"])}
+    found: api.ProblemView = {**problem, "file": folder.shown(problem["file"])}
     if (line := folder.defining_line(problem["file"])) is None:
         return found
     message = f"{problem['message']} (in the job {problem['file'].rpartition('#')[2]})"
@@ -457,7 +465,7 @@ def _placed(problem: Mapping[str, Any], folder: Folder) -> dict[str, Any]:
 
 
 def show_applied(response: Mapping[str, Any], folder: Folder | None = None) -> None:
-    """Print the warnings and notes of a response to stderr."""
+    """Print the warnings and notes of any response to stderr."""
     show_problems(response.get("warnings", ()), folder)
     for text in response.get("notes", ()):
         formatting.note(f"note: {text}")

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import MutableMapping
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Callable, MutableMapping
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from agent.client_errors import ClientError
 
 if TYPE_CHECKING:
     import click
 
-    from agent.client import ApiPath
+    from agent.cli import api
 
+T = TypeVar("T")
 LIMIT_S: Final = 2.0  # a user does not wait longer for a completion
 RUNS: Final = 100  # number of latest runs that are searched
 BREAK: Final = re.compile(r"[:=]+")
@@ -63,7 +64,7 @@ def applied_jobs(ctx: click.Context, _param: click.Parameter, incomplete: str) -
     with ctx.scope(cleanup=False):
         folder = folder_here()
         project = ctx.params.get("project") or (folder.project.name if folder and folder.project else None)
-        response = _get_or_none(["projects", project, "jobs"]) if project else None
+        response = _get_or_none(lambda client: client.get(("projects", str(project), "jobs"))) if project else None
     if response is None:
         return folder_jobs(ctx, _param, incomplete)
     return [job["name"] for job in response["jobs"] if job["name"].startswith(incomplete)]
@@ -72,7 +73,7 @@ def applied_jobs(ctx: click.Context, _param: click.Parameter, incomplete: str) -
 def run_ids(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     """Return the ids of the latest runs."""
     with ctx.scope(cleanup=False):
-        response = _get_or_none(["runs"], limit=RUNS)
+        response = _get_or_none(lambda client: client.get(("runs",), limit=RUNS))
     runs = response["runs"] if response is not None else []
     return [run["id"] for run in runs if run["id"].startswith(incomplete.lower())]
 
@@ -91,28 +92,27 @@ def instances(ctx: click.Context, _param: click.Parameter, incomplete: str) -> l
         return []
     with ctx.scope(cleanup=False):
         project, job = job_of(run_id)
-        latest = _get_or_none(["runs"], job=job, project=project or None, limit=1)
-        runs = latest["runs"] if latest is not None else []
-        response = {"run": runs[0]} if runs else _get_or_none(["runs", run_id])
-    members = response["run"]["instances"] if response is not None else []
+        runs = _get_or_none(lambda client: client.get(("runs",), job=job, project=project or None, limit=1)["runs"])
+        run = runs[0] if runs else _get_or_none(lambda client: client.get(("runs", str(run_id)))["run"])
+    members = run["instances"] if run is not None else []
     return [member["name"] for member in members if member["name"].startswith(incomplete)]
 
 
 def replay_ids(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
     """Return the ids of the latest replays."""
     with ctx.scope(cleanup=False):
-        response = _get_or_none(["replays"], limit=RUNS)
+        response = _get_or_none(lambda client: client.get(("replays",), limit=RUNS))
     replays = response["replays"] if response is not None else []
     return [replay["id"] for replay in replays if replay["id"].startswith(incomplete.lower())]
 
 
-def _get_or_none(url: ApiPath, **parameters: object) -> Any:
+def _get_or_none(request: Callable[[api.Client], T]) -> T | None:
     """Return an agent's response, or None on an error: a message would appear in the middle of the user's typing."""
     from agent.cli.common import make_client
 
     try:
         client = make_client()
         client.limit_s, client.known = LIMIT_S, None  # no time to look for other agents
-        return client.get(url, **parameters)
+        return request(client)
     except (ClientError, SystemExit):
         return None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from agent.client_errors import Refused
 from agent.project.folder import entries_of
@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from agent.project.folder import Folder, FolderJob, JobOnDisk
     from agent.project.sent_files import Packed
 
+T = TypeVar("T")
 EXECUTABLE: Final = "executable"  # key of a job in a request, unknown to agents of 0.1.0
 FILES: Final = "files"
 MATCHES: Final = "matches"  # unknown to agents of 0.21.0 and older
@@ -71,7 +72,7 @@ def archives_of(job: FolderJob) -> dict[str, Packed]:
     return packed
 
 
-def send_jobs(post: Callable[[dict[str, Any]], Any], body: dict[str, Any]) -> Any:
+def send_jobs(post: Callable[[Any], T], body: dict[str, Any]) -> T:
     """Send a request whose `spec` or `specs` are from `job_body`, and return the response. Raises what `post` raises.
 
     The request names archives by their hashes. If the agent lacks some, it is repeated with these.
@@ -93,7 +94,7 @@ def send_jobs(post: Callable[[dict[str, Any]], Any], body: dict[str, Any]) -> An
         sent |= {digest: base64.b64encode(archives[digest].data).decode() for digest in wanted}
 
 
-def _post(post: Callable[[dict[str, Any]], Any], body: dict[str, Any]) -> Any:
+def _post(post: Callable[[Any], T], body: dict[str, Any]) -> T:
     """Send a request. If an older agent does not know a key of its jobs, say what to do."""
     try:
         return post(body)

@@ -46,5 +46,5 @@ def test_an_agent_that_does_not_know_execute_bits_gets_the_jobs_without_them() -
     refusal = says({"code": "invalid", "detail": detail, "status": 400}, 400)
     with serving(refusal, says({"jobs": ["load"]})) as server:
         body = {"specs": [{"path": "job.yaml", "executable": ["tool"]}]}
-        assert post_jobs(Client([server.url]), "/x", body) == {"jobs": ["load"]}
+        assert post_jobs(lambda sent: Client([server.url]).post("/x", sent), body) == {"jobs": ["load"]}
     assert body == {"specs": [{"path": "job.yaml"}]}

@@ -13,9 +13,7 @@ from pathlib import Path
 import pytest
 
 from agent.cli.commands import catalog, dev
-from agent.cli.commands.run import ORIGINS, STATES
 from agent.client import Client
-from agent.runtable.rows.model import Origin, RunState
 from tests.cli.project import SHELL, Prime, shell_job
 from tests.cli.server import problem, says, serving
 from tests.cli.terminal import SHOP, UNUSED_URL, prime
@@ -28,8 +26,6 @@ pytestmark = [pytest.mark.slow, pytest.mark.no_cover]  # it starts real agents
 
 
 def test_the_words_of_a_choice_are_those_of_the_table() -> None:
-    assert tuple(RunState) == STATES
-    assert tuple(Origin) == ORIGINS
     done = prime("run", "list", "--state", "sucess", folder=SHOP)
     assert (done.code, "'upstream_failed'" in done.err) == (2, True)
 

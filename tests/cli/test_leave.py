@@ -25,7 +25,7 @@ class Told:
         self.answers = list(answers)
 
     def get(self, path: list[str]) -> Mapping[str, Any]:
-        assert path == ["cluster", "agents", "a1", "archive"]
+        assert path == ("cluster", "agents", "a1", "archive")
         answer = self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
         if isinstance(answer, Refused):
             raise answer
@@ -87,7 +87,7 @@ class Members:
         self.agents = agents
 
     def get(self, path: list[str]) -> Mapping[str, Any]:
-        assert path == ["cluster"]
+        assert path == ("cluster",)
         return {"agents": [{"id": agent} for agent in self.agents]}
 
 
@@ -107,9 +107,9 @@ class Lost:
         self.state, self.runs = state, runs
 
     def get(self, path: list[str], **query: Any) -> Mapping[str, Any]:
-        if path == ["cluster"]:
+        if path == ("cluster",):
             return {"agents": [{"id": "a1", "running": 2, "state": self.state}]}
-        assert (path, query["state"]) == (["runs"], "running")
+        assert (path, query["state"]) == (("runs",), "running")
         at = query["cursor"] or 0
         name, (state, agent) = list(self.runs.items())[at]
         instances = [{"state": "pending", "attempts": []}, {"state": state, "attempts": [{"agent": agent}]}]
@@ -137,7 +137,7 @@ class Busy:
         self.left, self.state = list(running), state
 
     def get(self, path: list[str]) -> Mapping[str, Any]:
-        assert path == ["cluster"]
+        assert path == ("cluster",)
         return {"agents": [{"id": "a0", "running": 9}, {"id": "a1", "running": self.left.pop(0), "state": self.state}]}
 
 

@@ -14,7 +14,7 @@ from agent.jobspec.files.job import parse_job
 from agent.jobspec.template import render
 from agent.jobspec.template.functions import FUNCTIONS
 from tests import reference
-from tests.reference import messages, monitoring
+from tests.reference import client_types, messages, monitoring
 
 ROOT = Path(__file__).parents[2]
 JOBS = (ROOT / "docs" / "jobs.md").read_text()
@@ -47,6 +47,11 @@ def test_the_smallest_job_is_one() -> None:
 @pytest.mark.parametrize("document", reference.DOCUMENTS)
 def test_what_documents_have_of_the_code_is_up_to_date(document: str) -> None:
     assert (ROOT / document).read_text() == reference.written(document), "run `make reference`"
+
+
+def test_the_types_of_the_command_line_are_up_to_date() -> None:
+    for file, text in client_types.written().items():
+        assert file.read_text() == text, "run `make reference`"
 
 
 def test_the_list_of_all_messages_is_up_to_date() -> None:

@@ -1,9 +1,10 @@
-"""`python -m tests.reference`: generate parts of documents, the list of all messages, and deploy/prime.toml."""
+"""`python -m tests.reference`: generate parts of documents, the API's types, all messages, and deploy/prime.toml."""
 
 from agent.config import sources
-from tests.reference import DOCUMENTS, ROOT, messages, written
+from tests.reference import DOCUMENTS, ROOT, client_types, messages, written
 
 for document in DOCUMENTS:
     (ROOT / document).write_text(written(document))
+client_types.write()
 messages.FILE.write_text(messages.written())
 (ROOT / "deploy" / "prime.toml").write_text("\n".join([*sources.sample(), ""]))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -14,9 +14,9 @@ from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
-FILE: Final = ["access", "file"]
+FILE: Final = ("access", "file")
 MAY: Final = {
     "viewer": "read jobs, runs and logs",
     "operator": "read; run, retry, cancel and repair; enable and disable schedules",
@@ -34,12 +34,12 @@ def access() -> None:
 @access.command()
 @format_option
 @online
-def show(client: Client) -> None:
+def show(client: api.Client) -> None:
     """Show what you may do, and the policy of your namespaces with what they use now."""
-    formatting.output(client.get(["access"]), _show_access)
+    formatting.output(client.get(("access",)), _show_access)
 
 
-def _show_access(response: dict[str, Any]) -> None:
+def _show_access(response: api.AccessAnswer) -> None:
     click.echo(f"you are {response['name']}")
     formatting.table(["GRANT", "MAY"], [(grant, MAY.get(grant.partition("@")[0])) for grant in response["grants"]])
     if response["namespaces"] is None:
@@ -54,28 +54,28 @@ def _show_access(response: dict[str, Any]) -> None:
                 click.echo(f"  {key:<22}{value}")
 
 
-def _policy_lines(one: dict[str, Any]) -> dict[str, object]:
+def _policy_lines(one: api.NamespacePolicyView) -> dict[str, object]:
     """Return the lines of a policy. Those with None are left out."""
 
-    def names(key: str) -> str:
-        return ", ".join(one[key]) or "none"
+    def names(values: list[str]) -> str:
+        return ", ".join(values) or "none"
 
-    def limit(key: str) -> str:
-        return ", no limit" if one[key] is None else f" of {one[key]}"
+    def limit(most: int | None) -> str:
+        return ", no limit" if most is None else f" of {most}"
 
-    has_pods = "kubernetes" in one["executors"]
+    has_pods, ready = "kubernetes" in one["executors"], count(one["instances_ready"], "instance")
     return {
-        "executors": names("executors"),
+        "executors": names(one["executors"]),
         "user": one["run_as"] or None,
         "agents": ", ".join(f"{label}={value}" for label, value in one["agents"].items()) or None,
         "Kubernetes namespace": one["kubernetes_namespace"] or None,
-        "service accounts": names("service_accounts") if has_pods else None,
-        "pod templates": names("pod_templates") if has_pods else None,
-        "slots": f"{one['slots_taken']}{limit('slots')}; {count(one['instances_ready'], 'instance')} waiting to start",
-        "unfinished runs": f"{one['runs']}{limit('unfinished_runs')}",
+        "service accounts": names(one["service_accounts"]) if has_pods else None,
+        "pod templates": names(one["pod_templates"]) if has_pods else None,
+        "slots": f"{one['slots_taken']}{limit(one['slots'])}; {ready} waiting to start",
+        "unfinished runs": f"{one['runs']}{limit(one['unfinished_runs'])}",
         "max_priority": one["max_priority"],
         "max_memory": one["max_memory"],
-        "writes": None if one["writes"] is None else names("writes"),
+        "writes": None if one["writes"] is None else names(one["writes"]),
     }
 
 
@@ -91,7 +91,7 @@ def _policy_lines(one: dict[str, Any]) -> dict[str, object]:
 @_dry_run
 @format_option
 @online
-def apply(client: Client, file: str, client_secrets: tuple[str, ...], *, dry_run: bool) -> None:
+def apply(client: api.Client, file: str, client_secrets: tuple[str, ...], *, dry_run: bool) -> None:
     """Replace the access file of the cluster with FILE, or with standard input for `-`.
 
     This shows what changes, and the applied jobs that the policy refuses. A file with an error changes nothing.
@@ -102,8 +102,9 @@ def apply(client: Client, file: str, client_secrets: tuple[str, ...], *, dry_run
         if not (issuer and path):
             fail("--client-secret: expected ISSUER=FILE", USAGE)
         secrets[issuer] = _read(path, f"the client secret of {issuer}").strip()
-    sent = {"path": file, "yaml": _read(file, file), "client_secrets": secrets, "dry_run": dry_run}
-    _show_result(client.put(FILE, sent), dry_run=dry_run)
+    text = _read(file, file)
+    response = client.put(FILE, {"path": file, "yaml": text, "client_secrets": secrets, "dry_run": dry_run})
+    _show_result(response, dry_run=dry_run)
 
 
 def _read(path: str, what: str) -> str:
@@ -116,13 +117,13 @@ def _read(path: str, what: str) -> str:
         fail(f"cannot read {what}: save it as UTF-8", USAGE)
 
 
-def _show_result(response: dict[str, Any], *, dry_run: bool) -> None:
+def _show_result(response: api.AccessAppliedView, *, dry_run: bool) -> None:
     if not formatting.wants_document():
         show_applied(response)
     formatting.output(response, partial(_show_changes, dry_run=dry_run))
 
 
-def _show_changes(response: dict[str, Any], *, dry_run: bool) -> None:
+def _show_changes(response: api.AccessAppliedView, *, dry_run: bool) -> None:
     changes, affected = response["changes"], response["affected"]
     for change in changes:
         click.echo(f"{change['effect']} {change['kind']} {change['name']}")
@@ -141,7 +142,7 @@ def _show_changes(response: dict[str, Any], *, dry_run: bool) -> None:
 @access.command()
 @format_option
 @online
-def export(client: Client) -> None:
+def export(client: api.Client) -> None:
     """Print the applied access file, without comments and client secrets. It can be applied as it is."""
     response = client.get(FILE)
     if not response["yaml"]:
@@ -154,7 +155,7 @@ def export(client: Client) -> None:
 @click.option("--yes", is_flag=True, help="Do not ask.")
 @format_option
 @online
-def delete(client: Client, *, dry_run: bool, yes: bool) -> None:
+def delete(client: api.Client, *, dry_run: bool, yes: bool) -> None:
     """Remove the access file. All sign-ins end, and no namespace has limits any more. Tokens keep their grants."""
     if not (dry_run or yes):
         if not sys.stdin.isatty():

@@ -11,7 +11,7 @@ from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
 
 @click.group(cls=LazyGroup)
@@ -22,10 +22,10 @@ def audit() -> None:
 @audit.command("list")
 @format_option
 @online
-def list_changes(client: Client) -> None:
+def list_changes(client: api.Client) -> None:
     """List the newest 1000 changes to projects, jobs, secrets, tokens, agents, leases and limits, oldest first.
 
     The list also has up to 1000 runs and replays with overrides or an ad hoc spec. For changes to a run
     or a replay, see `run show` and `replay show`.
     """
-    formatting.output(client.get(["cluster", "audit"]), lambda response: formatting.show_audit(response["changes"]))
+    formatting.output(client.get(("cluster", "audit")), lambda response: formatting.show_audit(response["changes"]))

@@ -13,7 +13,7 @@ from agent.cli.common import USAGE, fail, job_of, online, project_name, project_
 from agent.cli.lazy import Command
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
 DAY: Final = click.DateTime(["%Y-%m-%d"])
 
@@ -27,7 +27,7 @@ DAY: Final = click.DateTime(["%Y-%m-%d"])
 @click.option("--again", is_flag=True, help="Also run the ticks that have succeeded. Appended rows may double.")
 @goals.goal_options
 @online
-def backfill(client: Client, first: datetime, last: datetime, project: str | None, **options: Any) -> None:
+def backfill(client: api.Client, first: datetime, last: datetime, project: str | None, **options: Any) -> None:
     """Load the data of some days: run their ticks that have no success, in the order of dependencies.
 
     JOB is a name or a pattern such as 'ingest.*'. Without it, all jobs of the project are selected. The days are in
@@ -35,7 +35,7 @@ def backfill(client: Client, first: datetime, last: datetime, project: str | Non
     """
     if first > last:
         fail(f"--from {first.date()} is after --to {last.date()}", USAGE)
-    days = {"from": first.date().isoformat(), "to": last.date().isoformat(), "again": options.pop("again")}
+    days: api.BackfillBody = {"from": str(first.date()), "to": str(last.date()), "again": options.pop("again")}
     place = project if options["jobs"] else project_name(project)  # named jobs can be of other projects
-    choice = take_choice(options, project or job_of("")[0])
-    goals.start(client, {"project": place, **choice, "backfill": days}, **options)
+    body: api.RepairBody = take_choice(options, project or job_of("")[0])
+    goals.start(client, body | {"project": place, "backfill": days}, **options)

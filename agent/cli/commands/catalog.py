@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, Final
+from typing import IO, TYPE_CHECKING, Final
 
 import click
 
@@ -32,7 +32,7 @@ from agent.client_errors import ClientError, Refused
 from agent.util.text import file_text
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
 PATH: Final = click.Path(exists=True, path_type=Path)
 
@@ -45,12 +45,12 @@ def project() -> None:
 @project.command("list")
 @list_format_option
 @online
-def list_projects(client: Client) -> None:
+def list_projects(client: api.Client) -> None:
     """List projects."""
-    formatting.output(client.get(["projects"]), _show_projects)
+    formatting.output(client.get(("projects",)), _show_projects)
 
 
-def _show_projects(response: dict[str, Any]) -> None:
+def _show_projects(response: api.ProjectsView) -> None:
     formatting.table(
         ["PROJECT", "NAMESPACES", "VARIABLES"],
         [
@@ -64,19 +64,17 @@ def _show_projects(response: dict[str, Any]) -> None:
 @project_option
 @format_option
 @online
-def show(client: Client, project: str | None) -> None:
+def show(client: api.Client, project: str | None) -> None:
     """Show the variables of an applied project and its namespaces."""
-    formatting.output(client.get(["projects", project_name(project)]), _show_project)
+    formatting.output(client.get(("projects", project_name(project))), _show_project)
 
 
-def _show_project(response: dict[str, Any]) -> None:
+def _show_project(response: api.ProjectView) -> None:
     environment = response.get("environment")  # older agents do not send it
     click.echo(f"project {response['name']}" + (f", environment {environment}" if environment else ""))
-    rows = []
-    for name, scope in {
-        "": response,
-        **response["namespaces"],
-    }.items():  # templates read both; variables take precedence
+    rows: list[tuple[str, str | None, str | None]] = []
+    scopes: dict[str, api.ProjectView | api.NamespaceBody] = {"": response, **response["namespaces"]}
+    for name, scope in scopes.items():  # templates read both; variables take precedence
         values = {**scope["config"], **scope["variables"]}
         rows += [(name, key, value) for key, value in values.items()] or ([(name, None, None)] if name else [])
     formatting.table(["NAMESPACE", "VARIABLE", "VALUE"], rows)
@@ -87,7 +85,7 @@ def _show_project(response: dict[str, Any]) -> None:
 @applying_options
 @format_option
 @online
-def apply_project_command(client: Client, where: Path) -> None:
+def apply_project_command(client: api.Client, where: Path) -> None:
     """Apply the project in optimus.yaml: its variables, presets and namespaces."""
     folder = open_folder(where)
     assert folder.project is not None
@@ -108,18 +106,19 @@ def plugin() -> None:
 @applying_options
 @format_option
 @online
-def apply_plugins(client: Client, where: Path) -> None:
+def apply_plugins(client: api.Client, where: Path) -> None:
     """Apply the plugins of a project folder: plugins/*.yaml beside optimus.yaml."""
     from agent.project.layout import PLUGINS, PROJECT_FILE
 
     folder = open_folder(where)
     assert folder.project is not None
     selected = folder.name(where) if where.is_file() and where.name != PROJECT_FILE else None
-    plugins = [{"path": file, "yaml": text} for file, text in folder.plugin_files if selected in (None, file)]
+    plugins = [(file, text) for file, text in folder.plugin_files if selected in (None, file)]
     if not plugins:
         fail(f"{where} has no plugin: expected *.yaml files in {folder.root / PLUGINS}", USAGE)
     settings = apply_project(client, folder, switch=switches())
-    response = client.post(["projects", folder.project.name, "plugins"], {"plugins": plugins})
+    body: api.PluginsBody = {"plugins": [{"path": file, "yaml": text} for file, text in plugins]}
+    response = client.post(("projects", folder.project.name, "plugins"), body)
     show_applied(response, folder)
     names = response["names"]
     formatting.output(
@@ -149,12 +148,12 @@ def add_plugin(name: str, new_name: str | None) -> None:
 @project_option
 @list_format_option
 @online
-def list_plugins(client: Client, project: str | None) -> None:
+def list_plugins(client: api.Client, project: str | None) -> None:
     """List the plugins that jobs of the project can use."""
-    formatting.output(client.get(["projects", project_name(project), "plugins"]), _show_plugins)
+    formatting.output(client.get(("projects", project_name(project), "plugins")), _show_plugins)
 
 
-def _show_plugins(response: dict[str, Any]) -> None:
+def _show_plugins(response: api.PluginsView) -> None:
     rows = [
         (
             plugin["name"],
@@ -183,7 +182,7 @@ def secret() -> None:
 @project_option
 @online
 def set_secret(
-    client: Client, name: str, typed: tuple[str, ...], file: IO[bytes] | None, namespace: str, project: str | None
+    client: api.Client, name: str, typed: tuple[str, ...], file: IO[bytes] | None, namespace: str, project: str | None
 ) -> None:
     """Set a secret. The value is read from a prompt, stdin or --file: other users could see an argument."""
     if typed:
@@ -195,13 +194,11 @@ def set_secret(
         value = _text(file.read() if file is not None else sys.stdin.buffer.read())
     if not value:
         fail(f"the value of {name} is empty; pipe it in, or name a file with --file", USAGE)
-    body = {"value": value, "namespace": namespace}
     project = project_name(project)
     _create_if_missing(client, project, namespace)
-    url = ["projects", project, "secrets"]
-    client.put([*url, name], body)
+    client.put(("projects", project, "secrets", name), {"value": value, "namespace": namespace})
     click.echo(f"set {name} in {project}{'/' + namespace if namespace else ''}")
-    secrets = client.get(url)
+    secrets = client.get(("projects", project, "secrets"))
     if any((row["name"], row["namespace"]) == (name, namespace) for row in secrets.get("external", ())):
         formatting.note(f"note: the agents get {name} from their secret-sources, which override this value")
     for row in secrets["secrets"]:
@@ -212,14 +209,16 @@ def set_secret(
             )
 
 
-def _create_if_missing(client: Client, project: str, namespace: str) -> None:
+def _create_if_missing(client: api.Client, project: str, namespace: str) -> None:
     """Create the project of a first secret, with a note: its name may be mistyped."""
     from agent.jobspec.yaml_document import nearest
 
-    existing = {row["name"] for row in client.get(["projects"])["projects"]}
+    existing = {row["name"] for row in client.get(("projects",))["projects"]}
     if project not in existing:
-        is_team = bool(namespace) and own_namespaces(client, project) is not None
-        client.put(["projects", project, *(["namespaces", namespace] if is_team else ())], {})
+        if namespace and own_namespaces(client, project) is not None:
+            client.put(("projects", project, "namespaces", namespace), {})
+        else:
+            client.put(("projects", project), {})
         formatting.note(f"note: the project {project!r} did not exist and is created{nearest(project, existing)}")
 
 
@@ -228,7 +227,7 @@ def _create_if_missing(client: Client, project: str, namespace: str) -> None:
 @click.option("--namespace", default="", help="Only for jobs of this namespace.")
 @project_option
 @online
-def import_secrets(client: Client, file: IO[bytes], namespace: str, project: str | None) -> None:
+def import_secrets(client: api.Client, file: IO[bytes], namespace: str, project: str | None) -> None:
     """Set all secrets of a .env file, or of an export of Airflow's Connections or Variables. FILE - is stdin.
 
     A .env file has lines such as NAME=VALUE. Values can be quoted, and a $ is an ordinary character. An export is in
@@ -239,10 +238,9 @@ def import_secrets(client: Client, file: IO[bytes], namespace: str, project: str
     values = _read_export(text, name) if is_export else _read_env(text, name)
     project = project_name(project)
     _create_if_missing(client, project, namespace)
-    url = ["projects", project, "secrets"]
     for number, (name, value) in enumerate(values.items()):
         try:
-            client.put([*url, name], {"value": value, "namespace": namespace})
+            client.put(("projects", project, "secrets", name), {"value": value, "namespace": namespace})
         except ClientError:
             formatting.note(f"only {number} of {len(values)} secrets were set: repeat the import to set all")
             raise
@@ -315,15 +313,15 @@ def _text(data: bytes) -> str:
 @project_option
 @list_format_option
 @online
-def list_secrets(client: Client, project: str | None) -> None:
+def list_secrets(client: api.Client, project: str | None) -> None:
     """List the names of secrets."""
-    formatting.output(client.get(["projects", project_name(project), "secrets"]), _show_secrets)
+    formatting.output(client.get(("projects", project_name(project), "secrets")), _show_secrets)
 
 
-def _show_secrets(response: dict[str, Any]) -> None:
-    rows = [
-        (secret["name"], secret["namespace"] or None, secret.get("updated_at"), secret.get("source", "prime"))
-        for secret in (*response["secrets"], *response.get("external", ()))
+def _show_secrets(response: api.SecretsView) -> None:
+    rows: list[tuple[str | None, ...]] = [
+        *((one["name"], one["namespace"] or None, one["updated_at"], "prime") for one in response["secrets"]),
+        *((one["name"], one["namespace"] or None, None, one["source"]) for one in response.get("external", ())),
     ]
     formatting.table(["NAME", "NAMESPACE", "UPDATED", "SOURCE"], rows)
 
@@ -333,11 +331,11 @@ def _show_secrets(response: dict[str, Any]) -> None:
 @click.option("--namespace", default="", help="Namespace of the secret. Default: the whole project.")
 @project_option
 @online
-def delete_secret(client: Client, name: str, namespace: str, project: str | None) -> None:
+def delete_secret(client: api.Client, name: str, namespace: str, project: str | None) -> None:
     """Delete a secret."""
-    url = ["projects", project_name(project), "secrets"]
+    url: Final = ("projects", project_name(project), "secrets")
     try:
-        client.delete([*url, name], namespace=namespace)
+        client.delete((*url, name), namespace=namespace)
     except Refused as error:
         if error.code != "unknown_secret":
             raise
@@ -345,7 +343,7 @@ def delete_secret(client: Client, name: str, namespace: str, project: str | None
     click.echo(f"deleted {name}")
 
 
-def _near(name: str, secrets: list[dict[str, str]], namespace: str) -> str:
+def _near(name: str, secrets: list[api.SecretView], namespace: str) -> str:
     """Return a suggestion: the places that have a secret of this name, else the nearest name."""
     from agent.jobspec.yaml_document import nearest
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -11,7 +11,7 @@ from agent.cli.common import RUN_FAILED, USAGE, fail, format_option, online
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
 
 @click.command()
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 @click.option("--yes", is_flag=True, help="Do not ask before accepting.")
 @format_option
 @online
-def clock(client: Client, accept: bool, yes: bool) -> None:  # noqa: FBT001  click gives flags so
+def clock(client: api.Client, accept: bool, yes: bool) -> None:  # noqa: FBT001  click gives flags so
     """Show the cluster's time, or accept the clocks of its hosts.
 
     The cluster accepts a jump of the clocks by itself after five minutes. Only --accept sets the time of the run table
@@ -29,32 +29,31 @@ def clock(client: Client, accept: bool, yes: bool) -> None:  # noqa: FBT001  cli
     if accept:
         if not yes:
             _confirm(state)
-        client.post(["cluster", "clock", "accept"], {})
+        client.post(("cluster", "clock", "accept"))
         state = _state(client)
     formatting.output({"clock": state}, lambda _: _show(state))
 
 
-def _state(client: Client) -> dict[str, Any]:
-    state: dict[str, Any] | None = client.get(["cluster"]).get("clock")
-    if state is None:
+def _state(client: api.Client) -> api.ClockView:
+    if "clock" not in (cluster := client.get(("cluster",))):
         fail("this agent's release does not report its time; upgrade it, or use another agent", RUN_FAILED)
-    return state
+    return cluster["clock"]
 
 
-def _confirm(state: dict[str, Any]) -> None:
+def _confirm(state: api.ClockView) -> None:
     if not sys.stdin.isatty():
         fail("--accept can set the cluster's time back: add --yes, as there is no terminal to ask on", USAGE)
     if not click.confirm(f"By the hosts' clocks it is {state['hosts_time']}. Is that right?", err=True):
         fail("nothing was changed; correct the clocks first", RUN_FAILED)
 
 
-def _show(state: dict[str, Any]) -> None:
+def _show(state: api.ClockView) -> None:
     times = [state["time"], state["hosts_time"], state["table_time"]]
     formatting.table(["CLUSTER", "HOSTS", "RUN TABLE"], [times])
     show_troubles(state)
 
 
-def show_troubles(state: dict[str, Any]) -> None:
+def show_troubles(state: api.ClockView) -> None:
     """Print a line for each thing that is wrong with the cluster's time."""
     if state["jump"] is not None:
         click.echo(

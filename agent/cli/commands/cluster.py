@@ -27,7 +27,7 @@ from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import INTERRUPTED
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
     from agent.security.cluster_keys import Keys
 
 AGAIN_S: Final = 1.0
@@ -55,11 +55,11 @@ cluster.add_command(clock)
 @click.option("--watch", is_flag=True, help="Refresh every second until interrupted.")
 @list_format_option
 @online
-def status(client: Client, watch: bool) -> None:  # noqa: FBT001  click gives flags so
+def status(client: api.Client, watch: bool) -> None:  # noqa: FBT001  click gives flags so
     """Show the cluster as one agent sees it."""
     try:
         while True:
-            response = client.get(["cluster"])
+            response = client.get(("cluster",))
             if watch:
                 formatting.clear()
             formatting.output(response, _show_cluster)
@@ -79,7 +79,7 @@ def _clock(ahead_s: float | None) -> str:
     return f", its clock {abs(ahead_s):.0f} s {'ahead' if ahead_s > 0 else 'behind'}"
 
 
-def _show_cluster(cluster_state: dict[str, Any]) -> None:
+def _show_cluster(cluster_state: api.ClusterAnswer) -> None:
     click.echo(
         f"cluster {cluster_state['cluster']}, generation {cluster_state['generation']}, term {cluster_state['term']}, "
         f"feature level {cluster_state['level']}"
@@ -132,7 +132,7 @@ def _completeness(lacks: int | None) -> str:
 @click.option("--off", is_flag=True, help="Let the agent take new work again.")
 @click.option("--wait", is_flag=True, help="Return when nothing runs there any more.")
 @online
-def drain(client: Client, agent: str, off: bool, wait: bool) -> None:  # noqa: FBT001  click gives flags so
+def drain(client: api.Client, agent: str, off: bool, wait: bool) -> None:  # noqa: FBT001  click gives flags so
     """Stop giving new work to an agent. Its current work continues to the end."""
     from agent.cli.commands.drain_warnings import interruptible, wait_until_idle
 
@@ -148,7 +148,7 @@ def drain(client: Client, agent: str, off: bool, wait: bool) -> None:  # noqa: F
 @ASSUME_STOPPED
 @reason_option
 @online
-def declare_lost(client: Client, agent: str, reason: str, *, assume_stopped: bool) -> None:
+def declare_lost(client: api.Client, agent: str, reason: str, *, assume_stopped: bool) -> None:
     """Move the work of a silent agent now, without waiting for the end of its lease.
 
     prime cannot check that the work has ended. If it still runs, two attempts of a task can run at once. The agent may
@@ -156,7 +156,8 @@ def declare_lost(client: Client, agent: str, reason: str, *, assume_stopped: boo
     """
     from agent.cli.commands.drain_warnings import warn_of_unknown_work
 
-    client.post(["cluster", "agents", agent, "lost"], with_reason({"assume_stopped": assume_stopped}, reason))
+    body: api.LostBody = {"assume_stopped": assume_stopped}
+    client.post(("cluster", "agents", agent, "lost"), with_reason(body, reason))
     warn_of_unknown_work(client, agent, leaves=False)
     click.echo(f"{agent} is lost; its work may run on other agents")
 
@@ -174,7 +175,7 @@ def declare_lost(client: Client, agent: str, reason: str, *, assume_stopped: boo
     help="Maximum wait for the archive.",
 )
 @online
-def leave(client: Client, agent: str, archive_wait: int, *, assume_stopped: bool, lose_logs: bool) -> None:
+def leave(client: api.Client, agent: str, archive_wait: int, *, assume_stopped: bool, lose_logs: bool) -> None:
     """Drain an agent, wait until nothing runs there, and remove it from the cluster for good.
 
     The output of its runs is lost unless it is archived. If the agents have an archive (`--log-archive`), the command
@@ -184,11 +185,11 @@ def leave(client: Client, agent: str, archive_wait: int, *, assume_stopped: bool
     """
     from agent.cli.commands import drain_warnings as warnings
 
-    ephemeral = any(row["id"] == agent and row.get("ephemeral") for row in client.get(["cluster"])["agents"])
+    ephemeral = any(row["id"] == agent and row.get("ephemeral") for row in client.get(("cluster",))["agents"])
     if ephemeral and not assume_stopped:
         fail(f"{agent} is ephemeral and would join again; send it SIGTERM, and it leaves by itself", REFUSED)
     if assume_stopped:
-        client.post(["cluster", "agents", agent, "lost"], {"assume_stopped": True})
+        client.post(("cluster", "agents", agent, "lost"), {"assume_stopped": True})
     if ephemeral:  # its loss has removed it
         click.echo(f"{agent} has left the cluster")
         return
@@ -198,7 +199,7 @@ def leave(client: Client, agent: str, archive_wait: int, *, assume_stopped: bool
         warnings.wait_until_idle(client, agent)
         result = warnings.wait_until_archived(client, agent, 0 if lose_logs else archive_wait, lose=lose_logs)
         warnings.warn_of_unknown_work(client, agent)
-    client.delete(["cluster", "agents", agent])
+    client.delete(("cluster", "agents", agent))
     click.echo(result)
     stops = "" if assume_stopped else "it stops by itself, and "
     click.echo(f"{agent} has left the cluster; {stops}its data directory is no longer needed")
@@ -207,9 +208,9 @@ def leave(client: Client, agent: str, archive_wait: int, *, assume_stopped: bool
 @cluster.command()
 @AGENT
 @online
-def transfer(client: Client, agent: str) -> None:
+def transfer(client: api.Client, agent: str) -> None:
     """Make an agent the leader, within a few milliseconds. Use it before you stop the current leader."""
-    client.post(["cluster", "transfer"], {"to": agent})
+    client.post(("cluster", "transfer"), {"to": agent})
     click.echo(f"{agent} leads")
 
 
@@ -220,18 +221,18 @@ def transfer(client: Client, agent: str) -> None:
 @click.option("--rho", type=float, help="Maximum drift of a clock, fast or slow: 0.01 = one percent.")
 @format_option
 @online
-def leases(client: Client, **terms: float | None) -> None:
+def leases(client: api.Client, **terms: float | None) -> None:
     """Show or set how long agents may run work without a leader. Omitted options keep their values."""
-    changes = {name: value for name, value in terms.items() if value is not None}
+    changes: Any = {name: value for name, value in terms.items() if value is not None}
     if changes:
-        client.put(["cluster", "leases"], changes)
-    now = client.get(["cluster"], consistent=bool(changes))["leases"]
-    row = [f"{now[name]:g}" for name in ("ttl", "stop", "kill", "rho")]
+        client.put(("cluster", "leases"), changes)
+    now = client.get(("cluster",), consistent=bool(changes))["leases"]
+    row = [f"{value:g}" for value in (now["ttl"], now["stop"], now["kill"], now["rho"])]
     formatting.output({"leases": now}, lambda _: formatting.table(["TTL", "STOP", "KILL", "RHO"], [row]))
 
 
-def _drain(client: Client, agent: str, *, on: bool) -> None:
-    client.post(["cluster", "agents", agent, "drain"], {"on": on})
+def _drain(client: api.Client, agent: str, *, on: bool) -> None:
+    client.post(("cluster", "agents", agent, "drain"), {"on": on})
 
 
 @cluster.group(cls=LazyGroup)

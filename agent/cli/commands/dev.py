@@ -15,7 +15,7 @@ from dataclasses import replace
 from functools import partial
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 import click
 
@@ -29,6 +29,7 @@ from agent.util import logging
 from agent.util.python import python_command
 
 if TYPE_CHECKING:
+    from agent.cli import api
     from agent.cli.project.dev_apply import Applier
     from agent.config.settings import AgentConfig
     from agent.daemon.components import Components
@@ -286,8 +287,8 @@ def _token(urls: list[str], config: AgentConfig) -> str:
         return ""
     file = config.data_dir / "dev.token"
     if not file.exists():
-        client = Client(urls, token=Path(config.bootstrap_token).read_text().strip())
-        write_whole(file, client.post(["tokens"], {"name": "dev", "role": "admin"})["token"] + "\n")
+        client = cast("api.Client", Client(urls, token=Path(config.bootstrap_token).read_text().strip()))
+        write_whole(file, client.post(("tokens",), {"name": "dev", "role": "admin"})["token"] + "\n")
     return file.read_text().strip()
 
 
@@ -299,8 +300,8 @@ def _greet(urls: list[str], config: AgentConfig, root: Path, environment: str, *
     from agent.project.layout import PROJECT_FILE
 
     try:
-        client = Client(urls, user_name(), token=_token(urls, config))
-        agents = client.get(["cluster"])["agents"]
+        client = cast("api.Client", Client(urls, user_name(), token=_token(urls, config)))
+        agents = client.get(("cluster",))["agents"]
     except ClientError as error:
         formatting.note(f"nothing is applied: {error}. To start afresh, choose another --data-dir")
         return
@@ -383,6 +384,6 @@ def _job_to_try(applier: Applier) -> str:
     warned, scheduled = applier.warned, set()
     if warned:
         with suppress(ClientError):
-            jobs = applier.client.get(["projects", applier.project, "jobs"])["jobs"]
+            jobs = applier.client.get(("projects", applier.project, "jobs"))["jobs"]
             scheduled = {job["name"] for job in jobs if job["interval"]}
     return min(warned, key=lambda job: (warned[job], job not in scheduled), default="")

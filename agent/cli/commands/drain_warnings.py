@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from agent.cli.common import LISTED_MAX, REFUSED, count, fail, listed
 from agent.cli.terminal import formatting
@@ -13,7 +13,7 @@ from agent.cli.terminal.streams import INTERRUPTED
 from agent.client_errors import ClientError, Refused
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
 AGAIN_S: Final = 1.0
 PAGE: Final = 1000  # runs
@@ -30,11 +30,13 @@ def interruptible(agent: str) -> Iterator[None]:
         raise SystemExit(INTERRUPTED) from None
 
 
-def warn_of_votes(client: Client, agent: str) -> None:
+def warn_of_votes(client: api.Client, agent: str) -> None:
     """Warn if the cluster has a single voter without this agent, because its loss can lose accepted runs."""
     from agent.cluster.autopilot import voter_count
 
-    others = [row["id"] for row in client.get(["cluster"])["agents"] if row["id"] != agent and not row.get("ephemeral")]
+    others = [
+        row["id"] for row in client.get(("cluster",))["agents"] if row["id"] != agent and not row.get("ephemeral")
+    ]
     if others and voter_count(len(others)) == 1:
         formatting.note(
             f"warning: without {agent} the cluster has only 1 voter left. If that agent is lost, accepted runs can be "
@@ -42,11 +44,11 @@ def warn_of_votes(client: Client, agent: str) -> None:
         )
 
 
-def wait_until_idle(client: Client, agent: str) -> None:
+def wait_until_idle(client: api.Client, agent: str) -> None:
     """Wait until an agent has no open attempts and no workspaces of unfinished runs, or is lost."""
     notes = formatting.WaitNotes(QUIET_S)
     while True:
-        row = next((row for row in client.get(["cluster"])["agents"] if row["id"] == agent), None)
+        row = next((row for row in client.get(("cluster",))["agents"] if row["id"] == agent), None)
         if row is None or not (row["running"] or row.get("workspaces")):  # older agents report no workspaces
             return
         if row["state"] == "lost":
@@ -59,9 +61,9 @@ def wait_until_idle(client: Client, agent: str) -> None:
         time.sleep(AGAIN_S)
 
 
-def warn_of_unknown_work(client: Client, agent: str, *, leaves: bool = True) -> None:
+def warn_of_unknown_work(client: api.Client, agent: str, *, leaves: bool = True) -> None:
     """Name the runs whose work on a lost agent may continue, and the commands that end them. leaves: for good."""
-    row = next((row for row in client.get(["cluster"])["agents"] if row["id"] == agent), None)
+    row = next((row for row in client.get(("cluster",))["agents"] if row["id"] == agent), None)
     if row is None or not row["running"] or row["state"] != "lost":
         return
     if runs := _runs_with_unknown_work(client, agent):
@@ -73,12 +75,12 @@ def warn_of_unknown_work(client: Client, agent: str, *, leaves: bool = True) -> 
         )
 
 
-def _runs_with_unknown_work(client: Client, agent: str) -> list[str]:
+def _runs_with_unknown_work(client: api.Client, agent: str) -> list[str]:
     """Return the ids of such runs, newest first: all of them, or more than are listed."""
     runs: list[str] = []
     cursor = None
     while len(runs) <= LISTED_MAX:
-        page = client.get(["runs"], state="running", limit=PAGE, cursor=cursor)
+        page = client.get(("runs",), state="running", limit=PAGE, cursor=cursor)
         runs += [
             run["id"]
             for run in page["runs"]
@@ -90,7 +92,7 @@ def _runs_with_unknown_work(client: Client, agent: str) -> list[str]:
     return runs
 
 
-def wait_until_archived(client: Client, agent: str, limit_s: float, *, lose: bool) -> str:
+def wait_until_archived(client: api.Client, agent: str, limit_s: float, *, lose: bool) -> str:
     """Wait until an agent's output is archived. Returns a sentence about where the output is then.
 
     Exits with the code of a refusal if output would be lost after `limit_s` seconds. lose: accept the loss.
@@ -98,7 +100,7 @@ def wait_until_archived(client: Client, agent: str, limit_s: float, *, lose: boo
     end_s, notes = time.monotonic() + limit_s, formatting.WaitNotes()
     while True:
         try:
-            state: dict[str, Any] = client.get(["cluster", "agents", agent, "archive"])
+            state = client.get(("cluster", "agents", agent, "archive"))
         except Refused as error:
             if error.status == 404:
                 raise

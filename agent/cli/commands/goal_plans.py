@@ -5,18 +5,21 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from itertools import groupby
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
 from agent.cli.common import count, show_applied
 from agent.cli.terminal import formatting
 
+if TYPE_CHECKING:
+    from agent.cli import api
+
 ROWS_MAX: Final = 100  # of each table
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
 
 
-def show_plan(plan: dict[str, Any], kind: str) -> None:
+def show_plan(plan: api.RepairPlanView, kind: str) -> None:
     """Print a plan. That of a backfill shows the days of the data in place of the times of ticks."""
     left_out, by_days = [tick for tick in plan["left_out"] if not tick["under_way"]], kind == "backfill"
     _table("JOB", "WHAT", list(_rows(plan["ticks"], list(map(_what, plan["ticks"])), by_days=by_days)), by_days=by_days)
@@ -32,12 +35,12 @@ def show_plan(plan: dict[str, Any], kind: str) -> None:
     show_applied(plan)
 
 
-def excluded(plan: dict[str, Any]) -> int:
+def excluded(plan: api.RepairPlanView) -> int:
     """Return how many left-out ticks need attention."""
-    return int(plan["left_out_total"] - plan["under_way_total"])
+    return plan["left_out_total"] - plan["under_way_total"]
 
 
-def _summary(plan: dict[str, Any], kind: str) -> str:
+def _summary(plan: api.RepairPlanView, kind: str) -> str:
     left_out = count(excluded(plan), "tick")
     if plan["total"]:
         left = f"; {excluded(plan)} left out" if excluded(plan) else ""
@@ -47,7 +50,7 @@ def _summary(plan: dict[str, Any], kind: str) -> str:
     return "nothing to run" if kind == "backfill" else "nothing to repair: no selected tick is missing"
 
 
-def _what(tick: dict[str, Any]) -> str:
+def _what(tick: api.RepairedTickView) -> str:
     kept = tick["keeps"]
     action = tick["action"].replace("_", " ")
     keeps = f", keeping {', '.join(kept) if len(kept) <= 3 else count(len(kept), 'instance')}" if kept else ""
@@ -61,12 +64,14 @@ def _table(first: str, last: str, rows: Sequence[tuple[object, ...]], *, by_days
         formatting.note(f"and {count(len(rows) - ROWS_MAX, 'more line')}; -o json shows the ticks")
 
 
-def _rows(ticks: Sequence[dict[str, Any]], texts: Sequence[str], *, by_days: bool) -> Iterator[tuple[object, ...]]:
+def _rows(
+    ticks: Sequence[api.RepairedTickView | api.LeftOutTickView], texts: Sequence[str], *, by_days: bool
+) -> Iterator[tuple[object, ...]]:
     """Yield one row for successive ticks of a job whose texts differ only in times. It has the first text."""
-    first, last = ("data_from", "data_to") if by_days else ("scheduled_at", "scheduled_at")
+    ends = ((tick["data_from"], tick["data_to"]) if by_days else (tick["scheduled_at"],) * 2 for tick in ticks)
     rows = (
-        (f"{tick['project']}/{tick['job']}", tick[first], tick[last], text)
-        for tick, text in zip(ticks, texts, strict=True)
+        (f"{tick['project']}/{tick['job']}", first, last, text)
+        for tick, (first, last), text in zip(ticks, ends, texts, strict=True)
     )
     for _alike, group in groupby(rows, key=lambda row: (row[0], _TIME.sub("", row[3]))):
         jobs, firsts, lasts, whys = zip(*group, strict=True)

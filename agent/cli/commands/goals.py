@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
 
 import click
 
@@ -16,11 +16,11 @@ from agent.cli.project.unapplied import wait_for_dev
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-_QUESTIONS: Final = {
+_QUESTIONS: Final[dict[Literal["older", "stale"], str]] = {
     "older": (
         "Left out: {ticks} of {jobs}, because a later tick has run. If the task replaces all its data, old data would "
         "replace new data. If it writes only its own window, they are safe to run: write `needs_ticks: all` under "
@@ -56,21 +56,24 @@ def goal_options(command: F) -> F:
 
 
 def start(
-    client: Client,
-    body: dict[str, Any],
+    client: api.Client,
+    body: api.RepairBody,
     *,
     dry_run: bool,
     yes: bool,
     wait: bool,
     request_id: str | None,
     reason: str,
-    **rules: object,
+    stale: bool,
+    older: bool,
+    parallel: int,
 ) -> None:
     """Plan and start a repair or backfill. body: its selection. The other arguments are those of `goal_options`."""
-    body, shown, kind = {**body, **rules}, None, "backfill" if "backfill" in body else "repair"
+    body |= {"stale": stale, "older": older, "parallel": parallel}
+    shown, kind = None, "backfill" if "backfill" in body else "repair"
     wait_for_dev(client)
     if dry_run or not yes:
-        planned = client.post(["repair-plans"], body)
+        planned = client.post(("repair-plans",), body)
         if not dry_run and sys.stdin.isatty() and not formatting.wants_document():
             planned = _with_answers(client, body, planned)
         if dry_run or not planned["plan"]["total"]:
@@ -78,7 +81,7 @@ def start(
             _wait_for_others(client, planned["plan"] if wait and not dry_run else None)
             return
         shown = _confirmed(planned["plan"], kind)
-    response = submit_once(client, ["repairs"], with_reason(body, reason), request_id, kind)
+    response = submit_once(lambda key: client.post(("repairs",), with_reason(body, reason), key=key), request_id, kind)
     plan, started = response["plan"], response["repair"]
     if plan != shown and not response["duplicate"] and not formatting.wants_document():
         if shown is not None:
@@ -86,28 +89,32 @@ def start(
         show_plan(plan, kind)
     if started is not None and wait:
         formatting.note(f"{kind} {started['id']} is accepted")
-        response["repair"] = replay.until_ended(client, started)
+        response["repair"] = started = replay.until_ended(client, started)
     formatting.output(response, _show)
     _wait_for_others(client, plan if wait else None)
-    if wait and started is not None and response["repair"]["state"] != "success":
+    if wait and started is not None and started["state"] != "success":
         raise SystemExit(RUN_FAILED)
 
 
-def _with_answers(client: Client, body: dict[str, Any], planned: dict[str, Any]) -> dict[str, Any]:
+def _with_answers(client: api.Client, body: api.RepairBody, planned: api.RepairPlanAnswer) -> api.RepairPlanAnswer:
     """Ask once about each kind of left-out ticks that an option includes. Put the answers into the request."""
     unasked = dict(_QUESTIONS)
-    while flag := next((flag for flag in unasked if planned["plan"].get(f"{flag}_total")), None):
+    while flag := next((flag for flag in unasked if _left_out(planned["plan"], flag)), None):
         plan = planned["plan"]
         jobs = dict.fromkeys(tick["job"] for tick in plan["left_out"] if f"--{flag}" in tick["why"])
-        text = unasked.pop(flag).format(ticks=count(plan[f"{flag}_total"], "tick"), jobs=listed(list(jobs)))
+        text = unasked.pop(flag).format(ticks=count(_left_out(plan, flag), "tick"), jobs=listed(list(jobs)))
         formatting.note(click.wrap_text(text, 100))
         if click.confirm(f"Include them (--{flag})?", err=True):
             body[flag] = True
-            planned = client.post(["repair-plans"], body)
+            planned = client.post(("repair-plans",), body)
     return planned
 
 
-def _confirmed(plan: dict[str, Any], kind: str) -> dict[str, Any]:
+def _left_out(plan: api.RepairPlanView, flag: str) -> int:
+    return plan.get("older_total", 0) if flag == "older" else plan.get("stale_total", 0)
+
+
+def _confirmed(plan: api.RepairPlanView, kind: str) -> api.RepairPlanView:
     """Show a plan, and return it once the user has agreed."""
     if formatting.wants_document():
         fail("the plan cannot be shown in this format before the question; add --yes or --dry-run", USAGE)
@@ -119,7 +126,7 @@ def _confirmed(plan: dict[str, Any], kind: str) -> dict[str, Any]:
     return plan
 
 
-def _show(response: dict[str, Any]) -> None:
+def _show(response: api.StartedRepairAnswer) -> None:
     started = response["repair"]
     if started is None:
         return
@@ -135,7 +142,7 @@ def _show(response: dict[str, Any]) -> None:
         formatting.note(f"the plan leaves out {count(excluded(response['plan']), 'tick')}; {rest}")
 
 
-def _result(ended: dict[str, Any]) -> str:
+def _result(ended: api.RepairView | api.ReplayView) -> str:
     """Return the last line of a repair, backfill or replay."""
     state = formatting.coloured(ended["state"], formatting.COLOURS.get(ended["state"]))
     ticks = count(ended["ticks"], "tick")
@@ -146,12 +153,12 @@ def _result(ended: dict[str, Any]) -> str:
     return f"{replay.kind_of(ended)} {ended['id']}  {state}  {outcome}; {ended['why']}"
 
 
-def _wait_for_others(client: Client, plan: dict[str, Any] | None) -> None:
+def _wait_for_others(client: api.Client, plan: api.RepairPlanView | None) -> None:
     """Wait for the repairs and replays that have ticks of a plan. Exit with 1 if one of them does not succeed."""
     results = []
     for other in plan["others"] if plan is not None else ():
         formatting.note(f"waiting for {other}, which has some of these ticks")
-        ended = replay.until_ended(client, replay.whole_of(client, client.get(["replays", other])["replay"]))
+        ended = replay.until_ended(client, replay.whole_of(client, client.get(("replays", other))["replay"]))
         click.echo(_result(ended), err=formatting.wants_document())
         results.append(ended["state"])
     if plan is not None and results and any(tick["reason"] == "below" for tick in plan["left_out"]):

@@ -48,6 +48,7 @@ from agent.cli.common import (
     show_applied,
     show_problems,
     with_reason,
+    without,
 )
 from agent.cli.completion import applied_jobs, folder_jobs
 from agent.cli.lazy import LazyGroup
@@ -55,6 +56,7 @@ from agent.cli.project.apply import (
     apply_jobs,
     apply_project,
     drop_settled_warnings,
+    post_jobs,
     removed_job_notes,
     skipped_job_notes,
     unapplied_match_notes,
@@ -75,7 +77,7 @@ from agent.project.requests import job_body
 from agent.util.collector import rare_collections
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
     from agent.jobspec.render.config_names import ConfigNames
     from agent.project.folder import Folder, FolderJob
 
@@ -126,7 +128,7 @@ job.add_command(exec_)
 @format_option
 @online
 def run(
-    client: Client,
+    client: api.Client,
     name: str | None,
     at: str | None,
     request_id: str | None,
@@ -154,7 +156,7 @@ def run(
         file, name = Path(name), None
     if (name is None) == (file is None):
         fail("expected either the name of a job or a spec with --file", USAGE)
-    body: dict[str, Any] = {"params": params_of(param), **data_of(since, until, asset)}
+    body: Any = {"params": params_of(param), **data_of(since, until, asset)}
     if at is not None:
         body["scheduled_at"] = moment(at, "--at")
     scope = pipelines.scope_of(upstream=upstream, downstream=downstream, pipeline=pipeline)
@@ -167,36 +169,37 @@ def run(
     wait_for_dev(client)
     if environment_name():
         refuse_run(settings_of(client, project_name(project)))
+    body = with_reason(body, reason)
     if file is not None:
         if scope is not None or check_dependencies:
             fail("--file runs a single spec at once: apply it to run it with its dependencies or dependents", USAGE)
         body["spec"], in_namespace, project, names = _adhoc(client, file, project)
         body["spec"]["assets"] |= body.pop("assets", {})
         body["config"] = config_of(config, "--config", names)
-        url = ["projects", project, "namespaces", namespace or in_namespace, "runs"]
-    else:
-        assert name is not None
-        job_url = ["projects", project_name(project), "jobs", name]
-        note_difference(client, project_name(project), name)
-        body["config"] = config_of(config, "--config", applied_names(client, job_url)) if config else {}
-        url = [*job_url, "runs" if scope is None else "pipelines"]
-        body |= {"check_dependencies": True} if check_dependencies else {}
-        body |= {"scope": scope} if scope is not None else {}
-        body |= {"depth": depth} if depth is not None else {}
-    response = submit_once(client, url, with_reason(body, reason), request_id)
-    if wait or follow:  # the user may need the id before the end, which can take hours
-        kind = "run" if scope is None else "pipeline"
-        formatting.note(f"{kind} {response[kind]['id']} is accepted")
-    if scope is not None:
-        pipelines.after_submit(client, response["pipeline"], wait=wait, follow=follow)
-    else:
-        _after_submit(client, response["run"], wait=wait, follow=follow)
+        url: Final = ("projects", project, "namespaces", namespace or in_namespace, "runs")
+        started = submit_once(lambda key: post_jobs(lambda sent: client.post(url, sent, key=key), body), request_id)
+        _after_submit(client, started["run"], wait=wait, follow=follow)
+        return
+    assert name is not None
+    job_url: Final = ("projects", project_name(project), "jobs", name)
+    note_difference(client, project_name(project), name)
+    body["config"] = config_of(config, "--config", applied_names(client.get(job_url))) if config else {}
+    body |= {"check_dependencies": True} if check_dependencies else {}
+    if scope is None:
+        started = submit_once(lambda key: client.post((*job_url, "runs"), body, key=key), request_id)
+        _after_submit(client, started["run"], wait=wait, follow=follow)
+        return
+    body |= {"scope": scope, **({"depth": depth} if depth is not None else {})}
+    accepted = submit_once(lambda key: client.post((*job_url, "pipelines"), body, key=key), request_id)
+    pipelines.after_submit(client, accepted["pipeline"], wait=wait, follow=follow)
 
 
-def _after_submit(client: Client, started: dict[str, Any], *, wait: bool, follow: bool) -> None:
+def _after_submit(client: api.Client, started: api.RunView, *, wait: bool, follow: bool) -> None:
     from agent.cli.commands.follow import end, follow_run, wait_for_run
 
     run_id = started["id"]
+    if wait or follow:  # the user may need the id before the end, which can take hours
+        formatting.note(f"run {run_id} is accepted")
     if follow:
         if started["gates"]:
             explain = f"prime{cluster_option()} run explain {run_id}"
@@ -214,7 +217,7 @@ def _show_id(run_id: str) -> None:
     formatting.note(f"see `{prime} run show {run_id}`, or follow it with `{prime} run logs {run_id} -f`")
 
 
-def _adhoc(client: Client, file: Path, project: str | None) -> tuple[dict[str, Any], str, str, ConfigNames]:
+def _adhoc(client: api.Client, file: Path, project: str | None) -> tuple[dict[str, Any], str, str, ConfigNames]:
     """Return a spec from a file of any name, the namespace and the project that contain it, and its config's names."""
     from agent.cli.project.plugin_files import refuse_unapplied
     from agent.jobspec.errors import has_errors
@@ -254,14 +257,14 @@ def _from_stdin(folder: Folder) -> FolderJob:
 @project_option
 @list_format_option
 @online
-def list_jobs(client: Client, project: str | None, **options: Any) -> None:
+def list_jobs(client: api.Client, project: str | None, **options: Any) -> None:
     """List applied jobs. JOB is a name or a pattern such as 'ingest.*'."""
     choice = take_choice(options)
-    response = client.get(["projects", project_name(project), "jobs"], **as_query(choice))
+    response = client.get(("projects", project_name(project), "jobs"), **as_query(choice))
     formatting.output(response, lambda _: _show_jobs(response, choice.get("namespace")))
 
 
-def _show_jobs(response: dict[str, Any], namespace: str | None) -> None:
+def _show_jobs(response: api.JobsView, namespace: str | None) -> None:
     rows = [
         (
             job["name"],
@@ -278,9 +281,9 @@ def _show_jobs(response: dict[str, Any], namespace: str | None) -> None:
         formatting.note("no jobs are applied" + (f" in the namespace {namespace!r}" if namespace else ""))
 
 
-def _schedule_state(job: dict[str, Any]) -> str | None:
+def _schedule_state(job: api.JobView) -> str | None:
     """Return the state of a job's schedule, None if it has none. Agents of older releases do not send it."""
-    state: str = job.get("schedule", "none")
+    state = job.get("schedule", "none")
     return None if state == "none" else state
 
 
@@ -290,21 +293,20 @@ def _schedule_state(job: dict[str, Any]) -> str | None:
 @project_option
 @format_option
 @online
-def show(client: Client, name: str, ticks: bool, project: str | None) -> None:  # noqa: FBT001
+def show(client: api.Client, name: str, ticks: bool, project: str | None) -> None:  # noqa: FBT001
     """Show the spec of an applied job, the state of its schedule, and the names of its assets."""
-    url = ["projects", project_name(project), "jobs", name]
+    url: Final = ("projects", project_name(project), "jobs", name)
     if ticks:
-        formatting.output(client.get([*url, "ticks"]), show_ticks)
+        formatting.output(client.get((*url, "ticks")), show_ticks)
     else:
         formatting.output(client.get(url), _show_job)
 
 
-def _show_job(response: dict[str, Any]) -> None:
+def _show_job(response: api.JobDetailView) -> None:
     click.echo(
         f"# {response['job']['project']}/{response['job']['namespace']}, applied {response['job']['updated_at']}"
     )
-    if response.get("schedule") is not None:  # older agents do not send it
-        status = response["schedule"]
+    if status := response.get("schedule"):  # older agents do not send it
         more = reason_of(status) or f"next tick {formatting.cell(next_of(status))}"
         click.echo(f"# schedule {status['state']}: {formatting.cell(more)}")
     formatting.exact(response["yaml"].rstrip())
@@ -327,7 +329,7 @@ def _show_job(response: dict[str, Any]) -> None:
 @online
 @rare_collections()
 def apply(
-    client: Client,
+    client: api.Client,
     where: Path,
     file: Path | None,
     move: bool,  # noqa: FBT001  click gives flags so
@@ -351,8 +353,8 @@ def apply(
     drop_settled_warnings(responses, folder, selection.jobs)
     applied = [job for response in responses for job in response["jobs"]]
     deleted = delete_jobs(client, name, stale)
-    notes = [*selection.notes(), *removed_job_notes(client, selection, where, applied), *skipped_job_notes(responses)]
-    notes += unapplied_match_notes(client, selection)
+    notes = [*selection.notes(), *removed_job_notes(client, selection, where, applied)]
+    notes += [*skipped_job_notes(responses, selection), *unapplied_match_notes(client, selection)]
     for response in (*responses, {"notes": notes}):
         show_applied(response, folder)
     formatting.output(
@@ -378,7 +380,7 @@ def apply(
 )
 @online
 def graph(
-    client: Client,
+    client: api.Client,
     name: str | None,
     upstream: bool,  # noqa: FBT001  click gives flags so
     downstream: bool,  # noqa: FBT001
@@ -397,7 +399,7 @@ def graph(
     if fold and form == "json":
         fail("--fold changes only drawings; leave it out for -o json", USAGE)
     project = project_name(project)
-    response = client.get(["projects", project, "graph"], job=name, upstream=upstream, downstream=downstream)
+    response = client.get(("projects", project, "graph"), job=name, upstream=upstream, downstream=downstream)
     if form == "json":
         formatting.show_json(response)
         return
@@ -415,12 +417,12 @@ def graph(
 @click.option("--namespace", help="Namespace of the job. Default: looked up by name.")
 @project_option
 @online
-def delete(client: Client, name: str, namespace: str | None, project: str | None) -> None:
+def delete(client: api.Client, name: str, namespace: str | None, project: str | None) -> None:
     """Delete a job. Its runs and their history stay."""
     project = project_name(project)
     if namespace is None:
-        namespace = client.get(["projects", project, "jobs", name])["job"]["namespace"]
-    show_applied(client.delete(["projects", project, "namespaces", namespace, "jobs", name]))
+        namespace = client.get(("projects", project, "jobs", name))["job"]["namespace"]
+    show_applied(client.delete(("projects", project, "namespaces", namespace, "jobs", name)))
     click.echo(f"deleted {name}")
 
 
@@ -456,10 +458,10 @@ def validate(where: Path) -> None:
     errors = placed([problem_view(problem) for problem in report.of(Severity.ERROR)], folder)
     warnings = placed([problem_view(problem) for problem in report.of(Severity.WARNING)], folder)
     if formatting.wants_document():
-        for problem in (*errors, *warnings):
-            del problem["severity"]  # each list has one severity
+        lists = {"errors": errors, "warnings": warnings}
+        views = {name: [without(problem, "severity") for problem in problems] for name, problems in lists.items()}
         counted = {"jobs": report.jobs, **({"tests": len(tests.cases)} if tests is not None and tests.cases else {})}
-        formatting.show_json({**counted, "errors": errors, "warnings": warnings, **({"airflow": dags} if dags else {})})
+        formatting.show_json({**counted, **views, **({"airflow": dags} if dags else {})})
     else:
         formatting.problems([*errors, *warnings])
         tested = [(len(tests.cases), "test")] if tests is not None and tests.cases else []

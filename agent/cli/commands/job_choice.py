@@ -28,7 +28,7 @@ def choice_options(command: F) -> F:
     return command
 
 
-def take_choice(options: dict[str, Any], project: str = "") -> dict[str, Any]:
+def take_choice(options: dict[str, Any], project: str = "") -> Any:
     """Remove the choice of jobs from a command's options, and return the keys of a request that it sets.
 
     project: that of the names without one.

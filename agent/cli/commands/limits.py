@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
 
@@ -10,7 +10,7 @@ from agent.cli.common import USAGE, fail, format_option, online
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
 HOUR_S: Final = 3600
 MIB: Final = 2**20
@@ -34,7 +34,7 @@ OF: Final = {
 @click.argument("changes", metavar="[NAME=VALUE]...", nargs=-1)
 @format_option
 @online
-def limits(client: Client, changes: tuple[str, ...]) -> None:
+def limits(client: api.Client, changes: tuple[str, ...]) -> None:
     """Show or change the limits of the cluster. Limits that are not named keep their values.
 
     A request beyond a limit is refused with HTTP 429. Sizes are numbers of bytes or values such as 512Mi, and times are
@@ -42,11 +42,11 @@ def limits(client: Client, changes: tuple[str, ...]) -> None:
     """
     index = 0
     if changes:
-        index = client.put(["cluster", "limits"], dict(map(_change, changes)))["index"]
-    formatting.output(client.get(["cluster", "limits"], min_index=index), _show_limits)
+        index = client.put(("cluster", "limits"), cast("api.LimitsBody", dict(map(_change, changes))))["index"]
+    formatting.output(client.get(("cluster", "limits"), min_index=index), _show_limits)
 
 
-def _show_limits(response: dict[str, Any]) -> None:
+def _show_limits(response: api.LimitsAnswer) -> None:
     rows = [
         (name, _shown(name, value), _shown(name, response["used"].get(name)), OF[name])
         for name, value in response["limits"].items()

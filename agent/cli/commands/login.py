@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from typing import TYPE_CHECKING, Any, BinaryIO, Final
+from typing import TYPE_CHECKING, BinaryIO, Final
 
 import click
 
@@ -12,8 +12,8 @@ from agent.cli.common import REFUSED, TARGET, USAGE, fail, online
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
+    from agent.cli import api
     from agent.cli.connection.target import Target
-    from agent.client import Client
 
 JWT_BYTES_MAX: Final = 60_000
 
@@ -30,7 +30,13 @@ JWT_BYTES_MAX: Final = 60_000
 @click.option("--print", "print_only", is_flag=True, help="Print the token, for PRIME_TOKEN, and store nothing.")
 @online
 def login(
-    client: Client, issuer: str | None, port: int | None, jwt_file: BinaryIO | None, *, paste: bool, print_only: bool
+    client: api.Client,
+    issuer: str | None,
+    port: int | None,
+    jwt_file: BinaryIO | None,
+    *,
+    paste: bool,
+    print_only: bool,
 ) -> None:
     """Sign in at your company's provider, for twelve hours. A CI job signs in with its JWT, for one hour.
 
@@ -42,7 +48,7 @@ def login(
     if jwt_file is not None and (issuer or port or paste):
         fail("expected either --jwt-file, or --issuer, --paste and --port", USAGE)
     if jwt_file is not None:
-        new = client.post(["login", "jwt"], {"jwt": _read_jwt(jwt_file)})
+        new = client.post(("login", "jwt"), {"jwt": _read_jwt(jwt_file)})
     else:
         new = _with_browser(client, _issuer(client, issuer), port or 0, paste=paste or not (port or _has_browser()))
     if print_only:
@@ -58,7 +64,7 @@ def login(
 
 @click.command()
 @online
-def logout(client: Client) -> None:
+def logout(client: api.Client) -> None:
     """End your sign-in, in the cluster and on this machine. You stay signed in at the provider."""
     from agent.security.token_file import SESSION_PREFIX
 
@@ -66,7 +72,7 @@ def logout(client: Client) -> None:
     tokens = {token for token in (target.token, _stored(target)) if token.startswith(SESSION_PREFIX)}
     try:
         for token in tokens:
-            client.post(["logout"], {"token": token})
+            client.post(("logout",), {"token": token})
     finally:  # also if no agent responds: the user may be leaving this machine
         if _stored(target):
             _store(target, "")
@@ -97,14 +103,13 @@ def _read_jwt(file: BinaryIO) -> str:
     return data.decode()
 
 
-def _issuer(client: Client, name: str | None) -> dict[str, Any]:
-    issuers = {one["name"]: one for one in client.get(["login"])["issuers"]}
+def _issuer(client: api.Client, name: str | None) -> api.IssuerView:
+    issuers = {one["name"]: one for one in client.get(("login",))["issuers"]}
     if not issuers:
         fail("this cluster has no provider for people; use a token, or have an admin run `prime access apply`", REFUSED)
     if name not in issuers and (name or len(issuers) > 1):
         fail(f"expected --issuer with one of {', '.join(issuers)}", USAGE)
-    issuer: dict[str, Any] = issuers[name or next(iter(issuers))]
-    return issuer
+    return issuers[name or next(iter(issuers))]
 
 
 def _has_browser() -> bool:
@@ -113,13 +118,13 @@ def _has_browser() -> bool:
     return bool(os.environ.get("BROWSER")) or (has_display() and not os.environ.get("SSH_CONNECTION"))
 
 
-def _with_browser(client: Client, issuer: dict[str, Any], port: int, *, paste: bool) -> Any:
+def _with_browser(client: api.Client, issuer: api.IssuerView, port: int, *, paste: bool) -> api.NewSession:
     """Have the user sign in at the provider, and return the new session."""
     from agent.cli.commands import login_redirect
 
     with (login_redirect.pasted if paste else login_redirect.received)(issuer["redirects"], port) as way:
-        sent = {"issuer": issuer["name"], "redirect": way.redirect}
-        challenge = client.post(["login", "challenge"], sent)
+        sent: api.ChallengeBody = {"issuer": issuer["name"], "redirect": way.redirect}
+        challenge = client.post(("login", "challenge"), sent)
         if not challenge["url"].startswith(("https://", "http://")) or not challenge["url"].isprintable():
             fail(f"expected the web address of the provider, got {challenge['url']!r}", REFUSED)
         formatting.note(f"Sign in at this address:\n\n  {challenge['url']}\n")
@@ -128,8 +133,8 @@ def _with_browser(client: Client, issuer: dict[str, Any], port: int, *, paste: b
     if "code" not in response:
         said = ": ".join(response[key] for key in ("error", "error_description") if key in response)
         fail(f"the provider refused the sign-in: {said!r}", REFUSED)
-    sent |= {"code": response["code"], "iss": response.get("iss", "")}
-    return client.post(["login", "code"], {**sent, "verifier": challenge["verifier"]})
+    code, iss = response["code"], response.get("iss", "")
+    return client.post(("login", "code"), {**sent, "code": code, "iss": iss, "verifier": challenge["verifier"]})
 
 
 def _stored(target: Target) -> str:

@@ -5,14 +5,14 @@ from __future__ import annotations
 import heapq
 import sys
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from agent.cli.commands.follow import GAP, LINE_MAX, line_bytes
 from agent.cli.terminal import formatting
 from agent.client_errors import Refused
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
 
 AT_ONCE = 50  # instances whose output is merged: each takes a connection
@@ -28,7 +28,9 @@ class _Line(NamedTuple):
     data: bytes
 
 
-def show(client: Client, instances: Mapping[str, Instance], selection: Mapping[str, Any], *, times: bool) -> None:
+def show(
+    client: api.Client, instances: Mapping[str, Instance], selection: api.InstanceLogsQuery, *, times: bool
+) -> None:
     """Write the output of instances to stdout, each line with the instance's key as its prefix.
 
     An instance that never started is reported on stderr. Raises Refused if output is missing, after the rest was shown.
@@ -50,14 +52,14 @@ def show(client: Client, instances: Mapping[str, Instance], selection: Mapping[s
 
 
 def _lines(
-    client: Client, instance: str, of: Instance, selection: Mapping[str, Any], refused: list[Refused]
+    client: api.Client, instance: str, of: Instance, selection: api.InstanceLogsQuery, refused: list[Refused]
 ) -> Iterator[_Line]:
     """Yield the whole lines of one instance, ordered by the times of their ends."""
     run_id, name = of
     unfinished: dict[str, list[bytes]] = {"stdout": [], "stderr": []}  # pieces of unfinished lines
     time = ""
     try:
-        for event in client.events(["runs", run_id, "instances", name, "logs"], **selection):
+        for event in client.events(("runs", run_id, "instances", name, "logs"), **selection):
             if event.name == "gap":
                 yield _Line(time, instance, "stdout", GAP.encode())
             if event.name != "line":

@@ -16,7 +16,7 @@ from agent.client_errors import Refused
 from agent.util.ids import ALPHABET, CHARACTERS, PIPELINE
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
 F = TypeVar("F", bound=Callable[..., Any])
 IDS: Final = (
@@ -43,13 +43,13 @@ def on_a_run(command: F) -> F:
     """Mark a command as `online`. Its `run_id` is an id, also if the user named a job."""
 
     @functools.wraps(command)
-    def wrapped(*args: Any, client: Client, run_id: str | None, **kwargs: Any) -> Any:
+    def wrapped(*args: Any, client: api.Client, run_id: str | None, **kwargs: Any) -> Any:
         return command(*args, client=client, run_id=run_id and find(client, run_id), **kwargs)
 
     return online(wrapped)  # type: ignore[return-value]  # the same command with more options
 
 
-def find(client: Client, text: str) -> str:
+def find(client: api.Client, text: str) -> str:
     """Return the id that the user's text stands for. Exits with code 4 if it can mean two runs, or none.
 
     The beginning of an id stays as it is: the agent completes it.
@@ -65,14 +65,14 @@ def find(client: Client, text: str) -> str:
             f"{text!r} is a job, and the run {other} begins so: use {other}, or {job} for the job's latest run", REFUSED
         )
     formatting.note(f"run {latest['id']} is the latest of {job}")
-    return str(latest["id"])
+    return latest["id"]
 
 
-def _latest(client: Client, text: str) -> dict[str, Any] | None:
+def _latest(client: api.Client, text: str) -> api.RunView | None:
     """Return the latest run of the job `JOB` or `PROJECT/JOB`. None: there is none, but the text may begin an id."""
     project, name = job_of(text)
-    response = client.get(["runs"], job=name, project=project or None, limit=1 if project else SEARCHED)
-    runs: list[dict[str, Any]] = response["runs"]
+    response = client.get(("runs",), job=name, project=project or None, limit=1 if project else SEARCHED)
+    runs = response["runs"]
     projects = sorted({run["project"] for run in runs})
     if len(projects) > 1:
         fail(f"several projects have a job {name!r}: use {' or '.join(f'{one}/{name}' for one in projects)}", REFUSED)
@@ -82,10 +82,10 @@ def _latest(client: Client, text: str) -> dict[str, Any] | None:
     return runs[0] if runs else None
 
 
-def _begins_so(client: Client, text: str) -> str | None:
+def _begins_so(client: api.Client, text: str) -> str | None:
     """Return the id of the run that begins with the text, None if there is none."""
     try:
-        return str(client.get(["runs", text])["run"]["id"])
+        return client.get(("runs", text))["run"]["id"]
     except Refused as error:
         if error.code != "unknown_run":
             raise

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -11,7 +11,7 @@ from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
 
 @click.group(cls=LazyGroup)
@@ -26,15 +26,15 @@ def event() -> None:
 )
 @list_format_option
 @online
-def list_events(client: Client, run: str | None, limit: int) -> None:
+def list_events(client: api.Client, run: str | None, limit: int) -> None:
     """List notifications that wait for delivery or were given up, newest first, with the reason.
 
     `prime run show` lists the delivered ones.
     """
-    formatting.output(client.get(["events"], run=run, limit=limit), _show_events)
+    formatting.output(client.get(("events",), run=run, limit=limit), _show_events)
 
 
-def _show_events(response: dict[str, Any]) -> None:
+def _show_events(response: api.EventsAnswer) -> None:
     formatting.show_events(response["events"], of_many=True)
     formatting.note(f"waiting: {response['waiting']}; given up so far: {response['given_up']}")
 
@@ -42,11 +42,11 @@ def _show_events(response: dict[str, Any]) -> None:
 @event.command()
 @click.argument("ids", metavar="ID...", nargs=-1, required=True)
 @online
-def retry(client: Client, ids: tuple[str, ...]) -> None:
+def retry(client: api.Client, ids: tuple[str, ...]) -> None:
     """Send notifications now that were given up, or that wait for their next try.
 
     Each keeps its idempotency key, and is tried for another day. An id can be shortened to its first 4 characters.
     """
     for event_id in ids:
-        client.post(["events", event_id, "retry"])
+        client.post(("events", event_id, "retry"))
         click.echo(f"{event_id} is sent again")

@@ -13,7 +13,7 @@ from agent.cli.common import USAGE, fail, online
 from agent.cli.completion import applied_jobs
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
 
 @click.command("open")
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 @click.option("-p", "--project", help="Project of the job. Default: any that has it.")
 @click.option("--print", "print_only", is_flag=True, help="Only print the address.")
 @online
-def open_console(client: Client, name: str, project: str | None, *, print_only: bool) -> None:
+def open_console(client: api.Client, name: str, project: str | None, *, print_only: bool) -> None:
     """Open the web console, at a run, a job or a replay if NAME is given.
 
     NAME is the id of a run or replay, or the name of a job. The address is printed as well.
@@ -35,19 +35,19 @@ def open_console(client: Client, name: str, project: str | None, *, print_only: 
         webbrowser.open(address)
 
 
-def _screen(client: Client, name: str, project: str | None) -> str:
+def _screen(client: api.Client, name: str, project: str | None) -> str:
     """Return the path of a screen. Asks the agent at least once, so that the address works."""
     if not name:
-        client.get(["me"])
+        client.get(("me",))
         return ""
     if name.startswith("r-"):
-        return f"replays/{client.get(['replays', name])['replay']['id']}"
-    jobs = client.get(["jobs"], job=name, project=project)["jobs"]
+        return f"replays/{client.get(('replays', name))['replay']['id']}"
+    jobs = client.get(("jobs",), job=name, project=project)["jobs"]
     if len(jobs) > 1:
         fail(f"{name} is a job of several projects: {', '.join(job['project'] for job in jobs)}; use --project", USAGE)
     if jobs:
         return f"jobs/{quote(jobs[0]['project'], safe='')}/{quote(name, safe='')}"
-    return f"runs/{client.get(['runs', name.lower()])['run']['id']}"
+    return f"runs/{client.get(('runs', name.lower()))['run']['id']}"
 
 
 def has_display() -> bool:

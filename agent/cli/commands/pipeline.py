@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import threading
 from collections import Counter
-from collections.abc import Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -16,7 +15,7 @@ from agent.cli.terminal import formatting
 from agent.util.ids import PIPELINE
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
 LOOK_S: Final = 1  # seconds until a change is shown, at most
 CAUSE_S: Final = 5  # seconds that a run is held back, at most, until each run that it waited for has been shown
@@ -34,8 +33,10 @@ def scope_of(*, upstream: bool, downstream: bool, pipeline: bool) -> str | None:
     return "upstream" if upstream else "downstream" if downstream else None
 
 
-def after_submit(client: Client, started: dict[str, Any], *, wait: bool, follow: bool) -> None:
+def after_submit(client: api.Client, started: api.PipelineView, *, wait: bool, follow: bool) -> None:
     """Print the ids of the pipeline and its runs, or wait for the end and exit with its result."""
+    if wait or follow:  # the user may need the id before the end, which can take hours
+        formatting.note(f"pipeline {started['id']} is accepted")
     if follow:
         end(_follow(client, started, err=formatting.wants_document())[0], shown=True)
     elif wait:
@@ -44,39 +45,39 @@ def after_submit(client: Client, started: dict[str, Any], *, wait: bool, follow:
         formatting.output({"pipeline": started}, lambda _: _show_ids(started))
 
 
-def _show_ids(started: dict[str, Any]) -> None:
+def _show_ids(started: api.PipelineView) -> None:
     click.echo(started["id"])
     for run in started["runs"]:
         click.echo(f"{run['id']} {run['project']}/{run['job']}")
     formatting.note(f"see `prime run show {started['id']}`, or wait for it with `prime run wait {started['id']}`")
 
 
-def end(final: dict[str, Any], *, shown: bool = False) -> None:
+def end(final: api.PipelineView, *, shown: bool = False) -> None:
     """Print how a pipeline ended, and exit with code 1 if it failed. shown: its runs were followed."""
-    formatting.output({"pipeline": final}, f"{final['id']} {final['state']}" if shown else _show)
+    formatting.output({"pipeline": final}, f"{final['id']} {final['state']}" if shown else lambda _: _show(final))
     if final["state"] not in WENT_WELL:
         raise SystemExit(RUN_FAILED)
 
 
-def wait_for_pipeline(client: Client, pipeline: str) -> dict[str, Any]:
+def wait_for_pipeline(client: api.Client, pipeline: str) -> api.PipelineView:
     """Wait until all runs of a pipeline have ended, and return it. Ctrl-C leaves them running."""
     try:
-        current: dict[str, Any] = client.get(["pipelines", pipeline])["pipeline"]
+        current = client.get(("pipelines", pipeline))["pipeline"]
         while not _ended(current):
-            current = client.patient(lambda: client.poll(["pipelines", pipeline, "wait"], WAIT_S))["pipeline"]
+            current = client.patient(lambda: client.poll(("pipelines", pipeline, "wait"), WAIT_S))["pipeline"]
     except KeyboardInterrupt:
         leave(pipeline)
     return current
 
 
 def _follow(
-    client: Client,
-    started: dict[str, Any],
+    client: api.Client,
+    started: api.PipelineView,
     *,
     err: bool = False,
-    selection: Mapping[str, Any] | None = None,
+    selection: api.InstanceLogsQuery | None = None,
     times: bool = False,
-) -> tuple[dict[str, Any], list[Follower]]:
+) -> tuple[api.PipelineView, list[Follower]]:
     """Show all runs until they end. Each run has a thread, which shows it from its start as `follow_run` does.
 
     The runs that a run waited for are shown before it, also if the agent reports all of them at once.
@@ -86,9 +87,9 @@ def _follow(
     names = _names(started)
     screen.widen(head for run in started["runs"] for head in heads(run, names[run["id"]]))
 
-    def begin(run: dict[str, Any]) -> threading.Thread:
-        named = {"pipeline": started["id"], "name": names[run["id"]]}
-        follower = Follower(client.copy(), run["id"], screen, selection or {}, times=times, **named)
+    def begin(run: api.RunView) -> threading.Thread:
+        run_id, name, query = run["id"], names[run["id"]], selection or {}
+        follower = Follower(client.copy(), run_id, screen, query, times=times, pipeline=started["id"], name=name)
         followers.append(follower)
         causes = [threads[word] for gate in run["gates"] for word in gate["what"].split() if word in threads]
 
@@ -108,7 +109,7 @@ def _follow(
                     threads[run["id"]] = begin(run)
             if _ended(current):
                 break
-            current = client.patient(lambda: client.poll(["pipelines", started["id"], "wait"], LOOK_S))["pipeline"]
+            current = client.patient(lambda: client.poll(("pipelines", started["id"], "wait"), LOOK_S))["pipeline"]
         for thread in threads.values():
             thread.join()
     except KeyboardInterrupt:
@@ -116,14 +117,14 @@ def _follow(
     return current, followers
 
 
-def logs(client: Client, pipeline: str, selection: dict[str, Any], *, follow: bool, times: bool) -> None:
+def logs(client: api.Client, pipeline: str, selection: api.InstanceLogsQuery, *, follow: bool, times: bool) -> None:
     """Print the output of all started instances, ordered by time. follow: print it live until all runs have ended.
 
     Raises ClientError if output is missing, after the rest was shown.
     """
     from agent.cli.commands import merged_logs
 
-    current = client.get(["pipelines", pipeline])["pipeline"]
+    current = client.get(("pipelines", pipeline))["pipeline"]
     if follow:
         _, followers = _follow(client, current, selection=selection, times=times)
         if lacking := next(filter(None, (follower.lacking for follower in followers)), None):
@@ -139,7 +140,7 @@ def logs(client: Client, pipeline: str, selection: dict[str, Any], *, follow: bo
     merged_logs.show(client, started, selection, times=times)
 
 
-def _names(pipeline: dict[str, Any]) -> dict[str, str]:
+def _names(pipeline: api.PipelineView) -> dict[str, str]:
     """Return a display name for each run: its job, with the project if two jobs have the same name."""
     jobs = Counter(run["job"] for run in pipeline["runs"])
     return {
@@ -147,13 +148,12 @@ def _names(pipeline: dict[str, Any]) -> dict[str, str]:
     }
 
 
-def _ended(pipeline: dict[str, Any]) -> bool:
+def _ended(pipeline: api.PipelineView) -> bool:
     return all(run["finished_at"] is not None for run in pipeline["runs"])
 
 
-def _show(response: dict[str, Any]) -> None:
+def _show(pipeline: api.PipelineView) -> None:
     """Print a pipeline with its runs."""
-    pipeline = response["pipeline"]
     state = formatting.coloured(pipeline["state"], formatting.COLOURS.get(pipeline["state"]))
     click.echo(f"pipeline {pipeline['id']}  {state}")
     rows = [
@@ -171,26 +171,26 @@ def _show(response: dict[str, Any]) -> None:
     _note_forgotten(pipeline)
 
 
-def _note_forgotten(pipeline: dict[str, Any]) -> None:
+def _note_forgotten(pipeline: api.PipelineView) -> None:
     forgotten = pipeline.get("forgotten", ())
     if forgotten:
         formatting.note(f"not shown: {count(len(forgotten), 'run')} whose records were pruned: {listed(forgotten)}")
 
 
-def explain(client: Client, pipeline: str) -> None:
+def explain(client: api.Client, pipeline: str) -> None:
     """Explain the state of each run of a pipeline that has not succeeded, in the order of their dependencies."""
-    current = client.get(["pipelines", pipeline])["pipeline"]
+    current = client.get(("pipelines", pipeline))["pipeline"]
     open_ = [run["id"] for run in current["runs"] if run["state"] not in WENT_WELL]
-    explained = {run_id: client.get(["runs", run_id, "explain"]) for run_id in open_}
+    explained = {run_id: client.get(("runs", run_id, "explain")) for run_id in open_}
     formatting.output({"pipeline": current, "explained": explained}, lambda _: _show_explained(current, explained))
 
 
-def _show_explained(current: dict[str, Any], explained: dict[str, Any]) -> None:
+def _show_explained(current: api.PipelineView, explained: dict[str, api.ExplainAnswer]) -> None:
     names = _names(current)
     rows = [
-        (names[run_id], explanation["instance"], *(explanation[key] for key in ("state", "since", "until", "why")))
+        (names[run_id], one["instance"], one["state"], one["since"], one["until"], one["why"])
         for run_id, response in explained.items()
-        for explanation in response["explanations"]
+        for one in response["explanations"]
     ]
     if rows:
         formatting.table(["JOB", "INSTANCE", "STATE", "SINCE", "UNTIL", "WHY"], rows)
@@ -202,7 +202,7 @@ def _show_explained(current: dict[str, Any], explained: dict[str, Any]) -> None:
             formatting.note(f"output of {names[run['id']]}: `prime run logs {run['id']}`")
 
 
-def show_gates(gates: list[dict[str, Any]]) -> None:
+def show_gates(gates: list[api.GateExplanationView]) -> None:
     """Print what a run waits for: each gate, and the runs or ticks that keep it closed."""
     if not gates:
         return
@@ -225,7 +225,7 @@ def show_gates(gates: list[dict[str, Any]]) -> None:
         formatting.table(["JOB", "TICK", "STATE", "RUN"], ticks)
     missing: dict[str, list[str]] = {}
     for awaited in open_:
-        if awaited["state"] == "missing":
+        if awaited["state"] == "missing" and awaited["scheduled_at"]:
             missing.setdefault(awaited["job"], []).append(awaited["scheduled_at"])
     for job, times in missing.items():
         project, _slash, name = job.partition("/")
@@ -235,18 +235,17 @@ def show_gates(gates: list[dict[str, Any]]) -> None:
         formatting.note(f"to run the missing ticks of {name}: {run}; if another scheduler runs them, use {report}")
 
 
-def get(client: Client, pipeline: str) -> None:
+def get(client: api.Client, pipeline: str) -> None:
     """Fetch a pipeline and print it."""
-    formatting.output(client.get(["pipelines", pipeline]), _show)
+    formatting.output(client.get(("pipelines", pipeline)), lambda response: _show(response["pipeline"]))
 
 
-def change(client: Client, pipeline: str, verb: str, body: dict[str, Any], outcome: str) -> None:
-    """Cancel or retry a pipeline."""
-    response = client.post(["pipelines", pipeline, verb], body)
+def show_change(response: api.AcceptedPipelineAnswer, outcome: str) -> None:
+    """Print a pipeline that was cancelled or retried."""
     formatting.output(response, lambda _: _show_change(response["pipeline"], outcome))
 
 
-def _show_change(pipeline: dict[str, Any], outcome: str) -> None:
+def _show_change(pipeline: api.PipelineView, outcome: str) -> None:
     click.echo(f"{pipeline['id']} {outcome}: {pipeline['state']}")
     _note_forgotten(pipeline)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Literal
 
 import click
 
@@ -19,7 +19,7 @@ from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
 
 @click.group(cls=LazyGroup)
@@ -31,12 +31,12 @@ def pool() -> None:
 @project_option
 @list_format_option
 @online
-def list_pools(client: Client, project: str | None) -> None:
+def list_pools(client: api.Client, project: str | None) -> None:
     """List the pools of a project: their slots, how many are taken, and how many instances wait."""
-    formatting.output(client.get(["projects", project_name(project), "pools"]), _show_pools)
+    formatting.output(client.get(("projects", project_name(project), "pools")), _show_pools)
 
 
-def _show_pools(response: dict[str, Any]) -> None:
+def _show_pools(response: api.PoolsAnswer) -> None:
     rows = [
         (
             row["name"],
@@ -44,9 +44,7 @@ def _show_pools(response: dict[str, Any]) -> None:
             row["taken"],
             row["waiting"],
             row["configured"],
-            row["set"] and row["set"]["who"],
-            row["set"] and row["set"]["at"],
-            (row["set"] and row["set"]["reason"]) or None,
+            *((by["who"], by["at"], by["reason"] or None) if (by := row["set"]) else (None, None, None)),
         )
         for row in response["pools"]
     ]
@@ -62,12 +60,13 @@ def _show_pools(response: dict[str, Any]) -> None:
 @reason_option
 @project_option
 @online
-def set_pool(client: Client, name: str, slots: int, reason: str, project: str | None) -> None:
+def set_pool(client: api.Client, name: str, slots: int, reason: str, project: str | None) -> None:
     """Set the slots of a pool at once. Running attempts continue.
 
     This applies until `prime pool reset`, whatever optimus.yaml says. With 0 slots nothing new starts.
     """
-    show_applied(client.put(_url(project, name), with_reason({"slots": slots}, reason)))
+    body: api.PoolBody = {"slots": slots}
+    show_applied(client.put(_url(project, name), with_reason(body, reason)))
     click.echo(f"{name} has {slots} slots")
 
 
@@ -75,11 +74,11 @@ def set_pool(client: Client, name: str, slots: int, reason: str, project: str | 
 @click.argument("name")
 @project_option
 @online
-def reset_pool(client: Client, name: str, project: str | None) -> None:
+def reset_pool(client: api.Client, name: str, project: str | None) -> None:
     """Let the slots in optimus.yaml apply again."""
     show_applied(client.delete(_url(project, name)))
     click.echo(f"{name} has the slots of the project's config")
 
 
-def _url(project: str | None, name: str) -> list[str]:
-    return ["projects", project_name(project), "pools", name]
+def _url(project: str | None, name: str) -> tuple[Literal["projects"], str, Literal["pools"], str]:
+    return ("projects", project_name(project), "pools", name)

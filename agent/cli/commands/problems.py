@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
 
@@ -27,9 +27,10 @@ from agent.cli.terminal import formatting
 from agent.util.table_names import short_name
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
-Json = Mapping[str, Any]
+    Group = api.ProblemGroupView | api.StaleGroupView
+    OfJob = api.JobTicksView | api.DeadlineView | api.StaleGroupView | api.FailedEventView
 
 NAMES_MAX: Final = 4  # jobs in one line
 DEADLINES_MAX: Final = 3
@@ -77,41 +78,42 @@ def problems(context: click.Context, /, *, check: bool, **selection: Any) -> Non
 
 
 @online
-def _list(client: Client, selection: dict[str, Any], *, check: bool) -> None:
+def _list(client: api.Client, selection: dict[str, Any], *, check: bool) -> None:
     choice = take_choice(selection)
     if choice.keys() - {"namespace"} == {"jobs"} and len(choice["jobs"]) == 1 and "*" not in choice["jobs"][0]:
         project, _, selection["job"] = choice.pop("jobs")[0].rpartition("/")  # without a project, of any
         selection["project"] = project or selection["project"]
     selection |= as_query(choice)
     until_s = time.monotonic() + UNREAD_S
-    response = client.get(["problems"], consistent=True, **selection)
+    response = client.get(("problems",), consistent=True, **selection)
     while response["unread"] and time.monotonic() < until_s:  # each request waits for more causes
-        response = client.get(["problems"], **selection)
+        response = client.get(("problems",), **selection)
     formatting.output(response, lambda _: _show(response, whole=selection["problem"] is not None))
     if check and (response["open_ticks"] or response.get("failed_event_count")):
         raise SystemExit(RUN_FAILED)
 
 
-def _show(response: Json, *, whole: bool) -> None:
+def _show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     lines = [] if whole else [_summary(response)]
-    groups = [*response["problems"], *response["stale"]]
-    entries = [entry for group in groups for key in ("roots", "blocks", "ticks") for entry in group.get(key, ())]
+    entries = [entry for group in response["problems"] for entry in (*group["roots"], *group["blocks"])]
+    entries += [entry for group in response["stale"] for entry in group["ticks"]]
     names = _Names(with_project=len({entry["project"] for entry in entries}) > 1)
     for problem in response["problems"]:
         lines += ["", *_problem(problem, names)]
     for stale in response["stale"]:
         lines += ["", *_stale(stale, names, response["problems"])]
-    events = response.get("failed_events", ())  # older agents do not send them
+    events = response.get("failed_events", [])  # older agents do not send them
+    projects = {one["project"] for one in entries} | {one["project"] for one in events}
     for event in events:
-        lines += ["", *_event(event, _Names(with_project=len({one["project"] for one in (*entries, *events)}) > 1))]
+        lines += ["", *_event(event, _Names(with_project=len(projects) > 1))]
     click.echo("\n".join(lines).strip("\n"))
     if whole:
         click.echo()
         _table(entries)
-        shown, every = len(entries), sum(group.get(key, 0) for group in groups for key in _JOB_COUNTS)
-        if shown < every:
-            formatting.note(f"{count(every - shown, 'more job')} not shown")
-    left_out = response["problem_count"] + response["stale_count"] - len(groups)
+        every = sum(group["root_jobs"] + group["blocked_jobs"] for group in response["problems"])
+        if more := every + sum(group["stale_jobs"] for group in response["stale"]) - len(entries):
+            formatting.note(f"{count(more, 'more job')} not shown")
+    left_out = response["problem_count"] - len(response["problems"]) + response["stale_count"] - len(response["stale"])
     left_out += response.get("failed_event_count", 0) - len(events)
     if left_out:
         formatting.note(f"\n{count(left_out, 'more problem')} not shown; use --limit, --project, --namespace or --job")
@@ -120,26 +122,23 @@ def _show(response: Json, *, whole: bool) -> None:
     show_applied(response)
 
 
-_JOB_COUNTS: Final = ("root_jobs", "blocked_jobs", "stale_jobs")
-
-
 class _Names:
     """The names of jobs. They have their project in front if the output has several projects."""
 
     def __init__(self, *, with_project: bool) -> None:
         self.with_project = with_project
 
-    def one(self, entry: Json) -> str:
+    def one(self, entry: OfJob) -> str:
         return formatting.cell(f"{entry['project']}/{entry['job']}" if self.with_project else entry["job"])
 
-    def some(self, entries: Sequence[Json], number: int, roots: Sequence[Json] = ()) -> str:
+    def some(self, entries: Sequence[api.JobTicksView], number: int, roots: Sequence[api.JobTicksView] = ()) -> str:
         """Return the first of a number of names. roots: entries with other ticks, perhaps of the same jobs."""
         own, first = {*map(self.one, roots)}, map(self.one, entries[:NAMES_MAX])
         shown = [f"other ticks of {name}" if name in own else name for name in first]
         return ", ".join(shown) + (f" and {number - len(shown)} more" if number > len(shown) else "")
 
 
-def _summary(response: Json) -> str:
+def _summary(response: api.ProblemsAnswer) -> str:
     stale = f"; {count(response['stale_ticks'], 'stale tick')}" if response["stale_ticks"] else ""
     events = f"; {count(response['failed_event_count'], 'failed event')}" if response.get("failed_event_count") else ""
     if not response["open_ticks"]:
@@ -148,7 +147,7 @@ def _summary(response: Json) -> str:
     return f"{count(response['problem_count'], 'problem')}: {ticks} in {jobs}{stale}{events}"
 
 
-def _problem(problem: Json, names: _Names) -> Iterator[str]:
+def _problem(problem: api.ProblemGroupView, names: _Names) -> Iterator[str]:
     first = problem["roots"][0]
     alone = problem["root_jobs"] == 1
     subject = names.one(first) if alone else count(problem["root_jobs"], "job")
@@ -181,7 +180,7 @@ def _problem(problem: Json, names: _Names) -> Iterator[str]:
         yield _line("id", problem["id"])
 
 
-def _stale(stale: Json, names: _Names, problems: Sequence[Json]) -> Iterator[str]:
+def _stale(stale: api.StaleGroupView, names: _Names, problems: Sequence[api.ProblemGroupView]) -> Iterator[str]:
     ticks = f"{count(stale['stale_ticks'], 'tick')} {formatting.coloured('stale', 'yellow')}"
     if stale.get("revision"):
         yield f"{ticks}: their data is from before revision {stale['revision']} of {names.one(stale)}"
@@ -196,7 +195,7 @@ def _stale(stale: Json, names: _Names, problems: Sequence[Json]) -> Iterator[str
         yield _line("", f"repair the problem of {names.one(stale)} first, as these ticks may wait for it")
 
 
-def _event(event: Json, names: _Names) -> Iterator[str]:
+def _event(event: api.FailedEventView, names: _Names) -> Iterator[str]:
     subject = f"{names.one(event)} ({formatting.cell(event['event'])}, {when(event['received_at'])})"
     yield headline(subject, "failed", event["why"])
     if event["output"]:
@@ -206,19 +205,19 @@ def _event(event: Json, names: _Names) -> Iterator[str]:
     yield _line("dismiss", f"prime problems dismiss --run {event['run']} --reason TEXT")
 
 
-def _why(cause: Json) -> str:
-    failed = "".join(f"{kind} {cause[kind]}: " for kind in ("hook", "step") if cause.get(kind))
-    return f"{failed}{cause['why']}"
+def _why(cause: api.ProblemGroupView | api.RootCauseView) -> str:
+    failed = {"hook": cause.get("hook"), "step": cause.get("step")}
+    return "".join(f"{kind} {name}: " for kind, name in failed.items() if name) + cause["why"]
 
 
-def _tables(group: Json, project: str) -> Iterator[str]:
+def _tables(group: Group, project: str) -> Iterator[str]:
     shown = [formatting.cell(short_name(name, project)) for name in group.get("tables", ())[:NAMES_MAX]]
     if shown:  # older agents do not send them
         more = group["table_count"] - len(shown)
         yield _line("tables", ", ".join(shown) + (f" and {more} more" if more else ""))
 
 
-def _repair(group: Json) -> Iterator[str]:
+def _repair(group: Group) -> Iterator[str]:
     yield _line("repair", group["command"])
     if group.get("narrowed"):  # older agents do not send it
         yield _line("", f"this is for the selected jobs; for all: `prime problems --problem {group['id']}`")
@@ -228,7 +227,7 @@ def _line(label: str, text: str) -> str:
     return f"  {label:<10}{text}"
 
 
-def _table(entries: Sequence[Json]) -> None:
+def _table(entries: Sequence[api.JobTicksView]) -> None:
     rows = [
         (
             f"{one['project']}/{one['job']}",
@@ -257,7 +256,7 @@ def when(text: str) -> str:
     return clock if at.date() == datetime.now(UTC).date() else f"{at.date()}T{clock}"
 
 
-def expected(entry: Json) -> str:
+def expected(entry: api.JobTicksView | api.DeadlineView | api.OutlookView) -> str:
     """Return the expected end of a tick in words, "" if it has none. It is rounded up, so that a late end shows."""
     if entry["expected_end"] is None:
         return ""
@@ -265,7 +264,7 @@ def expected(entry: Json) -> str:
     return f"ends about {when(at.isoformat())}" + (" if repaired now" if entry["if_repaired"] else "")
 
 
-def show_outlook(outlook: Json | None) -> None:
+def show_outlook(outlook: api.OutlookView | None) -> None:
     """Print the root cause and the expected end of a run, if it has them."""
     if outlook is None:
         return
@@ -304,7 +303,7 @@ def show_outlook(outlook: Json | None) -> None:
 @click.option("-p", "--project", help="Only jobs of this project. Default: from optimus.yaml; with --problem, all.")
 @format_option
 @online
-def dismiss(client: Client, jobs: Sequence[str], ids: Sequence[str], project: str | None, **options: Any) -> None:
+def dismiss(client: api.Client, jobs: Sequence[str], ids: Sequence[str], project: str | None, **options: Any) -> None:
     """Close ticks that need no repair: those of a problem, or of jobs in a period. Or close failed events.
 
     This is no success, so runs that depend on the ticks go on waiting. A new result of a tick ends its dismissal.
@@ -319,7 +318,7 @@ def dismiss(client: Client, jobs: Sequence[str], ids: Sequence[str], project: st
         fail("expected --problem ID, --run RUN, jobs, --namespace or a period", USAGE)
     by_id = ids or ("runs" in events and not jobs)
     selection = {**({"problems": ids, "project": project} if by_id else _jobs(jobs, project)), **period, **events}
-    response = client.post(["problems", "dismiss"], {**options, **selection}, read_s=READ_S)
+    response = client.post(("problems", "dismiss"), cast("api.DismissBody", options | selection), read_s=READ_S)
     show = _show_dismissed_events if events else _show_dismissed
     formatting.output(response, lambda _: show(response, dry_run=options["dry_run"]))
 
@@ -332,11 +331,11 @@ def _jobs(jobs: Sequence[str], project: str | None) -> dict[str, object]:
     return {"project": projects.pop(), "jobs": [name for _owner, _slash, name in named]}
 
 
-def _show_dismissed_events(response: Json, *, dry_run: bool) -> None:
+def _show_dismissed_events(response: api.DismissalView, *, dry_run: bool) -> None:
     click.echo(f"{'would dismiss' if dry_run else 'dismissed'} {count(len(response['runs']), 'failed event')}")
 
 
-def _show_dismissed(response: Json, *, dry_run: bool) -> None:
+def _show_dismissed(response: api.DismissalView, *, dry_run: bool) -> None:
     if not response["ticks"]:
         click.echo("no such ticks are missing or stale; nothing was dismissed")
         return

@@ -21,7 +21,7 @@ from agent.util.timestamps import timestamp
 if TYPE_CHECKING:
     from agent.backup.restore import NewCluster
     from agent.backup.salvage import Survivor
-    from agent.client import Client
+    from agent.cli import api
 
 FILE = click.argument("file", metavar="FILE", type=click.Path(dir_okay=False, path_type=Path))
 DATA_DIR = click.option(
@@ -63,7 +63,7 @@ def snapshot() -> None:
 @FILE
 @click.option("--history", is_flag=True, help="Include finished runs and their files.")
 @online
-def save(client: Client, file: Path, history: bool) -> None:  # noqa: FBT001  click gives flags so
+def save(client: api.Client, file: Path, history: bool) -> None:  # noqa: FBT001  click gives flags so
     """Save the current state of the cluster: run table, jobs, encrypted secrets, unfinished runs. Any agent can do it.
 
     The key of the secrets is not included: keep it as well.
@@ -74,7 +74,7 @@ def save(client: Client, file: Path, history: bool) -> None:  # noqa: FBT001  cl
     temporary = file.with_name(f"{file.name}.{os.getpid()}.tmp")
     try:
         with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600), "wb") as opened:
-            contents = read(_written(client.text(["cluster", "snapshot"], history=history), opened))
+            contents = read(_written(client.text(("cluster", "snapshot"), history=history), opened))
             opened.flush()
             os.fsync(opened.fileno())
         temporary.replace(file)
@@ -149,13 +149,13 @@ def restore(file: Path, data_dir: Path, secret_key: Path, *, paused: bool, assum
 @click.command()
 @ASSUME_STOPPED
 @online
-def resume(client: Client, assume_stopped: bool) -> None:  # noqa: FBT001  click gives flags so
+def resume(client: api.Client, assume_stopped: bool) -> None:  # noqa: FBT001  click gives flags so
     """Let a cluster work that was restored with --paused. It cannot be paused again.
 
     The command refuses while an agent of the saved cluster responds. Ticks up to now get no run. The time limits of
     waiting runs begin again.
     """
-    response = client.post(["cluster", "resume"], {"assume_stopped": assume_stopped})
+    response = client.post(("cluster", "resume"), {"assume_stopped": assume_stopped})
     click.echo("the cluster is resumed; ticks up to now get no run, and `prime problems` lists those that jobs need")
     for note in response["notes"]:
         click.echo(note)

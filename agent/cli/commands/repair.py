@@ -13,7 +13,7 @@ from agent.cli.common import USAGE, fail, job_of, moment, online, period_of_tick
 from agent.cli.lazy import Command
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
 
 @click.command(cls=Command)
@@ -32,7 +32,9 @@ if TYPE_CHECKING:
 )
 @goals.goal_options
 @online
-def repair(client: Client, project: str | None, problem: Sequence[str], tick: Sequence[str], **options: Any) -> None:
+def repair(
+    client: api.Client, project: str | None, problem: Sequence[str], tick: Sequence[str], **options: Any
+) -> None:
     """Run missing ticks again, and the missing ticks downstream of them, with the jobs as they are applied now.
 
     JOB is a name or a pattern such as 'ingest.*'. Without JOB, --problem and --tick it selects all missing ticks. It
@@ -40,10 +42,9 @@ def repair(client: Client, project: str | None, problem: Sequence[str], tick: Se
     with the option that includes it.
     """
     here, is_named = project or job_of("")[0], options["jobs"] or problem or tick  # these can be of other projects
-    body = {
+    body: api.RepairBody = take_choice(options, here) | period_of_ticks(options.pop("since"), options.pop("until"))
+    body |= {
         "project": project or (None if is_named else here or None),
-        **take_choice(options, here),
-        **period_of_ticks(options.pop("since"), options.pop("until")),
         "ticks": [_named(here, text) for text in tick],
         "problems": problem,
         "match": options.pop("match"),
@@ -51,7 +52,7 @@ def repair(client: Client, project: str | None, problem: Sequence[str], tick: Se
     goals.start(client, body, **options)
 
 
-def _named(here: str, text: str) -> dict[str, str | None]:
+def _named(here: str, text: str) -> api.RepairTickBody:
     job, _, at = text.rpartition("@")
     if not job:
         fail(f"--tick {text!r}: expected JOB@TIME, such as orders@2026-03-08T02:00:00Z", USAGE)

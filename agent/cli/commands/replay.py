@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 import click
 
+from agent.cli.api_choices import REPLAY_STATES, REPROCESS
 from agent.cli.commands.submission import applied_names, config_of, param_option, params_of, submit_once
 from agent.cli.common import (
     REFUSED,
@@ -28,9 +29,11 @@ from agent.cli.terminal.progress import TickProgress
 from agent.cli.terminal.streams import INTERRUPTED
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
-STATES: Final = ("running", "success", "failed", "cancelled")
+    Progress = api.ReplayView | api.RepairView | api.ReplayedJobView
+
+Whole = TypeVar("Whole", bound="api.ReplayView | api.RepairView")
 IDS: Final = "A replay id can be shortened to its first 6 or more characters."
 
 replay_argument = click.argument(
@@ -55,7 +58,7 @@ def replay() -> None:
     "--reprocess",
     default="completed",
     show_default=True,
-    type=click.Choice(["none", "failed", "completed"]),
+    type=click.Choice(REPROCESS),
     help="For ticks that already had a run: run none again, those whose last run failed, or all.",
 )
 @click.option("--ignore-dependencies", is_flag=True, help="Do not wait for the job's dependencies.")
@@ -76,7 +79,7 @@ def replay() -> None:
 @format_option
 @online
 def create(
-    client: Client,
+    client: api.Client,
     name: str,
     ignore_dependencies: bool,  # noqa: FBT001  click gives flags so
     job_config: tuple[str, ...],
@@ -96,12 +99,12 @@ def create(
     """
     _check_times(request)
     project = project_name(project)
-    job_url = ["projects", project, "jobs", name]
+    job_url: Final = ("projects", project, "jobs", name)
     wait_for_dev(client)
     note_difference(client, project, name)
-    config = config_of(job_config, "--config", applied_names(client, job_url)) if job_config else {}
-    body = {
-        **request,
+    config = config_of(job_config, "--config", applied_names(client.get(job_url))) if job_config else {}
+    body: api.ReplayBody = {
+        **cast("api.ReplayBody", request),
         "project": project,
         "job": name,
         "check_dependencies": not ignore_dependencies,
@@ -109,9 +112,11 @@ def create(
         "params": params_of(param),
     }
     if dry_run:
-        formatting.output(client.post(["replay-plans"], body), _show_plan)
+        formatting.output(client.post(("replay-plans",), body), _show_plan)
         return
-    response = submit_once(client, ["replays"], with_reason(body, reason), request_id, "replay")
+    response = submit_once(
+        lambda key: client.post(("replays",), with_reason(body, reason), key=key), request_id, "replay"
+    )
     _after(client, response, wait=wait, new=True)
 
 
@@ -127,7 +132,7 @@ def _check_times(request: dict[str, Any]) -> None:
             fail(f"{name.upper()} {request[name]!r}: {such}", REFUSED)
 
 
-def _show_plan(plan: dict[str, Any]) -> None:
+def _show_plan(plan: api.PlanAnswer) -> None:
     rows = [
         (
             f"{tick['project']}/{tick['job']}",
@@ -152,23 +157,24 @@ def _show_plan(plan: dict[str, Any]) -> None:
 @replay.command("list")
 @click.option("-p", "--project", help="Only replays of this project.")
 @click.option("--job", shell_complete=applied_jobs, help="Only replays of this job.")
-@click.option("--state", type=click.Choice(STATES), help="Only replays in this state.")
+@click.option("--state", type=click.Choice(REPLAY_STATES), help="Only replays in this state.")
 @click.option(
     "--limit", default=20, show_default=True, type=click.IntRange(1, 1000), help="Number of replays, at most."
 )
 @list_format_option
 @online
-def list_replays(client: Client, **selection: Any) -> None:
+def list_replays(client: api.Client, **selection: Any) -> None:
     """List replays, newest first."""
-    response = client.get(["replays"], **selection)
+    response = client.get(("replays",), **selection)
     if not response["replays"] and selection["project"]:  # an unknown project is an error, not an empty list
-        client.get(["projects", selection["project"], *(("jobs", selection["job"]) if selection["job"] else ())])
+        url: Final = ("projects", selection["project"])
+        client.get((*url, "jobs", selection["job"])) if selection["job"] else client.get(url)
     formatting.output(
         response, lambda _: _show_replays(response, filtered=bool(selection["job"] or selection["state"]))
     )
 
 
-def _show_replays(response: dict[str, Any], *, filtered: bool) -> None:
+def _show_replays(response: api.ReplaysAnswer, *, filtered: bool) -> None:
     rows = [
         (
             replay["id"],
@@ -188,22 +194,21 @@ def _show_replays(response: dict[str, Any], *, filtered: bool) -> None:
         formatting.note("no replays match" if filtered else "there are no replays")
 
 
-def _jobs(replay: dict[str, Any]) -> str:
+def _jobs(replay: api.ReplayView) -> str:
     """Return the first job of a replay and the number of others. Those of a repair need not depend on the first."""
     first, others = f"{replay['project']}/{replay['job']}", len(replay["jobs"]) - 1
     return f"{first} and {others} {'more' if replay['repair'] else 'downstream'}" if others > 0 else first
 
 
-def _ended(progress: dict[str, Any]) -> int:
-    total: int = sum(progress["counts"].values()) + progress["passed"]
-    return total
+def _ended(progress: Progress) -> int:
+    return sum(progress["counts"].values()) + progress["passed"]
 
 
-def _bad(progress: dict[str, Any]) -> int:
+def _bad(progress: Progress) -> int:
     return sum(progress["counts"].get(state, 0) for state in ("failed", "upstream_failed"))
 
 
-def _counted(progress: dict[str, Any]) -> str:
+def _counted(progress: Progress) -> str:
     return ", ".join(f"{number} {name}" for name, number in sorted(progress["counts"].items()))
 
 
@@ -211,9 +216,12 @@ def _counted(progress: dict[str, Any]) -> str:
 @replay_argument
 @format_option
 @online
-def show(client: Client, replay_id: str) -> None:
+def show(client: api.Client, replay_id: str) -> None:
     """Show a replay: its progress, what it waits for, and its notifications."""
-    formatting.output(client.get(["replays", replay_id]), _show)
+    response = client.get(("replays", replay_id))
+    formatting.output(response, lambda _: _show(response["replay"]))
+    if not formatting.wants_document():
+        formatting.show_notifications(response)
 
 
 @replay.command(epilog=IDS)
@@ -223,14 +231,14 @@ def show(client: Client, replay_id: str) -> None:
 @reason_option
 @format_option
 @online
-def cancel(client: Client, replay_id: str, assume_stopped: bool, wait: bool, reason: str) -> None:  # noqa: FBT001
+def cancel(client: api.Client, replay_id: str, assume_stopped: bool, wait: bool, reason: str) -> None:  # noqa: FBT001
     """Cancel a replay: create no more runs, and cancel the unfinished ones."""
-    body = with_reason({"assume_stopped": assume_stopped}, reason)
-    response = client.post(["replays", replay_id, "cancel"], body)
+    body: api.CancelReplayBody = {"assume_stopped": assume_stopped}
+    response = client.post(("replays", replay_id, "cancel"), with_reason(body, reason))
     if wait:
         until_ended(client, whole_of(client, response["replay"]))
-        response = {"replay": client.get(["replays", response["replay"]["id"]])["replay"]}
-    formatting.output(response, _show)
+    final = client.get(("replays", response["replay"]["id"]))["replay"] if wait else response["replay"]
+    formatting.output({"replay": final} if wait else response, lambda _: _show(final))
 
 
 @replay.command(epilog=IDS)
@@ -240,51 +248,57 @@ def cancel(client: Client, replay_id: str, assume_stopped: bool, wait: bool, rea
 @reason_option
 @format_option
 @online
-def resume(client: Client, replay_id: str, failed: bool, wait: bool, reason: str) -> None:  # noqa: FBT001
+def resume(client: api.Client, replay_id: str, failed: bool, wait: bool, reason: str) -> None:  # noqa: FBT001
     """Resume a replay that has ended, with the remaining ticks and those that were cancelled."""
-    body = with_reason({"failed": failed}, reason)
-    _after(client, client.post(["replays", replay_id, "resume"], body), wait=wait)
+    body: api.ResumeReplayBody = {"failed": failed}
+    _after(client, client.post(("replays", replay_id, "resume"), with_reason(body, reason)), wait=wait)
 
 
-def _after(client: Client, response: dict[str, Any], *, wait: bool, new: bool = False) -> None:
+def _after(client: api.Client, response: api.AcceptedReplayAnswer, *, wait: bool, new: bool = False) -> None:
     """Print a replay, or wait for its end first. new: it was just created, so its id is printed at once."""
     if not wait:
-        formatting.output(response, _show_id if new else _show)
+        formatting.output(response, lambda _: (_show_id if new else _show)(response["replay"]))
         return
     if new:
         formatting.note(f"replay {response['replay']['id']} is accepted")
     whole = until_ended(client, whole_of(client, response["replay"]))
-    final = client.get(["replays", response["replay"]["id"]])["replay"] if "replays" in whole else whole
-    formatting.output({"replay": final}, _show)
+    final = client.get(("replays", response["replay"]["id"]))["replay"] if "replays" in whole else whole
+    formatting.output({"replay": final}, lambda _: _show(final))
     if whole["state"] != "success":
         raise SystemExit(RUN_FAILED)
 
 
-def whole_of(client: Client, replay: dict[str, Any]) -> dict[str, Any]:
+def whole_of(client: api.Client, replay: api.ReplayView) -> api.ReplayView | api.RepairView:
     """Return the repair or backfill that a replay is part of, else the replay."""
-    return dict(client.get(["repairs", replay["id"]])["repair"]) if replay["repair"] else replay
+    return client.get(("repairs", replay["id"]))["repair"] if replay["repair"] else replay
 
 
-def kind_of(replay: dict[str, Any]) -> str:
+def kind_of(replay: api.ReplayView | api.RepairView) -> str:
     """Return what to call a replay, or the whole of a repair."""
     if replay.get("backfill"):
         return "backfill"
     return "repair" if "replays" in replay or replay["repair"] else "replay"
 
 
-def _show_id(response: dict[str, Any]) -> None:
-    replay_id = response["replay"]["id"]
+def _show_id(replay: api.ReplayView) -> None:
+    replay_id = replay["id"]
     click.echo(replay_id)
     formatting.note(f"see `prime replay show {replay_id}`, or its runs with `prime run list --replay {replay_id}`")
 
 
-def until_ended(client: Client, replay: dict[str, Any]) -> dict[str, Any]:
+def until_ended(client: api.Client, replay: Whole) -> Whole:
     """Wait for the end of a replay or a whole repair, and return it. Shows its progress. Ctrl-C leaves it running."""
-    replay_id, key = replay["id"], "repair" if "replays" in replay else "replay"
+    replay_id, is_repair = replay["id"], "replays" in replay
+
+    def poll() -> api.ReplayView | api.RepairView:
+        if is_repair:
+            return client.poll(("repairs", replay_id, "wait"), progress.every_s)["repair"]
+        return client.poll(("replays", replay_id, "wait"), progress.every_s)["replay"]
+
     try:
         with TickProgress(_ended(replay), replay["ticks"]) as progress:
             while replay["finished_at"] is None:
-                replay = client.patient(lambda: client.poll([f"{key}s", replay_id, "wait"], progress.every_s))[key]
+                replay = cast("Whole", client.patient(poll))
                 if replay["finished_at"] is None:
                     progress.show(_ended(replay), _bad(replay), replay["why"])
     except KeyboardInterrupt:
@@ -296,8 +310,7 @@ def until_ended(client: Client, replay: dict[str, Any]) -> dict[str, Any]:
     return replay
 
 
-def _show(response: dict[str, Any]) -> None:
-    replay = response["replay"]
+def _show(replay: api.ReplayView) -> None:
     state = formatting.coloured(replay["state"], formatting.COLOURS.get(replay["state"]))
     click.echo(f"replay {replay['id']}  {replay['project']}/{replay['job']}  {state}")
     options = [
@@ -331,7 +344,6 @@ def _show(response: dict[str, Any]) -> None:
     )
     click.echo(f"{replay['why']}{until}")
     if replay["repair"]:
-        days = " of {from} to {to}".format_map(replay["backfill"]) if replay.get("backfill") else ""
+        days = " of {from} to {to}".format_map(period) if (period := replay.get("backfill")) else ""
         click.echo(f"part of the {kind_of(replay)} {replay['repair']}{days}; cancel and resume act on all its replays")
     formatting.show_audit(replay["audit"])
-    formatting.show_notifications(response)

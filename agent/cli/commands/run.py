@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from agent.cli.api_choices import MARKED_STATES, ORIGINS, RUN_STATES
 from agent.cli.commands import pipeline as pipelines
 from agent.cli.commands.import_run import import_run
 from agent.cli.commands.named_run import IDS, on_a_run, run_argument, stripped
@@ -34,10 +35,8 @@ from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
-STATES: Final = ("queued", "running", "success", "failed", "cancelled", "skipped", "upstream_failed")
-ORIGINS: Final = ("manual", "schedule", "pipeline", "replay", "test", "external", "event")
 FILTERS: Final = ("project", "namespace", "job", "state", "origin", "replay", "since", "until", "cursor")
 LAST: Final[dict[str, dict[str, str]]] = {
     "last": {},
@@ -60,7 +59,7 @@ run.add_command(import_run)
 @click.option("-p", "--project", help="Only runs of this project.")
 @click.option("--namespace", help="Only runs of this namespace.")
 @click.option("--job", shell_complete=applied_jobs, help="Only runs of this job.")
-@click.option("--state", type=click.Choice(STATES), help="Only runs in this state.")
+@click.option("--state", type=click.Choice(RUN_STATES), help="Only runs in this state.")
 @click.option("--origin", type=click.Choice(ORIGINS), help="Only runs of this origin.")
 @click.option("--replay", help="Only runs of this replay.", metavar="ID")
 @click.option("--since", help="Created at or after this time: RFC 3339, or an age (90m, 2d).", metavar="TIME")
@@ -75,7 +74,7 @@ run.add_command(import_run)
 @click.option("--pipeline", help="All runs of this pipeline, in the order of their dependencies.", metavar="ID")
 @list_format_option
 @online
-def list_runs(client: Client, of: str | None, pipeline: str | None, **selection: Any) -> None:
+def list_runs(client: api.Client, of: str | None, pipeline: str | None, **selection: Any) -> None:
     """List runs, newest first: all, or those of JOB."""
     if of is not None:
         if selection["job"]:
@@ -91,15 +90,15 @@ def list_runs(client: Client, of: str | None, pipeline: str | None, **selection:
     for key in ("since", "until"):
         if selection[key] is not None:
             selection[key] = moment(selection[key], f"--{key}")
-    response = client.get(["runs"], **selection)
+    response = client.get(("runs",), **selection)
     if not response["runs"] and selection["project"]:  # an unknown project is an error, not an empty list
-        client.get(["projects", selection["project"]])
+        client.get(("projects", selection["project"]))
     if response.get("notes"):  # older agents send no notes
         fail("; ".join(response["notes"]), REFUSED)
     formatting.output(response, lambda _: _show_runs(response, selection, newest_only=newest_only))
 
 
-def _show_runs(response: dict[str, Any], selection: dict[str, Any], *, newest_only: bool) -> None:
+def _show_runs(response: api.RunsAnswer, selection: dict[str, Any], *, newest_only: bool) -> None:
     rows = [
         (
             run["id"],
@@ -140,15 +139,15 @@ def _only_last(selection: dict[str, Any]) -> bool:
 @run_argument
 @format_option
 @on_a_run
-def show(client: Client, run_id: str) -> None:
+def show(client: api.Client, run_id: str) -> None:
     """Show a run with its instances, attempts, audit entries and notifications, or the runs of a pipeline."""
     if pipelines.is_pipeline(run_id):
         pipelines.get(client, run_id)
         return
-    formatting.output(client.get(["runs", run_id]), _show_run)
+    formatting.output(client.get(("runs", run_id)), _show_run)
 
 
-def _show_run(response: dict[str, Any]) -> None:
+def _show_run(response: api.RunDetailAnswer) -> None:
     formatting.show_run(response["run"], response["params"], response.get("window"))
     formatting.show_notifications(response)
 
@@ -166,14 +165,14 @@ def _show_run(response: dict[str, Any]) -> None:
 @click.option("--timestamps", is_flag=True, help="Show the time and stream of each line.")
 @on_a_run
 def logs(
-    client: Client,
+    client: api.Client,
     run_id: str,
     instance: str | None,
     attempt: int | None,
     follow: bool,  # noqa: FBT001  click gives flags so
     tail: int | None,
     since: str | None,
-    stream: str | None,
+    stream: Any,
     timestamps: bool,  # noqa: FBT001
 ) -> None:
     """Show the output of a run's instances, or of all runs of a pipeline."""
@@ -182,36 +181,38 @@ def logs(
 
     if follow and tail is not None:
         fail("--tail and --follow cannot be combined", USAGE)
+    query: api.InstanceLogsQuery = {
+        "stream": stream,
+        "since": None if since is None else moment(since, "--since"),
+        "tail": tail,
+    }
     if pipelines.is_pipeline(run_id):
         if instance is not None or attempt is not None:
             pipelines.only_runs(run_id, "logs --instance --attempt")
-        selection = {"stream": stream, "since": None if since is None else moment(since, "--since")}
-        pipelines.logs(client, run_id, {**selection, "tail": tail}, follow=follow, times=timestamps)
+        pipelines.logs(client, run_id, query, follow=follow, times=timestamps)
         return
-    run = client.get(["runs", run_id])["run"]
+    run = client.get(("runs", run_id))["run"]
     instance, task, members = _with_output(run, instance, attempt, follow=follow)
     names, attempts = [member["name"] for member in members], [member["attempts"] for member in members]
     if attempt is None and attempts and not any(attempts) and not (follow and run["finished_at"] is None):
         formatting.note(f"{instance or 'the run'} has not started; `prime run explain {run['id']}` shows why")
         return
-    log_selection: dict[str, Any] = {"stream": stream, "since": None if since is None else moment(since, "--since")}
     if follow and instance is None:
-        follow_logs(client, run["id"], log_selection, times=timestamps, task=task)
+        follow_logs(client, run["id"], query, times=timestamps, task=task)
         return
-    log_selection["attempt"] = attempt
+    query["attempt"] = attempt
     if follow:
         assert instance is not None
         ended = run["finished_at"] is not None
-        follow_instance(client, run["id"], instance, log_selection, times=timestamps, ended=ended)
+        follow_instance(client, run["id"], instance, query, times=timestamps, ended=ended)
         return
     if instance is None:
         for first in range(0, len(names), merged_logs.AT_ONCE):
             streams = {name: (run["id"], name) for name in names[first : first + merged_logs.AT_ONCE]}
-            merged_logs.show(client, streams, {**log_selection, "tail": tail}, times=timestamps)
+            merged_logs.show(client, streams, query, times=timestamps)
         return
-    pieces = client.text(
-        ["runs", run["id"], "instances", instance, "logs"], **log_selection, tail=tail, timestamps=timestamps
-    )
+    query["timestamps"] = timestamps
+    pieces = client.text(("runs", run["id"], "instances", instance, "logs"), **query)
     out = sys.stdout.buffer
     sys.stdout.flush()
     for piece in pieces:
@@ -220,8 +221,8 @@ def logs(
 
 
 def _with_output(
-    run: dict[str, Any], instance: str | None, attempt: int | None, *, follow: bool
-) -> tuple[str | None, str | None, list[dict[str, Any]]]:
+    run: api.RunView, instance: str | None, attempt: int | None, *, follow: bool
+) -> tuple[str | None, str | None, list[api.InstanceView]]:
     """Select the output of a run. Return the single instance or the task with `for_each`, if any, and the instances.
 
     The output of a task with `for_each` is that of its items.
@@ -245,7 +246,7 @@ def _with_output(
     return members[0]["name"] if len(members) == 1 and not follow else None, instance, members
 
 
-def _after(response: dict[str, Any], outcome: str) -> None:
+def _after(response: api.AcceptedAnswer, outcome: str) -> None:
     formatting.output(response, f"{response['run']['id']} {outcome}: {response['run']['state']}")
     if not formatting.wants_document():
         show_applied(response)
@@ -263,13 +264,15 @@ assume_stopped_option = click.option(
 @assume_stopped_option
 @format_option
 @on_a_run
-def cancel(client: Client, run_id: str, teardown: bool, reason: str, assume_stopped: bool) -> None:  # noqa: FBT001
+def cancel(client: api.Client, run_id: str, teardown: bool, reason: str, assume_stopped: bool) -> None:  # noqa: FBT001
     """Cancel a run or a pipeline. Running attempts are stopped first; then the teardown hooks run."""
-    body = with_reason({"assume_stopped": assume_stopped, "teardown": teardown}, reason)
+    body: api.CancelBody = {"assume_stopped": assume_stopped, "teardown": teardown}
     if pipelines.is_pipeline(run_id):
-        pipelines.change(client, run_id, "cancel", body, "is being cancelled")
+        pipelines.show_change(
+            client.post(("pipelines", run_id, "cancel"), with_reason(body, reason)), "is being cancelled"
+        )
         return
-    _after(client.post(["runs", run_id, "cancel"], body), "is being cancelled")
+    _after(client.post(("runs", run_id, "cancel"), with_reason(body, reason)), "is being cancelled")
 
 
 @run.command(epilog=IDS)
@@ -290,7 +293,7 @@ def cancel(client: Client, run_id: str, teardown: bool, reason: str, assume_stop
 @format_option
 @on_a_run
 def retry(
-    client: Client,
+    client: api.Client,
     run_id: str,
     everything: bool,  # noqa: FBT001  click gives flags so
     downstream: bool,  # noqa: FBT001
@@ -304,33 +307,37 @@ def retry(
 
     A retry uses the spec with which the run was accepted. After `prime job apply`, --latest uses the new one.
     """
-    body = with_reason({"only_failed": not everything, "assume_stopped": assume_stopped}, reason)
+    body: api.RetryBody = {"only_failed": not everything, "assume_stopped": assume_stopped}
+    body = with_reason(body, reason)
+    if downstream:
+        body["downstream"] = True
     if latest:
         pipelines.only_runs(run_id, "retry --latest")
-        _repeat(client, run_id, body | ({"downstream": True} if downstream else {}), config, param)
+        _repeat(client, run_id, body, config, param)
         return
     if config or param:
         fail("--config and --param need --latest: a retry uses the values of the run", USAGE)
     if pipelines.is_pipeline(run_id):
         if downstream:
             fail("--downstream is for a run: retrying a pipeline always includes what is downstream", USAGE)
-        pipelines.change(client, run_id, "retry", body, "runs again")
+        pipelines.show_change(client.post(("pipelines", run_id, "retry"), body), "runs again")
         return
-    body |= {"downstream": True} if downstream else {}
-    _after(client.post(["runs", run_id, "retry"], body), "runs again")
+    _after(client.post(("runs", run_id, "retry"), body), "runs again")
 
 
-def _repeat(client: Client, run_id: str, body: dict[str, Any], config: tuple[str, ...], param: tuple[str, ...]) -> None:
+def _repeat(
+    client: api.Client, run_id: str, body: api.RetryBody, config: tuple[str, ...], param: tuple[str, ...]
+) -> None:
     from agent.cli.commands.submission import applied_names, config_of, params_of
     from agent.cli.project.unapplied import wait_for_dev
 
     wait_for_dev(client)
     body |= {"latest": True, "params": params_of(param)}
     if config:
-        run = client.get(["runs", run_id])["run"]
-        names = applied_names(client, ["projects", run["project"], "jobs", run["job"]])
+        run = client.get(("runs", run_id))["run"]
+        names = applied_names(client.get(("projects", run["project"], "jobs", run["job"])))
         body["config"] = config_of(config, "--config", names)
-    response = client.post(["runs", run_id, "retry"], body, key=str(uuid.uuid4()))
+    response = client.post(("runs", run_id, "retry"), body, key=str(uuid.uuid4()))
     _after(response, f"runs in place of {response['run']['repeats']}")
 
 
@@ -350,7 +357,7 @@ def _repeat(client: Client, run_id: str, body: dict[str, Any], config: tuple[str
 @format_option
 @on_a_run
 def clear(
-    client: Client,
+    client: api.Client,
     run_id: str | None,
     job: str | None,
     start: str | None,
@@ -372,7 +379,7 @@ def clear(
         fail("expected either the id of a run or --job", USAGE)
     if (job is None) != (start is None) or (job is None and (end or dry_run or project)):
         fail("--job needs --from; --to, --dry-run and --project are only valid with --job", USAGE)
-    body = {
+    body: api.ClearBody = {
         "instances": list(instance),
         "task": task,
         "downstream": downstream,
@@ -382,14 +389,15 @@ def clear(
     body = with_reason(body, reason)
     if run_id is not None:
         pipelines.only_runs(run_id, "clear")
-        _after(client.post(["runs", run_id, "clear"], body), "runs again")
+        _after(client.post(("runs", run_id, "clear"), body), "runs again")
         return
     assert job is not None
-    body |= {"start": start, "end": end, "dry_run": dry_run}
-    formatting.output(client.post(["projects", project_name(project), "jobs", job, "clear"], body), _show_period)
+    assert start is not None
+    period: api.PeriodClearBody = {**body, "start": start, "end": end, "dry_run": dry_run}
+    formatting.output(client.post(("projects", project_name(project), "jobs", job, "clear"), period), _show_period)
 
 
-def _show_period(response: dict[str, Any]) -> None:
+def _show_period(response: api.PeriodClearAnswer) -> None:
     """Print what a clear did, or would do, with the run of each tick."""
     rows = [
         (row["run"], row["scheduled_at"], row["state"], ", ".join(row["instances"]) or None, row["left"])
@@ -403,16 +411,16 @@ def _show_period(response: dict[str, Any]) -> None:
 
 @run.command(epilog=IDS)
 @run_argument
-@click.argument("state", type=click.Choice(["success", "failed"]))
+@click.argument("state", type=click.Choice(MARKED_STATES))
 @click.option("--instance", shell_complete=instances, help="Only this instance. Default: all unfinished ones.")
 @click.option("--reason", default="", help="Why. An ended run can only be marked with it.", metavar="TEXT")
 @assume_stopped_option
 @format_option
 @on_a_run
 def mark(
-    client: Client,
+    client: api.Client,
     run_id: str,
-    state: str,
+    state: Any,
     instance: str | None,
     reason: str,
     assume_stopped: bool,  # noqa: FBT001  click gives flags so
@@ -423,8 +431,8 @@ def mark(
     A successful run with bad data can be marked as failed with --reason, and its downstream ticks become stale.
     """
     pipelines.only_runs(run_id, "mark")
-    body = {"instance": instance, "state": state, "assume_stopped": assume_stopped}
-    response = client.post(["runs", run_id, "mark"], with_reason(body, reason))
+    body: api.MarkBody = {"instance": instance, "state": state, "assume_stopped": assume_stopped}
+    response = client.post(("runs", run_id, "mark"), with_reason(body, reason))
     _after(response, f"has {instance} marked {state}" if instance else f"is marked {state}")
 
 
@@ -433,10 +441,10 @@ def mark(
 @click.argument("text")
 @format_option
 @on_a_run
-def note(client: Client, run_id: str, text: str) -> None:
+def note(client: api.Client, run_id: str, text: str) -> None:
     """Add a note to the audit log of a run. The run can have ended."""
     pipelines.only_runs(run_id, "note")
-    response = client.post(["runs", run_id, "note"], {"note": text})
+    response = client.post(("runs", run_id, "note"), {"note": text})
     formatting.output(response, f"{response['run']['id']} has a new note")
 
 
@@ -445,16 +453,16 @@ def note(client: Client, run_id: str, text: str) -> None:
 @click.argument("against", required=False, shell_complete=run_ids)
 @format_option
 @on_a_run
-def diff(client: Client, run_id: str, against: str | None) -> None:
+def diff(client: api.Client, run_id: str, against: str | None) -> None:
     """Show what differs between a run and another one. Default: the previous run of its job.
 
     Times and ids that differ between any two attempts are left out; -o json includes them.
     """
     pipelines.only_runs(run_id, "diff")
-    formatting.output(client.get(["runs", run_id, "diff"], against=against), _show_diff)
+    formatting.output(client.get(("runs", run_id, "diff"), against=against), _show_diff)
 
 
-def _show_diff(response: dict[str, Any]) -> None:
+def _show_diff(response: api.DiffAnswer) -> None:
     click.echo(f"{response['against']} -> {response['run']}")
     changes = _changes(response["changes"])
     if changes:
@@ -470,7 +478,7 @@ def _show_diff(response: dict[str, Any]) -> None:
         formatting.note(f"note: {part} cannot be compared: {reason}")
 
 
-def _changes(changes: Iterable[dict[str, Any]]) -> list[tuple[Any, ...]]:
+def _changes(changes: Iterable[api.ChangeView]) -> list[tuple[Any, ...]]:
     """Return the rows of a table. A difference that several instances share is one row with their names."""
     rows: dict[tuple[Any, ...], list[str]] = {}
     for change in changes:
@@ -507,14 +515,14 @@ def _split_field(name: str) -> tuple[str, str]:
 @click.option("--attempt", type=click.IntRange(1), help="Number of the attempt. Default: the last one.")
 @format_option
 @on_a_run
-def assets(client: Client, run_id: str, instance: str | None, attempt: int | None) -> None:
+def assets(client: api.Client, run_id: str, instance: str | None, attempt: int | None) -> None:
     """Show what was rendered for an attempt: variables and files, with secrets as ***."""
     pipelines.only_runs(run_id, "assets")
-    response = client.get(["runs", run_id, "assets"], instance=instance, attempt=attempt)
+    response = client.get(("runs", run_id, "assets"), instance=instance, attempt=attempt)
     formatting.output(response, lambda _: _show_assets(response, run_id))
 
 
-def _show_assets(response: dict[str, Any], run_id: str) -> None:
+def _show_assets(response: api.AssetsAnswer, run_id: str) -> None:
     if not response["assets"]:
         formatting.note(f"nothing was rendered, as there was no attempt; `prime run explain {run_id}` shows why")
     shown: dict[tuple[str, str | None], str] = {}  # (path, text) -> the first instance that has it
@@ -541,12 +549,12 @@ def _show_assets(response: dict[str, Any], run_id: str) -> None:
 @click.option("--attempt", type=click.IntRange(1), help="Number of the attempt. Default: the last one.")
 @format_option
 @on_a_run
-def outputs(client: Client, run_id: str, instance: str | None, attempt: int | None) -> None:
+def outputs(client: api.Client, run_id: str, instance: str | None, attempt: int | None) -> None:
     """Show the outputs of successful attempts, which later instances can use as .tasks.NAME.outputs.KEY."""
-    formatting.output(client.get(["runs", run_id, "outputs"], instance=instance, attempt=attempt), _show_outputs)
+    formatting.output(client.get(("runs", run_id, "outputs"), instance=instance, attempt=attempt), _show_outputs)
 
 
-def _show_outputs(response: dict[str, Any]) -> None:
+def _show_outputs(response: api.OutputsAnswer) -> None:
     rows = [
         (
             attempt_outputs["instance"],
@@ -569,15 +577,15 @@ def _show_outputs(response: dict[str, Any]) -> None:
 @run_argument
 @format_option
 @on_a_run
-def explain(client: Client, run_id: str) -> None:
+def explain(client: api.Client, run_id: str) -> None:
     """Explain the state of a run or a pipeline: what each instance waits for, since when and until when."""
     if pipelines.is_pipeline(run_id):
         pipelines.explain(client, run_id)
         return
-    formatting.output(client.get(["runs", run_id, "explain"]), lambda response: _show_explained(response, run_id))
+    formatting.output(client.get(("runs", run_id, "explain")), lambda response: _show_explained(response, run_id))
 
 
-def _show_explained(response: dict[str, Any], run_id: str) -> None:
+def _show_explained(response: api.ExplainAnswer, run_id: str) -> None:
     show_outlook(response.get("outlook"))  # older agents send none
     if trigger := response.get("trigger"):
         click.echo(f"started by {formatting.cell(trigger)}")
@@ -599,7 +607,7 @@ def _show_explained(response: dict[str, Any], run_id: str) -> None:
 @run_argument
 @format_option
 @on_a_run
-def wait(client: Client, run_id: str) -> None:
+def wait(client: api.Client, run_id: str) -> None:
     """Wait for the end of a run or a pipeline. The exit code is its result."""
     from agent.cli.commands.follow import end, wait_for_run
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
@@ -26,7 +26,7 @@ from agent.cli.lazy import Command, LazyGroup
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
 BATCH: Final = 1000  # jobs in one request
 PAGE_MAX: Final = 1000  # schedules in one response
@@ -49,21 +49,21 @@ def schedule() -> None:
 )
 @list_format_option
 @online
-def list_schedules(client: Client, due: str | None, limit: int, **selection: str | None) -> None:
+def list_schedules(client: api.Client, due: str | None, limit: int, **selection: Any) -> None:
     """List schedules with their state, last tick and next tick.
 
     LATE says since when a due tick waits for its run.
     """
     within_s = _seconds(due) if due is not None else None
-    found: list[dict[str, Any]] = []
+    found: list[api.ScheduleView] = []
     cursor: str | None = ""
     while cursor is not None and (len(found) < limit or due is not None):
         size = PAGE_MAX if due is not None else min(PAGE_MAX, limit - len(found))
-        response = client.get(["schedules"], **selection, due_within=within_s, limit=size, cursor=cursor or None)
+        response = client.get(("schedules",), **selection, due_within=within_s, limit=size, cursor=cursor or None)
         found += response["schedules"]
         cursor = response["next_cursor"]
     if due is not None:
-        found.sort(key=lambda one: datetime.fromisoformat(one["due_tick"] or one["next_tick"]))
+        found.sort(key=lambda one: datetime.fromisoformat(one["due_tick"] or str(one["next_tick"])))
     filtered = bool(due or any(selection.values()))
     formatting.output(
         {"schedules": found[:limit]},
@@ -71,7 +71,7 @@ def list_schedules(client: Client, due: str | None, limit: int, **selection: str
     )
 
 
-def _show_schedules(found: list[dict[str, Any]], limit: int, *, filtered: bool, more: bool) -> None:
+def _show_schedules(found: list[api.ScheduleView], limit: int, *, filtered: bool, more: bool) -> None:
     formatting.table(["JOB", "STATE", "LAST TICK", "NEXT TICK", "LATE", "REASON"], map(_row, found[:limit]))
     if not found:
         formatting.note("no schedules match" if filtered else "no applied job has a schedule")
@@ -95,19 +95,18 @@ def _seconds(due: str) -> float:
     return seconds
 
 
-def _row(status: Mapping[str, Any]) -> list[object]:
+def _row(status: api.ScheduleView) -> list[object]:
     job = f"{status['project']}/{status['job']}"
     return [job, status["state"], status["last_tick"], next_of(status), _late(status), reason_of(status) or None]
 
 
-def next_of(status: Mapping[str, Any]) -> str | None:
+def next_of(status: api.ScheduleView) -> str | None:
     """Return the next tick of a schedule, or `after JOB` if the job has `schedule.after`."""
-    interval: str = status["interval"]
-    next_tick: str | None = status["next_tick"]
-    return interval if status["state"] == "enabled" and interval.startswith("after ") else next_tick
+    follows = status["state"] == "enabled" and status["interval"].startswith("after ")
+    return status["interval"] if follows else status["next_tick"]
 
 
-def _late(status: Mapping[str, Any]) -> str | None:
+def _late(status: api.ScheduleView) -> str | None:
     from datetime import timedelta
 
     from agent.jobspec.timing import duration
@@ -115,19 +114,19 @@ def _late(status: Mapping[str, Any]) -> str | None:
     return duration.format(timedelta(seconds=int(status["late_s"]))) if status["late_s"] >= 1 else None
 
 
-def reason_of(status: Mapping[str, Any]) -> str:
+def reason_of(status: api.ScheduleView) -> str:
     """Return why a schedule is disabled, or why it gives no run; else ""."""
     if status["reason"] == "disabled":
         return f"{status['message']} ({status['disabled_by']}, {formatting.cell(status['disabled_at'])})"
     if status["reason"] == "not_taken_over":
         return "another scheduler runs it" + (f": {status['message']}" if status["message"] else "")
-    return str(status["message"])
+    return status["message"]
 
 
 # -- of `prime job` ----------------------------------------------------------------------------------------------------
 
 
-def show_ticks(response: dict[str, Any]) -> None:
+def show_ticks(response: api.TicksAnswer) -> None:
     """Print the newest ticks of a job with their runs, or why they have none, and the next ticks."""
     rows = [
         (
@@ -165,20 +164,20 @@ def show_ticks(response: dict[str, Any]) -> None:
 @project_option
 @format_option
 @online
-def tick_record(client: Client, name: str, limit: int, project: str | None, **period: str | None) -> None:
+def tick_record(client: api.Client, name: str, limit: int, project: str | None, **period: str | None) -> None:
     """Show whether the data of each past tick of JOB is there, newest first.
 
     Successive ticks with the same state are one line. The result of a tick is kept longer than its run.
     """
     times = period_of_ticks(**period)
-    response = client.get(["projects", project_name(project), "jobs", name, "record"], **times, limit=limit)
+    response = client.get(("projects", project_name(project), "jobs", name, "record"), **times, limit=limit)
     formatting.output(response, _show_record)
 
 
-def _show_record(response: dict[str, Any]) -> None:
+def _show_record(response: api.RecordAnswer) -> None:
     rows = []
     for each in response["ranges"]:
-        flags = [flag for flag in ("stale", "dismissed") if each[flag]]
+        flags = ["stale"] * each["stale"] + ["dismissed"] * each["dismissed"]
         rows.append((_ticks_of(each), ", ".join((each["state"], *flags)), each["run"], each["why"] or None))
     formatting.table(["TICKS", "STATE", "RUN", "WHY"], rows)
     if not rows:
@@ -193,7 +192,7 @@ def _show_record(response: dict[str, Any]) -> None:
         formatting.note(f"until {formatting.cell(old['until'])} the schedule {had}")
 
 
-def _ticks_of(tick: Mapping[str, Any]) -> str:
+def _ticks_of(tick: api.TickView | api.TickRangeView) -> str:
     first, last = formatting.cell(tick["first"]), formatting.cell(tick["last"])
     return first if tick["count"] == 1 else f"{first} to {last} ({tick['count']})"
 
@@ -204,10 +203,12 @@ def _ticks_of(tick: Mapping[str, Any]) -> str:
 @click.option("--namespace", help="With --all: only jobs of this namespace.")
 @project_option
 @online
-def enable(client: Client, names: tuple[str, ...], every: bool, namespace: str | None, project: str | None) -> None:  # noqa: FBT001
+def enable(client: api.Client, names: tuple[str, ...], every: bool, namespace: str | None, project: str | None) -> None:  # noqa: FBT001
     """Let the schedules of jobs run. It also takes jobs over from another scheduler, from their next tick on."""
     project = project_name(project)
-    _change(client, project, "enable", _selected(client, project, names, namespace, every=every), {})
+    url: Final = ("projects", project, "schedules", "enable")
+    names = _selected(client, project, names, namespace, every=every)
+    _change("enable", names, lambda jobs: client.post(url, {"jobs": jobs}))
 
 
 @click.command(cls=Command)
@@ -219,7 +220,7 @@ def enable(client: Client, names: tuple[str, ...], every: bool, namespace: str |
 @project_option
 @online
 def disable(
-    client: Client,
+    client: api.Client,
     names: tuple[str, ...],
     reason: str,
     external: bool,  # noqa: FBT001
@@ -230,26 +231,29 @@ def disable(
     """Stop the schedules of jobs. Their runs go on, and manual runs and replays can still be started."""
     project = project_name(project)
     names = _selected(client, project, names, namespace, every=every)
-    more = {"external": True} if external else {}
-    _change(client, project, "disable", names, {"reason": reason, **more})
+    url: Final = ("projects", project, "schedules", "disable")
+    body: api.DisableBody = {"jobs": (), "reason": reason}
+    if external:
+        body["external"] = True
+    _change("disable", names, lambda jobs: client.post(url, {**body, "jobs": jobs}))
 
 
 def _selected(
-    client: Client, project: str, names: tuple[str, ...], namespace: str | None, *, every: bool
+    client: api.Client, project: str, names: tuple[str, ...], namespace: str | None, *, every: bool
 ) -> tuple[str, ...]:
     """Return the named jobs, or with --all those that have a schedule. Exits with code 2 if neither is given."""
     if every == bool(names) or (namespace is not None and not every):
         fail("expected either the names of jobs or --all, which --namespace can restrict", USAGE)
     if names:
         return names
-    jobs = client.get(["projects", project, "jobs"], namespace=namespace)["jobs"]
+    jobs = client.get(("projects", project, "jobs"), namespace=namespace)["jobs"]
     return tuple(job["name"] for job in jobs if job["interval"])
 
 
-def _change(client: Client, project: str, verb: str, names: Iterable[str], more: Mapping[str, object]) -> None:
-    names, changed = list(names), []
+def _change(verb: str, names: Sequence[str], send: Callable[[Sequence[str]], api.AppliedView]) -> None:
+    changed = []
     for first in range(0, len(names), BATCH):
-        response = client.post(["projects", project, "schedules", verb], {"jobs": names[first : first + BATCH], **more})
+        response = send(names[first : first + BATCH])
         show_applied(response)
         changed += response["names"]
     click.echo(f"{verb}d {count(len(changed), 'schedule')}" + (f": {listed(changed)}" if changed else ""))
@@ -260,7 +264,7 @@ def _change(client: Client, project: str, verb: str, names: Iterable[str], more:
 @click.argument("new")
 @project_option
 @online
-def rename(client: Client, old: str, new: str, project: str | None) -> None:
+def rename(client: api.Client, old: str, new: str, project: str | None) -> None:
     """Give an applied job another name. Its schedule continues; its earlier runs keep the old name."""
-    show_applied(client.post(["projects", project_name(project), "jobs", old, "rename"], {"name": new}))
+    show_applied(client.post(("projects", project_name(project), "jobs", old, "rename"), {"name": new}))
     click.echo(f"renamed {old} to {new}")

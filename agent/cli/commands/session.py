@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -11,7 +11,7 @@ from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
 
 @click.group(cls=LazyGroup)
@@ -24,15 +24,15 @@ def session() -> None:
 @click.option("--limit", type=click.IntRange(1, 10_000), default=200, show_default=True, help="Most sessions to list.")
 @list_format_option
 @online
-def list_sessions(client: Client, name: str | None, limit: int) -> None:
+def list_sessions(client: api.Client, name: str | None, limit: int) -> None:
     """List the sessions, the newest first, with the grants that they have now."""
-    response = client.get(["sessions"], name=name, limit=limit)
+    response = client.get(("sessions",), name=name, limit=limit)
     formatting.output(response, _show_sessions)
     if response["total"] > limit:
         formatting.note(f"note: {limit} of {response['total']} sessions; use --name or --limit for the others")
 
 
-def _show_sessions(response: dict[str, Any]) -> None:
+def _show_sessions(response: api.SessionsAnswer) -> None:
     rows = [
         (one["id"], one["name"], ",".join(one["grants"]), one["created_at"], one["expires_at"])
         for one in response["sessions"]
@@ -43,9 +43,9 @@ def _show_sessions(response: dict[str, Any]) -> None:
 @session.command()
 @click.argument("who", metavar="NAME|SESSION")
 @online
-def delete(client: Client, who: str) -> None:
+def delete(client: api.Client, who: str) -> None:
     """End all sessions of a person, or one session.
 
     The person can sign in again, unless the provider or the access file prevents it.
     """
-    click.echo(f"deleted {count(len(client.delete(['sessions'], who=who)['names']), 'session')}")
+    click.echo(f"deleted {count(len(client.delete(('sessions',), who=who)['names']), 'session')}")

@@ -12,16 +12,19 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import click
 
 from agent.cli.common import USAGE, fail, read_clock, show_applied
-from agent.cli.project.apply import post_jobs
 from agent.cli.terminal import formatting
 from agent.client_errors import Unreachable
 
 if TYPE_CHECKING:
-    from agent.client import ApiPath, Client
+    from agent.cli import api
     from agent.jobspec.render.config_names import ConfigNames
     from agent.jobspec.timing.window import Interval
 
 F = TypeVar("F", bound=Callable[..., Any])
+Accepted = TypeVar(
+    "Accepted",
+    bound="api.AcceptedAnswer | api.AcceptedPipelineAnswer | api.AcceptedReplayAnswer | api.StartedRepairAnswer",
+)
 KEY_CHARACTERS_MAX: Final = 256
 PAIR: Final = re.compile(r",(?=\s*[A-Za-z_][A-Za-z0-9_.\-]*=)")  # a comma before the next NAME=
 
@@ -89,16 +92,14 @@ def data_of(since: str | None, until: str | None, assets: tuple[str, ...]) -> di
     return body
 
 
-def submit_once(
-    client: Client, url: ApiPath, body: dict[str, Any], request_id: str | None, kind: str = "run"
-) -> dict[str, Any]:
+def submit_once(send: Callable[[str], Accepted], request_id: str | None, kind: str = "run") -> Accepted:
     """Submit a run, pipeline or replay, and print its warnings and notes. A repeated request returns the same one (P2).
 
-    kind: what is submitted, for the note that it exists already.
+    send: posts the request with an idempotency key. kind: what is submitted, for the note that it exists already.
     """
     key = _request_key(request_id)
     try:
-        response = post_jobs(client, url, body, key=key)
+        response = send(key)
     except Unreachable as error:
         if request_id is None:
             raise Unreachable(f"{error}. To retry without running it twice, add --request-id {key}") from error
@@ -118,12 +119,11 @@ def _request_key(request_id: str | None) -> str:
     return request_id
 
 
-def applied_names(client: Client, job_url: ApiPath) -> ConfigNames:
+def applied_names(job: api.JobDetailView) -> ConfigNames:
     """Return the names by which a run can override the config of an applied job."""
     from agent.jobspec.render.config_names import ConfigNames, reads_more
 
-    job = client.get(job_url)
-    if "config_names" not in job:  # an agent of 0.1.0
+    if "config_names" not in {*job}:  # an agent of 0.1.0
         return ConfigNames(frozenset(job["spec"]["task"]["config"]), None)
     more = any(reads_more(task["name"]) for task in job["spec"].get("steps") or [job["spec"]["task"]])
     return ConfigNames(frozenset(job["config_names"]), frozenset(job["variables"]), more)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -13,9 +13,9 @@ from agent.cli.terminal import formatting
 from agent.util.table_names import short_name
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
-Json = Mapping[str, Any]
+    Table = api.TableView | api.TableAnswer
 
 PAGE: Final = 500
 NAMES_MAX: Final = 3  # jobs in a cell
@@ -36,16 +36,23 @@ def table() -> None:
 @list_format_option
 @online
 def list_tables(
-    client: Client, words: Sequence[str], project: str | None, namespace: str | None, limit: int, *, problems: bool
+    client: api.Client, words: Sequence[str], project: str | None, namespace: str | None, limit: int, *, problems: bool
 ) -> None:
     """List tables with the end of their complete data. With words, only those that have all of them in their name."""
     project = _project(project)
-    query = {"project": project, "namespace": namespace, "search": " ".join(words), "only_problems": problems}
-    response = client.get(["tables"], limit=min(limit, PAGE), **query)
-    tables = list(response["tables"])
-    while response["next_cursor"] and len(tables) < limit:
-        response = client.get(["tables"], limit=min(limit - len(tables), PAGE), cursor=response["next_cursor"], **query)
+    query: api.ListTablesQuery = {
+        "project": project,
+        "namespace": namespace,
+        "search": " ".join(words),
+        "only_problems": problems,
+    }
+    tables: list[api.TableView] = []
+    while len(tables) < limit:
+        response = client.get(("tables",), **query | {"limit": min(limit - len(tables), PAGE)})
         tables += response["tables"]
+        query["cursor"] = response["next_cursor"]
+        if not query["cursor"]:
+            break
     formatting.output({**response, "tables": tables}, lambda _: _show_list(tables, project))
     if response["next_cursor"]:
         formatting.note("there are more tables; raise --limit, or name a word of those that you want")
@@ -56,10 +63,10 @@ def list_tables(
 @click.option("-p", "--project", help=f"The project of a NAME without ://. {_PROJECT}")
 @format_option
 @online
-def show(client: Client, name: str, project: str | None) -> None:
+def show(client: api.Client, name: str, project: str | None) -> None:
     """Show a table with the tables directly above and below it, and its last 20 ticks."""
     project = _project(project)
-    formatting.output(client.get(["table"], name=name, project=project), lambda found: _show_table(found, project))
+    formatting.output(client.get(("table",), name=name, project=project), lambda found: _show_table(found, project))
 
 
 def _project(name: str | None) -> str | None:
@@ -69,7 +76,7 @@ def _project(name: str | None) -> str | None:
 class _Names:
     """The names of tables and jobs, without the project that the user has chosen, or that all jobs have."""
 
-    def __init__(self, tables: Iterable[Json], project: str | None) -> None:
+    def __init__(self, tables: Iterable[Table], project: str | None) -> None:
         projects = {key.partition("/")[0] for one in tables for key in (*one["writers"], *one["readers"])}
         self._project = project or (projects.pop() if len(projects) == 1 else "")
 
@@ -81,20 +88,19 @@ class _Names:
         return ", ".join(shown) + (f" and {len(keys) - len(shown)} more" if len(keys) > len(shown) else "") or None
 
 
-def _state(one: Json) -> str:
-    return "missing" if one["state"] == "open" else str(one["state"])
+def _state(one: Table | api.TableLinkView) -> str:
+    return "missing" if one["state"] == "open" else one["state"]
 
 
-def _through(one: Json) -> str | None:
-    end: str | None = one["complete_day"] or one["complete_until"] or one["complete_through"]
-    return end
+def _through(one: Table) -> str | None:
+    return one["complete_day"] or one["complete_until"] or one["complete_through"]
 
 
-def _rows(one: Json) -> str | None:
+def _rows(one: Table | api.TableTickView) -> str | None:
     return None if one["rows"] is None else f"{one['rows']:,}"
 
 
-def _show_list(tables: Sequence[Json], project: str | None) -> None:
+def _show_list(tables: Sequence[api.TableView], project: str | None) -> None:
     names = _Names(tables, project)
     rows = [
         (
@@ -110,7 +116,7 @@ def _show_list(tables: Sequence[Json], project: str | None) -> None:
     formatting.table(["TABLE", "WRITER", "STATE", "COMPLETE THROUGH", "ROWS", "READERS"], rows)
 
 
-def _show_table(found: Json, project: str | None) -> None:
+def _show_table(found: api.TableAnswer, project: str | None) -> None:
     names, model = _Names([found], project), found["model"]
     facts = {
         "table": found["name"],
@@ -137,12 +143,12 @@ def _show_table(found: Json, project: str | None) -> None:
             formatting.note(f"\n`prime problems --job {job['job']}` shows the cause and what repairs it")
 
 
-def _neighbours(tables: Sequence[str], links: Sequence[Json], names: _Names) -> str | None:
+def _neighbours(tables: Sequence[str], links: Sequence[api.TableLinkView], names: _Names) -> str | None:
     states = {link["table"]: f" ({_state(link)})" for link in links if link["state"] in ("open", "stale")}
     return ", ".join(names.table(name) + states.get(name, "") for name in tables) or None
 
 
-def _show_ticks(ticks: Sequence[Json], names: _Names) -> None:
+def _show_ticks(ticks: Sequence[api.TableTickView], names: _Names) -> None:
     several = len({tick["job"] for tick in ticks}) > 1
     rows = [
         (

@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
+from agent.cli.api_choices import ROLES
 from agent.cli.common import USAGE, fail, format_option, list_format_option, online, show_applied
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
-ROLES: Final = ("viewer", "operator", "user", "admin")
 FILE: Final = click.Path(dir_okay=False, path_type=Path)
 
 
@@ -40,18 +40,18 @@ def token() -> None:
 @format_option
 @online
 def new(
-    client: Client, name: str, role: str | None, grants: tuple[str, ...], expires: str | None, out: Path | None
+    client: api.Client, name: str, role: api.Role | None, grants: tuple[str, ...], expires: str | None, out: Path | None
 ) -> None:
     """Create a token. It is shown only once, because only a hash of it is stored."""
     if role is None and not grants:
         fail("a token needs --role ROLE or --grant ROLE@PROJECT/NAMESPACE", USAGE)
-    sent: dict[str, Any] = {"name": name, "role": role, "expires_in": None if expires is None else _seconds(expires)}
+    sent: api.TokenBody = {"name": name, "role": role, "expires_in": None if expires is None else _seconds(expires)}
     if grants:  # older agents refuse the key
         sent["grants"] = grants
     if out is not None:
         _reserve(out)
     try:
-        response = client.post(["tokens"], sent)
+        response = client.post(("tokens",), sent)
     except BaseException:
         if out is not None:
             out.unlink()
@@ -70,12 +70,12 @@ def new(
 @token.command("list")
 @list_format_option
 @online
-def list_tokens(client: Client) -> None:
+def list_tokens(client: api.Client) -> None:
     """List all tokens by name. Only the last characters of a token are shown."""
-    formatting.output(client.get(["tokens"]), _show_tokens)
+    formatting.output(client.get(("tokens",)), _show_tokens)
 
 
-def _show_tokens(response: dict[str, Any]) -> None:
+def _show_tokens(response: api.TokensAnswer) -> None:
     rows = [
         (
             token["name"],
@@ -91,16 +91,16 @@ def _show_tokens(response: dict[str, Any]) -> None:
     formatting.table(["TOKEN", "ROLE", "ENDS IN", "CREATED", "BY", "UNTIL", "GRANTS"], rows)
 
 
-def _grants(token: dict[str, Any]) -> str:
+def _grants(token: api.TokenView | api.NewTokenAnswer) -> str:
     return ",".join(token.get("grants") or [f"{token['role']}@*"])  # older agents send no grants
 
 
 @token.command()
 @click.argument("name")
 @online
-def delete(client: Client, name: str) -> None:
+def delete(client: api.Client, name: str) -> None:
     """Delete a token. Requests with it are refused from then on."""
-    client.delete(["tokens", name])
+    client.delete(("tokens", name))
     click.echo(f"deleted {name}")
 
 

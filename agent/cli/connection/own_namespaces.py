@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING, Final
 from agent.client_errors import Refused
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
 
 WRITERS: Final = frozenset({"user", "admin"})
 
 Own = frozenset[str] | None  # None = the whole project
 
 
-def own_namespaces(client: Client, project: str) -> Own:
+def own_namespaces(client: api.Client, project: str) -> Own:
     """Return the namespaces of a project that the caller may change, or else those that it may read.
 
     Without any it returns None, so that the agent refuses the first request and names the missing grant.
@@ -29,10 +29,10 @@ def own_namespaces(client: Client, project: str) -> Own:
     return frozenset(names) if names and "" not in names else None
 
 
-def _grants(client: Client) -> list[str]:
+def _grants(client: api.Client) -> list[str]:
     """Return the caller's grants. Agents of 0.4.0 send none, and those of 0.1.0 lack the route."""
     try:
-        return list(client.get(["me"]).get("grants", ()))
+        return list(client.get(("me",)).get("grants", ()))
     except Refused as error:
         if error.status != 404:
             raise

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Container, Sequence
-from functools import partial
+from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from agent.cli.common import count, listed, problem_view, show_applied
 from agent.cli.project.environment import refuse_other, show_unexpanded
@@ -17,18 +16,19 @@ from agent.client_errors import Refused
 from agent.project.requests import APPLY_S, EXECUTABLE, JOBS_MAX, archives_of, job_body, send_jobs
 
 if TYPE_CHECKING:
+    from agent.cli import api
     from agent.cli.connection.own_namespaces import Own
     from agent.cli.project.job_selection import Selection
-    from agent.client import ApiPath, Client
     from agent.jobspec.jobspec import JobSpec
     from agent.project.folder import Folder, FolderJob
     from agent.project.sent_files import Packed
 
+T = TypeVar("T")
 APPLY_BATCH_BYTES: Final = 24 * 1024 * 1024  # size of one request
 ARCHIVES_BATCH_BYTES: Final = 40 * 1024 * 1024  # in addition, if the agent lacks all of them
 
 
-def apply_jobs(client: Client, selection: Selection, *, move: bool = False) -> list[dict[str, Any]]:
+def apply_jobs(client: api.Client, selection: Selection, *, move: bool = False) -> list[api.JobsAppliedView]:
     """Send jobs, by namespace, and return the responses. Raises Refused, with advice if a plugin is not applied yet.
 
     move: let them come from other namespaces.
@@ -38,15 +38,12 @@ def apply_jobs(client: Client, selection: Selection, *, move: bool = False) -> l
     folder, jobs = selection.folder, selection.jobs
     assert folder.project is not None
     refuse_unapplied(client, folder.project.name, folder, jobs)
-    requests = [
-        (["projects", folder.project.name, "namespaces", name, "jobs"], batch)
-        for name, batch in batches_of(jobs, selection.unchanged)
-    ]
+    requests = batches_of(jobs, selection.unchanged)
     responses = []
     with Progress("applying jobs", len(jobs)) as progress:
-        for number, (url, batch) in enumerate(requests, 1):
+        for number, (_namespace, batch) in enumerate(requests, 1):
             try:
-                responses += _apply_batch(client, url, batch, selection, {"move": True} if move else {})
+                responses += _apply_batch(client, batch, selection, {"move": True} if move else {})
             except Refused as error:
                 whole = _with_other_problems(error, client, requests[number:], selection)
                 raise _with_advice(whole, client, folder, selection.changed) from error
@@ -56,39 +53,42 @@ def apply_jobs(client: Client, selection: Selection, *, move: bool = False) -> l
 
 
 def _apply_batch(
-    client: Client, url: ApiPath, jobs: Sequence[FolderJob], selection: Selection, options: dict[str, Any]
-) -> list[dict[str, Any]]:
+    client: api.Client, jobs: Sequence[FolderJob], selection: Selection, options: dict[str, bool]
+) -> list[api.JobsAppliedView]:
     """Apply the jobs of one request, and return its response. If unchanged ones have changed meanwhile, send all."""
     found = [selection.unchanged[job.file.path] for job in jobs if job.file.path in selection.unchanged]
-    body = {"specs": _specs(jobs, selection), **options}
     if not found:
-        return [post_jobs(client, url, body, read_s=APPLY_S)]
+        return [_post(client, jobs, selection, options)]
     try:
         unchanged = {job["name"]: job["digest"] for job in found}
-        response = post_jobs(client, url, {**body, "unchanged": unchanged}, read_s=APPLY_S)
+        response = _post(client, jobs, selection, {**options, "unchanged": unchanged})
     except Refused as error:
         if error.code != "jobs_changed":
             raise
-        return [
-            post_jobs(client, url, {"specs": list(map(job_body, batch)), **options}, read_s=APPLY_S)
-            for _namespace, batch in batches_of(jobs)
-        ]
-    names = list(map(selection.name_of, jobs))  # in the order of the folder
-    return [{**response, "jobs": names, "skipped": list(unchanged)}]
+        for job in jobs:
+            selection.unchanged.pop(job.file.path, None)
+        return [_post(client, batch, selection, options) for _namespace, batch in batches_of(jobs)]
+    return [{**response, "jobs": list(map(selection.name_of, jobs))}]  # in the order of the folder
 
 
-def skipped_job_notes(responses: Sequence[dict[str, Any]]) -> list[str]:
+def skipped_job_notes(responses: Sequence[api.JobsAppliedView], selection: Selection) -> list[str]:
     """Return a note that names the stored jobs, if others were skipped as unchanged."""
-    skipped = {name for response in responses for name in response.get("skipped", ())}
+    skipped = {job["name"] for job in selection.unchanged.values()}
     stored = [name for response in responses for name in response["jobs"] if name not in skipped]
     return [f"skipped {count(len(skipped), 'unchanged job')}; stored {listed(stored) or 'none'}"] if skipped else []
 
 
-def _specs(jobs: Sequence[FolderJob], selection: Selection) -> list[dict[str, Any]]:
-    return [job_body(job) for job in jobs if job.file.path not in selection.unchanged]
+def _post(
+    client: api.Client, jobs: Sequence[FolderJob], selection: Selection, options: Mapping[str, object]
+) -> api.JobsAppliedView:
+    """Send the changed ones among some jobs of one namespace."""
+    assert selection.folder.project is not None
+    url: Final = ("projects", selection.folder.project.name, "namespaces", jobs[0].namespace, "jobs")
+    specs = [job_body(job) for job in jobs if job.file.path not in selection.unchanged]
+    return post_jobs(lambda body: client.post(url, body, read_s=APPLY_S), {"specs": specs, **options})
 
 
-def _add_input_warnings(responses: Sequence[dict[str, Any]], selection: Selection) -> None:
+def _add_input_warnings(responses: Sequence[api.JobsAppliedView], selection: Selection) -> None:
     """Add the warnings about missing files to the last response. An agent cannot see the folder."""
     from agent.project.checks.task_inputs import has_loose_checks, input_warnings
 
@@ -98,7 +98,7 @@ def _add_input_warnings(responses: Sequence[dict[str, Any]], selection: Selectio
             responses[-1]["warnings"] += map(problem_view, input_warnings(selection.folder, job, job.file.parsed))
 
 
-def drop_settled_warnings(responses: Sequence[dict[str, Any]], folder: Folder, jobs: Sequence[FolderJob]) -> None:
+def drop_settled_warnings(responses: Sequence[api.JobsAppliedView], folder: Folder, jobs: Sequence[FolderJob]) -> None:
     """Remove warnings about dependencies on jobs that a later response reports as applied.
 
     responses: all responses of one command, in order. An agent warns about jobs that are not applied at that moment.
@@ -117,25 +117,22 @@ def drop_settled_warnings(responses: Sequence[dict[str, Any]], folder: Folder, j
 
 
 def _with_other_problems(
-    error: Refused, client: Client, requests: Sequence[tuple[ApiPath, list[FolderJob]]], selection: Selection
+    error: Refused, client: api.Client, requests: Sequence[tuple[str, list[FolderJob]]], selection: Selection
 ) -> Refused:
     """Return the refusal with the problems of all jobs that were not sent yet. A dry run finds them, applying none."""
     problems = list(error.problems)
-    for url, batch in requests if problems else ():
+    for _namespace, batch in requests if problems else ():
         try:
-            post_jobs(client, url, {"specs": _specs(batch, selection), "dry_run": True}, read_s=APPLY_S)
+            _post(client, batch, selection, {"dry_run": True})
         except Refused as other:
             problems += other.problems
     return Refused(error.status, error.code, error.detail, problems)
 
 
-def post_jobs(
-    client: Client, url: ApiPath, body: dict[str, Any], *, key: str = "", read_s: float | None = None
-) -> dict[str, Any]:
-    """POST a body with jobs. An agent of an older release, as during an upgrade, gets them without execute bits."""
-    post = partial(client.post, url, key=key, read_s=read_s)
+def post_jobs(post: Callable[[Any], T], body: dict[str, Any]) -> T:
+    """Send a body with jobs. An agent of an older release, as during an upgrade, gets them without execute bits."""
     try:
-        response: dict[str, Any] = send_jobs(post, body)
+        response = send_jobs(post, body)
     except Refused as error:
         if error.code != "invalid" or f"`{EXECUTABLE}`" not in error.detail:
             raise
@@ -144,6 +141,15 @@ def post_jobs(
         response = send_jobs(post, body)
         formatting.note("note: this agent is older than the command; the assets lose their execute bits")
     return response
+
+
+def plan_jobs(
+    client: api.Client, project: str, jobs: Sequence[FolderJob], settings: Mapping[str, object]
+) -> list[api.PlannedJobView]:
+    """Return what an apply would change about some jobs of one namespace, in a project with these settings."""
+    url: Final = ("projects", project, "namespaces", jobs[0].namespace, "plan")
+    specs = list(map(job_body, jobs))
+    return post_jobs(lambda body: client.post(url, body, read_s=APPLY_S), {"specs": specs, **settings})["jobs"]
 
 
 def batches_of(jobs: Sequence[FolderJob], unsent: Container[str] = ()) -> list[tuple[str, list[FolderJob]]]:
@@ -189,12 +195,12 @@ def _share(archive: Packed) -> float:
     )
 
 
-def _with_advice(error: Refused, client: Client, folder: Folder, jobs: Sequence[FolderJob]) -> Refused:
+def _with_advice(error: Refused, client: api.Client, folder: Folder, jobs: Sequence[FolderJob]) -> Refused:
     """Return the refusal, with advice at each plugin that the folder has but the project does not have yet."""
     if not error.problems:
         return error
     assert folder.project is not None
-    applied = client.get(["projects", folder.project.name, "plugins"])["plugins"]
+    applied = client.get(("projects", folder.project.name, "plugins"))["plugins"]
     missing = folder.plugins.keys() - {plugin["name"] for plugin in applied}
     positions = {position for position, plugin in _plugins_named(jobs).items() if plugin in missing}
     remedy = "; it is in plugins/: run `prime plugin apply` first"
@@ -242,7 +248,7 @@ def _names_by_position(
     return named
 
 
-def removed_job_notes(client: Client, selection: Selection, where: Path, applied: Sequence[str]) -> list[str]:
+def removed_job_notes(client: api.Client, selection: Selection, where: Path, applied: Sequence[str]) -> list[str]:
     """Return notes about applied jobs that are no longer in the folder, one note per namespace.
 
     Covers the namespaces whose folder is completely below `where`. applied: the names that were applied just now.
@@ -256,7 +262,7 @@ def removed_job_notes(client: Client, selection: Selection, where: Path, applied
     ]
 
 
-def unapplied_match_notes(client: Client, selection: Selection) -> list[str]:
+def unapplied_match_notes(client: api.Client, selection: Selection) -> list[str]:
     """Return a note for each job outside the applied path that does not wait yet for a job that its pattern matches."""
     folder, notes = selection.folder, []
     assert folder.project is not None
@@ -266,7 +272,7 @@ def unapplied_match_notes(client: Client, selection: Selection) -> list[str]:
         if file.path in paths or changed.isdisjoint(file.matches) or (job := file.parsed.job) is None:
             continue
         try:
-            applied = client.get(["projects", folder.project.name, "jobs", job.name])["spec"]["dependencies"]
+            applied = client.get(("projects", folder.project.name, "jobs", job.name))["spec"]["dependencies"]
         except Refused as error:
             if error.status not in (HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND):
                 raise
@@ -276,7 +282,7 @@ def unapplied_match_notes(client: Client, selection: Selection) -> list[str]:
     return notes
 
 
-def missing_jobs(client: Client, selection: Selection, where: Path, names: Collection[str]) -> dict[str, list[str]]:
+def missing_jobs(client: api.Client, selection: Selection, where: Path, names: Collection[str]) -> dict[str, list[str]]:
     """Return the applied jobs that the folder does not have, by namespace.
 
     Covers the caller's namespaces whose folder exists and is completely below `where`.
@@ -292,7 +298,7 @@ def missing_jobs(client: Client, selection: Selection, where: Path, names: Colle
         if own is None or namespace.name in own
     ]
     try:
-        jobs = client.get(["projects", folder.project.name, "jobs"])["jobs"] if whole else []
+        jobs = client.get(("projects", folder.project.name, "jobs"))["jobs"] if whole else []
     except Refused as error:
         if error.code != "unknown_project":
             raise
@@ -308,7 +314,7 @@ def _is_below(folder: Path, where: Path) -> bool:
     return folder.resolve().is_relative_to(where.resolve()) and folder.is_dir()
 
 
-def apply_project(client: Client, folder: Folder, own: Own = None, *, switch: bool = False) -> list[Change]:
+def apply_project(client: api.Client, folder: Folder, own: Own = None, *, switch: bool = False) -> list[Change]:
     """Send the settings in optimus.yaml to the agent, and return those that have changed.
 
     They are printed at once, because they stay changed if the rest of the command fails. A new project has no earlier
@@ -320,15 +326,17 @@ def apply_project(client: Client, folder: Folder, own: Own = None, *, switch: bo
     before = applied_settings(client, folder, consistent=True)
     refuse_other(before, folder, own, switch=switch)
     show_unexpanded(folder)
-    url, settings = ["projects", folder.project.name], own_settings(folder, own)
+    project, settings = folder.project.name, own_settings(folder, own)
     environment = {"environment": folder.environment} if folder.environment else {}
     if own is None:
-        replaces = (before or {}).get("environment", "") not in ("", folder.environment)
-        responses = [_put(client, url, settings | environment | ({"switch_environment": True} if replaces else {}))]
+        replaces = before is not None and before.get("environment", "") not in ("", folder.environment)
+        responses = [_put(client, project, settings | environment | ({"switch_environment": True} if replaces else {}))]
     else:
-        applied = (before or {}).get("namespaces", {})
-        changed = {name: scope for name, scope in settings["namespaces"].items() if scope != applied.get(name)}
-        responses = [client.put([*url, "namespaces", name], scope | environment) for name, scope in changed.items()]
+        responses = [
+            client.put(("projects", project, "namespaces", name), scope | environment)
+            for name, scope in settings["namespaces"].items()
+            if before is None or scope != before["namespaces"].get(name)
+        ]
     note_kept(before, folder, own)
     changes = changes_of(before, folder, own)
     for line in lines_of(folder.project.name, changes) if before is not None else ():
@@ -338,9 +346,9 @@ def apply_project(client: Client, folder: Folder, own: Own = None, *, switch: bo
     return changes
 
 
-def _put(client: Client, url: ApiPath, settings: dict[str, Any]) -> Any:
+def _put(client: api.Client, project: str, settings: Any) -> api.AppliedView:
     try:
-        return client.put(url, settings)
+        return client.put(("projects", project), settings)
     except Refused as error:
         if error.code != "invalid" or "unknown field `environment`" not in error.detail:
             raise

@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
@@ -15,7 +15,6 @@ from agent.cli.project.apply import apply_jobs, apply_project, drop_settled_warn
 from agent.cli.project.job_selection import Selection
 from agent.cli.project.plan import delete_jobs
 from agent.cli.terminal import formatting
-from agent.client import Client
 from agent.client_errors import Refused
 from agent.jobspec.errors import Problem, Severity, has_errors
 from agent.project.checks.offline_checks import duplicate_names, folder_problems
@@ -25,10 +24,13 @@ from agent.project.layout import ENVIRONMENTS_FILE, PROJECT_FILE
 from agent.project.requests import project_body
 from agent.project.watch import Watch, project_paths
 
+if TYPE_CHECKING:
+    from agent.cli import api
+
+    _Problems = Sequence[api.ProblemView]
+
 TEMPORARY: Final = frozenset({429, 502, 503, 504})  # statuses of refusals that say nothing about the files
 WHOLE: Final = "the project"  # in place of a file, if nothing can be applied
-
-_Problems = Sequence[Mapping[str, Any]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +61,7 @@ class Applier:
         warned: whether the last apply of a job had warnings, by name.
     """
 
-    def __init__(self, client: Client, root: Path, environment: str = "") -> None:
+    def __init__(self, client: api.Client, root: Path, environment: str = "") -> None:
         """environment: its name; "" = `dev`, if the folder has it."""
         self.client, self.root, self._environment = client, root, environment
         self.refused: dict[str, tuple[object, _Problems]] = {}
@@ -145,9 +147,9 @@ class Applier:
             if has_errors(own):
                 self._refuse(folder, file, text, [problem_view(problem) for problem in own])
             elif applied.get(file) != text:
-                body = {"plugins": [{"path": file, "yaml": text}]}
+                body: api.PluginsBody = {"plugins": [{"path": file, "yaml": text}]}
                 try:
-                    show_applied(self.client.post(["projects", self.project, "plugins"], body), folder)
+                    show_applied(self.client.post(("projects", self.project, "plugins"), body), folder)
                 except Refused as error:
                     self._refuse(folder, file, text, _problems_of(error, file))
                 else:
@@ -236,7 +238,7 @@ class Applier:
         self._entries = entries
         return read
 
-    def _send(self, folder: Folder, jobs: Sequence[FolderJob], read: Mapping[str, _Job]) -> list[dict[str, Any]]:
+    def _send(self, folder: Folder, jobs: Sequence[FolderJob], read: Mapping[str, _Job]) -> list[api.JobsAppliedView]:
         """Apply all jobs that have no errors, and return the responses. An agent accepts all of a request or none."""
         try:
             responses = apply_jobs(self.client, Selection(folder, jobs), move=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import click
@@ -10,6 +10,7 @@ import click
 from agent.cli.common import ENVIRONMENT, REFUSED, environment_name, fail, problem_view, show_problems
 
 if TYPE_CHECKING:
+    from agent.cli import api
     from agent.cli.connection.own_namespaces import Own
     from agent.project.folder import Folder
 
@@ -64,10 +65,10 @@ def show_unexpanded(folder: Folder) -> None:
     show_problems([problem_view(problem) for problem in warnings], folder)
 
 
-def refuse_other(applied: Mapping[str, Any] | None, folder: Folder, own: Own, *, switch: bool) -> None:
+def refuse_other(applied: api.ProjectView | None, folder: Folder, own: Own, *, switch: bool) -> None:
     """Exit with the code of a refusal if an apply would change the project's environment and may not (as agents do)."""
     assert folder.project is not None
-    project, theirs, ours = folder.project.name, (applied or {}).get("environment", ""), folder.environment
+    project, theirs, ours = folder.project.name, applied.get("environment", "") if applied else "", folder.environment
     if theirs == ours:
         return
     if own is not None:
@@ -78,7 +79,7 @@ def refuse_other(applied: Mapping[str, Any] | None, folder: Folder, own: Own, *,
         fail(f"{_differing(project, theirs, ours)}; {cure}", REFUSED)
 
 
-def refuse_run(applied: Mapping[str, Any] | None) -> None:
+def refuse_run(applied: api.ProjectView | None) -> None:
     """Exit with the code of a refusal if a run would get other values than those of the command's environment."""
     name = environment_name()
     if applied is not None and (theirs := applied.get("environment", "")) != name:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from agent.cli.common import REFUSED, RUN_FAILED, USAGE, count, fail, listed, problem_view, show_problems
 from agent.cli.connection.own_namespaces import Own, own_namespaces
@@ -17,7 +17,7 @@ from agent.project.job_digests import text_digest
 from agent.project.requests import APPLY_S, JOBS_MAX, digest_of
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
     from agent.project.folder import Folder, FolderJob
 
 OF_OPTIMUS: Final = frozenset({"storage_path", "scheduler_host"})  # Optimus needs them in the config of every project
@@ -38,7 +38,7 @@ class Selection:
     folder: Folder
     jobs: Sequence[FolderJob]
     below: Path | None = None
-    unchanged: dict[str, dict[str, Any]] = field(default_factory=dict)
+    unchanged: dict[str, api.UnchangedJobView] = field(default_factory=dict)
     own: Own = None
 
     @property
@@ -49,7 +49,7 @@ class Selection:
     def name_of(self, job: FolderJob) -> str:
         """Return the name of one of the jobs, "" if it has none."""
         if job.file.path in self.unchanged:
-            return str(self.unchanged[job.file.path]["name"])
+            return self.unchanged[job.file.path]["name"]
         return job.file.parsed.draft.name if job.file.parsed.draft is not None else ""
 
     def exit_if_refused(self) -> None:
@@ -61,7 +61,7 @@ class Selection:
         }:
             fail(f"left out {count(len(refused), 'refused DAG')}; their applied jobs stay as they are", RUN_FAILED)
 
-    def errors(self) -> list[dict[str, Any]]:
+    def errors(self) -> list[api.ProblemView]:
         """Return the errors that `job validate` finds, without the plugins that only an agent may have."""
         from agent.jobspec.errors import Severity
         from agent.project.checks.offline_checks import validate
@@ -109,7 +109,9 @@ class Selection:
         return [f"{count(missing, 'scheduled job')} {text}; `retry.count: 3` in project.config retries them all"]
 
 
-def read_jobs(client: Client, folder: Folder, where: Path, *, is_plan: bool = False, force: bool = False) -> Selection:
+def read_jobs(
+    client: api.Client, folder: Folder, where: Path, *, is_plan: bool = False, force: bool = False
+) -> Selection:
     """Return the jobs below a path of a project. If one has errors, exit with the code of a refusal.
 
     An agent makes the same checks. Checking first reports the problems of all jobs at once.
@@ -150,11 +152,13 @@ def _leave_out_others(selection: Selection, project: str, own: Own) -> None:
     selection.jobs = kept
 
 
-def _unchanged(client: Client, selection: Selection, *, is_plan: bool) -> Iterator[tuple[str, dict[str, Any]]]:
+def _unchanged(
+    client: api.Client, selection: Selection, *, is_plan: bool
+) -> Iterator[tuple[str, api.UnchangedJobView]]:
     """Yield the path of each unchanged job, and what the agent reports about it."""
     folder, jobs = selection.folder, selection.jobs
     assert folder.project is not None
-    settings = applied_settings(client, folder, consistent=not is_plan)
+    project, settings = folder.project.name, applied_settings(client, folder, consistent=not is_plan)
     if settings is None or changes_of(settings, folder, selection.own):
         return
     plugins = [text_digest(text) for _path, text in folder.plugin_files] if is_plan else []
@@ -163,12 +167,11 @@ def _unchanged(client: Client, selection: Selection, *, is_plan: bool) -> Iterat
         if job.namespace and (digest := digest_of(job)):
             paths.setdefault(job.namespace, {})[digest] = job.file.path
     for namespace, by_digest in paths.items():
-        url, digests = ["projects", folder.project.name, "namespaces", namespace, "unchanged"], list(by_digest)
+        digests = list(by_digest)
         for first in range(0, len(digests), JOBS_MAX):
+            body: api.UnchangedBody = {"digests": digests[first : first + JOBS_MAX], "plugins": plugins}
             try:
-                found = client.post(
-                    url, {"digests": digests[first : first + JOBS_MAX], "plugins": plugins}, read_s=APPLY_S
-                )
+                found = client.post(("projects", project, "namespaces", namespace, "unchanged"), body, read_s=APPLY_S)
             except Refused as error:
                 if error.status not in NO_ROUTE:
                     raise

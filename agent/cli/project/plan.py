@@ -6,7 +6,7 @@ import re
 import sys
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -24,9 +24,10 @@ from agent.cli.common import (
     problem_view,
     python_option,
     show_problems,
+    without,
 )
 from agent.cli.lazy import Command
-from agent.cli.project.apply import batches_of, missing_jobs, post_jobs
+from agent.cli.project.apply import batches_of, missing_jobs, plan_jobs
 from agent.cli.project.environment import applying_options, refuse_other, show_unexpanded, switches
 from agent.cli.project.job_selection import Selection, read_jobs
 from agent.cli.project.project_settings import (
@@ -44,11 +45,11 @@ from agent.cli.terminal.progress import Progress
 from agent.cli.terminal.streams import plain
 from agent.client_errors import Refused
 from agent.jobspec.job_patterns import is_pattern
-from agent.project.requests import APPLY_S, job_body
+from agent.project.requests import APPLY_S
 from agent.util.collector import rare_collections
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
     from agent.project.folder import Folder
 
 DIFF_LINES: Final = 20  # of each text in the short form
@@ -63,7 +64,7 @@ MARKS: Final = {"new": "+", "changed": "~"}
 @plan_format_option
 @online
 @rare_collections()
-def plan(client: Client, where: Path, prune: bool) -> None:  # noqa: FBT001  click gives flags so
+def plan(client: api.Client, where: Path, prune: bool) -> None:  # noqa: FBT001  click gives flags so
     """Show what `job apply` would change, without changing it. The exit code is 5 if there are changes, else 0."""
     folder = open_folder(where)
     assert folder.project is not None
@@ -77,23 +78,23 @@ def plan(client: Client, where: Path, prune: bool) -> None:  # noqa: FBT001  cli
     note_kept(before, folder, selection.own)
     planned = _planned(client, selection)
     missing = _not_in_folder(client, selection, where)
-    dependencies, restates = _between_jobs(client, project, planned, missing if prune else {})
-    planned = sorted([*planned, *_unchanged(selection)], key=lambda job: str(job["name"]))
-    changed = bool(before is None or settings or dependencies or (prune and missing)) or any(
+    between = _between_jobs(client, project, planned, missing if prune else {})
+    planned = sorted([*planned, *_unchanged(selection)], key=lambda job: job["name"])
+    changed = bool(before is None or settings or between["dependencies"] or (prune and missing)) or any(
         job["effect"] != "unchanged" for job in planned
     )
-    view = {"project": project, "changed": changed, "settings": settings, "jobs": planned}
+    view = {"project": project, "changed": changed, "settings": settings, "jobs": _views(selection, planned, between)}
     gone = [{"name": name, "namespace": namespace} for namespace, names in missing.items() for name in names]
     formatting.output(
-        {**view, "missing": gone, "dependencies": dependencies, "restates": restates},
-        lambda _: _show(folder, _lines(project, settings, planned, missing, dependencies, prune=prune)),
+        {**view, "missing": gone, "dependencies": between["dependencies"], "restates": between.get("restates", [])},
+        lambda _: _show(folder, _lines(project, settings, planned, missing, between, prune=prune)),
     )
     selection.exit_if_refused()
     if changed:
         raise SystemExit(CHANGES)
 
 
-def _check(client: Client, selection: Selection) -> None:
+def _check(client: api.Client, selection: Selection) -> None:
     """Exit with the code of a refusal if a job has errors. A plan can precede `plugin apply`, so that is a warning."""
     from agent.cli.project.plugin_files import unapplied_problems
 
@@ -106,63 +107,68 @@ def _check(client: Client, selection: Selection) -> None:
     show_problems([{**problem, "severity": "warning"} for problem in unapplied], folder)
 
 
-def _planned(client: Client, selection: Selection) -> list[dict[str, Any]]:
-    """Return what the agent says about each job that may have changed, with its namespace."""
+def _planned(client: api.Client, selection: Selection) -> list[api.PlannedJobView]:
+    """Return what the agent says about each job that may have changed."""
     folder, jobs = selection.folder, selection.changed
     assert folder.project is not None
-    settings = own_settings(folder, selection.own)
-    found: list[dict[str, Any]] = []
+    project, settings = folder.project.name, own_settings(folder, selection.own)
+    found: list[api.PlannedJobView] = []
     with Progress("planning jobs", len(jobs)) as progress:
-        for namespace, batch in batches_of(jobs):
-            url, specs = ["projects", folder.project.name, "namespaces", namespace, "plan"], list(map(job_body, batch))
+        for _namespace, batch in batches_of(jobs):
             try:
-                response = post_jobs(client, url, {"specs": specs, **settings}, read_s=APPLY_S)
+                found += plan_jobs(client, project, batch, settings)
             except Refused as error:
                 if error.code != "invalid" or "`variables`" not in error.detail:
                     raise
                 settings = {"config": settings["config"]}  # an agent of 0.4.0 knows no others
-                response = post_jobs(client, url, {"specs": specs, **settings}, read_s=APPLY_S)
-            found += [{**job, "namespace": namespace} for job in response["jobs"]]
+                found += plan_jobs(client, project, batch, settings)
             progress.done += len(batch)
     return found
 
 
-def _unchanged(selection: Selection) -> list[dict[str, Any]]:
-    """Return the plans of the jobs that were not sent."""
-    same: dict[str, Any] = {
-        "effect": "unchanged",
-        "changes": [],
-        "texts": {},
-        "next_tick": None,
-        "schedule": None,
-        "renamed_to": None,
-        "ticks_with_data": 0,
-    }
-    jobs = (job for job in selection.jobs if job.file.path in selection.unchanged)
-    return [{"name": selection.name_of(job), **same, "namespace": job.namespace, "revision": None} for job in jobs]
+def _unchanged(selection: Selection) -> Iterator[api.PlannedJobView]:
+    """Yield the plans of the jobs that were not sent."""
+    for job in selection.unchanged.values():
+        yield {
+            "name": job["name"],
+            "effect": "unchanged",
+            "changes": [],
+            "texts": {},
+            "next_tick": None,
+            "draft": "",
+            "schedule": None,
+            "renamed_to": None,
+            "dependencies": [],
+            "ticks_with_data": 0,
+        }
 
 
 def _between_jobs(
-    client: Client, project: str, jobs: Sequence[dict[str, Any]], deleted: Mapping[str, Sequence[str]]
-) -> tuple[list[dict[str, Any]], list[dict[str, Any]]]:
-    """Return the inferred and matched dependencies that would begin or end, and the ticks that would become stale.
-
-    It takes dependencies and drafts out of the jobs, and adds what their revisions do.
-    """
-    drafts = [job.pop("draft", None) for job in jobs]
-    matched = [edge for job in jobs for edge in job.pop("dependencies", ())]
-    if None in drafts:
+    client: api.Client, project: str, jobs: Sequence[api.PlannedJobView], deleted: Mapping[str, Sequence[str]]
+) -> api.DependencyPlanView:
+    """Return the inferred and matched dependencies that would begin or end, and the ticks that would become stale."""
+    if not all(job.get("draft") for job in jobs):
         formatting.note("note: this agent is older than the command; the plan has no inferred dependencies")
-        return [], []
-    body = {"drafts": drafts, "deleted": [name for names in deleted.values() for name in names]}
-    response = client.post(["projects", project, "dependencies", "plan"], body, read_s=APPLY_S)
+        return {"dependencies": [], "warnings": [], "revisions": [], "restates": []}
+    drafts, gone = [job["draft"] for job in jobs], [name for names in deleted.values() for name in names]
+    url: Final = ("projects", project, "dependencies", "plan")
+    response = client.post(url, {"drafts": drafts, "deleted": gone}, read_s=APPLY_S)
     for text in response["warnings"]:
         formatting.note(f"warning: {plain(text)}")
+    matched = [edge for job in jobs for edge in job.get("dependencies", ())]
     edges = {(edge["job"], edge["on"], edge["effect"]): edge for edge in (*response["dependencies"], *matched)}
-    revisions = {one.pop("job"): one for one in response.get("revisions", ())}  # an older agent sends none
-    for job in jobs:
-        job["revision"] = revisions.get(f"{project}/{job['name']}")
-    return list(edges.values()), response.get("restates", [])
+    return {**response, "dependencies": list(edges.values()), "revisions": response.get("revisions", [])}
+
+
+def _views(selection: Selection, jobs: Sequence[api.PlannedJobView], between: api.DependencyPlanView) -> list[object]:
+    """Return the plans of jobs for `-o json`, each with its namespace and with what its revision does."""
+    namespaces = {selection.name_of(job): job.namespace for job in selection.jobs}
+    revisions = {one["job"].partition("/")[2]: without(one, "job") for one in between["revisions"]}
+    return [
+        without(job, "draft", "dependencies") | {"namespace": namespaces[name], "revision": revisions.get(name)}
+        for job in jobs
+        for name in [job["name"]]
+    ]
 
 
 def _show(folder: Folder, lines: Iterable[str]) -> None:
@@ -193,12 +199,13 @@ def _longer_fence(text: str, least: int) -> str:
 def _lines(
     project: str,
     settings: list[Change],
-    jobs: Sequence[Mapping[str, Any]],
+    jobs: Sequence[api.PlannedJobView],
     missing: Mapping[str, Sequence[str]],
-    dependencies: Sequence[Mapping[str, str]],
+    between: api.DependencyPlanView,
     *,
     prune: bool,
 ) -> Iterator[str]:
+    dependencies, revisions = between["dependencies"], {one["job"]: one for one in between["revisions"]}
     yield from lines_of(project, settings)
     for job in jobs:
         if job["effect"] == "unchanged" and job["next_tick"] is None:
@@ -207,10 +214,10 @@ def _lines(
         yield from _values(job["changes"])
         if job.get("renamed_to"):
             yield f"    this job was renamed to {job['renamed_to']}: change its file, or it runs as a second job"
-        for note in (job.get("schedule") or {}).get("notes", ()):  # an older agent sends none
+        for note in schedule["notes"] if (schedule := job.get("schedule")) else ():  # an older agent sends none
             yield f"    {plain(note)}"
         yield from _texts(job["texts"])
-        yield from _past_ticks(job)
+        yield from _past_ticks(job, revisions.get(f"{project}/{job['name']}"))
     for namespace, names in missing.items():
         for name in names:
             fate = "would be deleted" if prune else "stays; `job apply --prune` deletes it"
@@ -224,7 +231,7 @@ def _lines(
             f"to keep them, run `prime job rename {pair}` before the apply"
         )
     for change in dependencies:
-        reader, writer = (change[side].removeprefix(f"{project}/") for side in ("job", "on"))
+        reader, writer = (key.removeprefix(f"{project}/") for key in (change["job"], change["on"]))
         mark, verb = ("+", "depends") if change["effect"] == "added" else ("-", "no longer depends")
         yield plain(f"{mark} {reader} {verb} on {writer}: {change['resource']}")
     effects = [job["effect"] for job in jobs]
@@ -246,11 +253,11 @@ def _texts(texts: Mapping[str, str]) -> Iterator[str]:
             yield f"      ... {count(len(lines) - DIFF_LINES, 'more line')}, see -o json"
 
 
-def _past_ticks(job: Mapping[str, Any]) -> Iterator[str]:
+def _past_ticks(job: api.PlannedJobView, revision: api.PlannedRevisionView | None) -> Iterator[str]:
     """Yield the lines that say which past ticks of a job keep their data, and which become stale."""
     if kept := job.get("ticks_with_data"):
         yield f"    it has {count(kept, 'tick')} with data; if that data is wrong, a new `revision` outdates it"
-    if revision := job.get("revision"):
+    if revision is not None:
         below = f", and {count(revision['ticks_below'], 'tick')} of {count(revision['jobs_below'], 'downstream job')}"
         own = f"    outdates {count(revision['ticks'], 'tick')} of {job['name']}"
         yield own + below if revision["jobs_below"] else own
@@ -258,10 +265,9 @@ def _past_ticks(job: Mapping[str, Any]) -> Iterator[str]:
             yield f"    after the apply: {plain(revision['command'])}"
 
 
-def _values(changes: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+def _values(changes: Sequence[api.PlannedValueView]) -> Iterator[str]:
     for change in changes:
-        before, after = (_short(change[side]) for side in ("before", "after"))
-        yield f"    {plain(change['what'])}: {before} -> {after}"
+        yield f"    {plain(change['what'])}: {_short(change['before'])} -> {_short(change['after'])}"
 
 
 def _short(value: object) -> str:
@@ -271,17 +277,17 @@ def _short(value: object) -> str:
     return text if len(text) <= VALUE_CHARACTERS else f"{text[:VALUE_CHARACTERS]}..."
 
 
-def _ticks(tick: Mapping[str, Any] | None) -> str:
+def _ticks(tick: api.NextTickChangeView | None) -> str:
     if tick is None or tick["before"] is tick["after"] is None:  # it runs after another job, or has ended
         return ""
-    before, after = (formatting.cell(tick[side]) if tick[side] else "none" for side in ("before", "after"))
+    before, after = (formatting.cell(at or "none") for at in (tick["before"], tick["after"]))
     return f", next tick {after}" if before in ("none", after) else f", next tick {before} -> {after}"
 
 
 # -- job apply --prune -------------------------------------------------------------------------------------------------
 
 
-def _not_in_folder(client: Client, selection: Selection, where: Path) -> dict[str, list[str]]:
+def _not_in_folder(client: api.Client, selection: Selection, where: Path) -> dict[str, list[str]]:
     """Return the applied jobs that the folder does not have, by namespace, as `missing_jobs` does."""
     missing = missing_jobs(client, selection, where, [selection.name_of(job) for job in selection.jobs])
     if not missing or (selection.below is None and selection.own is None):
@@ -303,7 +309,7 @@ def _names_in(folder: Folder) -> set[str]:
     return names
 
 
-def confirm_deletions(client: Client, selection: Selection, where: Path, *, yes: bool) -> dict[str, list[str]]:
+def confirm_deletions(client: api.Client, selection: Selection, where: Path, *, yes: bool) -> dict[str, list[str]]:
     """Return the applied jobs to delete, by namespace, once the user has agreed. Nothing has been changed before.
 
     yes: the user has agreed with --yes.
@@ -326,13 +332,13 @@ def _refuse_unread(folder: Folder) -> None:
         fail(f"{folder.shown(folder.unread[0])} cannot be read, so it is unknown which jobs the folder has", REFUSED)
 
 
-def delete_jobs(client: Client, project: str, jobs: Mapping[str, Collection[str]]) -> list[str]:
+def delete_jobs(client: api.Client, project: str, jobs: Mapping[str, Collection[str]]) -> list[str]:
     """Delete jobs, by namespace, and return their names. Those that are gone already do not matter."""
     deleted = []
     for namespace, names in jobs.items():
         for name in names:
             try:
-                response = client.delete(["projects", project, "namespaces", namespace, "jobs", name])
+                response = client.delete(("projects", project, "namespaces", namespace, "jobs", name))
             except Refused as error:
                 if error.code != "unknown_job":
                     raise

@@ -5,17 +5,20 @@ from __future__ import annotations
 import shutil
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING
 
-from agent.cli.common import REFUSED, USAGE, fail, listed
-from agent.client import Client
+from agent.cli.common import REFUSED, USAGE, fail, listed, problem_view
 from agent.client_errors import Refused
+from agent.jobspec.errors import Problem
 from agent.jobspec.files.instance import INSTANCE_EXPECTED, INSTANCE_NAME
 from agent.jobspec.files.plugin import BUILTIN
 from agent.plugins import FILE_PREFIX, program_file, shipped, shipped_files
 from agent.project.checks.offline_checks import plugins_named
 from agent.project.folder import Folder, FolderJob
 from agent.project.layout import PLUGINS
+
+if TYPE_CHECKING:
+    from agent.cli import api
 
 
 def copy_shipped(folder: Folder, name: str, new_name: str) -> list[Path]:
@@ -46,20 +49,22 @@ def copy_shipped(folder: Folder, name: str, new_name: str) -> list[Path]:
     return [file, *copies]
 
 
-def refuse_unapplied(client: Client, project: str, folder: Folder, jobs: Sequence[FolderJob]) -> None:
+def refuse_unapplied(client: api.Client, project: str, folder: Folder, jobs: Sequence[FolderJob]) -> None:
     """Raise Refused if a job would get a shipped plugin, because the folder's own of that name is not applied yet."""
     if problems := unapplied_problems(client, project, folder, jobs):
         raise Refused(422, "spec_invalid", problems[0]["message"], problems)
 
 
-def unapplied_problems(client: Client, project: str, folder: Folder, jobs: Sequence[FolderJob]) -> list[dict[str, Any]]:
+def unapplied_problems(
+    client: api.Client, project: str, folder: Folder, jobs: Sequence[FolderJob]
+) -> list[api.ProblemView]:
     """Return an error at each place where a job would get a shipped plugin instead of the folder's own."""
     own = {*folder.plugins, *folder.broken_plugins} & shipped_files().keys()
     if not own:
         return []
     try:
         own -= {
-            one["name"] for one in client.get(["projects", project, "plugins"])["plugins"] if not one.get("shipped")
+            one["name"] for one in client.get(("projects", project, "plugins"))["plugins"] if not one.get("shipped")
         }
     except Refused as error:
         if error.code != "unknown_project":
@@ -71,6 +76,5 @@ def unapplied_problems(client: Client, project: str, folder: Folder, jobs: Seque
             if name in own:
                 remedy = "correct its file, and run" if name in folder.broken_plugins else "run"
                 message = f"the project's own plugin {name} is not applied; {remedy} `prime plugin apply` first"
-                place = parsed.positions[key]._asdict()
-                problems.append({**place, "key": key, "message": message, "severity": "error"})
+                problems.append(problem_view(Problem(*parsed.positions[key], key, message)))
     return problems

@@ -13,8 +13,8 @@ from agent.client_errors import Refused
 from agent.project.requests import project_body
 
 if TYPE_CHECKING:
+    from agent.cli import api
     from agent.cli.connection.own_namespaces import Own
-    from agent.client import Client
     from agent.project.folder import Folder
 
 HIDDEN: Final = "***"
@@ -40,21 +40,20 @@ class Change(TypedDict):
     after: Any
 
 
-def applied_settings(client: Client, folder: Folder, *, consistent: bool = False) -> dict[str, Any] | None:
+def applied_settings(client: api.Client, folder: Folder, *, consistent: bool = False) -> api.ProjectView | None:
     """Return the settings of the folder's project in the cluster, None if it is not applied."""
     assert folder.project is not None
     return settings_of(client, folder.project.name, consistent=consistent)
 
 
-def settings_of(client: Client, project: str, *, consistent: bool = False) -> dict[str, Any] | None:
+def settings_of(client: api.Client, project: str, *, consistent: bool = False) -> api.ProjectView | None:
     """Return the settings of a project in the cluster, None if it is not applied."""
     try:
-        applied: dict[str, Any] = client.get(["projects", project], consistent=consistent or None)
+        return client.get(("projects", project), consistent=consistent or None)
     except Refused as error:
         if error.code != "unknown_project":
             raise
         return None
-    return applied
 
 
 def own_settings(folder: Folder, own: Own) -> dict[str, Any]:
@@ -65,7 +64,7 @@ def own_settings(folder: Folder, own: Own) -> dict[str, Any]:
     return {"namespaces": {name: scope for name, scope in settings["namespaces"].items() if name in own}}
 
 
-def note_kept(applied: Mapping[str, Any] | None, folder: Folder, own: Own) -> None:
+def note_kept(applied: api.ProjectView | None, folder: Folder, own: Own) -> None:
     """Print a note if the folder has other settings for the whole project, which the caller may not apply."""
     assert folder.project is not None
     kept = [change["what"] for change in changes_of(applied, folder) if not change["what"].startswith("namespaces.")]

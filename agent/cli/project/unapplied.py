@@ -9,13 +9,12 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from agent.cli.common import folder_here, listed
-from agent.cli.project.apply import post_jobs
+from agent.cli.project.apply import plan_jobs
 from agent.cli.terminal import formatting
 from agent.client_errors import Refused
-from agent.project.requests import job_body
 
 if TYPE_CHECKING:
-    from agent.client import Client
+    from agent.cli import api
     from agent.project.folder import Folder, FolderJob
 
 WAIT_S: Final = 60.0
@@ -26,7 +25,7 @@ def dev_address(pid: int) -> str:
     return f"\0prime-dev-{pid}"
 
 
-def wait_for_dev(client: Client) -> None:
+def wait_for_dev(client: api.Client) -> None:
     """If the agents are those of a `prime dev`, return once it has applied all saved files. Note what it could not."""
     from agent.cli.connection import context_file
 
@@ -49,16 +48,15 @@ def wait_for_dev(client: Client) -> None:
         formatting.note(f"note: `prime dev` could not apply {listed(answer['refused'])}; it has printed the errors")
 
 
-def note_difference(client: Client, project: str, name: str) -> None:
+def note_difference(client: api.Client, project: str, name: str) -> None:
     """Print a note if the current project folder has this job, and it differs from the applied one."""
     folder = folder_here()
     job = _job_called(folder, name) if folder and folder.project and folder.project.name == project else None
     if folder is None or job is None:
         return
     file = folder.shown(job.file.path)
-    url = ["projects", project, "namespaces", job.namespace, "plan"]
     try:
-        [plan] = post_jobs(client, url, {"specs": [job_body(replace(job, folder=None))]})["jobs"]  # runs no dbt
+        [plan] = plan_jobs(client, project, [replace(job, folder=None)], {})  # runs no dbt
     except Refused as error:
         if error.problems:
             formatting.note(f"note: the applied job runs, not {file}: `prime job validate` shows its errors")

@@ -10,11 +10,14 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import click
 
 from agent.cli.terminal.streams import Guarded, masked, plain
+
+if TYPE_CHECKING:
+    from agent.cli import api
 
 FORM: Final = "prime.form"  # key of the value of `-o` in the context that all commands share
 COLOURS: Final = {
@@ -175,12 +178,12 @@ class WaitNotes:
             note(f"note: {text}")
 
 
-def problems(items: Iterable[Mapping[str, Any]], texts: Mapping[str, str] | None = None) -> None:
+def problems(items: Iterable[api.ProblemView], texts: Mapping[str, str] | None = None) -> None:
     """Print problems, each with its line and a caret if the text is available.
 
     Warnings that differ only in their place are printed once: a folder may have hundreds, with errors among them.
     """
-    groups: dict[object, list[Mapping[str, Any]]] = {}
+    groups: dict[object, list[api.ProblemView]] = {}
     for number, problem in enumerate(items):
         alone = problem.get("severity", "error") == "error" or not problem["file"]
         groups.setdefault(number if alone else (problem["key"], problem["message"]), []).append(problem)
@@ -198,7 +201,7 @@ def problems(items: Iterable[Mapping[str, Any]], texts: Mapping[str, str] | None
             note(f"    the same in {positions}{more}")
 
 
-def _excerpt(problem: Mapping[str, Any], texts: Mapping[str, str]) -> None:
+def _excerpt(problem: api.ProblemView, texts: Mapping[str, str]) -> None:
     text = texts.get(problem["file"])
     if text is None:
         if not os.path.isfile(problem["file"]):  # noqa: PTH113  a name from a message; reading a pipe might never end
@@ -233,7 +236,7 @@ def duration(begin: str | None, end: str | None) -> str:
 
 
 def show_run(
-    run: Mapping[str, Any], params: Mapping[str, Any] | None = None, window: Mapping[str, Any] | None = None
+    run: api.RunView, params: Mapping[str, Any] | None = None, window: api.RunWindowView | None = None
 ) -> None:
     """Print a run with its instances, their attempts and the audit entries."""
     reason = f" ({run['reason']})" if run["reason"] else ""
@@ -262,14 +265,14 @@ def show_run(
     show_audit(run["audit"])
 
 
-def show_audit(audit: Iterable[Mapping[str, Any]]) -> None:
+def show_audit(audit: Iterable[api.AuditView]) -> None:
     """Print audit entries, one line each: who did what, when and from where."""
     for entry in audit:
         where = f" from {entry['address']}" if entry["address"] else ""
         click.echo(f"{cell(entry['at'])} {entry['who']} via {entry['via']}{where}: {entry['what']}")
 
 
-def show_notifications(response: Mapping[str, Any]) -> None:
+def show_notifications(response: api.RunDetailAnswer | api.ExplainAnswer | api.ReplayAnswer) -> None:
     """Print the notifications about a run or a replay, if the response has them."""
     if response.get("events_forgotten"):
         click.echo("the notifications about its end are no longer stored")
@@ -277,7 +280,7 @@ def show_notifications(response: Mapping[str, Any]) -> None:
         show_events(response["events"])
 
 
-def show_events(events: Sequence[Mapping[str, Any]], *, of_many: bool = False) -> None:
+def show_events(events: Sequence[api.EventView], *, of_many: bool = False) -> None:
     """Print notifications and their delivery. of_many: with the job and run of each."""
     head = ["EVENT", "ABOUT", *(["JOB", "RUN"] if of_many else []), "TO", "STATE", "WHEN", "FAILED", "WHY"]
     table(head, [_event_row(event, of_many=of_many) for event in events])
@@ -286,7 +289,7 @@ def show_events(events: Sequence[Mapping[str, Any]], *, of_many: bool = False) -
     )
 
 
-def _event_row(event: Mapping[str, Any], *, of_many: bool) -> list[object]:
+def _event_row(event: api.EventView, *, of_many: bool) -> list[object]:
     subject = ", attempt ".join(str(part) for part in (event["instance"], event["attempt"]) if part)
     when = f"next {cell(event['next'])}" if event["state"] == "waiting" else cell(event["ended_at"])
     return [
@@ -301,7 +304,7 @@ def _event_row(event: Mapping[str, Any], *, of_many: bool) -> list[object]:
     ]
 
 
-def _instance_rows(instance: Mapping[str, Any]) -> list[list[object]]:
+def _instance_rows(instance: api.InstanceView) -> list[list[object]]:
     """Return a row for the instance and one for each attempt."""
     kind, value = instance["hook_type"] or "task", instance.get("item")
     if instance.get("item_of"):
@@ -313,7 +316,7 @@ def _instance_rows(instance: Mapping[str, Any]) -> list[list[object]]:
     return [own, *(_attempt_row(attempt) for attempt in instance["attempts"])]
 
 
-def _attempt_row(attempt: Mapping[str, Any]) -> list[object]:
+def _attempt_row(attempt: api.AttemptView) -> list[object]:
     not_ready = attempt.get("waited", False)  # agents of an older release do not return it
     return [
         "",
@@ -328,7 +331,7 @@ def _attempt_row(attempt: Mapping[str, Any]) -> list[object]:
     ]
 
 
-def _remarks(instance: Mapping[str, Any]) -> list[str]:
+def _remarks(instance: api.InstanceView) -> list[str]:
     """Return what has no column: messages, pods, limits and the exact image."""
     name, remarks = instance["name"], []
     if instance["message"]:

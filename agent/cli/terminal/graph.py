@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
 
 from agent.cli.terminal.formatting import cell
 from agent.jobspec.job_patterns import matches
 
-Graph = Mapping[str, Any]  # the agent's response
+if TYPE_CHECKING:
+    from agent.cli import api
+
 MISSING: Final = " (not applied)"
 WRITTEN, INFERRED, UNAWAITED = "-~."  # the end of a branch: a kind of dependency
 ARROWS: Final = {WRITTEN: "-->", INFERRED: "-.->", UNAWAITED: "-. not awaited .->"}
@@ -17,7 +19,7 @@ STYLES: Final = {WRITTEN: "", INFERRED: " [style=dashed]", UNAWAITED: " [style=d
 MARKUP: Final = re.compile(r'["#&<>`\\]')  # what Mermaid reads as entities, HTML or Markdown
 
 
-def folded(graph: Graph, project: str, patterns: Sequence[str]) -> Graph:
+def folded(graph: api.GraphAnswer, project: str, patterns: Sequence[str]) -> api.GraphAnswer:
     """Return the graph with one node for the jobs of a project that each pattern matches. Raises ValueError.
 
     The node has the dependencies of all its jobs, but not those between them.
@@ -30,20 +32,20 @@ def folded(graph: Graph, project: str, patterns: Sequence[str]) -> Graph:
             raise ValueError(f"no job of this graph matches {pattern}")
         new = [name for name in found if name not in groups]
         groups |= dict.fromkeys(new, f"{prefix}{pattern} ({len(new)} {'job' if len(new) == 1 else 'jobs'})")
-    nodes = {}
+    nodes: dict[str, api.NodeView] = {}
     for node in graph["nodes"]:
         group = groups.get(node["id"])
-        nodes[group or node["id"]] = {"id": group, "kind": "job", "applied": True} if group else node
-    edges: dict[tuple[str, str], Any] = {}
+        nodes[group or node["id"]] = {**node, "id": group, "applied": True} if group else node
+    edges: dict[tuple[str, str], api.EdgeView] = {}
     for edge in graph["edges"]:
-        job, on = (groups.get(edge[side], edge[side]) for side in ("job", "on"))
-        moved = {**edge, "job": job, "on": on}
+        job, on = (groups.get(name, name) for name in (edge["job"], edge["on"]))
+        moved: api.EdgeView = {**edge, "job": job, "on": on}
         if job != on or job == edge["job"]:
             edges[job, on] = min(edges.get((job, on), moved), moved, key=lambda one: list(ARROWS).index(_kind(one)))
     return {**graph, "nodes": list(nodes.values()), "edges": list(edges.values())}
 
 
-def ascii_tree(graph: Graph) -> str:
+def ascii_tree(graph: api.GraphAnswer) -> str:
     """Return a tree: the jobs that depend on a job are indented below it. A job drawn before is marked with `^`.
 
     Branches end with `~` for inferred dependencies, and with `.` for those of them that no run waits for.
@@ -74,7 +76,7 @@ def ascii_tree(graph: Graph) -> str:
     return "\n".join(lines)
 
 
-def mermaid(graph: Graph) -> str:
+def mermaid(graph: api.GraphAnswer) -> str:
     """Return a Mermaid flowchart. Each arrow leads from a job to one that depends on it."""
     names, labels = _names(graph), _labels(graph)
     lines = ["graph LR"]
@@ -88,7 +90,7 @@ def mermaid(graph: Graph) -> str:
     return "\n".join(lines)
 
 
-def dot(graph: Graph) -> str:
+def dot(graph: api.GraphAnswer) -> str:
     """Return a Graphviz digraph. Each arrow leads from a job to one that depends on it."""
     names, labels = _names(graph), _labels(graph)
     lines = ["digraph jobs {", "  rankdir=LR"]
@@ -101,14 +103,14 @@ def dot(graph: Graph) -> str:
     return "\n".join([*lines, "}"])
 
 
-def _kind(edge: Mapping[str, Any]) -> str:
+def _kind(edge: api.EdgeView) -> str:
     """Return the kind of a dependency. Agents of older releases have written ones only."""
     if not edge.get("awaited", True):
         return UNAWAITED
     return INFERRED if edge.get("inferred") else WRITTEN
 
 
-def _below(graph: Graph) -> dict[str, list[tuple[str, str]]]:
+def _below(graph: api.GraphAnswer) -> dict[str, list[tuple[str, str]]]:
     """Return the jobs that depend on each node, with the kinds of these dependencies."""
     dependents: dict[str, list[tuple[str, str]]] = {node["id"]: [] for node in graph["nodes"]}
     for edge in graph["edges"]:
@@ -116,9 +118,9 @@ def _below(graph: Graph) -> dict[str, list[tuple[str, str]]]:
     return dependents
 
 
-def _names(graph: Graph) -> dict[str, str]:
+def _names(graph: api.GraphAnswer) -> dict[str, str]:
     return {node["id"]: f"n{number}" for number, node in enumerate(graph["nodes"])}
 
 
-def _labels(graph: Graph) -> dict[str, str]:
+def _labels(graph: api.GraphAnswer) -> dict[str, str]:
     return {node["id"]: f"{cell(node['id'])}{'' if node['applied'] else MISSING}" for node in graph["nodes"]}
