@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from datetime import datetime
 
 import msgspec
@@ -22,8 +22,10 @@ from agent.runtable.rows.schedule_rows import Missed
 from agent.runtable.views.explain import Explanation
 from agent.runtable.views.explain_gates import GateExplanation, what_of
 from agent.service import Accepted
+from agent.service.data_days import JobWindows
 from agent.service.jobs.schedules import ForeignTick, PastTicks
 from agent.service.schedules.status import ScheduleStatus, State
+from agent.util.pacing import in_slices
 from agent.util.timestamps import moment
 from consensus.messages import NONE
 
@@ -65,6 +67,19 @@ def run(row: Run, reports: Iterable[Report] = ()) -> r.RunView:
             for unsent in row.unsent
         ],
     )
+
+
+async def runs(context: ApiContext, rows: Sequence[Run], *, provisional: bool = False) -> list[r.RunView]:
+    """Convert runs, with the days of their data. provisional: also with their workers' newest reports."""
+    data, replays = await context.service.data_days.of_runs(rows), context.service.context.replica.table.rows.replays
+    return [
+        msgspec.structs.replace(
+            run(row, context.gossip.provisional(row.id) if provisional else ()),
+            data=data[row.id],
+            replay_kind=replays[row.replay].kind if row.replay in replays else None,
+        )
+        async for row in in_slices(rows)
+    ]
 
 
 def _gate(row: Gate) -> r.GateView:
@@ -205,9 +220,13 @@ def job(project: str, name: str, row: Job, state: State) -> c.JobView:
     )
 
 
-def schedule(status: ScheduleStatus, now_ms: int) -> schedule_schema.ScheduleView:
-    """Convert the schedule of a job."""
-    timetable = status.timetable
+def schedule(status: ScheduleStatus, now_ms: int, days: JobWindows | None = None) -> schedule_schema.ScheduleView:
+    """Convert the schedule of a job. days: for the data of its ticks."""
+    timetable, key = status.timetable, f"{status.project}/{status.name}"
+    last, due, following = (
+        None if at_ms is None or days is None else days.of(key, at_ms)
+        for at_ms in (status.last_ms, status.due_ms, status.next_ms)
+    )
     return schedule_schema.ScheduleView(
         project=status.project,
         namespace=status.job.namespace,
@@ -224,6 +243,9 @@ def schedule(status: ScheduleStatus, now_ms: int) -> schedule_schema.ScheduleVie
         due_tick=maybe(status.due_ms),
         late_s=max(0, now_ms - status.due_ms) / 1000 if status.due_ms is not None else 0,
         next_tick=maybe(status.next_ms),
+        last_data=last,
+        due_data=due,
+        next_data=following,
     )
 
 
@@ -276,19 +298,23 @@ def explanation(row: Explanation) -> r.ExplanationView:
     )
 
 
-def gate_explanation(row: GateExplanation) -> r.GateExplanationView:
-    """Convert the explanation of a gate."""
+def gate_explanation(row: GateExplanation, days: JobWindows, own: str) -> r.GateExplanationView:
+    """Convert the explanation of a gate. own: the job of its run."""
     return r.GateExplanationView(
         kind=row.kind,
-        what=row.what,
+        what=days.dated(row.what, own),
         state=row.state,
-        why=row.why,
+        why=days.dated(row.why, own),
         since=moment(row.since_ms),
         until=maybe(row.until_ms),
         count=row.count,
         awaited=[
             r.AwaitedView(
-                job=each.job, run=each.run_id or None, scheduled_at=maybe(each.scheduled_at_ms), state=each.state
+                job=each.job,
+                run=each.run_id or None,
+                scheduled_at=maybe(each.scheduled_at_ms),
+                state=each.state,
+                data=None if each.scheduled_at_ms is None else days.of(each.job, each.scheduled_at_ms),
             )
             for each in row.awaited
         ],

@@ -74,6 +74,7 @@ class Service:
         self.stale = StaleTicks(context, self.catalog)
         self.queries = Queries(context)
         self.problems = Problems(context, self.catalog, self.stale)
+        self.data_days = self.problems.data_days
         self.runs = Runs(context, self.catalog, self.queries)
         self.run_actions = RunActions(context, self.queries)
         self.webhooks = Webhooks(context, self.catalog, self.runs)
@@ -93,7 +94,7 @@ class Service:
         self.day_grids = DayGrids(context, self.catalog, self.schedules, self.problems)
         self.tables = Tables(context, self.catalog, self.problems)
         self.outlooks = Outlooks(self.problems)
-        self.alert_causes = AlertCauses(self.queries, self.problems.endings, self.outlooks)
+        self.alert_causes = AlertCauses(self.queries, self.problems.endings, self.outlooks, self.data_days)
         self.problem_alerts = ProblemAlerts(context, self.catalog, self.problems, self.tick_alerts)
         self.rerun_notes = RerunNotes(context, self.run_specs, self.outlooks, self.problems)
         self.dismissing = Dismissing(self.problems, self.dismissals, self.stale, self.failed_events)

@@ -8,7 +8,7 @@ import pytest
 
 from agent.jobspec.awaited import with_read_ticks
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.data_windows import DataWindows, read_ticks, reading_ticks
+from agent.jobspec.data_windows import DataWindows, data_of, read_ticks, reading_ticks, tick_words, times_around
 from agent.jobspec.files.job import parse_job
 from agent.util.timestamps import milliseconds, timestamp
 
@@ -85,3 +85,47 @@ def test_the_ticks_that_a_run_reads_join_those_that_it_awaits_up_to_a_limit() ->
     assert with_read_ticks(awaited, WEEKLY, DAILY, tick, 9) == tuple(DAILY.timeline.within(tick - 9 * DAY_MS, tick))
     with pytest.raises(ValueError, match="more than 8"):
         with_read_ticks(awaited, WEEKLY, DAILY, tick, 8)
+
+
+@pytest.mark.parametrize(
+    ("job", "ticks", "label"),
+    [
+        (DAILY, ["2026-03-10T02:00"], "2026-03-09"),
+        (DAILY, ["2026-03-10T02:00", "2026-03-12T02:00"], "2026-03-09..2026-03-11"),
+        (WEEKLY, ["2026-03-11T03:00"], "2026-03-02..2026-03-08"),
+        (JOBS[2], ["2026-03-10T00:00"], "2026-03-09 18:00"),
+        (JOBS[2], ["2026-03-10T00:00", "2026-03-10T12:00"], "2026-03-09 18:00..2026-03-10 06:00"),
+        (
+            windows("0 0 * * *", location="Europe/Berlin", preset="incremental"),
+            ["2026-03-29T22:00"],
+            "2026-03-29",
+        ),  # a day of 23 hours
+    ],
+)
+def test_ticks_are_named_by_the_days_of_their_data(job: DataWindows, ticks: list[str], label: str) -> None:
+    data = data_of(job, *map(at, ticks))
+    assert (data.label, str(data.first), str(data.last)) == (label, label[:10], label.split("..")[-1][:10])
+
+
+def test_a_tick_without_a_window_is_named_by_its_time() -> None:
+    tick_ms = at("2026-03-10T02:00")
+    assert tick_words(DAILY, tick_ms) == "2026-03-09 (tick 2026-03-10T02:00:00Z)"
+    for job in (None, windows("0 2 * * *"), windows("0 2 * * *", size="2030y")):
+        assert tick_words(job, tick_ms) == "2026-03-10T02:00:00Z"
+        first_ms, last_ms = times_around(job, date(2026, 3, 10), date(2026, 3, 10))
+        assert first_ms < tick_ms < last_ms
+
+
+@pytest.mark.parametrize("job", JOBS)
+def test_the_ticks_of_a_day_are_those_that_name_it(job: DataWindows) -> None:
+    ticks = {tick_ms: job.data(tick_ms) for tick_ms in job.timeline.within(0, at("2026-07-01T00:00"))}
+    for day in (date(2026, 3, 29), date(2026, 4, 1), date(2026, 4, 18)):
+        assert job.ticks_of_day(day) == tuple(one for one, data in ticks.items() if data.first <= day <= data.last)
+
+
+def test_one_tick_of_a_day_is_found_or_the_error_lists_them() -> None:
+    assert DAILY.one_tick(date(2026, 3, 9)) == at("2026-03-10T02:00")
+    with pytest.raises(ValueError, match="no tick"):
+        DAILY.one_tick(date(2020, 1, 1))
+    with pytest.raises(ValueError, match=r"4 ticks .*2026-03-10T00:00:00Z \(2026-03-09 18:00\)"):
+        JOBS[2].one_tick(date(2026, 3, 9))

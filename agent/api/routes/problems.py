@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from datetime import date
 from functools import partial
 from typing import Annotated, Final
 
@@ -16,13 +18,14 @@ from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Route, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
+from agent.service.data_days import DaySpan
 from agent.service.problems.absent_agents import absence_notes, needs_agents
 from agent.service.problems.dismissing import DismissalView, DismissRequest
 from agent.service.problems.lost_upstreams import upstream_notes
 from agent.service.problems.problem_views import ProblemReport
 from agent.service.problems.scopes import Scope
 from agent.util.pacing import paced
-from agent.util.timestamps import milliseconds
+from agent.util.timestamps import milliseconds, moment
 
 Names = Annotated[tuple[s.Name, ...], msgspec.Meta(max_length=1000)]
 
@@ -31,6 +34,7 @@ class ProblemsQuery(s.JobChoiceQuery, frozen=True):
     """Whose problems. Default: those of all jobs.
 
     - `jobs`, `except`, `upstream`, `downstream`: as for the list of jobs.
+    - `from`, `to`: only ticks with data of these days, both included, and failed events of these days in UTC.
     - `problem`: the id of one group. Its lists then have up to 1,000 jobs, and else 10.
     - `limit`: of the groups of missing ticks, of those of stale ticks, and of failed events.
     """
@@ -40,6 +44,8 @@ class ProblemsQuery(s.JobChoiceQuery, frozen=True):
     job: s.Name | None = None
     problem: s.Name | None = None
     limit: Annotated[int, msgspec.Meta(ge=1, le=200)] = 20
+    first: date | None = msgspec.field(default=None, name="from")
+    last: date | None = msgspec.field(default=None, name="to")
 
 
 class ProblemsAnswer(ProblemReport, frozen=True, kw_only=True):
@@ -54,7 +60,7 @@ class DismissBody(s.Request, frozen=True):
     - `problems`: ids of groups. It means their roots and the ticks that nothing else holds up, or their stale ticks.
       `project` and `namespace` narrow these ticks. `jobs` and a period are refused, and `stale` without stale ticks.
     - `namespace`, `jobs`: their missing ticks.
-    - `since`, `until`: only ticks in this period, both included.
+    - `since`, `until`: only ticks in this period, both included. `from`, `to`: the same by days of data.
     - `stale`: the ticks that are stale because of these ticks, instead of missing ones.
     - `seen`: the `index` of the list that the user has seen. A newer result of one of the ticks refuses the request.
     - `runs`: in place of ticks, these failed runs of events. `events`: all those of `namespace` or `jobs`.
@@ -72,6 +78,8 @@ class DismissBody(s.Request, frozen=True):
     dry_run: bool = False
     runs: Names = ()
     events: bool = False
+    first: date | None = msgspec.field(default=None, name="from")
+    last: date | None = msgspec.field(default=None, name="to")
 
 
 def read_logs(app: web.Application, context: ApiContext) -> None:
@@ -91,13 +99,17 @@ async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
     table, scope = context.service.context.replica.table, Scope(sent.project, sent.namespace, sent.job)
     if (choice := sent.choice(sent.project)) is not None:
         scope = Scope(job=sent.job, keys=frozenset(choice.keys(table, reach(request))))
-    report = await context.service.problems.report(scope, sent.problem, sent.limit, newest, reach(request))
+    days = DaySpan.of(sent.first, sent.last)
+    report = await context.service.problems.report(
+        replace(scope, days=days), sent.problem, sent.limit, newest, reach(request)
+    )
     notes = await paced(upstream_notes(table, scope, reach(request)))
     if needs_agents(table):
         notes += await paced(absence_notes(table, await silent_ms(context), scope, reach(request)))
     report = msgspec.structs.replace(report, notes=notes)
     if not sent.problem:
         events, index = await context.service.failed_events.of([scope], caller(request), newest)
+        events = [one for one in events if days is None or days.first <= moment(one.received_ms).date() <= days.last]
         shown, index = await context.service.failed_events.views(events[: sent.limit]), min(index, report.index)
         report = msgspec.structs.replace(report, index=index, failed_events=shown, failed_event_count=len(events))
     return ProblemsAnswer(**msgspec.structs.asdict(report), meta=views.meta(context))
@@ -113,6 +125,7 @@ async def _dismiss(request: web.Request, sent: DismissBody) -> DismissalView:
         jobs=sent.jobs,
         since_ms=None if sent.since is None else milliseconds(sent.since),
         until_ms=None if sent.until is None else milliseconds(sent.until),
+        days=DaySpan.of(sent.first, sent.last),
         stale=sent.stale,
         seen=sent.seen,
         dry_run=sent.dry_run,

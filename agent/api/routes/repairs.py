@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Sequence
-from datetime import date
-from typing import Final
+from typing import Any, Final
 
 from aiohttp import web
 
@@ -19,8 +18,10 @@ from agent.api.schemas import schema as s
 from agent.api.server import sse
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Route, Within, context_of
+from agent.jobspec.data_windows import data_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.replay_rows import Replay, ReplayState
+from agent.service.data_days import DaySpan
 from agent.service.jobs.job_choice import JobChoice
 from agent.service.repair.plan import INCLUDED_BY, Hold, LeftOut, PlannedTick, RepairPlan
 from agent.service.repair.request import Backfill, NamedTick, RepairRequest, TickRange
@@ -46,6 +47,7 @@ def _repair_request(request: web.Request, sent: r.RepairBody) -> RepairRequest:
         backfill=None if days is None else Backfill(days.first, days.last, days.again),
         since_ms=None if sent.since is None else milliseconds(sent.since),
         until_ms=None if sent.until is None else milliseconds(sent.until),
+        days=DaySpan.of(sent.first, sent.last),
         match=sent.match,
         problems=sent.problems,
         ranges=[
@@ -56,16 +58,16 @@ def _repair_request(request: web.Request, sent: r.RepairBody) -> RepairRequest:
         older=sent.older,
         parallel=sent.parallel,
         key=idempotency_key(request),
-        body_hash=body_hash(request.path, sent, ("reason", "upstream", "downstream", "backfill")),
+        body_hash=body_hash(request.path, sent, ("reason", "upstream", "downstream", "backfill", "from", "to")),
         why=sent.reason,
         rights=caller(request).rights,
     )
 
 
-def _days(plan: RepairPlan, tick: PlannedTick) -> dict[str, date | None]:
+def _days(plan: RepairPlan, tick: PlannedTick) -> dict[str, Any]:
     windows = plan.jobs[tick.key].windows
     first, last = (None, None) if windows is None else windows.days(tick.tick_ms)
-    return {"data_from": first, "data_to": last}
+    return {"data_from": first, "data_to": last, "data": data_of(windows, tick.tick_ms)}
 
 
 async def _plan_view(plan: RepairPlan) -> r.RepairPlanView:

@@ -20,23 +20,26 @@ from agent.runtable.notify.notifications import is_forgotten
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.replay_rows import Progress, Replay, ReplayJob
 from agent.service import ReplayRequest
-from agent.service.auth.reach import Reach
+from agent.service.data_days import JobWindows
 from agent.service.replays.replays import AcceptedReplay, Replays
 from agent.util.clock import loop_time
-from agent.util.timestamps import moment
+from agent.util.pacing import in_slices
+from agent.util.timestamps import milliseconds, moment
 
 
 def _replays(request: web.Request) -> Replays:
     return context_of(request).service.replays
 
 
-def view(replays: Replays, whole: Replay, own: Reach) -> r.ReplayView:
-    """Convert the part of a replay that is within a reach, with what it waits for."""
+async def _view(request: web.Request, whole: Replay) -> r.ReplayView:
+    """Convert the part of a replay that the caller may read, with what it waits for."""
+    replays, own = _replays(request), reach(request)
+    days = await context_of(request).service.data_days.of_jobs(f"{job.project}/{job.job}" for job in whole.plan.jobs)
     row = replays.parts.own(whole, own)
     if row is None:  # an earlier request with the same key has created it, with grants that the caller has lost
         raise Refusal("unknown_replay", f"there is no replay {whole.id!r}", 404)
     plan, explanation = row.plan, replays.parts.explain(whole, own)
-    jobs = [_job(job, progress) for job, progress in zip(plan.jobs, row.progress, strict=True)]
+    jobs = [_job(job, progress, days) for job, progress in zip(plan.jobs, row.progress, strict=True)]
     return r.ReplayView(
         id=row.id,
         project=jobs[0].project,
@@ -76,7 +79,7 @@ def backfill_view(replay: Replay) -> r.BackfillView | None:
     return None if days is None else r.BackfillView(first=days.first, last=days.last, again=days.again)
 
 
-def _job(job: ReplayJob, progress: Progress) -> r.ReplayedJobView:
+def _job(job: ReplayJob, progress: Progress, days: JobWindows) -> r.ReplayedJobView:
     return r.ReplayedJobView(
         project=job.project,
         job=job.job,
@@ -87,11 +90,12 @@ def _job(job: ReplayJob, progress: Progress) -> r.ReplayedJobView:
         passed=progress.passed,
         counts=dict(progress.counts),
         cursor=views.maybe(progress.cursor),
+        data=days.of_period(f"{job.project}/{job.job}", job.first_ms, job.stretches[-1][1]),
     )
 
 
-def _accepted(request: web.Request, done: AcceptedReplay) -> r.AcceptedReplayAnswer:
-    replay = view(_replays(request), done.replay, reach(request))
+async def _accepted(request: web.Request, done: AcceptedReplay) -> r.AcceptedReplayAnswer:
+    replay = await _view(request, done.replay)
     return r.AcceptedReplayAnswer(replay=replay, index=done.index, duplicate=done.duplicate, notes=list(done.notes))
 
 
@@ -116,11 +120,12 @@ def _replay_request(request: web.Request, sent: r.ReplayBody) -> ReplayRequest:
 
 
 async def _create(request: web.Request, sent: r.ReplayBody) -> r.AcceptedReplayAnswer:
-    return _accepted(request, await _replays(request).create(_replay_request(request, sent), caller(request)))
+    return await _accepted(request, await _replays(request).create(_replay_request(request, sent), caller(request)))
 
 
 async def _plan(request: web.Request, sent: r.ReplayBody) -> r.PlanAnswer:
     dry_run, refusal = await _replays(request).plan(_replay_request(request, sent), caller(request).rights)
+    days = await context_of(request).service.data_days.of_jobs(f"{tick.project}/{tick.job}" for tick in dry_run.ticks)
     ticks = [
         r.PlannedTickView(
             project=tick.project,
@@ -129,8 +134,9 @@ async def _plan(request: web.Request, sent: r.ReplayBody) -> r.PlanAnswer:
             window=r.WindowView(start=tick.window[0], end=tick.window[1]),
             run=tick.run,
             why=tick.reason,
+            data=days.of(f"{tick.project}/{tick.job}", milliseconds(tick.at)),
         )
-        for tick in dry_run.ticks
+        async for tick in in_slices(dry_run.ticks)
     ]
     return r.PlanAnswer(total=dry_run.total, ticks=ticks, refused=refusal, notes=list(dry_run.notes))
 
@@ -138,7 +144,7 @@ async def _plan(request: web.Request, sent: r.ReplayBody) -> r.PlanAnswer:
 async def _list(request: web.Request, parameters: r.ReplaysQuery) -> r.ReplaysAnswer:
     replays, own = _replays(request), reach(request)
     rows = replays.list(parameters.project, parameters.job, parameters.state, parameters.limit, own)
-    return r.ReplaysAnswer(replays=[view(replays, row, own) for row in rows], meta=views.meta(context_of(request)))
+    return r.ReplaysAnswer(replays=[await _view(request, row) for row in rows], meta=views.meta(context_of(request)))
 
 
 def _find(request: web.Request) -> Replay:
@@ -148,7 +154,7 @@ def _find(request: web.Request) -> Replay:
 async def _detail(request: web.Request, row: Replay) -> r.ReplayAnswer:
     replays, own = _replays(request), reach(request)
     events, whole = context_of(request).service.notifications.of(row.id, own), replays.parts.is_whole(row, own)
-    replay = view(replays, row, own)
+    replay = await _view(request, row)
     reason = (await replays.obstacle(row) if whole else "") or replay.why
     return r.ReplayAnswer(
         replay=msgspec.structs.replace(replay, why=reason),
@@ -175,7 +181,7 @@ async def _wait(request: web.Request, parameters: s.WaitQuery) -> r.ReplayAnswer
 
 
 async def _cancel(request: web.Request, sent: r.CancelReplayBody) -> r.AcceptedReplayAnswer:
-    return _accepted(
+    return await _accepted(
         request,
         await _replays(request).cancel(
             request.match_info["replay"], caller(request), assume_stopped=sent.assume_stopped, why=sent.reason
@@ -187,7 +193,7 @@ async def _resume(request: web.Request, sent: r.ResumeReplayBody) -> r.AcceptedR
     done = await _replays(request).resume(
         request.match_info["replay"], caller(request), failed=sent.failed, why=sent.reason
     )
-    return _accepted(request, done)
+    return await _accepted(request, done)
 
 
 _R = "/api/v1/replays"

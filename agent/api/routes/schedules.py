@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from datetime import date
 from typing import Final
 
+import msgspec
 from aiohttp import web
 
 from agent.api import views
@@ -12,8 +14,12 @@ from agent.api.schemas import schema as s
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Route, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
+from agent.runtable.ticks.tick_data import last_run
+from agent.runtable.ticks.tick_record import state_of
+from agent.service.data_days import JobWindows
 from agent.service.schedules.status import State
-from agent.util.timestamps import moment
+from agent.util.pacing import in_slices
+from agent.util.timestamps import milliseconds, moment
 
 
 async def _list(request: web.Request, parameters: c.SchedulesQuery) -> c.SchedulesAnswer:
@@ -28,7 +34,8 @@ async def _list(request: web.Request, parameters: c.SchedulesQuery) -> c.Schedul
         reach=reach(request),
     )
     now_ms = context.service.context.now_ms()
-    schedules = [views.schedule(status, now_ms) for status in page.schedules]
+    days = await context.service.data_days.of_jobs(f"{status.project}/{status.name}" for status in page.schedules)
+    schedules = [views.schedule(status, now_ms, days) async for status in in_slices(page.schedules)]
     return c.SchedulesAnswer(schedules=schedules, next_cursor=page.next_cursor, meta=views.meta(context))
 
 
@@ -38,12 +45,36 @@ async def _ticks(request: web.Request, parameters: c.TicksQuery) -> c.TicksAnswe
         info["project"], info["job"], parameters.limit, parameters.next, reach(request)
     )
     now_ms = context.service.context.now_ms()
+    key = f"{info['project']}/{info['job']}"
+    days = await context.service.data_days.of_jobs([key])
     return c.TicksAnswer(
-        schedule=views.schedule(ticks.status, now_ms) if ticks.status is not None else None,
-        past=[views.tick(past) for past in ticks.past],
+        schedule=views.schedule(ticks.status, now_ms, days) if ticks.status is not None else None,
+        past=[
+            msgspec.structs.replace(past, data=days.of(key, milliseconds(past.first), milliseconds(past.last)))
+            async for past in in_slices(map(views.tick, ticks.past))
+        ],
         next=[moment(at_ms) for at_ms in ticks.next_ms],
         meta=views.meta(context),
+        next_data=[days.of(key, at_ms) async for at_ms in in_slices(ticks.next_ms)],
+        of_day=await _of_day(request, days, parameters.day) if parameters.day is not None else [],
     )
+
+
+async def _of_day(request: web.Request, days: JobWindows, day: date) -> list[c.DayTickView]:
+    service, project, job = context_of(request).service, request.match_info["project"], request.match_info["job"]
+    key, table, now_ms = f"{project}/{job}", service.context.replica.table, service.context.now_ms()
+    found = []
+    async for tick_ms in in_slices(days.ticks_of_day(key, day)):
+        run_id = last_run(table, project, job, tick_ms)[0]
+        view = c.DayTickView(
+            scheduled_at=moment(tick_ms),
+            data=days.of(key, tick_ms),
+            due=tick_ms <= now_ms,
+            run=run_id if run_id and await service.queries.may_read(run_id, caller(request).rights) else None,
+            state=state_of(table, project, job, tick_ms),
+        )
+        found.append(view)
+    return found
 
 
 async def _enable(request: web.Request, sent: c.EnableBody) -> s.AppliedView:

@@ -10,11 +10,13 @@ from agent.api import views
 from agent.api.schemas import record_schema as c
 from agent.api.server.auth import reach
 from agent.api.server.routing import Route, Within, context_of
+from agent.jobspec.data_windows import DataDays
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.schedule_rows import Timetable
 from agent.service.board.day_grid import JobFilter
 from agent.service.board.replay_grid import ReplayGrid
 from agent.service.schedules.recorded_ticks import MEANING, TickRange
+from agent.util.pacing import in_slices
 from agent.util.timestamps import milliseconds, moment
 
 PAGE: Final = 100  # jobs and days of a replay's grid
@@ -28,8 +30,9 @@ async def _record(request: web.Request, parameters: c.RecordQuery) -> c.RecordAn
     rows = context.service.context.replica.table.rows
     record, terms = rows.records[f"{project}/{job}"], rows.schedules[f"{project}/{job}"].terms
     ended = [_timetable(period.timetable, period.after, period.until_ms) for period in record.periods]
+    days = await context.service.data_days.of_jobs([f"{project}/{job}"])
     return c.RecordAnswer(
-        ranges=[_range(ticks) for ticks in ranges],
+        ranges=[_range(one, days.of(f"{project}/{job}", one.first_ms, one.last_ms)) async for one in in_slices(ranges)],
         more=more,
         complete=record.filled,
         timetables=[*ended, _timetable(terms.timetable, terms.after, None)],
@@ -38,7 +41,7 @@ async def _record(request: web.Request, parameters: c.RecordQuery) -> c.RecordAn
     )
 
 
-def _range(ticks: TickRange) -> c.TickRangeView:
+def _range(ticks: TickRange, data: DataDays | None) -> c.TickRangeView:
     return c.TickRangeView(
         first=moment(ticks.first_ms),
         last=moment(ticks.last_ms),
@@ -48,6 +51,7 @@ def _range(ticks: TickRange) -> c.TickRangeView:
         stale=ticks.stale,
         dismissed=ticks.dismissed,
         run=ticks.run_id or None,
+        data=data,
     )
 
 

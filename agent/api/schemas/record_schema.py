@@ -8,6 +8,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from agent.api.schemas.schema import MetaView, Moment, ReadQuery, View
+from agent.jobspec.data_windows import DataDays
 from agent.service.board.day_grid import Day, JobDays
 
 
@@ -36,6 +37,7 @@ class TickRangeView(View, frozen=True):
     stale: bool
     dismissed: bool
     run: str | None
+    data: DataDays | None = None
 
 
 class TimetableView(View, frozen=True):

@@ -9,6 +9,7 @@ import msgspec
 
 from agent.api.schemas.replay_schema import BackfillView
 from agent.api.schemas.schema import MetaView, Moment, Name, Request, View, Words
+from agent.jobspec.data_windows import DataDays
 from agent.runtable.rows.replay_rows import PARALLEL_MAX, ReplayState
 from agent.service.repair.plan import LeftOut, RepairAction
 from agent.service.repair.request import PARALLEL
@@ -58,12 +59,13 @@ class RepairBody(Request, frozen=True):
     - `jobs`, `except`: `job` or `project/job`, with `*` for any characters. No tick of an excepted job runs.
     - `upstream`, `downstream`: also select the jobs upstream or downstream of `jobs`.
     - `backfill`: select the ticks of these jobs that have the data of some days and no success, and no others. It
-      excludes `problems`, `ranges`, `ticks`, `since`, `until` and `match`.
+      excludes `problems`, `ranges`, `ticks`, `since`, `until`, `from`, `to` and `match`.
     - `problems`: ids of problems and of groups of stale ticks.
     - `ticks`: named ticks. They also run if they were cancelled, dismissed, restored, late, lost or another
       scheduler's.
     - `project`, `namespace`, `since`, `until`, `match`: narrow the selection, except for named ticks. The times are
       those of ticks, both included. `match` is a text in the cause of a problem.
+    - `from`, `to`: narrow it in the same way to the ticks with data of these days, both included.
     - `stale`: a task that has succeeded may run again.
     - `older`: a tick may run after a later one, if only the window of its job says that it needs all ticks.
     - `parallel`: how many runs may be active at a time.
@@ -87,9 +89,12 @@ class RepairBody(Request, frozen=True):
     upstream: bool = False
     downstream: bool = False
     backfill: BackfillBody | None = None
+    first: date | None = msgspec.field(default=None, name="from")
+    last: date | None = msgspec.field(default=None, name="to")
 
     def __post_init__(self) -> None:
-        if self.backfill and (self.problems or self.ranges or self.ticks or self.since or self.until or self.match):
+        times = self.since, self.until, self.first, self.last
+        if self.backfill and any((self.problems, self.ranges, self.ticks, self.match, *times)):
             raise ValueError("a backfill selects by jobs and days; leave out problems, ranges, ticks and times")
 
 
@@ -103,7 +108,8 @@ class RepairedTickView(View, frozen=True):
     - `ends_stale`: it gets its missing data, and will be stale because an input stays stale.
     - `relies_on`: the `project/job` of an input that is left to other work, such as a replay. If that work
       fails, this tick gets no run. Null if there is none.
-    - `data_from`, `data_to`: the first and the last day of its data, null if unknown.
+    - `data_from`, `data_to`: the first and the last day of its data, null if unknown. Without a window they are the
+      day of the tick, and `data` is null.
     """
 
     project: str
@@ -119,6 +125,7 @@ class RepairedTickView(View, frozen=True):
     relies_on: str | None
     data_from: date | None
     data_to: date | None
+    data: DataDays | None = None
 
 
 class LeftOutTickView(View, frozen=True):
@@ -141,6 +148,7 @@ class LeftOutTickView(View, frozen=True):
     under_way: bool
     data_from: date | None
     data_to: date | None
+    data: DataDays | None = None
 
 
 class RepairPlanView(View, frozen=True):

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 import msgspec
 
 from agent.api.schemas.schema import AuditView, Config, EventView, MetaView, Name, ReadQuery, Request, View, When, Words
+from agent.jobspec.data_windows import DataDays
 from agent.runtable.rows.replay_rows import PARALLEL_MAX, ReplayState, Reprocess
 
 
@@ -82,6 +83,7 @@ class ReplayedJobView(View, frozen=True):
     passed: int
     counts: dict[str, int]
     cursor: datetime | None
+    data: DataDays | None = None
 
 
 class BackfillView(View, frozen=True):
@@ -180,6 +182,7 @@ class PlannedTickView(View, frozen=True):
     window: WindowView
     run: bool
     why: str
+    data: DataDays | None = None
 
 
 class PlanAnswer(View, frozen=True):

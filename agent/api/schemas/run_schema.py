@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime
+from datetime import date, datetime
 from typing import Annotated, Any, Literal
 
 import msgspec
@@ -20,6 +20,7 @@ from agent.api.schemas.schema import (
     When,
     Words,
 )
+from agent.jobspec.data_windows import DataDays
 from agent.runtable.rows.model import Origin, RunState
 from agent.runtable.views.run_progress import Progress
 from agent.service.problems.problem_views import OutlookView
@@ -286,6 +287,8 @@ class RunView(View, frozen=True):
     - `pipeline`, `replay`: their ids, null if the run belongs to none.
     - `repeats`: the ended run that it replaces, with a newer job. Null if there is none.
     - `notifications`: of a test: what would have been sent.
+    - `data`: the days of its window, null if it has none.
+    - `replay_kind`: whether `replay` is a `backfill`, a `repair` or a `replay`. Null if that is forgotten.
     """
 
     id: str
@@ -310,6 +313,8 @@ class RunView(View, frozen=True):
     replay: str | None = None
     repeats: str | None = None
     notifications: list[UnsentView] = []
+    data: DataDays | None = None
+    replay_kind: str | None = None
 
 
 class RunAnswer(View, frozen=True):
@@ -370,6 +375,7 @@ class TickClearView(View, frozen=True):
     state: str
     instances: list[str]
     left: str | None
+    data: DataDays | None = None
 
 
 class PeriodClearAnswer(View, frozen=True):
@@ -471,6 +477,7 @@ class AwaitedView(View, frozen=True):
     run: str | None
     scheduled_at: datetime | None
     state: str
+    data: DataDays | None = None
 
 
 class GateExplanationView(GateView, frozen=True):
@@ -510,6 +517,7 @@ class RunsQuery(ReadQuery, frozen=True):
     """Which runs to list.
 
     - `since`, `until`: limits for the time of creation.
+    - `from`, `to`: only runs with data of these days, both included. Without a window, the day of its time counts.
     - `replay`: the id of the replay that created the runs.
     - `id`: the beginning of the id of one run. The other filters do not count then.
     """
@@ -525,6 +533,8 @@ class RunsQuery(ReadQuery, frozen=True):
     cursor: Annotated[str, msgspec.Meta(min_length=1)] | None = None
     replay: Annotated[str, msgspec.Meta(min_length=1)] | None = None
     id: Annotated[str, msgspec.Meta(min_length=1, max_length=100)] | None = None
+    first: date | None = msgspec.field(default=None, name="from")
+    last: date | None = msgspec.field(default=None, name="to")
 
 
 class AssetsQuery(ReadQuery, frozen=True):

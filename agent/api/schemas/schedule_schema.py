@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from datetime import datetime
+from datetime import date, datetime
 from typing import Annotated, Literal
 
 import msgspec
 
 from agent.api.schemas.schema import MetaView, Name, ReadQuery, Request, View, Words
+from agent.jobspec.data_windows import DataDays
 
 JobNames = Annotated[list[Name], msgspec.Meta(min_length=1, max_length=10_000)]
 
@@ -51,10 +52,14 @@ class SchedulesQuery(ReadQuery, frozen=True):
 
 
 class TicksQuery(ReadQuery, frozen=True):
-    """How many ticks to show: `limit` past runs and ranges without a run, and `next` future ticks."""
+    """How many ticks to show: `limit` past runs and ranges without a run, and `next` future ticks.
+
+    - `day`: also list the ticks with data of this day, in `of_day`.
+    """
 
     limit: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 20
     next: Annotated[int, msgspec.Meta(ge=0, le=1000)] = 5
+    day: date | None = None
 
 
 class ScheduleView(View, frozen=True):
@@ -69,6 +74,7 @@ class ScheduleView(View, frozen=True):
     - `last_run`: the run of this tick. Null if it has none, or if it ended long ago.
     - `due_tick`: the oldest tick that is due and waits for its run. `late_s`: since how many seconds.
     - `next_tick`: the next tick from now on, null if the schedule is disabled or has ended.
+    - `last_data`, `due_data`, `next_data`: the data of these ticks.
     """
 
     project: str
@@ -86,6 +92,9 @@ class ScheduleView(View, frozen=True):
     due_tick: datetime | None
     late_s: float
     next_tick: datetime | None
+    last_data: DataDays | None = None
+    due_data: DataDays | None = None
+    next_data: DataDays | None = None
 
 
 class SchedulesAnswer(View, frozen=True):
@@ -113,12 +122,34 @@ class TickView(View, frozen=True):
     state: str
     reason: str | None
     message: str = ""
+    data: DataDays | None = None
+
+
+class DayTickView(View, frozen=True):
+    """A tick with data of a day.
+
+    - `due`: its time has come.
+    - `run`: the run that stands for it. Null if it has none, if that ended long ago, or if the caller may not read it.
+    - `state`: as in the job's tick record.
+    """
+
+    scheduled_at: datetime
+    data: DataDays | None
+    due: bool
+    run: str | None
+    state: str
 
 
 class TicksAnswer(View, frozen=True):
-    """The ticks of a job: past ones, newest first, and the next ones. `schedule` is null if it has no schedule now."""
+    """The ticks of a job: past ones, newest first, and the next ones. `schedule` is null if it has no schedule now.
+
+    - `next_data`: the data of each tick in `next`.
+    - `of_day`: at most 1,500 ticks of the requested `day`, oldest first.
+    """
 
     schedule: ScheduleView | None
     past: list[TickView]
     next: list[datetime]
     meta: MetaView
+    next_data: list[DataDays | None] = []
+    of_day: list[DayTickView] = []

@@ -7,19 +7,22 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from contextlib import suppress
 from typing import Final
 
 from agent.errors import Refusal
+from agent.jobspec.data_windows import DataDays, labelled
 from agent.leader.notify.notice import NO_CAUSE, Cause
 from agent.runtable.rows.model import Run, RunState
 from agent.runtable.rows.notification_rows import Event, EventKind
 from agent.runtable.views.explain_gates import gate_sentence
 from agent.service.auth.reach import Reach
+from agent.service.data_days import DataDayFinder
 from agent.service.problems.endings import Endings
 from agent.service.problems.outlooks import Outlooks
 from agent.service.queries import Queries
 from agent.store.errors import StoreError
-from agent.util.timestamps import milliseconds, timestamp
+from agent.util.timestamps import milliseconds
 
 log: Final = logging.getLogger(__name__)
 
@@ -35,8 +38,20 @@ def reach_of_alerts(project: str, namespace: str) -> Reach:
 class AlertCauses:
     """The use case."""
 
-    def __init__(self, queries: Queries, endings: Endings, outlooks: Outlooks) -> None:
-        self._queries, self._endings, self._outlooks = queries, endings, outlooks
+    def __init__(self, queries: Queries, endings: Endings, outlooks: Outlooks, days: DataDayFinder) -> None:
+        self._queries, self._endings, self._outlooks, self._days = queries, endings, outlooks, days
+
+    async def data(self, event: Event) -> DataDays | None:
+        """Return the data of the run or the ticks of an event, or of the oldest tick of its problem."""
+        at_ms, own = event.scheduled_at_ms, f"{event.project}/{event.job}"
+        if event.problem is not None:
+            windows, at_ms = await self._days.of_jobs(event.problem.jobs), event.problem.since_ms
+            return next(filter(None, (windows.of_period(key, at_ms, at_ms) for key in event.problem.jobs)), None)
+        if event.run_id and event.kind is not EventKind.REPLAY:
+            with suppress(Refusal, StoreError, OSError, TimeoutError):  # then its job has the answer
+                async with asyncio.timeout(PATIENCE_S):
+                    return (await self._days.of_runs([await self._queries.run(event.run_id)]))[event.run_id]
+        return (await self._days.of_jobs([own])).of_period(own, at_ms, event.last_tick_ms if event.ticks else at_ms)
 
     async def of(self, event: Event) -> Cause:
         """Return the cause of an event, as far as it can be read now."""
@@ -49,7 +64,8 @@ class AlertCauses:
                 if event.failed:
                     return Cause(error=await self._error_line(run, event))
                 if run.shut_by is not None:
-                    found = Cause(upstream=gate_sentence(run.shut_by))
+                    windows = await self._days.of_jobs([f"{run.shut_by.plan.project}/{run.shut_by.plan.job}"])
+                    found = Cause(upstream=windows.dated(gate_sentence(run.shut_by), f"{run.project}/{run.job}"))
                 if run.state is RunState.UPSTREAM_FAILED or any(gate.waits for gate in run.gates):
                     return await self._root(run) or found
         except (Refusal, StoreError, OSError, TimeoutError) as error:
@@ -77,5 +93,5 @@ class AlertCauses:
         if root is None:
             return None
         ticks = root.ticks
-        tick = f"{ticks.project}/{ticks.job} {timestamp(milliseconds(ticks.last))}"
+        tick = f"{ticks.project}/{ticks.job} {labelled(ticks.data, milliseconds(ticks.last))}"
         return Cause(error=root.output, upstream=f"{tick}: {ticks.kind.replace('_', ' ')} ({root.why})")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import product
@@ -17,6 +18,7 @@ from agent.runtable.table import Table
 from agent.service.actions.dismissals import Dismissals
 from agent.service.auth.caller import Caller
 from agent.service.auth.reach import Reach, namespace_of
+from agent.service.data_days import DaySpan, JobWindows
 from agent.service.problems.failed_events import FailedEvents
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problem_views import JobTicksView, ticks_view
@@ -27,7 +29,7 @@ from agent.service.problems.survey import Census, Survey, stale_id, total
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
 from agent.service.problems.wait_graph import WaitGraph, reach
 from agent.service.stale.stale_ticks import StaleTicks
-from agent.util.pacing import Steps, paced
+from agent.util.pacing import Steps, in_slices, paced
 
 LISTED_MAX: Final = 100  # jobs (P12)
 
@@ -43,6 +45,7 @@ class DismissRequest:
     Attributes:
         project, namespace: of the jobs. Of groups, only the ticks in this place are meant.
         since_ms, until_ms: the first and the last tick of the jobs.
+        days: only their ticks with data of these days.
         stale: the jobs are roots, and the ticks that are stale because of them are meant.
         seen: the log index of the list that the operator has seen.
         runs, events: in place of ticks, these failed runs of events, or all those of the jobs.
@@ -54,11 +57,17 @@ class DismissRequest:
     jobs: Sequence[str] = ()
     since_ms: int | None = None
     until_ms: int | None = None
+    days: DaySpan | None = None
     stale: bool = False
     seen: int | None = None
     dry_run: bool = False
     runs: Sequence[str] = ()
     events: bool = False
+
+    @property
+    def has_period(self) -> bool:
+        """Whether it limits the ticks by their time or their days."""
+        return any(limit is not None for limit in (self.since_ms, self.until_ms, self.days))
 
 
 class DismissalView(msgspec.Struct, frozen=True, kw_only=True):
@@ -104,7 +113,7 @@ class Dismissing:
         else:
             survey = await self._problems.survey(await self._problems.newest_index(), reach=readable)
             roots = _named(survey.census, scopes, survey.census.stale_by) if request.stale else []
-            chosen = {} if request.stale else await paced(_of_jobs(survey.census, scopes, request))
+            chosen = {} if request.stale else await self._of_jobs(survey.census, scopes, request)
         finder, index = survey.census.finder, survey.census.index
         parts = {"": chosen} | {root: await self._stale_from(survey.census, root, request) for root in roots}
         if request.problems:
@@ -115,7 +124,26 @@ class Dismissing:
             if part:
                 spans = await paced(_spans(finder, part))
                 index = (await self._dismissals.dismiss(spans, caller, seen_index=seen, root=root)).index
-        return await paced(_view(survey, parts.values(), index))
+        listed = heapq.nsmallest(LISTED_MAX, {key for part in parts.values() for key in part})
+        return await paced(_view(survey, parts.values(), index, await self._problems.data_days.of_jobs(listed)))
+
+    async def _period(self, key: str, request: DismissRequest, now_ms: int) -> tuple[int, int]:
+        """Return the first and the last time of a job that a request means. They cross if there is none."""
+        first_ms = NEVER + 1 if request.since_ms is None else request.since_ms
+        last_ms = now_ms if request.until_ms is None else request.until_ms
+        if request.days is None:
+            return first_ms, last_ms
+        ticks = (await self._problems.data_days.of_jobs([key])).ticks(key, request.days, now_ms)
+        return (max(first_ms, ticks[0]), min(last_ms, ticks[1])) if ticks else (FOR_EVER, NEVER)
+
+    async def _of_jobs(self, census: Census, scopes: Sequence[Scope], request: DismissRequest) -> Chosen:
+        chosen = Chosen()
+        async for key in in_slices(_named(census, scopes, census.open)):
+            period = await self._period(key, request, FOR_EVER if request.days is None else census.finder.now_ms)
+            for ticks in census.open[key]:
+                if (part := census.finder.timelines.cut(ticks, *period)) is not None:
+                    chosen.setdefault(key, []).append((part, ticks.kind))
+        return chosen
 
     async def _dismiss_events(self, request: DismissRequest, scopes: Sequence[Scope], caller: Caller) -> DismissalView:
         if request.runs:
@@ -128,15 +156,15 @@ class Dismissing:
 
     async def _stale_from(self, census: Census, root: str, request: DismissRequest) -> Chosen:
         """Return the ticks that are stale because of a job's ticks in the period of a request."""
-        if request.since_ms is None and request.until_ms is None:
+        if not request.has_period:
             return {key: [(ticks, TickState.STALE) for ticks in found] for key, found in census.stale_by[root].items()}
-        after_ms = NEVER if request.since_ms is None else request.since_ms - 1
-        through_ms = census.finder.now_ms if request.until_ms is None else request.until_ms
-        return await paced(_stale_within(census, root, await self._stale.below(root, after_ms, through_ms)))
+        first_ms, last_ms = await self._period(root, request, census.finder.now_ms)
+        spans = await self._stale.below(root, first_ms - 1, last_ms) if first_ms <= last_ms else {}
+        return await paced(_stale_within(census, root, spans))
 
 
 def _check(request: DismissRequest, caller: Caller) -> None:
-    period = request.since_ms is not None or request.until_ms is not None
+    period = request.has_period
     if not caller.why.strip() and not request.dry_run:
         raise Refusal("invalid", "reason: expected a text that says why these ticks need no repair", 422)
     if (request.runs or request.events) and any((request.problems, period, request.stale)):
@@ -189,16 +217,6 @@ def _of_groups(survey: Survey, ids: Sequence[str]) -> Steps[Chosen]:
     return chosen
 
 
-def _of_jobs(census: Census, scopes: Sequence[Scope], request: DismissRequest) -> Steps[Chosen]:
-    chosen = Chosen()
-    for key in _named(census, scopes, census.open):
-        for ticks in census.open[key]:
-            if (part := _in_period(census.finder, ticks, request)) is not None:
-                chosen.setdefault(key, []).append((part, ticks.kind))
-        yield
-    return chosen
-
-
 def _stale_within(census: Census, root: str, spans: Mapping[str, list[tuple[int, int]]]) -> Steps[Chosen]:
     chosen = Chosen()
     for key, of_job in census.stale_by[root].items():
@@ -208,14 +226,6 @@ def _stale_within(census: Census, root: str, spans: Mapping[str, list[tuple[int,
                 chosen.setdefault(key, []).append((part, TickState.STALE))
             yield
     return chosen
-
-
-def _in_period(finder: OpenTickFinder, ticks: Ticks, request: DismissRequest) -> Ticks | None:
-    first_ms = max(ticks.first_ms, NEVER if request.since_ms is None else request.since_ms)
-    last_ms = min(ticks.last_ms, FOR_EVER if request.until_ms is None else request.until_ms)
-    if (first_ms, last_ms) == (ticks.first_ms, ticks.last_ms):
-        return ticks
-    return finder.timelines.within(ticks.key, first_ms - 1, last_ms, ticks.state)
 
 
 def _spans(finder: OpenTickFinder, chosen: Chosen) -> Steps[dict[str, list[tuple[int, int]]]]:
@@ -230,7 +240,7 @@ def _spans(finder: OpenTickFinder, chosen: Chosen) -> Steps[dict[str, list[tuple
     return found
 
 
-def _view(survey: Survey, parts: Iterable[Chosen], index: int) -> Steps[DismissalView]:
+def _view(survey: Survey, parts: Iterable[Chosen], index: int, windows: JobWindows) -> Steps[DismissalView]:
     by_job: dict[str, dict[Ticks, str]] = {}
     for part in parts:
         for key, of_job in part.items():
@@ -244,7 +254,9 @@ def _view(survey: Survey, parts: Iterable[Chosen], index: int) -> Steps[Dismissa
     below = yield from open_below(graph, own)
     table, listed = survey.census.finder.table, sorted(by_job.items())[:LISTED_MAX]
     return DismissalView(
-        dismissed=[ticks_view(table, kinds, kinds[max(kinds, key=lambda one: one.last_ms)]) for _key, kinds in listed],
+        dismissed=[
+            ticks_view(table, kinds, kinds[max(kinds, key=lambda one: one.last_ms)], windows) for _key, kinds in listed
+        ],
         jobs=len(by_job),
         ticks=sum(map(total, by_job.values())),
         unfinished=total(ticks for kinds in by_job.values() for ticks in kinds if ticks.state in _NOT_ENDED),

@@ -12,6 +12,7 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.ticks import job_names
 from agent.runtable.ticks.tick_runs import tick_run
 from agent.service.auth.reach import UNLIMITED, Reach
+from agent.service.data_days import JobWindows
 from agent.service.jobs.dependencies import relative_name
 from agent.service.problems.open_ticks import KINDS, OpenTickFinder
 from agent.service.problems.problem_views import OutlookView, RootCauseView, ticks_view
@@ -41,7 +42,9 @@ class Outlooks:
         if not self._problems.available:
             return None
         if run.final and run.state not in RUN_UNSUCCESSFUL:
-            return await paced(_of_success(await self._problems.census(), run, within))
+            census = await self._problems.census()
+            key = job_names.known_as(census.finder.table, f"{run.project}/{run.job}", run.created_at_ms)
+            return await paced(_of_success(census, run, key, within, await self._problems.data_days.of_jobs([key])))
         finder = await self._problems.finder(all_needs=False)
         endings, until_s = self._problems.endings, loop_time() + PATIENCE_S
         while True:
@@ -57,11 +60,12 @@ class Outlooks:
         ends = await self._problems.reports.ends(graph, [*awaited, *roots[:ROOTS_MAX]], [f"{run.project}/{run.job}"])
         in_pipeline = any(gate.waits and gate.plan.kind is GateKind.RUN for gate in run.gates)
         end = None if run.final or in_pipeline else ends.of_run(run, (ends.of_node[number] for number in awaited))
+        windows = await self._problems.data_days.of_jobs(graph.nodes[number].ticks.key for number in roots[:ROOTS_MAX])
         shown = []
         for number in roots[:ROOTS_MAX]:
             cause = cause_of(graph, number)
-            problem, remedy = await self._problem_of(graph, number)
-            ticks = node_view(graph, [number], ends.of_node[number])
+            problem, remedy = await self._problem_of(graph, number, windows)
+            ticks = node_view(graph, [number], ends.of_node[number], windows)
             shown.append(
                 RootCauseView(
                     ticks=ticks,
@@ -81,7 +85,7 @@ class Outlooks:
             if_repaired=end is not None and end.if_repaired,
         )
 
-    async def _problem_of(self, graph: WaitGraph, number: int) -> tuple[str | None, Remedy]:
+    async def _problem_of(self, graph: WaitGraph, number: int, windows: JobWindows) -> tuple[str | None, Remedy]:
         """Return the id and the remedy of the group that has a root."""
         root = graph.nodes[number]
         if root.kind is None and not is_stuck(root.ticks):
@@ -97,20 +101,19 @@ class Outlooks:
         else:  # other projects share only the cause
             own = [each async for each in in_slices(found.roots) if job_of(nodes[each].ticks.key)[0] == project]
         if len(own) == len(found.roots):
-            return found.id, await paced(remedy_of(survey, found, below))
+            return found.id, await paced(remedy_of(survey, found, below, windows))
         only = {*own, *await paced(open_below(survey.graph, own))}
-        return found.id, await paced(remedy_of(survey, found, below, Scope(project), only))
+        return found.id, await paced(remedy_of(survey, found, below, windows, Scope(project), only))
 
 
-def _of_success(census: Census, run: Run, within: Reach) -> Steps[OutlookView | None]:
+def _of_success(census: Census, run: Run, key: str, within: Reach, windows: JobWindows) -> Steps[OutlookView | None]:
     """Return what a success could hide: that its tick is stale, or that other ticks of its job are open."""
     table, tick_ms = census.finder.table, run.scheduled_at_ms
-    key = job_names.known_as(table, f"{run.project}/{run.job}", run.created_at_ms)
     if not within.has_job(table, key):
         return None
     causes = census.stale_by.items() if run.origin in TICK_ORIGINS and key in census.stale else ()
     roots = [root for root, jobs in causes if any(one.first_ms <= tick_ms <= one.last_ms for one in jobs.get(key, ()))]
-    open_ticks = ticks_view(table, found, found[-1].kind) if (found := census.open.get(key)) else None
+    open_ticks = ticks_view(table, found, found[-1].kind, windows) if (found := census.open.get(key)) else None
     if not (roots or open_ticks):
         return None
     remedies = {}
@@ -118,7 +121,7 @@ def _of_success(census: Census, run: Run, within: Reach) -> Steps[OutlookView | 
         remedies[root] = yield from stale_remedy(census.finder, f"--problem {stale_id(root)}", below_mark(census, root))
     shown = [
         RootCauseView(
-            ticks=ticks_view(table, [one_tick(key, tick_ms, TickState.STALE)], TickState.STALE),
+            ticks=ticks_view(table, [one_tick(key, tick_ms, TickState.STALE)], TickState.STALE, windows),
             why=_why_stale(relative_name(run.project, job_of(root)), census.revision(root)),
             output="",
             problem=stale_id(root),

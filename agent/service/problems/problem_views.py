@@ -7,9 +7,11 @@ from datetime import datetime
 
 import msgspec
 
+from agent.jobspec.data_windows import DataDays
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.service.auth.reach import namespace_of
+from agent.service.data_days import JobWindows
 from agent.service.problems.tick_ranges import Ticks, job_of
 from agent.util.timestamps import moment
 
@@ -26,6 +28,7 @@ class JobTicksView(msgspec.Struct, frozen=True, kw_only=True):
     - `changed`: the applied job differs from that of its run. Only for the first roots of a problem.
     - `expected_end`: null without enough history, or if it waits for something outside the cluster.
     - `if_repaired`: that end assumes a repair that starts now.
+    - `data`: of all ticks from `first` to `last`, null for a job without a window.
     """
 
     project: str
@@ -41,6 +44,7 @@ class JobTicksView(msgspec.Struct, frozen=True, kw_only=True):
     changed: bool = False
     expected_end: datetime | None = None
     if_repaired: bool = False
+    data: DataDays | None = None
 
 
 class DeadlineView(msgspec.Struct, frozen=True, kw_only=True):
@@ -54,6 +58,7 @@ class DeadlineView(msgspec.Struct, frozen=True, kw_only=True):
     passed: bool
     expected_end: datetime | None
     if_repaired: bool
+    data: DataDays | None = None
 
 
 class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
@@ -65,7 +70,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     - `kind`: of the roots, as in `JobTicksView`. The roots of a repair are `repairing`, also before they start.
     - `why`, `instance`, `output`: of the first root. `output` is the last line of its failed attempt, "" if unknown.
     - `hook`: `instance` if that is a hook, else "". `step`: the failed step of a job with steps, else "".
-    - `since`: the oldest of the root ticks.
+    - `since`: the oldest of the root ticks. `data`: its data.
     - `deadlines`: those to come, the next first; then those that have passed.
     - `changed_jobs`: how many of the listed roots have `changed`.
     - `replay`: a repair or replay that is under way for one of the roots that concern the selected jobs.
@@ -101,6 +106,7 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     step: str = ""
     narrowed: bool = False
     dismissed_inputs: list[JobTicksView] = []
+    data: DataDays | None = None
     tables: list[str] = []
     table_count: int = 0
 
@@ -211,18 +217,19 @@ class OutlookView(msgspec.Struct, frozen=True, kw_only=True):
     other_open_ticks: JobTicksView | None = None
 
 
-def ticks_view(table: Table, ranges: Iterable[Ticks], kind: str) -> JobTicksView:
+def ticks_view(table: Table, ranges: Iterable[Ticks], kind: str, days: JobWindows) -> JobTicksView:
     """Return ranges of one job as one entry."""
     found = list(ranges)
     last = max(found, key=lambda ticks: ticks.last_ms)
-    project, job = job_of(last.key)
+    (project, job), first_ms = job_of(last.key), min(ticks.first_ms for ticks in found)
     return JobTicksView(
         project=project,
         namespace=namespace_of(table, (project, job)),
         job=job,
-        first=moment(min(ticks.first_ms for ticks in found)),
+        first=moment(first_ms),
         last=moment(last.last_ms),
         count=sum(ticks.count for ticks in found),
         kind=kind,
         state=last.state,
+        data=days.of(last.key, first_ms, last.last_ms),
     )

@@ -18,6 +18,7 @@ from agent.runtable.ticks.job_names import followed_jobs
 from agent.runtable.ticks.replay_ticks import key_of
 from agent.runtable.ticks.tick_data import has_newer_data, last_run
 from agent.runtable.views.explain_gates import replay_command
+from agent.service.data_days import JobWindows
 from agent.service.problems.open_ticks import OpenKind, OpenTickFinder
 from agent.service.problems.scopes import ALL_JOBS, Scope, selection
 from agent.service.problems.survey import Census, Group, Survey
@@ -67,12 +68,18 @@ class Remedy:
 
 
 def remedy_of(
-    survey: Survey, group: Group, below: Sequence[int], scope: Scope = ALL_JOBS, only: Container[int] | None = None
+    survey: Survey,
+    group: Group,
+    below: Sequence[int],
+    windows: JobWindows,
+    scope: Scope = ALL_JOBS,
+    only: Container[int] | None = None,
 ) -> Steps[Remedy]:
     """Return what to do about a group.
 
     Args:
         below: the nodes that its roots hold up.
+        windows: of the jobs of its roots, for a command by days.
         scope: the jobs for which the command is.
         only: the nodes that count, with at least one of its roots. None = all.
     """
@@ -105,7 +112,8 @@ def remedy_of(
     if remedy.repairable:
         if all(number in starts for number in roots):  # the ticks below them follow
             starts = {number: starts[number] for number in roots}
-        begin = selection(finder.table, group.id, scope, list(starts.values()), whole=len(roots) == len(group.roots))
+        whole = len(roots) == len(group.roots)
+        begin = selection(finder.table, group.id, scope, list(starts.values()), windows, whole=whole)
         _complete(remedy, begin, finder, named, list(stopped))
         remedy.advice += [_NO_FILES] if lacks_files and "stale" not in options else []
         yield from _add_resume(remedy, finder.table, named)

@@ -8,6 +8,7 @@ from bisect import bisect_left
 from collections.abc import Container, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import chain, islice
+from operator import attrgetter
 from typing import Final
 
 from msgspec.structs import replace
@@ -17,6 +18,7 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.runtable.views.explain import explain
 from agent.service.auth.reach import namespace_of
+from agent.service.data_days import DataDayFinder, JobWindows
 from agent.service.jobs import job_links
 from agent.service.problems import problem_views as v
 from agent.service.problems.cause_patterns import differ_in_words
@@ -26,7 +28,7 @@ from agent.service.problems.endings import Ending
 from agent.service.problems.expected_ends import End, ExpectedEnds, UsualDurations
 from agent.service.problems.open_ticks import OpenKind
 from agent.service.problems.remedies import CHANGED_TASK, remedy_of, stale_remedy
-from agent.service.problems.scopes import Scope, selection
+from agent.service.problems.scopes import JOBS_MAX, Scope, selection
 from agent.service.problems.survey import Census, Group, Survey, kind_of, stale_id, total
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
 from agent.service.problems.wait_graph import RUNS_AGAIN, Node, WaitGraph, reach
@@ -38,39 +40,62 @@ LISTED: Final = 10  # jobs in each list of a group (P12)
 LISTED_OF_ONE: Final = 1000  # the same if one group is asked for
 COMPARED_MAX: Final = 10  # roots of a group whose job is compared with the applied one
 
+ByJob = Mapping[str, Sequence[Ticks]]
+
 
 class Reports:
     """The views of surveys."""
 
-    def __init__(self, durations: UsualDurations, changed: ChangedJobs) -> None:
-        self._durations, self._changed = durations, changed
+    def __init__(self, durations: UsualDurations, changed: ChangedJobs, days: DataDayFinder) -> None:
+        self._durations, self._changed, self._days = durations, changed, days
 
     async def of(self, survey: Survey, scope: Scope, only: str | None, limit: int) -> v.ProblemReport:
         """Return what is wrong with some jobs. only: the id of the one group to show. limit: of groups."""
         census, listed = survey.census, LISTED if only is None else LISTED_OF_ONE
         table = census.finder.table
-        counts = {key: total(ticks) async for key, ticks in in_slices(census.open.items()) if scope.has(table, key)}
-        above = await paced(_nodes_above(survey, list(counts)))
+        open_ticks, stale_ticks = (
+            await self._chosen(census, census.open, scope),
+            await self._chosen(census, census.stale, scope),
+        )
+        above = await paced(_nodes_above(survey, open_ticks, all_days=scope.days is None))
         groups = [group for group in await paced(_groups_of(survey, above)) if only is None or only in group.ids]
         stale = [
             (root, by_job)
             for root, by_job in census.stale_by.items()
-            if only in (None, stale_id(root)) and any(scope.has(table, key) for key in (root, *by_job))
+            if only in (None, stale_id(root)) and _concerns(table, root, by_job, scope, stale_ticks)
         ]
         most = heapq.nsmallest(limit, stale, key=lambda each: (-len(each[1]), each[0]))
         shown = await paced(_within_limit(survey.graph, groups, limit))
         problems = [await self._problem(survey, group, listed, scope, above) for group in shown]
         return v.ProblemReport(
-            open_ticks=sum(counts.values()),
-            open_jobs=len(counts),
-            stale_ticks=sum(total(ticks) for key, ticks in census.stale.items() if scope.has(table, key)),
+            open_ticks=sum(map(total, open_ticks.values())),
+            open_jobs=len(open_ticks),
+            stale_ticks=sum(map(total, stale_ticks.values())),
             problems=sorted(problems, key=_urgency),
             problem_count=len(groups),
-            stale=[await paced(_stale(census, root, listed, scope)) for root, _by_job in most],
+            stale=[await self._stale(census, root, listed, scope) for root, _by_job in most],
             stale_count=len(stale),
             unread=survey.unread,
             index=census.index,
         )
+
+    async def _chosen(self, census: Census, by_job: ByJob, scope: Scope) -> ByJob:
+        """Return those of some ticks that a scope has."""
+        finder = census.finder
+        found = {key: ticks async for key, ticks in in_slices(by_job.items()) if scope.has(finder.table, key)}
+        if scope.days is None:
+            return found
+        windows = await self._days.of_jobs(found)
+        async for key, ranges in in_slices(found.items()):
+            bounds = windows.ticks(key, scope.days, finder.now_ms)
+            found[key] = [part for ticks in ranges if bounds and (part := finder.timelines.cut(ticks, *bounds))]
+        return {key: ranges for key, ranges in found.items() if ranges}
+
+    async def _stale(self, census: Census, root: str, listed: int, scope: Scope) -> v.StaleGroupView:
+        by_job = census.stale_by[root]
+        keys, shown = await paced(_stale_above(census.finder.table, by_job, scope)), heapq.nsmallest(listed, by_job)
+        windows = await self._days.of_jobs([root, *shown, *keys[:JOBS_MAX]])
+        return await paced(_stale(census, root, keys, shown, scope, windows, listed))
 
     async def ends(self, graph: WaitGraph, numbers: Iterable[int], more_jobs: Iterable[str] = ()) -> ExpectedEnds:
         """Return the expected ends of some nodes. more_jobs: whose durations are needed too."""
@@ -87,21 +112,25 @@ class Reports:
         graph = survey.graph
         below = await paced(open_below(graph, group.roots))
         roots, blocks = await paced(_by_job(graph, group.roots)), await paced(_by_job(graph, below))
-        remedy = whole = await paced(remedy_of(survey, group, below, scope))
-        if above is not None:
-            remedy = await paced(remedy_of(survey, group, below, scope, above))
         newest = {key: numbers[-1] for key, numbers in (*roots.items(), *blocks.items())}
         deadlines = await paced(deadlines_of(graph, newest))
         first = heapq.nsmallest(listed, roots.values(), key=lambda numbers: _order(graph, numbers, above))
         is_other = partial(_is_other, graph, scope)
         nearest = [blocks[key] for key in heapq.nsmallest(listed, blocks, key=is_other)]
         urgent = heapq.nsmallest(listed, deadlines, key=lambda deadline: is_other(deadline.key))
+        oldest = min((graph.nodes[numbers[0]].ticks for numbers in roots.values()), key=attrgetter("first_ms"))
+        keys = (graph.nodes[numbers[0]].ticks.key for numbers in (*first, *nearest))
+        windows = await self._days.of_jobs([oldest.key, *keys, *(deadline.key for deadline in urgent)])
+        remedy = whole = await paced(remedy_of(survey, group, below, windows, scope))
+        if above is not None:
+            remedy = await paced(remedy_of(survey, group, below, windows, scope, above))
+        inputs = await self._days.of_jobs(ticks.key for ticks in remedy.inputs)
         ends = await self.ends(
             graph,
             [*(numbers[-1] for numbers in (*first, *nearest)), *(deadline.node for deadline in urgent)],
             (key for deadline in urgent for key, _tick_ms in deadline.coming),
         )
-        shown = await paced(_views(graph, first, ends))
+        shown = await paced(_views(graph, first, ends, windows))
         for place, numbers in enumerate(first[:COMPARED_MAX]):
             node = graph.nodes[numbers[-1]]
             if node.ending is not None and await self._changed.since(node.ticks.key, node.ending):
@@ -122,14 +151,15 @@ class Reports:
             instance=cause.instance,
             hook=cause.hook,
             step=cause.step,
-            since=moment(min(graph.nodes[numbers[0]].ticks.first_ms for numbers in roots.values())),
+            since=moment(oldest.first_ms),
+            data=windows.of(oldest.key, oldest.first_ms),
             roots=shown,
             root_jobs=len(roots),
             root_ticks=group.ticks,
-            blocks=await paced(_views(graph, nearest, ends)),
+            blocks=await paced(_views(graph, nearest, ends, windows)),
             blocked_jobs=len(blocks),
             blocked_ticks=total(graph.nodes[number].ticks for number in below),
-            deadlines=[_deadline(graph, deadline, ends) for deadline in urgent],
+            deadlines=[_deadline(graph, deadline, ends, windows) for deadline in urgent],
             deadline_count=len(deadlines),
             changed_jobs=sum(root.changed for root in shown),
             replay=remedy.replay,
@@ -141,7 +171,7 @@ class Reports:
             tables=tables[:listed],
             table_count=len(tables),
             dismissed_inputs=[
-                replace(v.ticks_view(graph.finder.table, [ticks], kind_of(Node(ticks, None))), closed=True)
+                replace(v.ticks_view(graph.finder.table, [ticks], kind_of(Node(ticks, None)), inputs), closed=True)
                 for ticks in remedy.inputs
             ],
         )
@@ -156,11 +186,27 @@ def _tables(table: Table, keys: Iterable[str]) -> Steps[list[str]]:
     return list(found)
 
 
-def _nodes_above(survey: Survey, keys: Sequence[str]) -> Steps[set[int] | None]:
-    """Return the open nodes of some jobs, and the nodes that hold them up. None = all nodes."""
-    if len(keys) == len(survey.nodes):
+def _nodes_above(survey: Survey, chosen: ByJob, *, all_days: bool) -> Steps[set[int] | None]:
+    """Return the nodes of some open ticks, and the nodes that hold them up. None = all nodes."""
+    if all_days and len(chosen) == len(survey.nodes):
         return None
-    return set((yield from reach((number for key in keys for number in survey.nodes[key]), survey.graph.above)))
+    numbers = ((number, ranges) for key, ranges in chosen.items() for number in survey.nodes[key])
+    own = (number for number, ranges in numbers if all_days or _overlap([survey.graph.nodes[number].ticks], ranges))
+    return set((yield from reach(own, survey.graph.above)))
+
+
+def _overlap(some: Sequence[Ticks], chosen: Sequence[Ticks]) -> bool:
+    """Return whether some ticks of a job are among those that were chosen by their days."""
+    return bool(chosen) and any(
+        one.first_ms <= chosen[-1].last_ms and chosen[0].first_ms <= one.last_ms for one in some
+    )
+
+
+def _concerns(table: Table, root: str, by_job: ByJob, scope: Scope, chosen: ByJob) -> bool:
+    """Return whether a scope has the root or some ticks of a stale group. chosen: the stale ticks that it has."""
+    if scope.days is None:
+        return any(scope.has(table, key) for key in (root, *by_job))
+    return any(_overlap(ranges, chosen.get(key, ())) for key, ranges in by_job.items())
 
 
 def _groups_of(survey: Survey, numbers: Iterable[int] | None) -> Steps[list[Group]]:
@@ -213,11 +259,11 @@ def _with_details(graph: WaitGraph, run: Run, cause: Ending) -> Ending:
     return cause if first is None else replace(cause, instance=first.instance, why=f"{cause.why} ({first.why})")
 
 
-def node_view(graph: WaitGraph, numbers: Sequence[int], end: End | None) -> v.JobTicksView:
+def node_view(graph: WaitGraph, numbers: Sequence[int], end: End | None, windows: JobWindows) -> v.JobTicksView:
     """Return nodes of one job, oldest first, as one entry. end: of the last one."""
     last = graph.nodes[numbers[-1]]
     return replace(
-        v.ticks_view(graph.finder.table, (graph.nodes[number].ticks for number in numbers), kind_of(last)),
+        v.ticks_view(graph.finder.table, (graph.nodes[number].ticks for number in numbers), kind_of(last), windows),
         run=last.run_id or None,
         closed=last.kind is None and is_stuck(last.ticks),
         expected_end=None if end is None else moment(end.at_ms),
@@ -225,10 +271,12 @@ def node_view(graph: WaitGraph, numbers: Sequence[int], end: End | None) -> v.Jo
     )
 
 
-def _views(graph: WaitGraph, jobs: Iterable[Sequence[int]], ends: ExpectedEnds) -> Steps[list[v.JobTicksView]]:
+def _views(
+    graph: WaitGraph, jobs: Iterable[Sequence[int]], ends: ExpectedEnds, windows: JobWindows
+) -> Steps[list[v.JobTicksView]]:
     found = []
     for numbers in jobs:
-        found.append(node_view(graph, numbers, ends.of_node[numbers[-1]]))
+        found.append(node_view(graph, numbers, ends.of_node[numbers[-1]], windows))
         yield
     return found
 
@@ -255,7 +303,7 @@ def _order(graph: WaitGraph, numbers: Sequence[int], wanted: Container[int] | No
     return is_other, not any(map(graph.under, numbers)), graph.nodes[numbers[0]].ticks.key
 
 
-def _deadline(graph: WaitGraph, deadline: Deadline, ends: ExpectedEnds) -> v.DeadlineView:
+def _deadline(graph: WaitGraph, deadline: Deadline, ends: ExpectedEnds, windows: JobWindows) -> v.DeadlineView:
     end, (project, job) = ends.of_node[deadline.node], job_of(deadline.key)
     for key, tick_ms in deadline.coming:
         end = ends.after(key, tick_ms, [end])
@@ -264,6 +312,7 @@ def _deadline(graph: WaitGraph, deadline: Deadline, ends: ExpectedEnds) -> v.Dea
         namespace=namespace_of(graph.finder.table, (project, job)),
         job=job,
         tick=moment(deadline.tick_ms),
+        data=windows.of(deadline.key, deadline.tick_ms),
         due=moment(deadline.due_ms),
         passed=deadline.due_ms <= graph.finder.now_ms,
         expected_end=None if end is None else moment(end.at_ms),
@@ -284,16 +333,18 @@ def _stale_above(table: Table, by_job: Mapping[str, list[Ticks]], scope: Scope) 
     return found
 
 
-def _stale(census: Census, root: str, listed: int, scope: Scope) -> Steps[v.StaleGroupView]:
+def _stale(
+    census: Census, root: str, keys: Sequence[str], names: Sequence[str], scope: Scope, windows: JobWindows, listed: int
+) -> Steps[v.StaleGroupView]:
+    """Return a stale group. keys: the jobs that its command is for. names: those to list."""
     table, by_job = census.finder.table, census.stale_by[root]
-    keys = yield from _stale_above(table, by_job, scope)
     starts, whole = list(chain(census.marked(root), *map(by_job.__getitem__, keys))), len(keys) == len(by_job)
     project, job = job_of(root)
     shown = []
-    for key in heapq.nsmallest(listed, by_job):
-        shown.append(v.ticks_view(table, by_job[key], TickState.STALE))
+    for key in names:
+        shown.append(v.ticks_view(table, by_job[key], TickState.STALE, windows))
         yield
-    begin = selection(table, stale_id(root), scope, starts, whole=whole)
+    begin = selection(table, stale_id(root), scope, starts, windows, whole=whole)
     remedy = yield from stale_remedy(census.finder, begin, starts)
     tables = yield from _tables(table, sorted(by_job))
     return v.StaleGroupView(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.errors import Refusal
+from agent.jobspec.data_windows import labelled
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import InstanceKind, Run, RunState
 from agent.runtable.ticks.tick_data import has_newer_data
@@ -19,7 +20,7 @@ from agent.service.problems.remedies import below_mark, stale_remedy
 from agent.service.run_specs import RunSpecs
 from agent.store.errors import BlobError
 from agent.util.pacing import paced
-from agent.util.timestamps import milliseconds, timestamp
+from agent.util.timestamps import milliseconds
 
 
 class RerunNotes:
@@ -80,6 +81,6 @@ class RerunNotes:
         root = next((one for one in roots if one.ticks.kind in KINDS.values() and one.ticks.run != run.id), None)
         if root is None:
             return ""
-        tick = f"{root.ticks.project}/{root.ticks.job} {timestamp(milliseconds(root.ticks.last))}"
+        tick = f"{root.ticks.project}/{root.ticks.job} {labelled(root.ticks.data, milliseconds(root.ticks.last))}"
         remedy = [f"use `{root.command}`"] if root.command else []
         return "; ".join((f"it cannot start while {tick} has no success", *remedy, *root.advice))

@@ -9,6 +9,7 @@ from typing import Final
 
 from agent.runtable.table import Table
 from agent.service.auth.reach import namespace_of
+from agent.service.data_days import FIRST_DAY, LAST_DAY, DaySpan, JobWindows
 from agent.service.problems.tick_ranges import Ticks, job_of
 from agent.util.timestamps import timestamp
 
@@ -17,12 +18,13 @@ JOBS_MAX: Final = 10  # in a command
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """The jobs that a request is about. None = any."""
+    """The jobs that a request is about, and the days of their data. None = any."""
 
     project: str | None = None
     namespace: str | None = None
     job: str | None = None
     keys: frozenset[tuple[str, str]] | None = None
+    days: DaySpan | None = None
 
     def has(self, table: Table, key: str) -> bool:
         """Return whether a job is one of them."""
@@ -36,22 +38,36 @@ class Scope:
 ALL_JOBS: Final = Scope()
 
 
-def selection(table: Table, group_id: str, scope: Scope, starts: Sequence[Ticks], *, whole: bool) -> str:
+def selection(
+    table: Table, group_id: str, scope: Scope, starts: Sequence[Ticks], windows: JobWindows, *, whole: bool
+) -> str:
     """Return the arguments with which a repair begins at some ticks of a group, and at few others.
 
     Args:
         scope: the jobs for which the repair is wanted. The ticks can be above them.
+        windows: of their jobs, as far as they were read.
         whole: the group has no other ticks to begin at.
     """
     keys = {ticks.key for ticks in starts}
+    in_days = scope.days and all(windows.has(each.key, each.first_ms, each.last_ms, scope.days) for each in starts)
+    asked = _options(scope.days) if scope.days and in_days else ()
     if scope.job is None and scope.keys is None and all(scope.has(table, key) for key in keys):
-        return _of_group(group_id, scope)
+        return " ".join((_of_group(group_id, scope), *asked))
     if whole:
-        return _of_group(group_id, ALL_JOBS)
+        return " ".join((_of_group(group_id, ALL_JOBS), *asked))
     if len(keys) > JOBS_MAX:
-        return _of_group(group_id, _around(table, keys))
+        return " ".join((_of_group(group_id, _around(table, keys)), *asked))
+    return shlex.join((*sorted(keys), *(asked or _period(starts))))
+
+
+def _period(starts: Sequence[Ticks]) -> Sequence[str]:
     first_ms, last_ms = min(ticks.first_ms for ticks in starts), max(ticks.last_ms for ticks in starts)
-    return shlex.join((*sorted(keys), "--since", timestamp(first_ms), "--until", timestamp(last_ms)))
+    return "--since", timestamp(first_ms), "--until", timestamp(last_ms)
+
+
+def _options(days: DaySpan) -> Sequence[str]:
+    first = ("--from", str(days.first)) if days.first > FIRST_DAY else ()
+    return *first, *(("--to", str(days.last)) if days.last < LAST_DAY else ())
 
 
 def _of_group(group_id: str, scope: Scope) -> str:

@@ -72,6 +72,13 @@ class Timelines:
         found = _bounds(self._source(key), after_ms, through_ms) if after_ms < through_ms else None
         return None if found is None else Ticks(key, *found, state)
 
+    def cut(self, ticks: Ticks, first_ms: int, last_ms: int) -> Ticks | None:
+        """Return those of some ticks that are from one time to another, or None."""
+        first_ms, last_ms = max(first_ms, ticks.first_ms), min(last_ms, ticks.last_ms)
+        if (first_ms, last_ms) == (ticks.first_ms, ticks.last_ms):
+            return ticks
+        return self.within(ticks.key, first_ms - 1, last_ms, ticks.state)
+
     def newest(self, ticks: Ticks, count: int) -> tuple[int, ...]:
         """Return the last ticks of a range, the newest first, at most `count`."""
         if ticks.count <= 2:

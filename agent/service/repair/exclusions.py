@@ -385,14 +385,17 @@ class Exclusions:
         planned = self._plan.find(project, job, tick_ms)
         if planned.runs if planned is not None else not self._selection.has((project, job), tick_ms):
             return None  # the operator has accepted that input, or has not selected it
-        what = f"{relative_name(tick.key[0], (project, job))} {timestamp(tick_ms)}"
+        what = self._name(tick, tick.stale_input)
         why = f"it would need a second run: it would read stale data from {what}"
         return LeftOut.NAMED, f"{why}; include it with {_option(*tick.key, tick.tick_ms)}"
+
+    def _name(self, tick: PlannedTick, other: Tick) -> str:
+        return f"{relative_name(tick.key[0], other[:2])} {self._plan.words(other[:2], other[2])}"
 
     def _advice(self, tick: PlannedTick, missing: Tick) -> str:
         """Return why an input of a tick gets no fresh data, and what to do."""
         project, job, tick_ms = missing
-        key, what = f"{project}/{job}", f"{relative_name(tick.key[0], (project, job))} {timestamp(tick_ms)}"
+        key, what = f"{project}/{job}", self._name(tick, missing)
         if not self._is_own((project, job)):
             return f"{what} is not repaired with it; {ask_owner(self._table, (project, job))}"
         if self._finder.is_superseded(key, tick_ms):

@@ -16,6 +16,7 @@ from agent.runtable.rows.tick_rows import FOR_EVER
 from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.auth.rights import ALL, Rights
+from agent.service.data_days import DaySpan, JobWindows
 from agent.service.jobs.job_choice import JobChoice, jobs_called
 from agent.service.problems.tick_ranges import Ticks, Timelines, job_of
 from agent.util.timestamps import timestamp
@@ -54,7 +55,7 @@ class RepairRequest:
 
     Args:
         choice: its jobs. Their project and namespace also narrow `ranges` and `problems`.
-        since_ms, until_ms, match: narrow the selection. They do not apply to named ticks.
+        since_ms, until_ms, days, match: narrow the selection. They do not apply to named ticks.
         backfill: it selects the ticks with the data of these days, also if they are not open.
         problems: ids of groups of `prime problems`.
         ticks: these also run if they were cancelled or dismissed, or if their work may have been done elsewhere.
@@ -68,6 +69,7 @@ class RepairRequest:
     backfill: Backfill | None = None
     since_ms: int | None = None
     until_ms: int | None = None
+    days: DaySpan | None = None
     match: str = ""
     problems: Sequence[str] = ()
     ranges: Sequence[TickRange] = ()
@@ -180,6 +182,12 @@ def select(
         _check_tick(timelines, key, tick_ms, now_ms)
         selection.named.setdefault(key, set()).add(tick_ms)
     return selection
+
+
+def narrow(selection: Selection, key: JobKey, days: DaySpan, windows: JobWindows, now_ms: int) -> None:
+    """Narrow the selected times of a job to its ticks with data of some days. Raises Refusal("invalid")."""
+    ticks = windows.ticks("/".join(key), days, now_ms)
+    selection.times[key] = _common(selection.times[key], [ticks] if ticks else [])
 
 
 def _times(found: Iterable[Ticks]) -> Times:

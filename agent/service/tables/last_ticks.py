@@ -49,6 +49,7 @@ class LastTicks:
                 scheduled_at=moment(tick_ms),
                 until=moment(end.until_ms) if end else None,
                 day=end.day if end else None,
+                data=end.data if end else None,
                 state=recorded.state,
                 cell=cell,
                 run=run.id if run is not None else None,

@@ -9,7 +9,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from agent.errors import Refusal
-from agent.jobspec.data_windows import DataWindows
+from agent.jobspec.data_windows import DataDays, DataWindows, data_of
 from agent.runtable.rows.model import NEVER, Origin
 from agent.runtable.rows.tick_rows import FOR_EVER, TickState
 from agent.service.jobs.catalog import Catalog
@@ -45,6 +45,7 @@ class DataEnd(NamedTuple):
 
     until_ms: int
     day: date | None = None
+    data: DataDays | None = None
 
 
 def progress_of(finder: OpenTickFinder, key: str) -> Progress:
@@ -141,4 +142,4 @@ def end_of(windows: DataWindows, tick_ms: int) -> DataEnd | None:
     except ValueError:
         return None
     is_midnight = moment(until_ms).astimezone(windows.zone).time() == time()
-    return DataEnd(until_ms, windows.days(tick_ms)[1] if is_midnight else None)
+    return DataEnd(until_ms, windows.days(tick_ms)[1] if is_midnight else None, data_of(windows, tick_ms))

@@ -193,6 +193,7 @@ class Tables:
                 complete_through=moment(min(ticks.values())) if ticks else None,
                 complete_until=moment(end.until_ms) if end else None,
                 complete_day=end.day if end else None,
+                complete_data=end.data if end else None,
                 rows=sum(filter(None, counts)) if counts and None not in counts else None,
             )
             views.append(view)

@@ -6,6 +6,7 @@ from datetime import date, datetime
 
 import msgspec
 
+from agent.jobspec.data_windows import DataDays
 from agent.service.tables.progress import TableState
 
 
@@ -20,6 +21,7 @@ class TableView(msgspec.Struct, frozen=True, kw_only=True):
       several writers, the earliest. Null if there is none.
     - `complete_until`: the end of that tick's window, or the tick if the job has no window.
     - `complete_day`: the last day of that window, if it ends at midnight in its time zone.
+    - `complete_data`: the data of that tick.
     - `rows`: the output `rows` of the newest successful tick, summed over items and writers. Null if a writer has
       several tables or belongs to another team, or if its run is deleted.
     """
@@ -32,6 +34,7 @@ class TableView(msgspec.Struct, frozen=True, kw_only=True):
     complete_until: datetime | None
     complete_day: date | None
     rows: int | None
+    complete_data: DataDays | None = None
 
 
 class TableTickView(msgspec.Struct, frozen=True, kw_only=True):
@@ -54,6 +57,7 @@ class TableTickView(msgspec.Struct, frozen=True, kw_only=True):
     rows: int | None
     why: str
     output: str
+    data: DataDays | None = None
 
 
 class TableLinkView(msgspec.Struct, frozen=True, kw_only=True):

@@ -3,35 +3,11 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any
 
+from tests.api.backfilling import ALL, daily, days, taken, weekly
 from tests.api.harness import in_loop
 from tests.api.incidents import problems
-from tests.api.repairing import BAD, PLANS, REPAIRS, REPLAYS, Warehouse, job, short, warehouse
-
-ALL = {"needs_ticks": "all", "max_active_runs": 10, "retry": {"count": 0}}
-WEEK = {"window": {"size": "168h", "offset": "0", "truncate_to": "w"}}
-
-
-def daily(name: str, *above: str, **keys: Any) -> dict[str, Any]:
-    """A job whose tick `name N` has the data of N January 2024, up to the 20th. Its schedule runs none of them."""
-    return job(name, *above, days=20, **{"behavior": ALL, **keys})
-
-
-def weekly(name: str, *above: str, **behavior: object) -> dict[str, Any]:
-    """A job with the one tick `name 9`: a Wednesday, for Monday the 1st to Sunday the 7th."""
-    schedule = {"start_date": "2024-01-10", "interval": "@once"}
-    window = {"window": {"size": "1w"}}
-    return job(name, *above, task=window, version=3, schedule=schedule, behavior={**ALL, **behavior})
-
-
-def days(first: int, last: int, *, again: bool = False, **more: object) -> dict[str, Any]:
-    return {"backfill": {"from": f"2024-01-{first:02}", "to": f"2024-01-{last:02}", "again": again}, **more}
-
-
-def taken(house: Warehouse) -> list[str]:
-    written, house.written[:] = [line.removesuffix(" v1") for line in house.written], []
-    return written
+from tests.api.repairing import BAD, PLANS, REPAIRS, REPLAYS, job, short, warehouse
 
 
 @in_loop
@@ -97,7 +73,7 @@ async def test_a_tick_whose_inputs_were_never_loaded_is_left_out_and_named(tmp_p
         await house.apply(daily("load"), weekly("report", "load"))
         plan = (await house.agent.ok("POST", PLANS, days(3, 7)))["plan"]
         ((tick, why),) = [(short(one), one["why"]) for one in plan["left_out"]]
-        assert (tick, "load 2024-01-02" in why, "more days" in why) == ("report 9", True, True)
+        assert (tick, "load 2024-01-01 (tick" in why, "more days" in why) == ("report 9", True, True)
         plan = (await house.agent.ok("POST", PLANS, days(1, 7, jobs=["report"])))["plan"]
         assert "--upstream" in plan["left_out"][0]["why"]
         await house.repair(**days(1, 7, jobs=["report"], upstream=True))

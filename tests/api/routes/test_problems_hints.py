@@ -186,7 +186,7 @@ async def test_a_problem_names_the_input_that_has_failed_after_its_run(tmp_path:
             ("load", day(1), True)
         ]
         (left,) = (await house.agent.ok("POST", PLANS, {}))["plan"]["left_out"]
-        assert f"load {day(1)} was dismissed; add --tick" in left["why"]
+        assert f"load 2024-01-01 (tick {day(1)}) was dismissed; add --tick" in left["why"]
         house.down.clear()
         await house.repair(problems=[core["id"]], stale=True, ticks=[named("load", 1)])
         assert (house.written, await house.wrong()) == (["load 1 v1", "core 1 v1"], (0, 0))

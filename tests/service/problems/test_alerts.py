@@ -71,7 +71,7 @@ async def test_alerts_have_the_error_line_and_a_blocked_job_names_the_root(tmp_p
         retry, blocked = await told.news()
         assert (retry["job"], retry["error"], retry["upstream"]) == ("load", DOWN, None)
         assert (blocked["job"], blocked["error"]) == ("report", DOWN)
-        assert blocked["upstream"].startswith(f"p/load {day(1)}")
+        assert blocked["upstream"].startswith(f"p/load 2024-01-01 (tick {day(1)})")
         assert [DOWN in one["text"] for one in await told.news("/slack")] == [True, True]
         assert [DOWN in one["payload"]["summary"] for one in await told.news("/pager")] == [True, True]
 

@@ -1,0 +1,184 @@
+"""The days of data of ticks and runs, for responses and sentences. `DataWindows.data` has the rule."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from datetime import UTC, date, datetime
+from typing import Final, NamedTuple
+from weakref import ref
+
+from agent.errors import Refusal
+from agent.jobspec import bundle as bundles
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.data_windows import Bounds, DataDays, DataWindows, data_of, tick_words, times_around
+from agent.runtable.rows.model import Run
+from agent.service.context import Context
+from agent.service.jobs.catalog import Catalog
+from agent.service.submit.gates import timing_of
+from agent.store.errors import BlobError
+from agent.util.pacing import in_slices
+from agent.util.timestamps import milliseconds, moment
+
+log: Final = logging.getLogger(__name__)
+
+KEPT_MAX: Final = 2000  # windows of jobs in memory, and as many of bundles (P12)
+FIRST_DAY: Final = date(1971, 1, 1)
+LAST_DAY: Final = date(8999, 12, 31)
+_TICK: Final = re.compile(r"(?:(?P<job>[^\s/]+/\S+): tick|(?P<run>run \w+ of)|the tick) (?P<at>[\d-]{10}T[\d:]{8}Z)")
+
+
+class DaySpan(NamedTuple):
+    """The days of data that a request selects, both included."""
+
+    first: date
+    last: date
+
+    @staticmethod
+    def of(first: date | None, last: date | None) -> DaySpan | None:
+        """Return the days of `from` and `to`, None without both. Raises Refusal("invalid")."""
+        span = DaySpan(first or FIRST_DAY, last or LAST_DAY)
+        if not all(FIRST_DAY <= day <= LAST_DAY for day in span):
+            raise Refusal("invalid", f"expected days in the years {FIRST_DAY.year} to {LAST_DAY.year}", 422)
+        if span.first > span.last:
+            raise Refusal("invalid", f"the first day {first} is after the last day {last}", 422)
+        return span if first or last else None
+
+
+@dataclass(frozen=True, slots=True)
+class JobWindows:
+    """The windows of some jobs, by `project/job`. A job that is not applied, or cannot be read now, has none."""
+
+    known: dict[str, DataWindows] = field(default_factory=dict)
+
+    def of(self, key: str, first_ms: int, last_ms: int | None = None) -> DataDays | None:
+        """Return the data of a tick, or of the ticks from one to another."""
+        return data_of(self.known.get(key), first_ms, last_ms)
+
+    def of_period(self, key: str, first_ms: int, last_ms: int) -> DataDays | None:
+        """Return the data of the ticks from one time to another. These need not be ticks."""
+        ticks = self.known[key].timeline.bounds(first_ms - 1, last_ms) if key in self.known else None
+        return None if ticks is None else self.of(key, *ticks)
+
+    def words(self, key: str, tick_ms: int) -> str:
+        """Return how a sentence names a tick."""
+        return tick_words(self.known.get(key), tick_ms)
+
+    def has(self, key: str, first_ms: int, last_ms: int, days: DaySpan) -> bool:
+        """Return whether one of the ticks from one to another has data of some days. False if that is unknown."""
+        return key in self.known and _has_data(self.known[key], first_ms, last_ms, days)
+
+    def ticks(self, key: str, days: DaySpan, until_ms: int) -> Bounds | None:
+        """Return the first and the last tick up to a time with data of some days. Raises Refusal("invalid")."""
+        with self._selecting(key) as windows:
+            return windows.overlapping(*windows.period(*days), until_ms)
+
+    def ticks_of_day(self, key: str, day: date) -> tuple[int, ...]:
+        """Return `DataWindows.ticks_of_day`. Raises Refusal("invalid")."""
+        DaySpan.of(day, day)
+        with self._selecting(key) as windows:
+            return windows.ticks_of_day(day)
+
+    @contextmanager
+    def _selecting(self, key: str) -> Iterator[DataWindows]:
+        if key not in self.known:
+            raise Refusal("invalid", f"the window of {key} cannot be read now; select its ticks by time", 422)
+        try:
+            yield self.known[key]
+        except ValueError as error:
+            raise Refusal("invalid", f"the window of {key}: {error}; select its ticks by time", 422) from error
+
+    def dated(self, text: str, own: str) -> str:
+        """Put the days into a sentence of the run table, which knows no windows. own: the job that it is about."""
+
+        def with_day(found: re.Match[str]) -> str:
+            key, tick_ms = found["job"] or own, milliseconds(datetime.fromisoformat(found["at"]))
+            before = f"{key}: " if found["job"] else f"{found['run']} " if found["run"] else ""
+            return before + self.words(key, tick_ms) if self.of(key, tick_ms) else found[0]
+
+        return _TICK.sub(with_day, text)
+
+
+class DataDayFinder:
+    """Reads the windows of applied jobs and of runs, and remembers them."""
+
+    def __init__(self, context: Context, catalog: Catalog) -> None:
+        self._context, self._catalog = context, catalog
+        self._of_jobs: dict[str, tuple[object, DataWindows]] = {}  # each with what it was made of
+        self._of_bundles: dict[str, DataWindows] = {}
+
+    async def of_jobs(self, keys: Iterable[str]) -> JobWindows:
+        """Return the windows of some jobs (`project/job`), as they are applied now."""
+        found = [(key, await self._of_job(key)) async for key in in_slices(dict.fromkeys(keys))]
+        return JobWindows({key: windows for key, windows in found if windows is not None})
+
+    async def _of_job(self, key: str) -> DataWindows | None:
+        table, (project, _, name) = self._context.replica.table, key.partition("/")
+        if self._catalog.applied(project, name) is None:
+            return None
+        made_of = ref(table), table.job_changes, table.rows.projects[project].presets
+        known = self._of_jobs.get(key)
+        if known is None or known[0] != made_of:
+            try:
+                known = made_of, DataWindows.of(await timing_of(self._catalog, project, name))
+            except (ValueError, BlobError, Refusal) as error:  # one such job must not hide the others
+                log.debug("the window of a job is unknown", extra={"job": key, "error": str(error)})
+                return None
+            if len(self._of_jobs) >= KEPT_MAX:
+                del self._of_jobs[next(iter(self._of_jobs))]
+            self._of_jobs[key] = known
+        return known[1]
+
+    async def of_runs(self, runs: Sequence[Run]) -> dict[str, DataDays | None]:
+        """Return the data of runs, by their ids."""
+        windows = await self._windows(runs)
+        return {run.id: data_of(windows[run.id], run.scheduled_at_ms) async for run in in_slices(runs)}
+
+    async def within(self, runs: Sequence[Run], days: DaySpan) -> list[Run]:
+        """Return the runs that have data of some days. Without a window, the day of their time counts."""
+        windows = await self._windows(runs)
+        times = ((run, run.scheduled_at_ms) async for run in in_slices(runs))
+        return [run async for run, at_ms in times if _has_data(windows[run.id], at_ms, at_ms, days)]
+
+    async def times(self, keys: Iterable[str], days: DaySpan) -> range:
+        """Return a period that has the scheduled times of all runs of some jobs with data of these days."""
+        rules = {None, *(await self.of_jobs(keys)).known.values()}
+        bounds = [times_around(windows, *days) async for windows in in_slices(rules)]
+        return range(min(first_ms for first_ms, _ in bounds), max(last_ms for _, last_ms in bounds) + 1)
+
+    async def _windows(self, runs: Sequence[Run]) -> dict[str, DataWindows | None]:
+        """Return the windows that runs were accepted with. For a run without its bundle, those of its job."""
+        digests = {run.bundle for run in runs if run.bundle}
+        found = {digest: self._of_bundles[digest] for digest in digests if digest in self._of_bundles}
+        if missing := digests - found.keys():
+            read = await asyncio.to_thread(self._read, missing)
+            found |= read
+            self._of_bundles = (self._of_bundles if len(self._of_bundles) < KEPT_MAX else {}) | read
+        return {run.id: found.get(run.bundle) or await self._of_job(f"{run.project}/{run.job}") for run in runs}
+
+    def _read(self, digests: Collection[str]) -> dict[str, DataWindows]:
+        """Return the windows of the bundles on this agent's disk. It blocks."""
+        found = {}
+        for digest in digests:
+            try:
+                found[digest] = DataWindows.of(_timing(bundles.decode(self._context.blobs.get(digest))))
+            except (BlobError, ValueError) as error:
+                log.debug("the window of a run is unknown", extra={"blob": digest, "error": str(error)})
+        return found
+
+
+def _timing(whole: Bundle) -> Bundle:
+    """Return a bundle with only what decides about its window."""
+    return replace(whole, plugins={}, variables={}, assets={}, params={}, given={})
+
+
+def _has_data(windows: DataWindows | None, first_ms: int, last_ms: int, days: DaySpan) -> bool:
+    data, zone = data_of(windows, first_ms, last_ms), windows.zone if windows else UTC
+    first, last = (
+        (data.first, data.last) if data else (moment(at).astimezone(zone).date() for at in (first_ms, last_ms))
+    )
+    return first <= days.last and days.first <= last
