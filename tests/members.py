@@ -1,4 +1,7 @@
-"""Members of a cluster in one process: real cores, logs and drivers; a network in memory that can be cut."""
+"""Members of a cluster in one process: real cores, logs and drivers; a network in memory that can be cut.
+
+Tests run them on virtual time (`tests/virtual_time.py`).
+"""
 
 from __future__ import annotations
 
@@ -16,14 +19,13 @@ from consensus.disk.filesystem import RealFileSystem
 from consensus.disk.wal_identity import Identity
 from consensus.messages import ConfState, Entry, EntryKind, HardState, SnapshotMeta
 from consensus.ready import Role
-from tests.replication.ticks import LogWrites
 from tests.transport.memory import Network, Transport
 from tests.waiting import async_until
 from transport.frames import Envelope
 
 
 class UnsyncedFiles(RealFileSystem):
-    """Files that are not synced. A leader sends no heartbeat during a sync, so a busy disk would cause elections."""
+    """Files that are not synced, because no test here cuts the power."""
 
     def fdatasync(self, _file: int) -> None:
         return None
@@ -118,7 +120,6 @@ class Member:
             snapshot_bytes=cluster.snapshot_bytes,
             on_failed=self.failed.append,
         )
-        cluster.writes.watch(self.driver)
         self.driver.start()
 
     async def stop(self) -> None:
@@ -141,7 +142,6 @@ class Cluster:
     def __init__(self, root: Path, size: int, snapshot_bytes: int, segment_bytes: int) -> None:
         self.root, self.rng, self.network = root, Random(1), Network()
         self.snapshot_bytes, self.segment_bytes = snapshot_bytes, segment_bytes
-        self.writes = LogWrites()
         self.voters = tuple(range(1, size + 1))
         self.members = {node: Member(self, node) for node in self.voters}
 

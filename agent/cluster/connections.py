@@ -21,7 +21,7 @@ from transport.base import Transport
 
 log = logging.getLogger(__name__)
 
-KNOCK_S: Final = 3.0  # time without a leader; an election takes less
+KNOCK_S: Final = 3.0  # time without a leader; a knock during an election does no harm
 ASK_S: Final = 2.0
 REMOVED: Final = "removed_agent"
 

@@ -57,8 +57,9 @@ class Forwarder:
         Raises Refusal: the leader's own, "unreachable", or "outcome_unknown" if it has not responded or leads no more.
         """
         leader_changed = self._replica.leader_changed()
+        answer_s = self._replica.patience_s(ANSWER_S)
         response = asyncio.ensure_future(
-            self._calls.request(leader, Propose(data), Proposed, timeout_s=ANSWER_S, lane=Lane.BULK)
+            self._calls.request(leader, Propose(data), Proposed, timeout_s=answer_s, lane=Lane.BULK)
         )
         try:
             await asyncio.wait((response, leader_changed), return_when=asyncio.FIRST_COMPLETED)

@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-import time
 from collections import Counter
 from collections.abc import Iterable
 from typing import Final
@@ -21,6 +20,7 @@ from agent.replication.peers import Peers
 from agent.replication.replica import Replica
 from agent.runtable import codec
 from agent.runtable import commands as c
+from agent.util.clock import loop_time
 from agent.util.notify import Notify
 from transport.frames import Frame
 from transport.gossip import QUIET, Change, Gossip, MessageMalformed, Metadata, Output, Rumor, RumorTooLarge, State
@@ -40,9 +40,8 @@ class GossipService:
     def __init__(self, replica: Replica, peers: Peers, metadata: Metadata) -> None:
         """peers: its `on_gossip` is set to this object. metadata: what the gossip says about this agent."""
         self._replica, self._peers = replica, peers
-        self._gossip = Gossip(
-            peers.own_id, metadata, random.randrange, _now_ms(), config=QUIET, incarnation=int(time.time())
-        )
+        started_s = replica.clock.host_ms() // 1000
+        self._gossip = Gossip(peers.own_id, metadata, random.randrange, _now_ms(), config=QUIET, incarnation=started_s)
         self._due = Notify()
         self._timer: tuple[int, asyncio.TimerHandle] | None = None  # for the next tick, with its time
         self._reports: dict[bytes, Report] = {}  # provisional reports, by the rumor's key
@@ -128,8 +127,8 @@ class GossipService:
 
     async def _leave(self) -> None:
         self._gossip.leave()
-        until_s = time.monotonic() + LEAVE_S
-        while time.monotonic() < until_s and self._gossip.unsent and self._joined:
+        until_s = loop_time() + LEAVE_S
+        while loop_time() < until_s and self._gossip.unsent and self._joined:
             self._carry_out(self._gossip.tick(_now_ms()))
             await asyncio.sleep(TICK_S)
 
@@ -228,4 +227,4 @@ class GossipService:
 
 
 def _now_ms() -> int:
-    return time.monotonic_ns() // 1_000_000
+    return int(1000 * loop_time())

@@ -15,7 +15,6 @@ import logging
 import os
 import shutil
 import tempfile
-import time
 from collections import deque
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -27,6 +26,7 @@ from agent.replication.replica import Replica
 from agent.runtable.rows.agent_rows import Agent
 from agent.store.errors import LogsError
 from agent.store.logs import LogStore, is_written
+from agent.util.clock import loop_time
 from agent.util.files import sync_directory
 from agent.util.ids import AttemptKey
 from agent.util.notify import Notify
@@ -113,7 +113,7 @@ class LogSender:
 
     async def _delete_copies(self) -> None:
         keys = []
-        while self._handed and self._handed[0][0] + KEEP_S <= time.monotonic():
+        while self._handed and self._handed[0][0] + KEEP_S <= loop_time():
             keys.append(self._handed.popleft()[1])
         try:
             if keys:
@@ -126,8 +126,8 @@ class LogSender:
 
         An open offer is waited for, because the next heir is asked only when a silent one has timed out.
         """
-        self._sent_s = time.monotonic()
-        while (self.pending or not self._searched) and (self._offers or time.monotonic() - self._sent_s < patience_s):
+        self._sent_s = loop_time()
+        while (self.pending or not self._searched) and (self._offers or loop_time() - self._sent_s < patience_s):
             await asyncio.wait((self._changed.next(),), timeout=RETRY_S)
 
     async def _hand_over(self, key: AttemptKey) -> bool:
@@ -143,14 +143,14 @@ class LogSender:
             is_done = False
         del self.pending[key]
         if is_done:
-            self._sent_s = time.monotonic()
+            self._sent_s = loop_time()
             self._changed.notify()
         else:
             self.pending[key] = None  # the next one may succeed
         return is_done
 
     async def _offer(self, key: AttemptKey, segments: Segments) -> bool:
-        now_s, problem = time.monotonic(), "no durable agent is available"
+        now_s, problem = loop_time(), "no durable agent is available"
         self._failed_s = {node: at_s for node, at_s in self._failed_s.items() if now_s - at_s < AVOID_S}
         able = [
             heir for heir in heirs(self._replica.table.rows.agents.values(), key[0]) if heir.slots and not heir.lost
@@ -161,10 +161,10 @@ class LogSender:
             try:
                 await self._calls.request(heir.node, HoldLog(key, segments), LogHeld, timeout_s=timeout_s)
             except Refusal as refusal:
-                self._failed_s[heir.node], problem = time.monotonic(), refusal.message
+                self._failed_s[heir.node], problem = loop_time(), refusal.message
             else:
                 self._problem = ""
-                self._handed.append((time.monotonic(), key))
+                self._handed.append((loop_time(), key))
                 return True
             finally:
                 self._offers -= 1
@@ -182,7 +182,7 @@ class LogSender:
                 file.seek(request.offset)
                 return file.read(PIECE_BYTES)
 
-        self._sent_s = time.monotonic()
+        self._sent_s = loop_time()
         try:
             async with self._logs.opened(request.key) as found:
                 return SegmentPiece(await asyncio.to_thread(read, found))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Final
@@ -17,6 +16,7 @@ from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.errors import Refusal
 from agent.replication.replica import Replica
 from agent.runtable import commands as c
+from agent.util.clock import loop_time
 from consensus.configuration import ConfChange, ConfChangeKind
 from consensus.messages import NONE
 from consensus.node import Status
@@ -79,7 +79,7 @@ class Transferring(Response, frozen=True):
 
 @dataclass(slots=True)
 class _Track:
-    """What this leader has observed about a node. Times are seconds of the monotonic clock."""
+    """What this leader has observed about a node. Times are seconds of the loop's clock."""
 
     contact_s: float
     behind_s: float  # when it last lagged behind the log
@@ -99,7 +99,6 @@ class MembershipController:
         bound: Callable[[], bool] = lambda: True,
         has_room: Callable[[], bool] = lambda: True,
         just_left: Callable[[], frozenset[int]] = frozenset,
-        clock: Callable[[], float] = time.monotonic,
     ) -> None:
         """Create the controller.
 
@@ -110,7 +109,7 @@ class MembershipController:
             has_room: whether its disk has space. For other agents the leader uses the slots in the table.
             just_left: returns the members that have announced their stop, and may not count as silent yet.
         """
-        self._replica, self._calls, self._clock = replica, calls, clock
+        self._replica, self._calls = replica, calls
         self._tracks: dict[int, _Track] = {}
         self._term = 0
         self._announced = (0, frozenset[int]())  # the term and its unreachable members, as the planner knows them
@@ -142,14 +141,14 @@ class MembershipController:
     async def transfer(self, to: int) -> None:
         """Transfer the lead to a voter. Returns once it leads. Raises Refusal("no_leader", "not_transferred")."""
         driver = self._replica.driver
-        until_s = self._clock() + TRANSFER_S
+        until_s = loop_time() + self._replica.patience_s(TRANSFER_S)
         if driver.node.leader == driver.node.id:
             driver.transfer(to)
         else:
             await self._calls.request(driver.node.leader, AskTransfer(to), Transferring, timeout_s=ASK_S)
         while driver.node.leader != to:
             leader_changed = self._replica.leader_changed()
-            if self._clock() > until_s:
+            if loop_time() > until_s:
                 text = "it has not become the leader: it is unreachable, or has not kept up with the log"
                 raise Refusal("not_transferred", text, 409)
             await asyncio.wait((leader_changed,), timeout=LOOK_S)
@@ -165,7 +164,7 @@ class MembershipController:
 
         They include those that have not responded in this term, such as the leader whose end caused the election.
         """
-        now_s, status = self._clock(), self._replica.driver.status()
+        now_s, status = loop_time(), self._replica.driver.status()
         tracks = self._tracks if status.term == self._term else {}
         silent = frozenset(node for node, track in tracks.items() if now_s - track.contact_s > UNREACHABLE_S)
         unheard = {node for node, progress in status.progress.items() if not progress.match and node != status.id}
@@ -201,7 +200,7 @@ class MembershipController:
         """Return this leader's view. Raises Refusal if this agent does not lead."""
         if not self._replica.leads:
             raise Refusal("no_leader", "another agent leads, or none", 503)
-        now_s, status = self._clock(), self._replica.driver.status()
+        now_s, status = loop_time(), self._replica.driver.status()
         contacts = [
             Contact(
                 node,
@@ -239,7 +238,7 @@ class MembershipController:
 
     def _note(self, status: Status) -> None:
         """Record the contacts since the last check. A new leader has had no contacts, so it counts from now."""
-        now_s = self._clock()
+        now_s = loop_time()
         if status.term != self._term:
             self._term, self._tracks = status.term, {}
         last_index, self._last_index = self._last_index, self._replica.driver.node.last_index
@@ -264,7 +263,7 @@ class MembershipController:
 
     def _is_complete(self, node: int) -> bool:
         track = self._tracks.get(node)
-        return track is not None and self._clock() - track.complete_s < COMPLETE_FOR_S
+        return track is not None and loop_time() - track.complete_s < COMPLETE_FOR_S
 
     async def _request_completeness(self, node: int) -> None:
         request = AskComplete(self._replica.applied_index)
@@ -274,16 +273,16 @@ class MembershipController:
             log.debug("a learner does not respond", extra={"node": node, "error": refusal.message})
             return
         if node in self._tracks and response.lacks == 0:
-            self._tracks[node].complete_s = self._clock()
+            self._tracks[node].complete_s = loop_time()
 
     def _view(self, status: Status) -> ClusterView:
-        now_s = self._clock()
+        now_s, tolerated_s = loop_time(), self._replica.patience_s(0.0)  # a busy host keeps its vote for longer
         agents = {}
         for row in self._replica.table.rows.agents.values():
             track = self._tracks.get(row.node, _Track(now_s, now_s))
             complete = now_s - track.complete_s < COMPLETE_FOR_S + COMPLETE_S + ASK_S  # a new request may be open
             has_room = self._has_room() if row.node == status.id else row.slots > 0
-            silent_s, kept_up_s = now_s - track.contact_s, now_s - track.behind_s
+            silent_s, kept_up_s = max(0.0, now_s - track.contact_s - tolerated_s), now_s - track.behind_s
             agents[row.node] = autopilot.AgentStatus(row.node, silent_s, kept_up_s, complete, has_room, row.ephemeral)
         return ClusterView(
             status.id,
@@ -293,7 +292,7 @@ class MembershipController:
             frozenset(
                 node
                 for node, track in self._tracks.items()
-                if node not in agents and now_s - track.contact_s < autopilot.SILENT_S
+                if node not in agents and now_s - track.contact_s < autopilot.SILENT_S + tolerated_s
             ),
             status.config.joint,
         )

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Awaitable, Callable
 from typing import Final
 
@@ -14,6 +13,7 @@ from agent.replication.replica import Replica
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS
 from agent.runtable.rows.agent_rows import Agent
+from agent.util.clock import loop_time
 
 log = logging.getLogger(__name__)
 
@@ -31,6 +31,7 @@ REPORTED: Final = (
     "level",
     "unfenceable",
     "adoptable",
+    "election_ms",
 )
 
 
@@ -110,11 +111,11 @@ class AgentRegistration:
         if self._describe().ephemeral:
             raise removed(me)
         log.warning("this agent was removed from its cluster", extra={"agent": me})
-        until_s = time.monotonic() + LEAVE_S
+        until_s = loop_time() + LEAVE_S
         driver = self._replica.driver
         while driver.node.id in driver.node.config.members:
             leads = driver.node.leader == driver.node.id
-            if not leads and (await self._is_removed() or time.monotonic() > until_s):
+            if not leads and (await self._is_removed() or loop_time() > until_s):
                 break
             await asyncio.wait((self._replica.leader_changed(), self._replica.changed()), timeout=RETRY_S)
         raise removed(me)

@@ -16,6 +16,7 @@ from dataclasses import MISSING, dataclass, field, fields
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+from agent.config import election_time
 from agent.config import types as kinds
 from agent.config.types import Kind
 from agent.errors import ConfigError
@@ -170,6 +171,11 @@ class AgentConfig:
         kinds.TIME,
         "Length of leases in a new cluster, the same on all founders. Later, use `prime cluster leases`.",
     )
+    election_time_s: float = _setting(
+        election_time.DEFAULT_S,
+        kinds.TIME,
+        "Silence of the leader after which another is elected, the same on all agents: docs/elections.md.",
+    )
     labels: tuple[tuple[str, str], ...] = _setting(
         (), kinds.PAIRS, "Labels of this agent. Jobs can require them.", example="gpu=yes,zone=eu"
     )
@@ -196,6 +202,9 @@ class AgentConfig:
     )
     task_nice: int = _setting(
         10, kinds.NUMBER, "How much lower the CPU priority of local processes is than the agent's, from 0 to 19."
+    )
+    warm_starts: bool = _setting(
+        True, kinds.YES, "Start local tasks of DAGs as copies of a process that has imported Airflow."
     )
     python_cache: str = _setting(
         "",
@@ -277,6 +286,12 @@ class AgentConfig:
     )
     log_max_bytes: int = _setting(
         20 * 1024**3, kinds.SIZE, "Disk space for output on this agent. Beyond it the oldest is deleted."
+    )
+    values_keep_s: float = _setting(30 * 86400.0, kinds.TIME, "How long large values of Python functions are kept.")
+    values_max_bytes: int = _setting(
+        10 * 1024**3,
+        kinds.SIZE,
+        "Disk space for large values of Python functions. Beyond it the largest namespace loses its oldest.",
     )
     history_keep_s: float = _setting(365 * 86400.0, kinds.TIME, "How long finished runs are kept.")
     history_max_bytes: int = _setting(
@@ -389,6 +404,11 @@ class AgentConfig:
             yield Fault(("bind", "advertise"), "needs --advertise HOST:PORT too, by which other agents reach this one")
         if not 1 <= self.lease_ttl_s <= 86400:
             yield Fault(("lease_ttl_s",), "expected a time from 1s to 24h")
+        if not election_time.DEFAULT_S <= self.election_time_s <= election_time.MAX_S:
+            yield Fault(("election_time_s",), "expected a time from 300ms to 5s")
+        elif self.lease_ttl_s < (least_s := election_time.shortest_lease_s(self.election_time_s)):
+            reason = f"needs --lease-ttl {least_s:g}s or more, or a lease could end during an election"
+            yield Fault(("election_time_s", "lease_ttl_s"), reason)
         if self.bootstrap_expect < 0 or (self.bootstrap_expect > 1 and not self.join):
             yield Fault(("bootstrap_expect", "join"), "needs --join, the addresses of all agents")
         if self.ephemeral and not self.join:

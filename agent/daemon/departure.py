@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import time
 from collections.abc import Coroutine
 from typing import Any, Final
 
@@ -19,6 +18,7 @@ from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.assignment.placement import takes
 from agent.runtable.rows.agent_rows import Agent
+from agent.util.clock import loop_time
 from agent.worker.attempt import LocalAttempt
 from agent.worker.worker import Worker
 from consensus.messages import NONE
@@ -50,7 +50,7 @@ class Departure:
                 await self._hand_over(self._output)
             draining.cancel()
         log.info("the drain has ended; this agent leaves its cluster")
-        await _within(LEAVE_S, self._leave())
+        await _within(self._replica.patience_s(LEAVE_S), self._leave())
         if self._row is not None:
             log.warning("this agent could not leave its cluster; it is removed when its lease has ended")
 
@@ -59,13 +59,13 @@ class Departure:
 
         All work that ends with the lease has been stopped by then.
         """
-        contact_s = time.monotonic()
+        contact_s = loop_time()
         while True:
             await asyncio.sleep(PATIENCE_S)
             if self._replica.leader != NONE:
-                contact_s = time.monotonic()
+                contact_s = loop_time()
             loss_s = self._replica.table.rows.leases.terms.loss_ms / 1000
-            if time.monotonic() - contact_s > loss_s + (UNREPORTED_S if self._worker.attempts else 0):
+            if loop_time() - contact_s > loss_s + (UNREPORTED_S if self._worker.attempts else 0):
                 raise AgentRemoved(f"{self._agent} has had no leader for longer than its lease")
 
     @property
@@ -80,9 +80,9 @@ class Departure:
 
     async def _wait_until_idle(self, hurry: asyncio.Event) -> None:
         """Wait until this agent has no work and gets none. Without a leader it gets none either."""
-        patient_s = time.monotonic() + PATIENCE_S
+        patient_s = loop_time() + self._replica.patience_s(PATIENCE_S)
         while not hurry.is_set():
-            gets_work = not (self._row is not None and self._row.draining) and time.monotonic() < patient_s
+            gets_work = not (self._row is not None and self._row.draining) and loop_time() < patient_s
             if not (gets_work or self._worker.attempts or self._replica.table.assigned.get(self._agent)):
                 return
             await asyncio.sleep(LOOK_S)

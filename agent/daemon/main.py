@@ -30,29 +30,21 @@ from agent.daemon.bootstrap import enter, secret_key
 from agent.daemon.callback_ports import open_listener
 from agent.daemon.components import Components, build
 from agent.daemon.departure import Departure
+from agent.daemon.leader_loops import Loop, leader_loops, unless_paused
 from agent.errors import AgentRemoved, PrimeError
 from agent.executor_registry import check_kernel
-from agent.leader.dispatcher import lead
-from agent.leader.http_sensors import HttpGates
-from agent.leader.repairs.reconciler import run_repairs
-from agent.leader.replay_scheduler import run_replays
-from agent.leader.schedules.record_fills import run_record_fills
-from agent.leader.schedules.scheduler import run_schedules
-from agent.leader.schedules.tick_deadlines import run_tick_deadlines
-from agent.leases.first_terms import commit_first_terms
+from agent.leases.first_terms import commit_first_terms, refuse_short_terms
 from agent.maintenance import clock_file, key_rotation
 from agent.preflight.findings import Level
 from agent.preflight.host import exposed_keys, limits
 from agent.replication.replica import Replica
 from agent.security import cluster_keys
 from agent.store.identity import save_identity
-from agent.util.proxies import Proxy
 from executors.errors import ExecutorError
 from executors.procfs import boot_id
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
-Loop = Callable[[], Coroutine[Any, Any, None]]
 
 THREADS: Final = 32
 SWITCH_S: Final = 0.001  # how long a thread that computes keeps the event loop waiting; Python's default is 0.005
@@ -185,13 +177,12 @@ async def _run(
         else:
             go("output", daemon.log_sender.run_forever())
             go("alone", departure.give_up_without_leader())
-        go("tick records", run_record_fills(daemon.replica, daemon.service.context.load))
-        go("stale ticks", daemon.service.stale.run_forever())
         go("log packer", daemon.log_packer.run_forever())
         go("worker", daemon.worker.run_forever())
         go("engines", daemon.engines.watch(lambda: _engines_changed(daemon, stack)))
-        for name, loop in _acting_loops(daemon).items():
-            go(name, _when_not_paused(daemon.replica, loop))
+        loops = leader_loops(daemon.service, daemon.notifier, daemon.membership.unreachable)
+        for name, loop in (loops | unless_paused(daemon.replica, _acting_loops(daemon))).items():
+            go(name, loop())
         daemon.starting, link.calls.phase = None, ""
         log.info("agent started", extra={"agent": daemon.identity.agent, "http": daemon.http})
         if daemon.replica.table.rows.pause is not None:
@@ -220,36 +211,21 @@ async def _stop_serving(daemon: Components) -> None:
 
 async def _register(daemon: Components, registration: AgentRegistration) -> None:
     await commit_first_terms(daemon.replica, round(1000 * daemon.config.lease_ttl_s))
+    await refuse_short_terms(daemon.replica)
     await registration.run_forever()
 
 
 def _acting_loops(daemon: Components) -> dict[str, Loop]:
-    """Return the loops that start, send or delete something, by name. None of them runs in a paused cluster."""
-    replica, service, mirror = daemon.replica, daemon.service, daemon.mirror
-    proxy = Proxy(daemon.config.proxy, daemon.config.no_proxy)
+    """Return this agent's own loops that send or delete something, by name. None runs in a paused cluster."""
+    mirror = daemon.mirror
     loops: dict[str, Loop] = {
         "founding": daemon.bootstrap.runner.watch_forever,
-        "http gates": HttpGates(replica, service.context.renderer, service.context.fetch_missing, proxy).run_forever,
-        "leader": partial(lead, replica, daemon.membership.unreachable),
-        "repairs": partial(run_repairs, replica, service.repairs.ticks, service.stale.hurry),
-        "replays": partial(run_replays, replica, service.replays.gates_of),
-        "schedules": partial(run_schedules, replica, service.scheduled_runs),
-        "tick deadlines": partial(run_tick_deadlines, replica, service.tick_alerts.rules_of),
-        "problem alerts": service.problem_alerts.run_forever,
-        "notifier": daemon.notifier.run_forever,
         "archive": daemon.outputs.archiver.run_forever,
         "housekeeping": partial(daemon.housekeeper.run_forever, lambda: mirror.mirrored() if mirror else None),
     }
     if daemon.config.ephemeral:
         del loops["archive"]  # the heirs archive its output
     return loops if mirror is None else loops | {"mirror": mirror.run_forever}
-
-
-async def _when_not_paused(replica: Replica, loop: Loop) -> None:
-    """Run a loop once the table is known and has no pause. Only a new generation begins one, so it cannot return."""
-    while not replica.applied_index or replica.table.rows.pause is not None:
-        await asyncio.shield(replica.changed())
-    await loop()
 
 
 async def _report_started(daemon: Components, started: Callable[[Components], None]) -> None:
@@ -287,7 +263,7 @@ async def _hand_over(replica: Replica) -> None:
         return
     leader_changed = replica.leader_changed()
     replica.driver.transfer(max(ready)[1])
-    await asyncio.wait((leader_changed,), timeout=HAND_OVER_S)
+    await asyncio.wait((leader_changed,), timeout=max(HAND_OVER_S, replica.election_s))
 
 
 async def _listen_for_callbacks(daemon: Components, stack: AsyncExitStack) -> None:

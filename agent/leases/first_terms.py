@@ -1,7 +1,7 @@
-"""The lease terms of a new cluster.
+"""The lease terms at an agent's start: those of a new cluster, and whether they fit this agent's election time.
 
-They are a command in its log and not the table's default, on which the logs of earlier releases depend. No agent
-registers before that command. A crash in between therefore leaves a cluster that still counts as new.
+The first terms are a command in the log and not the table's default, on which the logs of earlier releases depend. No
+agent registers before that command. A crash in between therefore leaves a cluster that still counts as new.
 """
 
 from __future__ import annotations
@@ -10,7 +10,8 @@ import asyncio
 import logging
 from typing import Final
 
-from agent.errors import Refusal
+from agent.config.election_time import shortest_lease_s
+from agent.errors import ConfigError, Refusal
 from agent.replication.replica import Replica
 from agent.runtable import commands as c
 from agent.runtable.rows.agent_rows import LeaseTerms
@@ -35,6 +36,21 @@ async def commit_first_terms(replica: Replica, ttl_ms: int) -> None:
             except Refusal as refusal:
                 log.info("the terms of leases are not accepted yet", extra={"error": refusal.message})
         await asyncio.wait((changed,), timeout=RETRY_S)
+
+
+async def refuse_short_terms(replica: Replica) -> None:
+    """Raise ConfigError if a lease could end during an election of this agent.
+
+    It waits for a leader, because the terms on this agent's disk may have been replaced.
+    """
+    if not (least_s := shortest_lease_s(replica.election_s)):
+        return
+    await replica.caught_up()
+    if (ttl_s := replica.table.rows.leases.terms.ttl_ms / 1000) < least_s:
+        raise ConfigError(
+            f"--election-time {replica.election_s:g}s needs leases of {least_s:g} s or more, and this cluster's last "
+            f"{ttl_s:g} s. Lower the setting, or first run `prime cluster leases --ttl {least_s:g}`"
+        )
 
 
 def _lacks(rows: TableImage, terms: LeaseTerms) -> bool:

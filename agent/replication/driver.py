@@ -24,6 +24,7 @@ from contextvars import copy_context
 from functools import partial
 from typing import Any, Final
 
+from agent.config import election_time
 from agent.errors import AgentStopped, Refusal
 from agent.replication.io_thread import LogThread
 from agent.replication.log_maintenance import LogMaintenance
@@ -32,7 +33,7 @@ from agent.replication.outbox import Outbox
 from agent.replication.pending import CommitTimer, Proposals, Reads, fail
 from agent.replication.snapshot_transfer import Snapshots
 from agent.replication.state_machine import Machine
-from agent.replication.tick_clock import TickClock
+from agent.replication.tick_clock import TICK_S, TickClock
 from consensus import configuration
 from consensus.configuration import ConfChange
 from consensus.disk.durable_log import DurableLog
@@ -43,8 +44,8 @@ from consensus.ready import Ready, Role
 
 log = logging.getLogger(__name__)
 
-ELECTION_TICKS: Final = 6  # 300 to 600 ms without a leader
-HEARTBEAT_TICKS: Final = 2
+ELECTION_TICKS: Final = round(election_time.DEFAULT_S / TICK_S)
+HEARTBEAT_TICKS: Final = 2  # with any election time, so that members with different ones can work together
 ALONE_TICKS: Final = 10  # between the turns of an idle leader without other members
 SLICE_S: Final = 0.005  # after this time, applying yields to the event loop
 RECORD_BYTES: Final = 64  # around an entry's data, on disk
@@ -64,7 +65,7 @@ class Driver:
         snapshot_bytes: int,
         snapshot_entries: int = sys.maxsize,
         on_failed: Callable[[BaseException], None],
-        clock: Callable[[], float] = time.monotonic,
+        election_s: float = election_time.DEFAULT_S,
     ) -> None:
         """Create a driver.
 
@@ -73,6 +74,7 @@ class Driver:
             jitter: see `consensus` Config.
             snapshot_bytes, snapshot_entries: size of the log between two snapshots.
             on_failed: called when the log has failed or an impossible message arrived; this member must stop (P9).
+            election_s: an election begins after one to two such times without a leader.
         """
         self.machine = machine
         self.on_role: Callable[[Role], None] = lambda _role: None
@@ -82,7 +84,9 @@ class Driver:
         self._durable = durable
         self._network = network
         self._on_failed = on_failed
-        self._clock = clock
+        self._loop = asyncio.get_running_loop()
+        self._clock = self._loop.time
+        self._election_ticks = round(election_s / TICK_S)
         self.conf_state: ConfState = durable.storage.initial_state()[1]
         self.applied = durable.snapshot_meta().index
         self.applied_term = durable.snapshot_meta().term
@@ -91,13 +95,12 @@ class Driver:
                 id=durable.identity.node,
                 storage=durable.storage,
                 jitter=jitter,
-                election_ticks=ELECTION_TICKS,
+                election_ticks=self._election_ticks,
                 heartbeat_ticks=HEARTBEAT_TICKS,
                 applied=self.applied,
                 forward_proposals=False,
             )
         )
-        self._loop = asyncio.get_running_loop()
         self._context = copy_context()  # a turn has no request of its own, though the caller of `wake` may have one
         self._thread = LogThread(self._loop)
         self._slow = LogThread(self._loop, "snapshots")
@@ -129,10 +132,10 @@ class Driver:
         self._ready: Ready | None = None
         self._saving = False
         self._to_apply: deque[Entry] = deque()
-        self._proposals = Proposals()
+        self._proposals = Proposals(round(election_time.delay_s(election_s) / TICK_S))
         self._reads = Reads()
         self._appended = CommitTimer()
-        self.ticks = TickClock(clock, self.wake)
+        self.ticks = TickClock(self._clock, self.wake)
         self._loaded: tuple[SnapshotMeta, Any] | None = None  # a leader's snapshot that the core has accepted
         self._installing: asyncio.Task[None] | None = None
         self.leader_contact_s: float | None = None  # time of the last message from the current leader
@@ -283,7 +286,9 @@ class Driver:
                 log.debug("a message was ignored", extra={"sender": message.sender, "error": str(error)})
 
     def _tick(self, due: int) -> None:
-        for _ in range(due):
+        # A cluster that starts has no leader to be patient with. If one exists, the pre-vote does not disturb it.
+        starts = self.node.leader == NONE and self.leader_contact_s is None and self.ticks.count < self._election_ticks
+        for _ in range(due * (self._election_ticks // ELECTION_TICKS if starts else 1)):
             self.node.tick()
         if due:
             self._proposals.expire(self.ticks.count)

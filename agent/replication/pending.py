@@ -16,7 +16,7 @@ from consensus.messages import NONE, Entry
 
 PROPOSALS_MAX: Final = 4096  # unanswered; beyond this limit clients are asked to try again later (P12)
 BATCH_MAX: Final = 1024  # proposals in one append
-LEADER_WAIT_TICKS: Final = 60  # 3 s; an election takes less
+LEADER_WAIT_TICKS: Final = 60  # 3 s; `Replica.propose` tries again during a longer election
 PROPOSAL_TICKS: Final = 200  # 10 s; after that the outcome is reported as unknown
 READ_TICKS: Final = 10  # after that an unanswered read round is repeated
 
@@ -41,8 +41,9 @@ class _Placed:
 class Proposals:
     """The proposals of this member's clients."""
 
-    def __init__(self) -> None:
-        """Create it without proposals."""
+    def __init__(self, delay_ticks: int = 0) -> None:
+        """delay_ticks: how much longer than by default the next leader can take to decide about an entry."""
+        self._delay_ticks = delay_ticks
         self._queue: deque[Queued] = deque()
         self._placed: dict[int, _Placed] = {}  # by index, in ascending order
 
@@ -85,7 +86,7 @@ class Proposals:
             before = self._placed.pop(index, None)  # of an earlier term; another member may still have the entry
             if before is not None:
                 fail(before.future, _outcome_unknown())
-            self._placed[index] = _Placed(term, proposal.future, tick + PROPOSAL_TICKS)
+            self._placed[index] = _Placed(term, proposal.future, tick + PROPOSAL_TICKS + self._delay_ticks)
 
     def refuse_queued(self, error: Exception) -> None:
         """Fail all proposals that are not in the log yet."""

@@ -10,11 +10,11 @@ import asyncio
 import logging
 import random
 import sys
-import time
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from typing import Final, TypeVar
 
+from agent.config import election_time
 from agent.errors import AgentStopped, Refusal
 from agent.replication.checksums import Digests
 from agent.replication.cluster_clock import TABLE_AHEAD_MS, ClusterClock
@@ -29,6 +29,7 @@ from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.rows.model import Run, first_image
 from agent.runtable.table import Table, TableLoader, parts_of
 from agent.store.history.history import History
+from agent.util.clock import loop_time
 from agent.util.notify import Notify
 from agent.util.pacing import paced
 from consensus.disk.durable_log import DurableLog
@@ -38,9 +39,9 @@ from consensus.ready import Role
 log = logging.getLogger(__name__)
 T = TypeVar("T")
 
-PROPOSE_S: Final = 5.0  # an election takes less
+PROPOSE_S: Final = 5.0  # an election takes less; see `Replica.patience_s`
 RETRY_S: Final = 0.1
-LEADER_S: Final = 3.0  # an election, and the first comparison of clocks
+LEADER_S: Final = 3.0  # for a leader and its first comparison of clocks; `propose` then tries again
 SILENT_S: Final = 2.0  # time without a message; some elections take less
 IDLE_WAKE_S: Final = 0.5  # how often heartbeats wake the loops, which also watch state outside the table
 APPLY_S: Final = 5.0  # until this agent has applied what the leader has, so that a client can read its writes here
@@ -90,6 +91,8 @@ class Replica:
     clock_ms: returns the cluster's time in milliseconds since the epoch.
     """
 
+    election_s = election_time.DEFAULT_S  # this agent's setting
+    _delay_s = 0.0  # see `patience_s`
     _logged_leader: tuple[str | None, int] = ("", 0)  # the leader and term that were logged last
 
     def __init__(
@@ -101,6 +104,7 @@ class Replica:
         clock_ms: Callable[[], int],
         jitter: Callable[[int], int] = random.randrange,
         snapshot_bytes: int,
+        election_s: float = election_time.DEFAULT_S,
     ) -> None:
         """Create a replica.
 
@@ -109,6 +113,7 @@ class Replica:
             clock_ms: returns the host's time in milliseconds since the epoch.
             jitter: see `consensus` Config.
             snapshot_bytes: size of the log between two snapshots.
+            election_s: see `Driver`.
 
         Raises HistoryError if the history lacks runs that the log no longer has (P4).
         """
@@ -116,6 +121,8 @@ class Replica:
         self.table = Table.load(durable.read_snapshot()) if durable.snapshot_meta().index else Table()
         _check_level(self.table, "the table of this agent")
         self.history = history
+        self.election_s = election_s
+        self._note_election_times()
         self.digests = Digests()
         self.paused_reason: str | None = None  # the reason why nothing may be proposed here
         self.has_room: Callable[[], bool] = lambda: True  # whether this agent's disk has space for more work
@@ -123,7 +130,7 @@ class Replica:
         self.clock = ClusterClock(clock_ms)
         self.clock_ms: Callable[[], int] = self.clock.now_ms
         self._waiting_for_clock = 0  # proposals that wait for the clock
-        self.applied_at_s = time.monotonic()
+        self.applied_at_s = loop_time()
         self._durable = durable
         self._failed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._changed = Notify()
@@ -144,6 +151,7 @@ class Replica:
             snapshot_bytes=snapshot_bytes,
             snapshot_entries=SNAPSHOT_ENTRIES,
             on_failed=self._on_failed,
+            election_s=election_s,
         )
         self.driver.on_role = self._on_role
 
@@ -180,14 +188,26 @@ class Replica:
         leader_contact_s = self.driver.leader_contact_s
         if node.leader in (NONE, node.id):
             return node.leader
-        return node.leader if leader_contact_s is not None and time.monotonic() - leader_contact_s < SILENT_S else NONE
+        is_recent = leader_contact_s is not None and loop_time() - leader_contact_s < self.patience_s(SILENT_S)
+        return node.leader if is_recent else NONE
+
+    def patience_s(self, usual_s: float) -> float:
+        """Return a time-out that outlasts an election in this cluster. usual_s: one that does so by default.
+
+        The longest election time of all agents counts, because an agent gives no vote before its own has passed.
+        """
+        return usual_s + self._delay_s
+
+    def _note_election_times(self) -> None:
+        others_ms = max((row.election_ms for row in self.table.rows.agents.values()), default=0)
+        self._delay_s = election_time.delay_s(max(self.election_s, others_ms / 1000))
 
     def age_ms(self) -> int | None:
         """Return how old this agent's table may be, in milliseconds (P6).
 
         None: unknown, because this agent has never received a change.
         """
-        node, now_s = self.driver.node, time.monotonic()
+        node, now_s = self.driver.node, loop_time()
         if node.leader == node.id:
             return 0  # without a majority it would have stopped leading
         if self.driver.leader_contact_s is None:  # none since the start: only the last command's time is known
@@ -291,13 +311,13 @@ class Replica:
         data = codec.encode(command)
         self._refuse_unknown(data)
         again = NOTHING_HAPPENED | {"outcome_unknown"} if isinstance(command, REPEATABLE) else NOTHING_HAPPENED
-        until_s = time.monotonic() + PROPOSE_S
+        until_s = loop_time() + self.patience_s(PROPOSE_S)
         while True:
             leader_changed = self.leader_changed()
             try:
                 return await self._propose_once(data)
             except Refusal as refusal:
-                if refusal.code not in again or time.monotonic() >= until_s:
+                if refusal.code not in again or loop_time() >= until_s:
                     raise
             await asyncio.wait((leader_changed,), timeout=RETRY_S)
 
@@ -331,7 +351,7 @@ class Replica:
 
         Raises Refusal, AgentStopped.
         """
-        until_s = time.monotonic() + LEADER_S
+        until_s = loop_time() + LEADER_S
         if self._waiting_for_clock >= PROPOSALS_MAX:  # P12
             raise Refusal("overloaded", "too many requests wait for a leader; try again", 429, retry_after_s=1)
         self._waiting_for_clock += 1
@@ -340,7 +360,7 @@ class Replica:
                 waits = (self.leader_changed(), self.changed())
                 if self.driver.failure is not None:
                     raise self.driver.failure
-                if self.driver.node.leader not in (NONE, self.driver.node.id) or time.monotonic() > until_s:
+                if self.driver.node.leader not in (NONE, self.driver.node.id) or loop_time() > until_s:
                     raise Refusal("no_leader", "another agent leads, or there is no leader", 503, retry_after_s=1)
                 await asyncio.wait(waits, timeout=RETRY_S, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -468,11 +488,12 @@ class Replica:
 
     def applied(self) -> None:
         """See `state_machine.Machine`. Most heartbeats apply nothing, and need not wake every loop of the agent."""
-        self.applied_at_s = time.monotonic()
+        self.applied_at_s = loop_time()
         if self.table.is_behind:
             self._table_behind.set()
         if not self._routine or self.applied_at_s - self._woken_s >= IDLE_WAKE_S:
             self._woken_s = self.applied_at_s
+            self._note_election_times()
             self._changed.notify()
         elif self.applied_index != self._woken_index:
             self._changed.notify(routine=True)

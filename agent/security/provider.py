@@ -11,7 +11,6 @@ import hashlib
 import logging
 import secrets
 import ssl
-import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -26,6 +25,7 @@ from agent import outbound_http
 from agent.request_errors import describe
 from agent.security import proofs
 from agent.security.proofs import ProofError, UnknownKey, shown
+from agent.util.clock import loop_time
 from agent.util.proxies import Proxy
 
 if TYPE_CHECKING:
@@ -118,7 +118,7 @@ class _Cache(Generic[T]):
 class Provider:
     """One provider, as one agent sees it. Its methods raise ProviderError, and ProofError."""
 
-    def __init__(self, url: str, ca: str, proxy: Proxy, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, url: str, ca: str, proxy: Proxy, clock: Callable[[], float] = loop_time) -> None:
         """Create the client, without a request. ca: certificates in PEM, "" = the system's CAs."""
         self._url, self._proxy = url, proxy
         self._tls = ssl.create_default_context(cadata=ca) if ca else None

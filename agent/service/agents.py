@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from agent.cluster.former_agents import why_not_stopped
+from agent.config.election_time import shortest_lease_s
 from agent.errors import Refusal
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS
@@ -70,7 +71,18 @@ class Agents:
         return agent
 
     async def set_lease_terms(self, terms: LeaseTerms, caller: Caller) -> Accepted:
-        """Set the lease terms for all agents. The old terms decide about losses until the leases under them expire."""
+        """Set the lease terms for all agents. The old terms decide about losses until the leases under them expire.
+
+        Raises Refusal("lease_too_short") if a lease could end during an election.
+        """
+        replica = self._context.replica
+        times_s = {row.id: row.election_ms / 1000 for row in replica.table.rows.agents.values()}
+        times_s[self._context.agent] = replica.election_s
+        agent, election_s = max(times_s.items(), key=lambda item: item[1])
+        if terms.ttl_ms / 1000 < (least_s := shortest_lease_s(election_s)):
+            text = f"a lease of {terms.ttl_ms / 1000:g} s could end during an election: agent {agent} has"
+            remedy = f"Choose {least_s:g} s or more, or lower that setting first"
+            raise Refusal("lease_too_short", f"{text} --election-time {election_s:g}s. {remedy}", 409)
         command = c.SetLeaseTerms(self._context.now_ms(), terms, caller.by(self._context.agent))
         applied = await self._context.propose(command)
         return Accepted(applied.index)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Generator, Iterable
 from itertools import islice
 from typing import Final, TypeAlias, TypeVar
@@ -17,13 +16,14 @@ Steps: TypeAlias = Generator[None, None, T]
 
 async def paced(steps: Steps[T]) -> T:
     """Return the result of a computation, and let the event loop work in between."""
-    until_s = time.monotonic() + SLICE_S
+    now_s = asyncio.get_running_loop().time
+    until_s = now_s() + SLICE_S
     try:
         while True:
             next(steps)
-            if time.monotonic() > until_s:
+            if now_s() > until_s:
                 await asyncio.sleep(0)
-                until_s = time.monotonic() + SLICE_S
+                until_s = now_s() + SLICE_S
     except StopIteration as end:
         result: T = end.value
         return result
@@ -31,12 +31,13 @@ async def paced(steps: Steps[T]) -> T:
 
 async def in_slices(items: Iterable[T]) -> AsyncIterator[T]:
     """Yield the items of a long loop, and let the event loop work in between. The run table may change there."""
-    until_s = time.monotonic() + SLICE_S
+    now_s = asyncio.get_running_loop().time
+    until_s = now_s() + SLICE_S
     for item in items:
         yield item
-        if time.monotonic() > until_s:
+        if now_s() > until_s:
             await asyncio.sleep(0)
-            until_s = time.monotonic() + SLICE_S
+            until_s = now_s() + SLICE_S
 
 
 async def in_batches(items: Iterable[T], size: int = 500) -> AsyncIterator[list[T]]:

@@ -72,7 +72,7 @@ groups:
           summary: "The leader changes too often"
           description: >-
             Possible causes are hosts that stall for 0.3 s, slow disks, and packet loss. Check PrimeAgentSlow,
-            PrimeDiskSlow and the network between the hosts.
+            PrimeDiskSlow and the network between the hosts, or raise the setting election-time.
           runbook: docs/reference/alerts.md#primeleaderchanges
       - alert: PrimeAgentSlow
         expr: histogram_quantile(0.99, rate(prime_loop_delay_seconds_bucket[5m])) > 0.1

@@ -29,10 +29,8 @@ from agent.api.task_callback import build_callback_app
 from agent.api.wait_reasons import Waits
 from agent.cluster.gossip import GossipService
 from agent.cluster.rpc import Calls
+from agent.daemon.leader_loops import Loop, leader_loops
 from agent.executor_registry import Engines
-from agent.leader.dispatcher import lead
-from agent.leader.repairs.reconciler import run_repairs
-from agent.leader.replay_scheduler import run_replays
 from agent.maintenance.log_archiver import LogArchiving
 from agent.rendering.renderer import Renderer
 from agent.replication.peers import Peers
@@ -53,6 +51,7 @@ from consensus.disk.wal_identity import Identity
 from executors.given import GivenExecutor
 from executors.mock import MockEngine, MockExecutor
 from executors.procfs import boottime_s
+from tests.leader.notifiers import notifier_of
 from tests.leases.fakes import NoLease
 from tests.waiting import async_until
 from transport.gossip import Metadata
@@ -60,6 +59,8 @@ from transport.gossip import Metadata
 TEST_TIMEOUT_S = 150
 AGENT = "agent-1"
 CALLBACK_HOST = "callbacks.test:1"
+# The leader's loops that only `Prime.start` starts: they act by the time of day, or send requests.
+ON_REQUEST = {"schedules", "tick deadlines", "tick records", "stale ticks", "problem alerts", "http gates", "notifier"}
 P = ParamSpec("P")
 
 
@@ -106,7 +107,12 @@ class Prime:
     state: State
     client: TestClient[web.Request, web.Application]
     callbacks: TestClient[web.Request, web.Application]
+    loops: Mapping[str, Loop]
     tasks: list[asyncio.Task[Any]] = field(default_factory=list)
+
+    def start(self, *names: str) -> None:
+        """Run these of the leader's loops until the agent ends."""
+        self.tasks += [asyncio.create_task(self.loops[name](), name=name) for name in names]
 
     async def call(
         self, method: str, path: str, sent: object = None, *, headers: Mapping[str, str] | None = None
@@ -276,7 +282,8 @@ async def prime(
             wait_reasons=Waits(calls, replica, worker.waits_of, worker.troubles_of).of_run,
         )
         client, callbacks = [await _served(app, stack) for app in (build_app(context), build_callback_app(context))]
-        under_test = Prime(replica, worker, engine, service, logs, context, state, client, callbacks)
+        loops = leader_loops(service, notifier_of(service))
+        under_test = Prime(replica, worker, engine, service, logs, context, state, client, callbacks, loops)
         tasks = under_test.tasks
         tasks.append(asyncio.create_task(replica.run_forever(), name="replica"))
         stack.push_async_callback(_end, tasks)
@@ -288,15 +295,8 @@ async def prime(
             AGENT, 0, "127.0.0.1:9101", "http://127.0.0.1:9100", slots, executors, "1.2.3", node=1, level=levels.NEWEST
         )
         await replica.propose(c.AgentUp(now_ms, row))
-        tasks += [
-            asyncio.create_task(one)
-            for one in (
-                lead(replica),
-                run_replays(replica, service.replays.gates_of),
-                run_repairs(replica, service.repairs.ticks, service.stale.hurry),
-                worker.run_forever(),
-            )
-        ]
+        under_test.start(*(name for name in loops if name not in ON_REQUEST))
+        tasks.append(asyncio.create_task(worker.run_forever(), name="worker"))
         yield under_test
 
 

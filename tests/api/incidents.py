@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 from datetime import datetime
 from typing import Any
 
-from agent.leader.schedules.scheduler import run_schedules
 from agent.runtable.rows.tick_rows import TickState
 from agent.util.timestamps import milliseconds
 from tests.api.harness import Prime, job_yaml
@@ -37,7 +35,7 @@ async def apply(
 
 def start_schedules(agent: Prime) -> None:
     """Let the leader give ticks their runs."""
-    agent.tasks.append(asyncio.create_task(run_schedules(agent.replica, agent.service.scheduled_runs)))
+    agent.start("schedules")
 
 
 async def settled(agent: Prime) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -10,7 +9,6 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from agent.leader.schedules.scheduler import run_schedules
 from executors.base import AttemptSpec, Started
 from tests.api.asking import JOBS
 from tests.api.harness import Prime, prime
@@ -162,7 +160,7 @@ async def warehouse(root: Path) -> AsyncIterator[Warehouse]:
             return start(found.noted(spec))
 
         agent.engine.start = noting  # type: ignore[method-assign]
-        agent.tasks.append(asyncio.create_task(run_schedules(agent.replica, agent.service.scheduled_runs)))
+        agent.start("schedules")
         yield found
 
 

@@ -24,9 +24,9 @@ from agent.store.logs import LogStore
 from executors.base import LogLine, Stream
 from executors.log_segments import Gap
 from executors.log_writer import SegmentWriter
-from tests.api.harness import in_loop
 from tests.cluster.replicas import Member, cluster
 from tests.runtable.builders import START_MS
+from tests.virtual_time import in_virtual_time
 from transport.frames import Lane
 
 ATTEMPT = ("r1", "shell", 1)
@@ -87,7 +87,7 @@ def texts(records: list[Marked]) -> list[str]:
     return [record.data.decode() for _mark, record in records if isinstance(record, LogLine)]
 
 
-@in_loop
+@in_virtual_time
 async def test_it_is_the_same_with_the_same_marks_and_filters(tmp_path: Path) -> None:
     async with two(tmp_path) as there:
         there.write(*(f"out {number}" for number in range(700)))
@@ -103,7 +103,7 @@ async def test_it_is_the_same_with_the_same_marks_and_filters(tmp_path: Path) ->
         assert await there.read(OutputSelection(*ATTEMPT, 0, "", -1, middle)) == whole[301:]
 
 
-@in_loop
+@in_virtual_time
 async def test_what_is_more_than_one_part_comes_whole(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "PART_BYTES", 1000)
     async with two(tmp_path) as there:
@@ -111,7 +111,7 @@ async def test_what_is_more_than_one_part_comes_whole(tmp_path: Path, monkeypatc
         assert texts(await there.read()) == [f"{number:05d}" for number in range(3000)]
 
 
-@in_loop
+@in_virtual_time
 async def test_a_tail_is_found_without_what_comes_before_it(tmp_path: Path) -> None:
     async with two(tmp_path) as there:
         there.write("last but one", "last")
@@ -126,7 +126,7 @@ async def test_a_tail_is_found_without_what_comes_before_it(tmp_path: Path) -> N
         )
 
 
-@in_loop
+@in_virtual_time
 async def test_missing_output_shows_as_the_same_gap(tmp_path: Path) -> None:
     async with two(tmp_path) as there:
         with SegmentWriter(there.directory, limit_bytes=1 << 30, segment_bytes=4096) as writer:
@@ -140,7 +140,7 @@ async def test_missing_output_shows_as_the_same_gap(tmp_path: Path) -> None:
         assert any(isinstance(record, Gap) for _mark, record in read)
 
 
-@in_loop
+@in_virtual_time
 async def test_it_is_followed_to_its_end_and_a_tail_of_nothing_misses_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -167,7 +167,7 @@ async def test_it_is_followed_to_its_end_and_a_tail_of_nothing_misses_nothing(
         assert texts(await following) == ["one", "two", "three", "four", "last"]
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_that_lags_behind_says_nothing_of_an_attempt_it_does_not_know_yet(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -185,7 +185,7 @@ async def test_an_agent_that_lags_behind_says_nothing_of_an_attempt_it_does_not_
         assert await asking == Part((), ended=True)
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_that_does_not_answer_may_answer_later(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Both are 503, so that a client that follows comes back, as nothing is done twice by reading."""
 
@@ -205,7 +205,7 @@ async def test_an_agent_that_does_not_answer_may_answer_later(tmp_path: Path, mo
         assert (caught.value.code, caught.value.status) == ("unreachable", 503)
 
 
-@in_loop
+@in_virtual_time
 async def test_what_is_no_place_in_an_output_is_refused(tmp_path: Path) -> None:
     async with two(tmp_path) as there:
         for wanted in (
@@ -219,7 +219,7 @@ async def test_what_is_no_place_in_an_output_is_refused(tmp_path: Path) -> None:
             assert caught.value.code == "invalid"
 
 
-@in_loop
+@in_virtual_time
 async def test_nobody_waits_for_the_output_of_an_agent_that_is_lost(tmp_path: Path) -> None:
     """It is 409: a client that follows goes on with what comes after, as nobody knows when that agent returns."""
     async with two(tmp_path) as there:

@@ -18,6 +18,7 @@ from executors.mock import MockExecutor
 from tests.api import harness
 from tests.api.harness import AGENT, in_loop, prime
 from tests.cluster.replicas import cluster
+from tests.virtual_time import in_virtual_time
 
 WHY = "Unschedulable: 0/1 nodes are available"
 HUNG = "its supervisor does not respond"
@@ -43,7 +44,7 @@ def run_on(agent: str) -> Run:
     return cast("Run", SimpleNamespace(id="r1", instances=[SimpleNamespace(open_attempt=attempt)]))
 
 
-@in_loop
+@in_virtual_time
 async def test_another_agent_asks_the_one_that_has_the_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "ASK_S", 60.0)
     async with cluster(tmp_path) as one:
@@ -61,7 +62,7 @@ async def test_another_agent_asks_the_one_that_has_the_work(tmp_path: Path, monk
         assert (await waits.of_run(run_on(f"a{mute.node}"), ())).waits == {}
 
 
-@in_loop
+@in_virtual_time
 async def test_what_its_agent_cannot_prove_to_have_ended_is_told_by_another(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -23,7 +23,6 @@ from agent.backup.snapshot_file import SnapshotError
 from agent.cluster.bootstrap.messages import Founder, FoundingSet, Record
 from agent.cluster.bootstrap.promises import PromiseFile
 from agent.errors import ConfigError
-from agent.leader.dispatcher import lead
 from agent.runtable import commands as c
 from agent.runtable.assignment.planner import plan
 from agent.runtable.rows.agent_rows import FormerAgent, LeaseTerms, Pause, SavedCluster
@@ -124,12 +123,12 @@ def test_a_hold_is_in_the_snapshot_that_others_get() -> None:
 async def test_a_leader_counts_from_when_it_came_to_lead(tmp_path: Path) -> None:
     async with agent_in_loop(tmp_path) as prime:
         await prime.apply(MOCK_DURATION_MS="gate")
-        leading = next(one for one in prime.tasks if "lead" in repr(one.get_coro()))
+        leading = next(one for one in prime.tasks if one.get_name() == "planner")
         leading.cancel()
         await asyncio.gather(leading, return_exceptions=True)
         prime.replica.table.rows.hold_ms = 300
         began_s = time.monotonic()
-        prime.tasks[prime.tasks.index(leading)] = asyncio.create_task(lead(prime.replica))
+        prime.start("planner")
         run = await prime.submit()
         await prime.running(run["id"])
         assert time.monotonic() - began_s >= 0.3

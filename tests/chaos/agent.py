@@ -12,32 +12,21 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
 
-from agent.cluster import gossip as gossip_module
-from agent.cluster import registration as presence_module
 from agent.cluster.divergence_monitor import DivergenceMonitor
 from agent.cluster.forwarding import Forwarder
 from agent.cluster.gossip import GossipService
 from agent.cluster.membership import MembershipController
 from agent.cluster.registration import AgentRegistration
 from agent.cluster.rpc import Calls
-from agent.daemon import departure as departure_module
 from agent.daemon.departure import Departure
-from agent.leader.dispatcher import lead
-from agent.leader.http_sensors import HttpGates
-from agent.leader.notify.notifier import Notifier
-from agent.leader.replay_scheduler import run_replays
-from agent.leader.schedules.record_fills import run_record_fills
-from agent.leader.schedules.scheduler import run_schedules
+from agent.daemon.leader_loops import leader_loops
 from agent.leases.manager import Leases
 from agent.rendering.renderer import Renderer
-from agent.replication import replica as replica_module
 from agent.replication.peers import Peers
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.rows.model import Run
 from agent.security.keyring import Keyring
 from agent.service import Context, Service
-from agent.util import pacing
-from agent.worker import engine_retry as engine_retry_module
 from agent.worker.attempt import Intent, LocalAttempt
 from agent.worker.output_collector import CollectedOutputs
 from agent.worker.preparation import Settings
@@ -47,6 +36,7 @@ from tests.chaos.driver import SimulatedReplica
 from tests.chaos.engine import SimulatedExecutor
 from tests.chaos.pods import KIND, PodExecutor
 from tests.chaos.watchdog import WatchdogClient
+from tests.leader.notifiers import notifier_of
 from transport.frames import Frame, Kind, Lane
 from transport.gossip import Metadata
 
@@ -55,26 +45,6 @@ if TYPE_CHECKING:
 
 KEYS: Final = Keyring([bytes(32)])  # no job here has a secret
 NOWHERE: Final = Path("/nonexistent/attempts")
-TIMED: Final = (
-    presence_module,
-    replica_module,
-    engine_retry_module,
-    gossip_module,
-    pacing,
-    departure_module,
-)
-
-
-def _loop_time() -> float:
-    return asyncio.get_running_loop().time()
-
-
-SIMULATED_TIME: Final = SimpleNamespace(
-    monotonic=_loop_time,
-    monotonic_ns=lambda: int(_loop_time() * 10**9),
-    time=_loop_time,
-    time_ns=lambda: int(_loop_time() * 10**9),
-)
 
 
 class Wire:
@@ -200,19 +170,15 @@ class AgentProcess:
         worker.on_ended = presence.changed
         leases.is_stopping = worker.is_stopping
         work: list[Coroutine[Any, Any, None]] = [leases.run_forever(), worker.run_forever(), presence.run_forever()]
-        work.append(lead(self.replica, host.unheard))
+        work += [loop() for loop in leader_loops(self.service, notifier_of(self.service), host.unheard).values()]
         if host.cluster.chaos.clocks:
             work.append(DivergenceMonitor(self.replica, calls, host.cluster.failed).run_forever())
-        if host.cluster.chaos.users:
-            work += self._for_jobs()
         if host.cluster.chaos.gossip:
             gossip = GossipService(self.replica, cast("Peers", self.wire), Metadata(host.name, host.name, "1", {}))
             worker.on_report = gossip.broadcast
             work.append(gossip.run_forever())
         if host.cluster.chaos.scaling:
-            members = MembershipController(
-                self.replica, calls, lambda: 0, lambda _index: asyncio.sleep(0), clock=_loop_time
-            )
+            members = MembershipController(self.replica, calls, lambda: 0, lambda _index: asyncio.sleep(0))
             work += [members.run_forever(), self._leave_when_terminated(worker)]
         async with asyncio.TaskGroup() as group:
             for one in work:
@@ -235,18 +201,6 @@ class AgentProcess:
         await self._signals[0].wait()
         await Departure(self.replica, worker, host.name, None).run(host.rng.choice([0, 2, 30]), self._signals[1])
         host.exit()
-
-    def _for_jobs(self) -> list[Coroutine[Any, Any, None]]:
-        """What the leader does for runs that wait, for replays, and for those who want to be told."""
-        context = self.service.context
-        return [
-            run_replays(self.replica, self.service.replays.gates_of),
-            run_schedules(self.replica, self.service.scheduled_runs),
-            run_record_fills(self.replica, context.load),
-            self.service.stale.run_forever(),
-            HttpGates(self.replica, context.renderer, context.fetch_missing).run_forever(),
-            Notifier(self.replica, context.renderer, context.load).run_forever(),
-        ]
 
     def _describe(self) -> Agent:
         return self._description

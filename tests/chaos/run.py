@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import time
 import traceback
 from collections import Counter
 from collections.abc import Iterator
@@ -17,7 +18,7 @@ from agent.runtable.notify import notification_delivery
 from agent.runtable.table import Table
 from agent.service import context
 from tests.chaos import check_progress
-from tests.chaos.agent import SIMULATED_TIME, TIMED, simulated_random
+from tests.chaos.agent import simulated_random
 from tests.chaos.clients import Clients
 from tests.chaos.cluster import ChaosCluster
 from tests.chaos.nemesis import ChaosNemesis
@@ -64,17 +65,17 @@ class _Log(logging.Handler):
 
 @contextmanager
 def _simulated(cluster: ChaosCluster) -> Iterator[None]:
-    """The product's modules have the simulation's time, and tell it what they log."""
+    """The product's modules have the simulation's randomness and endpoints, and tell it what they log."""
     logger, handler = logging.getLogger("agent"), _Log(cluster)
     before = logger.propagate, logger.level
     logger.addHandler(handler)
     logger.propagate = False
     logger.setLevel(logging.INFO)
-    patches: list[Any] = [patch.object(module, "time", SIMULATED_TIME) for module in TIMED]
-    patches.append(patch.object(gossip, "random", simulated_random(cluster.chaos.random("gossip"))))
+    patches: list[Any] = [patch.object(gossip, "random", simulated_random(cluster.chaos.random("gossip")))]
     patches.append(patch.object(context, "secrets", simulated_random(cluster.chaos.random("ids"))))
     patches.append(patch.object(outbound_http, "session", cluster.endpoints.session))
     patches.append(patch.object(notification_delivery, "GIVE_UP_MS", GIVE_UP_MS))
+    patches.append(patch.object(time, "thread_time", lambda: 0.0))  # costly results are kept for longer
     for one in patches:
         one.start()
     try:

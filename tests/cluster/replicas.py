@@ -1,4 +1,7 @@
-"""Agents' records in one process: replicas with their histories, over a network in memory that can be cut."""
+"""Agents' records in one process: replicas with their histories, over a network in memory that can be cut.
+
+Tests run them on virtual time (`tests/virtual_time.py`).
+"""
 
 from __future__ import annotations
 
@@ -11,6 +14,7 @@ from typing import Any
 
 from agent.cluster.history_backfill import HistoryBackfill
 from agent.cluster.rpc import Calls
+from agent.config import election_time
 from agent.errors import AgentStopped, Refusal
 from agent.replication.peers import Peers
 from agent.replication.replica import Replica, found
@@ -19,11 +23,11 @@ from agent.runtable import commands as c
 from agent.runtable.levels import NEWEST
 from agent.runtable.rows.agent_rows import Agent
 from agent.store.history.history import History
+from agent.util.clock import loop_time
 from consensus.configuration import Change, ConfChange, ConfChangeKind
 from consensus.disk.durable_log import DurableLog
 from consensus.disk.wal_identity import Identity
 from tests.members import UnsyncedFiles
-from tests.replication.ticks import LogWrites
 from tests.runtable.builders import START_MS, Driver, task
 from tests.transport.memory import Network, Transport
 from tests.waiting import async_until
@@ -35,6 +39,7 @@ class Member:
 
     def __init__(self, cluster: Cluster, node: int) -> None:
         self.cluster, self.node = cluster, node
+        self.election_s = election_time.DEFAULT_S  # from its next start on
         self.directory = cluster.root / str(node)
         self.tasks: list[asyncio.Task[Any]] = []
 
@@ -65,8 +70,9 @@ class Member:
             clock_ms=lambda: START_MS,
             snapshot_bytes=1 << 26,
             jitter=self.cluster.rng.randrange,
+            election_s=self.election_s,
         )
-        self.cluster.writes.watch(self.replica.driver)
+        self.replica.clock.steady_ms = lambda: int(1000 * loop_time())
         self.backfill = HistoryBackfill(self.replica, self.calls)
         self.go(self.replica.run_forever())
         if backfill:
@@ -116,7 +122,6 @@ class Cluster:
 
     def __init__(self, root: Path, size: int) -> None:
         self.root, self.rng, self.network = root, Random(1), Network()
-        self.writes = LogWrites()
         self.founders = tuple(range(1, size + 1))
         self.members = {node: Member(self, node) for node in self.founders}
 

@@ -22,11 +22,11 @@ from agent.runtable import commands as c
 from agent.runtable.rows.agent_rows import Agent
 from agent.store.blobs import BlobStore
 from agent.store.errors import BlobDamaged, BlobError, BlobMissing
-from tests.api.harness import in_loop
 from tests.blobs import damage
 from tests.cluster.replicas import Cluster, Member, cluster
 from tests.refusals import refused
 from tests.runtable.builders import START_MS
+from tests.virtual_time import in_virtual_time
 
 LARGE = bytes(range(256)) * (PIECE_BYTES // 256 * 5) + b"end"
 
@@ -57,7 +57,7 @@ async def three(root: Path) -> AsyncIterator[tuple[Cluster, list[tuple[Member, B
         yield one, made
 
 
-@in_loop
+@in_virtual_time
 async def test_after_a_spread_a_majority_has_it_on_disk_p1(tmp_path: Path) -> None:
     async with three(tmp_path) as (_one, members):
         for number, (_member, blobs) in enumerate(members):
@@ -68,7 +68,7 @@ async def test_after_a_spread_a_majority_has_it_on_disk_p1(tmp_path: Path) -> No
             await blobs.spread([])
 
 
-@in_loop
+@in_virtual_time
 async def test_a_spread_takes_a_minority_that_is_away_and_refuses_without_a_majority_p1(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -86,7 +86,7 @@ async def test_a_spread_takes_a_minority_that_is_away_and_refuses_without_a_majo
         one.cut()
 
 
-@in_loop
+@in_virtual_time
 async def test_a_majoritys_word_is_asked_for_once_and_again_when_it_is_old_or_no_majority_any_more_p1(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -121,7 +121,7 @@ async def test_a_majoritys_word_is_asked_for_once_and_again_when_it_is_old_or_no
         one.cut()
 
 
-@in_loop
+@in_virtual_time
 async def test_who_says_that_it_holds_a_blob_has_it_whole(tmp_path: Path) -> None:
     async with three(tmp_path) as (_one, members):
         (first, blobs), (second, holder), _third = members
@@ -132,7 +132,7 @@ async def test_who_says_that_it_holds_a_blob_has_it_whole(tmp_path: Path) -> Non
         assert holder.store.get(digest) == LARGE
 
 
-@in_loop
+@in_virtual_time
 async def test_who_has_no_room_for_a_blob_says_that_it_does_not_hold_it_p9(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -149,7 +149,7 @@ async def test_who_has_no_room_for_a_blob_says_that_it_does_not_hold_it_p9(
         assert other.store.has(digest)
 
 
-@in_loop
+@in_virtual_time
 async def test_a_blob_that_finds_no_room_here_is_not_said_to_be_on_no_agent_and_told_once_p9(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -171,7 +171,7 @@ async def test_a_blob_that_finds_no_room_here_is_not_said_to_be_on_no_agent_and_
     assert [(fields["kind"], fields["blob"]) for fields in warnings] == [("whole", digest)]  # of five tries
 
 
-@in_loop
+@in_virtual_time
 async def test_a_blob_comes_in_pieces_from_whoever_has_it(tmp_path: Path) -> None:
     async with three(tmp_path) as (_one, members):
         (_first, blobs), (_second, other), (_third, last) = members
@@ -181,7 +181,7 @@ async def test_a_blob_comes_in_pieces_from_whoever_has_it(tmp_path: Path) -> Non
             assert await other.get(digest) == data
 
 
-@in_loop
+@in_virtual_time
 async def test_a_blob_that_is_damaged_here_is_fetched_from_another_p9(tmp_path: Path) -> None:
     async with three(tmp_path) as (_one, members):
         (_first, blobs), (_second, other), _third = members
@@ -194,7 +194,7 @@ async def test_a_blob_that_is_damaged_here_is_fetched_from_another_p9(tmp_path: 
         assert blobs.store.get(digest) == LARGE
 
 
-@in_loop
+@in_virtual_time
 async def test_what_is_damaged_there_is_taken_from_the_next_and_nothing_false_is_kept_p9(tmp_path: Path) -> None:
     async with three(tmp_path) as (_one, members):
         (_first, blobs), (_second, other), (_third, last) = members
@@ -207,7 +207,7 @@ async def test_what_is_damaged_there_is_taken_from_the_next_and_nothing_false_is
         assert await blobs.get(digest) == LARGE
 
 
-@in_loop
+@in_virtual_time
 async def test_what_a_damaged_blob_is_named_by_finds_it_whole_once_it_is_read_p9(tmp_path: Path) -> None:
     async with three(tmp_path) as (_one, members):
         (_first, blobs), (_second, other), _third = members
@@ -222,7 +222,7 @@ async def test_what_a_damaged_blob_is_named_by_finds_it_whole_once_it_is_read_p9
         assert blobs.store.get(asset) == LARGE
 
 
-@in_loop
+@in_virtual_time
 async def test_a_size_that_no_blob_has_is_not_waited_for(tmp_path: Path) -> None:
     async def lie(_asker: Sender, _question: GetBlob) -> Piece:
         return Piece(2**60, b"x")
@@ -234,7 +234,7 @@ async def test_a_size_that_no_blob_has_is_not_waited_for(tmp_path: Path) -> None
             await members[0][1].get("0" * 64)
 
 
-@in_loop
+@in_virtual_time
 async def test_a_name_that_is_none_is_refused(tmp_path: Path) -> None:
     async with three(tmp_path) as (_one, members):
         (first, _blobs), (second, _other), _third = members
@@ -247,7 +247,7 @@ async def test_a_name_that_is_none_is_refused(tmp_path: Path) -> None:
             await first.calls.request(second.node, HoldBlobs(("0" * 64,) * 17), Held)
 
 
-@in_loop
+@in_virtual_time
 async def test_who_wants_the_same_blob_waits_for_one_copy_and_may_leave_before(tmp_path: Path) -> None:
     async with three(tmp_path) as (_one, members):
         (_first, blobs), (member, other), _third = members
@@ -267,7 +267,7 @@ async def test_who_wants_the_same_blob_waits_for_one_copy_and_may_leave_before(t
         assert blobs.store.get(digest) == LARGE
 
 
-@in_loop
+@in_virtual_time
 async def test_all_that_the_table_names_comes_and_how_much_lacks_is_known_for_an_index_p1(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -294,7 +294,7 @@ async def test_all_that_the_table_names_comes_and_how_much_lacks_is_known_for_an
         assert one.up
 
 
-@in_loop
+@in_virtual_time
 async def test_a_blob_is_requested_from_the_voters_before_the_other_agents(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -17,9 +17,9 @@ from agent.replication.cluster_clock import boottime_ms
 from agent.replication.divergence import SKEW_MS
 from agent.runtable import codec, levels
 from agent.runtable import commands as c
-from tests.api.harness import in_loop
 from tests.cluster.replicas import Cluster, Member, cluster
 from tests.runtable.builders import START_MS
+from tests.virtual_time import in_virtual_time
 
 DAY_MS = 86_400_000
 
@@ -44,7 +44,7 @@ async def write(member: Member, name: str = "x") -> int:
     return replica.table.rows.time_ms
 
 
-@in_loop
+@in_virtual_time
 async def test_a_leader_whose_clock_is_days_off_says_the_voters_median_and_is_told_of(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         monitors, leader = checked(one), await one.leader()
@@ -69,7 +69,7 @@ async def _looked(_index: int) -> None:
     """It lacks nothing."""
 
 
-@in_loop
+@in_virtual_time
 async def test_a_clock_that_is_about_right_counts_as_it_is(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         monitors, leader = checked(one), await one.leader()
@@ -78,7 +78,7 @@ async def test_a_clock_that_is_about_right_counts_as_it_is(tmp_path: Path) -> No
         assert await write(leader) == START_MS + SKEW_MS - 1000
 
 
-@in_loop
+@in_virtual_time
 async def test_a_leader_says_nothing_in_its_term_before_it_has_compared_its_clock(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         monitors, leader = checked(one), await one.leader()
@@ -91,7 +91,7 @@ async def test_a_leader_says_nothing_in_its_term_before_it_has_compared_its_cloc
         assert leader.replica.driver.node.last_index == last + 1
 
 
-@in_loop
+@in_virtual_time
 async def test_who_waits_for_that_too_long_or_with_too_many_is_told(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -108,7 +108,7 @@ async def test_who_waits_for_that_too_long_or_with_too_many_is_told(
         assert caught.value.code == "overloaded"
 
 
-@in_loop
+@in_virtual_time
 async def test_a_clock_that_is_set_while_it_leads_is_not_believed_before_it_was_compared(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         monitors, leader = checked(one), await one.leader()
@@ -119,7 +119,7 @@ async def test_a_clock_that_is_set_while_it_leads_is_not_believed_before_it_was_
         assert await write(leader) < START_MS + SKEW_MS
 
 
-@in_loop
+@in_virtual_time
 async def test_a_clock_that_is_set_is_not_believed_while_it_is_compared_again(tmp_path: Path) -> None:
     """What is known of the others from the comparison before must not make the new time look right."""
     async with cluster(tmp_path) as one:
@@ -133,7 +133,7 @@ async def test_a_clock_that_is_set_is_not_believed_while_it_is_compared_again(tm
         assert await write(leader) < START_MS + SKEW_MS
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_alone_keeps_its_time_when_its_clock_jumps(tmp_path: Path) -> None:
     async with cluster(tmp_path, 1) as one:
         monitors, leader = checked(one), await one.leader()
@@ -144,7 +144,7 @@ async def test_an_agent_alone_keeps_its_time_when_its_clock_jumps(tmp_path: Path
             assert (leader.replica.clock.jump is not None) is bool(ahead_ms)
 
 
-@in_loop
+@in_virtual_time
 async def test_a_follower_with_a_wrong_clock_deletes_nothing_until_it_has_the_leaders_time(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         monitors, leader = checked(one), await one.leader()
@@ -156,7 +156,7 @@ async def test_a_follower_with_a_wrong_clock_deletes_nothing_until_it_has_the_le
         assert abs(other.replica.settled_ms() - START_MS) < SKEW_MS
 
 
-@in_loop
+@in_virtual_time
 async def test_a_jump_of_all_clocks_is_known_to_all_and_any_agent_can_accept_it(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         monitors, leader = checked(one), await one.leader()
@@ -177,7 +177,7 @@ async def test_a_jump_of_all_clocks_is_known_to_all_and_any_agent_can_accept_it(
             assert all(abs(member.replica.settled_ms() - START_MS) < SKEW_MS for member in one.up)
 
 
-@in_loop
+@in_virtual_time
 async def test_a_new_leader_that_has_missed_a_step_takes_the_time_of_the_others(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         monitors, leader = checked(one), await one.leader()
@@ -189,7 +189,7 @@ async def test_a_new_leader_that_has_missed_a_step_takes_the_time_of_the_others(
         assert leader.replica.clock.jump is None
 
 
-@in_loop
+@in_virtual_time
 async def test_where_no_majority_answers_the_leaders_own_clock_counts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

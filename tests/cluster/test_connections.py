@@ -16,10 +16,10 @@ from agent.errors import AgentRemoved
 from agent.runtable import commands as c
 from agent.runtable.levels import NEWEST
 from agent.runtable.rows.agent_rows import Agent
-from tests.api.harness import in_loop
 from tests.cluster.replicas import Cluster, Member, cluster
 from tests.refusals import refused
 from tests.runtable.builders import START_MS
+from tests.virtual_time import in_virtual_time
 
 
 class RecordingTransport:
@@ -67,7 +67,7 @@ async def three(root: Path) -> AsyncIterator[tuple[Cluster, Member, list[Member]
         yield one, leader, others
 
 
-@in_loop
+@in_virtual_time
 async def test_every_other_agent_of_the_table_is_connected_where_the_table_says(tmp_path: Path) -> None:
     async with three(tmp_path) as (one, leader, others):
         made, now = members_of(leader)
@@ -83,7 +83,7 @@ async def test_every_other_agent_of_the_table_is_connected_where_the_table_says(
         assert now.keys() == set(one.founders) - {leader.node}
 
 
-@in_loop
+@in_virtual_time
 async def test_a_removed_member_stays_connected_until_raft_has_let_go_of_it(tmp_path: Path) -> None:
     async with three(tmp_path) as (_one, leader, others):
         made, now = members_of(leader)
@@ -93,7 +93,7 @@ async def test_a_removed_member_stays_connected_until_raft_has_let_go_of_it(tmp_
         assert gone.node in now
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_without_a_table_is_connected_to_those_it_was_told_of(tmp_path: Path) -> None:
     async with cluster(tmp_path, 1) as one:
         joining = Member(one, 4)
@@ -103,7 +103,7 @@ async def test_an_agent_without_a_table_is_connected_to_those_it_was_told_of(tmp
         assert now == {1: "1"}
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_that_is_in_the_table_before_the_leader_reaches_it_all_the_same(tmp_path: Path) -> None:
     async with three(tmp_path) as (one, _leader, others):
         joined = others[0]
@@ -114,7 +114,7 @@ async def test_an_agent_that_is_in_the_table_before_the_leader_reaches_it_all_th
         assert now.keys() == set(one.founders) - {joined.node}, "77 is no member"
 
 
-@in_loop
+@in_virtual_time
 async def test_an_address_is_the_latest_agents_that_has_come_there_p9(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -132,7 +132,7 @@ async def test_an_address_is_the_latest_agents_that_has_come_there_p9(
     assert [(fields["agent"], fields["address"]) for fields in warnings] == [(f"a{wiped.node}", str(wiped.node))]
 
 
-@in_loop
+@in_virtual_time
 async def test_who_knocks_is_found_where_it_says_it_is_until_the_table_knows_more_p7(tmp_path: Path) -> None:
     async with three(tmp_path) as (_one, leader, others):
         made, now = members_of(leader)
@@ -144,7 +144,7 @@ async def test_who_knocks_is_found_where_it_says_it_is_until_the_table_knows_mor
         assert now[mover.node] == "moved again"
 
 
-@in_loop
+@in_virtual_time
 async def test_an_address_that_two_agents_claim_is_whose_who_knocked_last_p7(tmp_path: Path) -> None:
     """Else who had a wrong address for a moment would cut off the one that is there, for good."""
     async with three(tmp_path) as (_one, leader, others):
@@ -155,7 +155,7 @@ async def test_an_address_that_two_agents_claim_is_whose_who_knocked_last_p7(tmp
             assert [node for node, address in now.items() if address == "claimed"] == [knocks.node]
 
 
-@in_loop
+@in_virtual_time
 async def test_nobody_knocks_for_another_and_who_was_removed_is_told_p8(tmp_path: Path) -> None:
     async with three(tmp_path) as (_one, leader, others):
         _made, now = members_of(leader)
@@ -170,7 +170,7 @@ async def test_nobody_knocks_for_another_and_who_was_removed_is_told_p8(tmp_path
             await two.calls.request(leader.node, Knock(f"a{two.node}", "2"), Known)
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_that_hears_no_leader_knocks_and_ends_if_it_was_removed_p7(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

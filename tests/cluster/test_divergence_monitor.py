@@ -16,10 +16,10 @@ from agent.replication.divergence import Step
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.store import data_dir
-from tests.api.harness import in_loop
 from tests.cluster.replicas import Cluster, Member, cluster, drop_log
 from tests.refusals import refused
 from tests.runtable.builders import START_MS
+from tests.virtual_time import in_virtual_time
 
 EVERY = 4
 
@@ -70,7 +70,7 @@ def spoil(member: Member) -> None:
     member.replica.table.rows.agents["a1"].slots += 1
 
 
-@in_loop
+@in_virtual_time
 async def test_replicas_that_apply_the_same_log_have_the_same_hashes_after_a_snapshot_too(tmp_path: Path) -> None:
     async with monitored(tmp_path) as (all_, leader, (one, _two)):
         await one.stop()
@@ -91,7 +91,7 @@ async def test_replicas_that_apply_the_same_log_have_the_same_hashes_after_a_sna
         assert state.digests
 
 
-@in_loop
+@in_virtual_time
 async def test_a_member_that_differs_from_a_majority_stops_and_says_what_to_do(tmp_path: Path) -> None:
     async with monitored(tmp_path) as (all_, leader, (one, two)):
         spoil(one)
@@ -108,7 +108,7 @@ async def test_a_member_that_differs_from_a_majority_stops_and_says_what_to_do(t
         await two.until(lambda: "goes on" in two.replica.table.rows.projects)
 
 
-@in_loop
+@in_virtual_time
 async def test_a_leader_that_differs_from_a_majority_decides_nothing_more_and_is_stopped_by_the_next(
     tmp_path: Path,
 ) -> None:
@@ -130,7 +130,7 @@ async def test_a_leader_that_differs_from_a_majority_decides_nothing_more_and_is
         await leader.stop(failed=True)
 
 
-@in_loop
+@in_virtual_time
 async def test_with_no_majority_for_either_nothing_is_proposed_until_there_is_one(tmp_path: Path) -> None:
     async with monitored(tmp_path) as (all_, leader, (one, two)):
         spoil(one)
@@ -156,7 +156,7 @@ async def test_with_no_majority_for_either_nothing_is_proposed_until_there_is_on
         await one.stop(failed=True)
 
 
-@in_loop
+@in_virtual_time
 async def test_nobody_stops_for_what_it_does_not_know_or_who_does_not_lead(tmp_path: Path) -> None:
     async with monitored(tmp_path) as (all_, leader, (one, two)):
         await all_.write(leader)
@@ -173,7 +173,7 @@ async def test_nobody_stops_for_what_it_does_not_know_or_who_does_not_lead(tmp_p
         assert not all_.marks
 
 
-@in_loop
+@in_virtual_time
 async def test_tables_of_another_release_are_not_compared(tmp_path: Path) -> None:
     async with monitored(tmp_path) as (all_, leader, (one, _two)):
         await all_.write(leader)

@@ -10,8 +10,8 @@ import pytest
 from agent.cluster import gossip
 from agent.cluster.gossip import GossipService
 from agent.cluster.membership import MembershipController
-from tests.api.harness import in_loop
 from tests.cluster.replicas import Member, cluster
+from tests.virtual_time import in_virtual_time
 from transport.gossip import Metadata
 
 
@@ -21,7 +21,7 @@ def start_gossip(member: Member) -> tuple[GossipService, asyncio.Task[None]]:
 
 
 @pytest.mark.parametrize("end", ["it is back", "the time is over"])
-@in_loop
+@in_virtual_time
 async def test_an_agent_that_announces_its_stop_gets_no_work_until(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, end: str
 ) -> None:

@@ -17,10 +17,10 @@ from agent.runtable.apply import Applied, apply
 from agent.runtable.levels import NEWEST
 from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.table import Table
-from tests.api.harness import in_loop
 from tests.cluster.replicas import Cluster, Member, cluster
 from tests.refusals import refused
 from tests.runtable.builders import START_MS, of_next_release
+from tests.virtual_time import in_virtual_time
 
 
 def project(name: str) -> c.PutProject:
@@ -42,7 +42,7 @@ async def roles(one: Cluster) -> tuple[Member, list[Member]]:
     return leader, others
 
 
-@in_loop
+@in_virtual_time
 async def test_who_writes_through_a_follower_reads_it_there_when_it_is_answered_p6(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         leader, others = await roles(one)
@@ -53,7 +53,7 @@ async def test_who_writes_through_a_follower_reads_it_there_when_it_is_answered_
             assert f"of-{member.node}" in member.replica.table.rows.projects
 
 
-@in_loop
+@in_virtual_time
 async def test_what_the_table_says_of_it_comes_back_with_it(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         _leader, (member, _other) = await roles(one)
@@ -61,7 +61,7 @@ async def test_what_the_table_says_of_it_comes_back_with_it(tmp_path: Path) -> N
         assert (applied.ok, applied.code) == (False, "unknown_agent")
 
 
-@in_loop
+@in_virtual_time
 async def test_a_follower_hands_nothing_on_so_a_proposal_goes_no_rounds(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         _leader, (member, other) = await roles(one)
@@ -70,7 +70,7 @@ async def test_a_follower_hands_nothing_on_so_a_proposal_goes_no_rounds(tmp_path
         assert (caught.value.code, caught.value.status) == ("no_leader", 503)
 
 
-@in_loop
+@in_virtual_time
 async def test_a_leader_that_is_not_connected_has_not_been_asked(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         leader, (member, _other) = await roles(one)
@@ -81,7 +81,7 @@ async def test_a_leader_that_is_not_connected_has_not_been_asked(tmp_path: Path)
         assert caught.value.code == "unreachable"
 
 
-@in_loop
+@in_virtual_time
 async def test_who_waits_for_a_leader_that_leads_no_more_is_told_soon_that_nobody_can_know(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         leader, (member, other) = await roles(one)
@@ -94,7 +94,7 @@ async def test_who_waits_for_a_leader_that_leads_no_more_is_told_soon_that_nobod
         one.cut()
 
 
-@in_loop
+@in_virtual_time
 async def test_a_leader_that_stops_with_the_proposal_in_its_log_says_that_nobody_can_know(tmp_path: Path) -> None:
     """Who asked may repeat it then, if saying it twice is no harm: it may come to be under the next leader."""
     async with cluster(tmp_path) as one:
@@ -113,7 +113,7 @@ async def test_a_leader_that_stops_with_the_proposal_in_its_log_says_that_nobody
         one.network.lose = lambda _sender, _receiver: False
 
 
-@in_loop
+@in_virtual_time
 async def test_no_other_agents_clock_moves_the_tables_time_by_more_than_the_leaders_allows(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         leader, (member, _other) = await roles(one)
@@ -124,7 +124,7 @@ async def test_no_other_agents_clock_moves_the_tables_time_by_more_than_the_lead
         assert leader.replica.table.rows.time_ms == START_MS + SKEW_MS
 
 
-@in_loop
+@in_virtual_time
 async def test_what_not_every_agent_knows_is_refused_wherever_it_is_proposed(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         leader, (member, other) = await roles(one)
@@ -142,7 +142,7 @@ async def test_what_not_every_agent_knows_is_refused_wherever_it_is_proposed(tmp
         assert (await member.replica.propose(new)).code == "unknown_replay"
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_that_meets_a_command_of_a_later_release_stops_before_it_and_the_others_go_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -170,7 +170,7 @@ async def test_an_agent_that_meets_a_command_of_a_later_release_stops_before_it_
         await old.stop(failed=True)
 
 
-@in_loop
+@in_virtual_time
 async def test_what_a_leader_decided_is_proposed_by_its_term_or_not_at_all(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         leader, (member, _other) = await roles(one)

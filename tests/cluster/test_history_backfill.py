@@ -11,8 +11,8 @@ from agent.cluster import history_backfill as module
 from agent.runtable.rows.agent_rows import Agent
 from agent.store.errors import HistoryError
 from agent.store.history.history import HistoryGap, end_of
-from tests.api.harness import in_loop
 from tests.cluster.replicas import Cluster, Member, cluster, drop_log, finish
+from tests.virtual_time import in_virtual_time
 
 
 def names(first: int, count: int) -> list[str]:
@@ -40,7 +40,7 @@ async def left_behind(one: Cluster, count: int, *, backfill: bool = True) -> tup
     return leader, away
 
 
-@in_loop
+@in_virtual_time
 async def test_a_member_that_was_given_a_snapshot_ends_with_the_same_history_p4(
     tmp_path: Path,
 ) -> None:
@@ -66,7 +66,7 @@ async def test_a_member_that_was_given_a_snapshot_ends_with_the_same_history_p4(
         assert away.history.gaps == ()
 
 
-@in_loop
+@in_virtual_time
 async def test_a_new_agent_gets_the_whole_history_part_by_part_from_those_who_have_it(
     tmp_path: Path,
 ) -> None:
@@ -82,7 +82,7 @@ async def test_a_new_agent_gets_the_whole_history_part_by_part_from_those_who_ha
             assert len(new.ended()) == 40
 
 
-@in_loop
+@in_virtual_time
 async def test_two_that_lack_the_same_get_it_from_the_one_that_has_it(
     tmp_path: Path,
 ) -> None:
@@ -97,7 +97,7 @@ async def test_two_that_lack_the_same_get_it_from_the_one_that_has_it(
             assert member.history.gaps == ()
 
 
-@in_loop
+@in_virtual_time
 async def test_who_is_unreachable_may_have_it_and_is_waited_for(tmp_path: Path) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(module, "LOOK_S", 0.01)
@@ -117,7 +117,7 @@ async def test_who_is_unreachable_may_have_it_and_is_waited_for(tmp_path: Path) 
             assert away.ended() == leader.ended()
 
 
-@in_loop
+@in_virtual_time
 async def test_what_no_member_has_any_more_is_a_gap_and_no_secret(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -146,7 +146,7 @@ async def test_what_no_member_has_any_more_is_a_gap_and_no_secret(
             assert away.backfill.missing_count == 0
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_that_knows_only_others_holes_gives_nothing_it_has_not(
     tmp_path: Path,
 ) -> None:
@@ -159,7 +159,7 @@ async def test_an_agent_that_knows_only_others_holes_gives_nothing_it_has_not(
         assert (part.rows, part.complete, part.resumes) == ((), gap.after, end_of(gap.to[0]))
 
 
-@in_loop
+@in_virtual_time
 async def test_a_snapshot_is_not_installed_before_it_is_noted_what_it_takes_the_place_of_p4(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         leader = await one.leader()

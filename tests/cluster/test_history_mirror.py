@@ -9,9 +9,9 @@ from agent.maintenance.mirror_sync import Mirroring
 from agent.store.history.history import START
 from agent.store.mirror.mirror import Mirror
 from agent.store.run_records import mirrored as decode
-from tests.api.harness import in_loop
 from tests.cluster.replicas import Cluster, Member, cluster, drop_log, finish
 from tests.store.mirrors import query, url
+from tests.virtual_time import in_virtual_time
 from tests.waiting import async_until
 
 __all__ = ["url"]  # a fixture: each test runs against SQLite and PostgreSQL
@@ -37,7 +37,7 @@ def in_database(url: str) -> list[tuple[int, int, str]]:
     return [(int(index), int(ordinal), str(run)) for index, ordinal, run in rows]
 
 
-@in_loop
+@in_virtual_time
 async def test_p5_leaders_in_turn_write_every_run_once(tmp_path: Path, url: str) -> None:
     async with cluster(tmp_path) as one:
         mirrors = mirroring(one, url)
@@ -54,7 +54,7 @@ async def test_p5_leaders_in_turn_write_every_run_once(tmp_path: Path, url: str)
         assert query(url, "SELECT gaps FROM prime_fence") == [(0,)]
 
 
-@in_loop
+@in_virtual_time
 async def test_p5_followers_know_how_far_the_database_is_and_keep_the_rest(tmp_path: Path, url: str) -> None:
     async with cluster(tmp_path) as one:
         leader = await one.leader()
@@ -71,7 +71,7 @@ async def test_p5_followers_know_how_far_the_database_is_and_keep_the_rest(tmp_p
         assert follower.history.prune(2**60, 1, mirrored=looking.mirrored()) == 2
 
 
-@in_loop
+@in_virtual_time
 async def test_p5_what_ends_after_a_followers_look_is_not_told_as_missing(tmp_path: Path, url: str) -> None:
     async with cluster(tmp_path) as one:
         leader = await one.leader()
@@ -84,7 +84,7 @@ async def test_p5_what_ends_after_a_followers_look_is_not_told_as_missing(tmp_pa
         assert looking.status().behind == 0
 
 
-@in_loop
+@in_virtual_time
 async def test_p5_a_leader_fetches_what_it_misses_before_it_mirrors_past_it(tmp_path: Path, url: str) -> None:
     async with cluster(tmp_path) as one:
         leader = await one.leader()
@@ -110,7 +110,7 @@ async def test_p5_a_leader_fetches_what_it_misses_before_it_mirrors_past_it(tmp_
         assert query(url, "SELECT gaps FROM prime_fence") == [(0,)]
 
 
-@in_loop
+@in_virtual_time
 async def test_p5_a_leader_that_was_cut_off_writes_nothing_after_the_next_one(tmp_path: Path, url: str) -> None:
     async with cluster(tmp_path) as one:
         mirrors = mirroring(one, url)
@@ -128,7 +128,7 @@ async def test_p5_a_leader_that_was_cut_off_writes_nothing_after_the_next_one(tm
         assert query(url, "SELECT term, gaps FROM prime_fence") == [(new.replica.term, 0)]
 
 
-@in_loop
+@in_virtual_time
 async def test_p5_a_database_in_use_by_a_later_writer_is_left_alone_and_tried_again(tmp_path: Path, url: str) -> None:
     async with cluster(tmp_path, size=1) as one:
         (leader,) = one.up
@@ -140,7 +140,7 @@ async def test_p5_a_database_in_use_by_a_later_writer_is_left_alone_and_tried_ag
         await async_until(lambda: in_database(url) == leader.ended())
 
 
-@in_loop
+@in_virtual_time
 async def test_p5_a_mirror_ends_with_its_agent_whatever_the_database_does(tmp_path: Path) -> None:
     async with cluster(tmp_path, size=1) as one:
         (leader,) = one.up

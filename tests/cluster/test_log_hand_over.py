@@ -16,14 +16,14 @@ from agent.cluster.log_hand_over import LogReceiver, LogSender, heirs
 from agent.errors import Refusal
 from agent.store import logs as log_store
 from agent.store.logs import LogRef, LogStore
-from tests.api.harness import in_loop
 from tests.cluster.replicas import cluster
 from tests.logs import read, texts, write
+from tests.virtual_time import in_virtual_time
 
 KEY = ("r1", "shell", 1)
 
 
-@in_loop
+@in_virtual_time
 async def test_a_log_of_many_pieces_goes_to_the_next_heir_if_the_first_cannot_store_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -53,7 +53,7 @@ async def test_a_log_of_many_pieces_goes_to_the_next_heir_if_the_first_cannot_st
         assert not [*(broken.directory / "incoming").iterdir(), *(good.directory / "incoming").iterdir()]
 
 
-@in_loop
+@in_virtual_time
 async def test_a_log_is_handed_over_from_the_pack_too(tmp_path: Path) -> None:
     async def ended(logs: list[LogRef]) -> list[LogRef]:
         return logs
@@ -72,7 +72,7 @@ async def test_a_log_is_handed_over_from_the_pack_too(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("obstacle", ["silent heir", "other output", "read error"])
-@in_loop
+@in_virtual_time
 async def test_a_leaving_agent_hands_its_log_over_and_replaces_none(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, obstacle: str
 ) -> None:

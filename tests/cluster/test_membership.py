@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -17,10 +16,9 @@ from agent.errors import Refusal
 from agent.runtable import commands as c
 from agent.runtable.levels import NEWEST
 from agent.runtable.rows.agent_rows import Agent
-from tests.api.harness import in_loop
 from tests.cluster.replicas import Cluster, Member, cluster
-from tests.replication.ticks import ticked_s
 from tests.runtable.builders import START_MS
+from tests.virtual_time import in_virtual_time
 
 Stewards = dict[int, MembershipController]
 
@@ -29,8 +27,7 @@ def controller_of(member: Member, lacks: int = 0, *, bound: Callable[[], bool] =
     async def counted(index: int) -> None:
         await member.replica.wait_applied(index, 60)
 
-    clock = partial(ticked_s, member.replica.driver)  # a pause of the test makes no member silent
-    return MembershipController(member.replica, member.calls, lambda: lacks, counted, bound=bound, clock=clock)
+    return MembershipController(member.replica, member.calls, lambda: lacks, counted, bound=bound)
 
 
 @asynccontextmanager
@@ -58,7 +55,7 @@ async def join(leader: Member, node: int) -> None:
     assert (await leader.replica.propose(c.AgentUp(START_MS, row))).ok
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_of_the_table_becomes_a_learner_and_two_of_them_voters_p7(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -73,7 +70,7 @@ async def test_an_agent_of_the_table_becomes_a_learner_and_two_of_them_voters_p7
         await leader.until(lambda: config.config.voters.incoming == {1, 2, 3, 4, 5} and not config.config.joint)
 
 
-@in_loop
+@in_virtual_time
 async def test_nobody_is_given_a_vote_before_the_leaders_own_work_ends_with_its_lease_p3(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -96,7 +93,7 @@ async def test_nobody_is_given_a_vote_before_the_leaders_own_work_ends_with_its_
         await leader.until(lambda: config.config.voters.incoming == {1, 2, 3})
 
 
-@in_loop
+@in_virtual_time
 async def test_a_learner_that_lacks_something_gets_no_vote_p1(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     fast(monkeypatch)
     async with three(tmp_path) as (one, leader, others, _controllers):
@@ -112,7 +109,7 @@ async def test_a_learner_that_lacks_something_gets_no_vote_p1(tmp_path: Path, mo
         assert node.config.learners == {4, others[0].node}
 
 
-@in_loop
+@in_virtual_time
 async def test_who_has_no_table_yet_lacks_something_p1(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """It would lack nothing of what its empty table names."""
     monkeypatch.setattr(module, "COMPLETE_S", 0.2)
@@ -124,7 +121,7 @@ async def test_who_has_no_table_yet_lacks_something_p1(tmp_path: Path, monkeypat
 
 
 @pytest.mark.slow
-@in_loop
+@in_virtual_time
 async def test_a_learner_that_is_silent_keeps_no_look_at_the_others_waiting(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -140,7 +137,7 @@ async def test_a_learner_that_is_silent_keeps_no_look_at_the_others_waiting(
             assert controller.unreachable() == {4}
 
 
-@in_loop
+@in_virtual_time
 async def test_any_agent_can_have_a_voter_lead_and_tell_how_the_members_look_p6(tmp_path: Path) -> None:
     async with three(tmp_path) as (one, leader, others, controllers):
         for asked in (leader, *others):
@@ -153,7 +150,7 @@ async def test_any_agent_can_have_a_voter_lead_and_tell_how_the_members_look_p6(
             assert seen is not None
 
 
-@in_loop
+@in_virtual_time
 async def test_a_voter_that_is_away_does_not_come_to_lead(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "TRANSFER_S", 0.5)
     async with three(tmp_path) as (_one, leader, others, controllers):
@@ -163,7 +160,7 @@ async def test_a_voter_that_is_away_does_not_come_to_lead(tmp_path: Path, monkey
         assert (caught.value.code, caught.value.status) == ("not_transferred", 409)
 
 
-@in_loop
+@in_virtual_time
 async def test_the_others_have_let_go_of_a_removed_member_once_their_leader_counts_it_no_more(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -182,7 +179,7 @@ async def test_the_others_have_let_go_of_a_removed_member_once_their_leader_coun
         assert not await controllers[leader.node].is_removed()
 
 
-@in_loop
+@in_virtual_time
 async def test_a_removed_leader_hands_over_and_is_let_go(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     fast(monkeypatch)
     async with three(tmp_path) as (one, leader, others, _controllers):
@@ -191,7 +188,7 @@ async def test_a_removed_leader_hands_over_and_is_let_go(tmp_path: Path, monkeyp
         await after.until(lambda: leader.node not in after.replica.driver.node.config.members)
 
 
-@in_loop
+@in_virtual_time
 async def test_a_new_leader_gives_no_work_to_an_agent_that_it_has_never_heard(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         gone = await one.leader()

@@ -17,9 +17,9 @@ from agent.errors import AgentRemoved, AgentStopped
 from agent.runtable import commands as c
 from agent.runtable.levels import NEWEST
 from agent.runtable.rows.agent_rows import Agent
-from tests.api.harness import in_loop
 from tests.cluster.replicas import Cluster, Member, cluster
 from tests.runtable.builders import START_MS
+from tests.virtual_time import in_virtual_time
 
 
 @dataclass
@@ -65,7 +65,7 @@ async def one_host(root: Path, node: int = 1) -> AsyncIterator[tuple[Cluster, Ho
         await asyncio.gather(task, return_exceptions=True)
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_tells_of_itself_and_again_when_something_has_changed(tmp_path: Path) -> None:
     async with one_host(tmp_path) as (_one, host, _task):
         assert host.presence.problem is not None
@@ -79,7 +79,7 @@ async def test_an_agent_tells_of_itself_and_again_when_something_has_changed(tmp
         assert (host.told.executors, host.told.address) == (("process", "docker"), "there")
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_of_an_older_release_than_the_cluster_speaks_stops_with_the_remedy(tmp_path: Path) -> None:
     async with one_host(tmp_path) as (_one, host, task):
         host.row = msgspec.structs.replace(host.row, level=NEWEST + 1)
@@ -91,7 +91,7 @@ async def test_an_agent_of_an_older_release_than_the_cluster_speaks_stops_with_t
             await task
 
 
-@in_loop
+@in_virtual_time
 async def test_what_others_have_made_of_its_row_is_set_right(tmp_path: Path) -> None:
     async with one_host(tmp_path) as (_one, host, _task):
         await host.until_told()
@@ -103,7 +103,7 @@ async def test_what_others_have_made_of_its_row_is_set_right(tmp_path: Path) -> 
         await host.until_told()
 
 
-@in_loop
+@in_virtual_time
 async def test_a_lost_agent_returns_only_when_its_work_has_ended_p3(tmp_path: Path) -> None:
     async with one_host(tmp_path) as (_one, host, _task):
         await host.until_told()
@@ -121,7 +121,7 @@ async def test_a_lost_agent_returns_only_when_its_work_has_ended_p3(tmp_path: Pa
         assert (host.told.epoch, host.told.lost) == (2, False)
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_that_was_removed_ends_when_the_others_do_without_it_p7(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -143,7 +143,7 @@ async def test_an_agent_that_was_removed_ends_when_the_others_do_without_it_p7(
             await asyncio.wait_for(task, 20)
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_that_was_removed_waits_for_the_others_no_longer_than_a_time_unless_it_leads(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

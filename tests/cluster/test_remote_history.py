@@ -13,9 +13,9 @@ from agent.cluster import remote_history
 from agent.cluster.remote_history import REMOTE, RemoteHistory, serve_history
 from agent.store.errors import HistoryError
 from agent.store.history.history import START, History, RunFilter
-from tests.api.harness import in_loop
 from tests.cluster.replicas import cluster, finish
 from tests.runtable.builders import START_MS
+from tests.virtual_time import in_virtual_time
 
 LOCAL = {  # writes, and what only concerns the file of this agent
     *("open", "close", "append", "after", "pruned", "prune", "covered_index", "set_covered", "check_covers"),
@@ -44,7 +44,7 @@ def test_each_method_of_the_history_is_either_remote_or_known_to_be_local() -> N
     assert {name for name in vars(History) if not name.startswith("_")} - LOCAL == REMOTE == QUERIES.keys()
 
 
-@in_loop
+@in_virtual_time
 async def test_each_query_has_the_result_of_a_durable_agent_while_one_responds_p6(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -13,9 +13,9 @@ from agent.daemon.main import serve
 
 
 @asynccontextmanager
-async def running(data_dir: Path, archive: str = "") -> AsyncIterator[Components]:
+async def running(data_dir: Path, archive: str = "", **settings: float) -> AsyncIterator[Components]:
     config = AgentConfig(
-        data_dir=data_dir, http="127.0.0.1:0", bind="127.0.0.1:0", executors=("mock",), log_archive=archive
+        data_dir=data_dir, http="127.0.0.1:0", bind="127.0.0.1:0", executors=("mock",), log_archive=archive, **settings
     )
     started, stop = asyncio.Future[Components](), asyncio.Event()
     async with asyncio.TaskGroup() as group:

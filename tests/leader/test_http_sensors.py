@@ -17,7 +17,7 @@ from aiohttp.test_utils import TestServer
 from agent import outbound_http
 from agent.jobspec.render.http_dependency import HttpRequest
 from agent.leader import due_requests, http_sensors
-from agent.leader.http_sensors import HttpGates, get
+from agent.leader.http_sensors import get
 from agent.service.submit import gates as gating
 from tests import certificates
 from tests.api.harness import Prime, in_loop, prime
@@ -78,10 +78,7 @@ async def serving(upstream: Upstream) -> AsyncIterator[str]:
 async def gated(root: Path, url: str) -> AsyncIterator[Prime]:
     """An agent that asks, with a job that depends on `url`."""
     async with prime(root) as agent:
-        context = agent.service.context
-        agent.tasks.append(
-            asyncio.create_task(HttpGates(agent.replica, context.renderer, context.fetch_missing).run_forever())
-        )
+        agent.start("http gates")
         config = {"config": {"dependency.poke_interval": "20ms"}}
         await agent.ok("PUT", "/api/v1/projects/p", config)
         await agent.ok("PUT", "/api/v1/projects/p/secrets/TOKEN", {"value": SECRET})

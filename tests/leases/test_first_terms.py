@@ -13,14 +13,14 @@ from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.levels import NEWEST
 from agent.runtable.rows.agent_rows import Agent, LeaseTerms
-from tests.api.harness import in_loop
 from tests.cluster.replicas import cluster, propose
 from tests.runtable.builders import START_MS
+from tests.virtual_time import in_virtual_time
 
 LONG = LeaseTerms(ttl_ms=120_000)
 
 
-@in_loop
+@in_virtual_time
 async def test_all_founders_wait_for_the_terms_of_the_first_leader(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         leader = await one.leader()
@@ -41,7 +41,7 @@ async def test_all_founders_wait_for_the_terms_of_the_first_leader(tmp_path: Pat
     ],
     ids=["upgraded", "set by an operator", "restored"],
 )
-@in_loop
+@in_virtual_time
 async def test_an_existing_cluster_keeps_its_terms(tmp_path: Path, past: codec.AnyCommand) -> None:
     async with cluster(tmp_path, 1) as one:
         leader = await propose(await one.leader(), past)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from functools import partial
 from math import inf
 from pathlib import Path
 
@@ -17,23 +16,21 @@ from agent.runtable import levels
 from agent.runtable.rows import agent_rows
 from agent.runtable.rows.agent_rows import Agent, LeaseTerms
 from agent.runtable.rows.model import InstanceState, OnAgentLost, Origin
-from executors.procfs import boottime_s
-from tests.api.harness import in_loop
+from agent.util.clock import loop_time
 from tests.cluster.replicas import Member, cluster
 from tests.leases.fakes import Unwatched
-from tests.replication.ticks import ticked_s
 from tests.runtable.builders import HOUR_MS, START_MS, task
+from tests.virtual_time import in_virtual_time
 
 
-def leases_of(member: Member, watchdog: Unwatched | None = None, *, by_ticks: bool = False) -> Leases:
-    """Its leases, asked for and granted for as long as it runs. by_ticks: a pause of the test ends no short lease."""
-    clock = partial(ticked_s, member.replica.driver) if by_ticks else boottime_s
-    leases = Leases(member.replica, member.calls, f"a{member.node}", clock, watchdog or Unwatched())
+def leases_of(member: Member, watchdog: Unwatched | None = None) -> Leases:
+    """Its leases, asked for and granted for as long as it runs."""
+    leases = Leases(member.replica, member.calls, f"a{member.node}", loop_time, watchdog or Unwatched())
     member.go(leases.run_forever())
     return leases
 
 
-@in_loop
+@in_virtual_time
 async def test_a_table_that_names_nobody_else_may_be_an_old_one_unless_it_leads_p3(tmp_path: Path) -> None:
     """As after a start: the last snapshot may be from before the others came."""
     async with cluster(tmp_path) as one:
@@ -53,7 +50,7 @@ async def test_a_table_that_names_nobody_else_may_be_an_old_one_unless_it_leads_
         assert leases.until_s(1) < inf
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_that_leads_alone_has_a_lease_without_an_end(tmp_path: Path) -> None:
     async with cluster(tmp_path, 1) as one:
         member = await one.leader()
@@ -62,14 +59,14 @@ async def test_an_agent_that_leads_alone_has_a_lease_without_an_end(tmp_path: Pa
         assert leases.until_s(1) == inf
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_ends_that_refuses_itself_a_lease_in_the_moment_of_its_end(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its table is closed while it asks: the end it was told of must not be lost over that."""
     async with cluster(tmp_path) as one:
         member = await one.leader()
-        leases = Leases(member.replica, member.calls, f"a{member.node}", boottime_s, Unwatched())
+        leases = Leases(member.replica, member.calls, f"a{member.node}", loop_time, Unwatched())
         asking = asyncio.create_task(leases._request_forever())
 
         async def closed() -> None:
@@ -92,7 +89,7 @@ class Told(Unwatched):
         return True
 
 
-@in_loop
+@in_virtual_time
 async def test_the_grace_is_the_leaders_whatever_the_table_of_the_agent_says_p3(tmp_path: Path) -> None:
     """The leader's margin is of its terms; a table that is behind has others."""
     async with cluster(tmp_path) as one:
@@ -155,7 +152,7 @@ def state_of(member: Member, attempt: tuple[str, str, int]) -> InstanceState | N
     return instance.state if instance is not None else None
 
 
-@in_loop
+@in_virtual_time
 async def test_a_lease_names_what_is_to_be_stopped_and_who_does_not_answer_is_lost_p3(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -164,7 +161,7 @@ async def test_a_lease_names_what_is_to_be_stopped_and_who_does_not_answer_is_lo
         leader = await one.leader()
         deaf = next(other for other in one.up if other is not leader)
         await set_terms(leader, LeaseTerms(1000, 100, 100))
-        leases = {member.node: leases_of(member, by_ticks=True) for member in one.up}
+        leases = {member.node: leases_of(member) for member in one.up}
         hears = next(member for member in one.up if member not in (leader, deaf))
         leases[hears.node].is_stopping = lambda _attempt: True
         heard = await cancelled(leader, f"a{hears.node}", OnAgentLost.FAIL)
@@ -177,7 +174,7 @@ async def test_a_lease_names_what_is_to_be_stopped_and_who_does_not_answer_is_lo
         assert not leader.replica.table.rows.agents[f"a{hears.node}"].lost
 
 
-@in_loop
+@in_virtual_time
 async def test_work_that_outlives_its_lease_by_its_jobs_choice_costs_no_lease_when_its_stop_is_not_answered(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -186,8 +183,8 @@ async def test_work_that_outlives_its_lease_by_its_jobs_choice_costs_no_lease_wh
         leader = await one.leader()
         member = next(other for other in one.up if other is not leader)
         await set_terms(leader, LeaseTerms(200, 200, 200))
-        leases_of(leader, by_ticks=True)
-        leases = leases_of(member, by_ticks=True)
+        leases_of(leader)
+        leases = leases_of(member)
         attempt = await cancelled(leader, f"a{member.node}", OnAgentLost.WAIT)
         await member.until(lambda: attempt in leases.stops())
         for _ in range(4):
@@ -208,7 +205,7 @@ async def refusal_of(leases: Leases, member: Member) -> str:
     return caught.value.code
 
 
-@in_loop
+@in_virtual_time
 async def test_a_stop_is_assumed_only_of_an_agent_that_requests_no_lease_and_can_start_nothing_p3(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -229,10 +226,10 @@ async def test_a_stop_is_assumed_only_of_an_agent_that_requests_no_lease_and_can
         await leases[asked].assume_stopped(c.AssumeStopped(START_MS, f"a{cut_off.node}", 1))
         assert asked.replica.table.rows.agents[f"a{cut_off.node}"].lost
         assert not leases[cut_off].may_start(1)
-        assert leases[cut_off].until_s(1) > boottime_s()
+        assert leases[cut_off].until_s(1) > loop_time()
 
 
-@in_loop
+@in_virtual_time
 async def test_a_jump_of_the_tables_time_does_not_end_the_longer_leases_of_former_terms_p3(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -245,8 +242,6 @@ async def test_a_jump_of_the_tables_time_does_not_end_the_longer_leases_of_forme
         await asyncio.wait_for(member_grant(leases[cut_off], -inf), 10)
         one.cut({leader.node, other.node})
         await set_terms(leader, LeaseTerms(100, 0, 0))
-        over_s = boottime_s() + 0.5  # several times the shorter terms
-        while boottime_s() < over_s:
-            await leader.replica.caught_up()
-        assert leases[cut_off].until_s(1) > boottime_s()
+        await asyncio.sleep(0.5)  # several times the shorter terms
+        assert leases[cut_off].until_s(1) > loop_time()
         assert not leader.replica.table.rows.agents[f"a{cut_off.node}"].lost

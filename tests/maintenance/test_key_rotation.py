@@ -22,6 +22,7 @@ from agent.util.files import write_whole
 from tests.api.harness import Prime, in_loop, prime
 from tests.cluster.replicas import Cluster, Member, cluster
 from tests.runtable.builders import START_MS
+from tests.virtual_time import in_virtual_time
 
 NEW = "11" * 32
 PATH = "/api/v1/projects/p/secrets"
@@ -192,7 +193,7 @@ async def three(root: Path) -> AsyncIterator[tuple[Agents, Member, list[Member]]
         yield agents, leader, [member for member in one.up if member is not leader]
 
 
-@in_loop
+@in_virtual_time
 async def test_a_key_that_only_the_leader_has_encrypts_nothing_until_the_others_have_it_p8(tmp_path: Path) -> None:
     async with three(tmp_path) as (agents, leader, others):
         with logged() as messages:
@@ -209,7 +210,7 @@ async def test_a_key_that_only_the_leader_has_encrypts_nothing_until_the_others_
             await leader.until(lambda: agents.sealed_with(WRONG))
 
 
-@in_loop
+@in_virtual_time
 async def test_a_file_that_shares_no_key_with_those_in_use_changes_nothing_p8(tmp_path: Path) -> None:
     async with three(tmp_path) as (agents, leader, others):
         with logged() as messages:
@@ -220,7 +221,7 @@ async def test_a_file_that_shares_no_key_with_those_in_use_changes_nothing_p8(tm
         assert all(agents.opens(member) for member in (leader, *others))
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_that_was_started_with_another_key_stores_no_secret_p8(tmp_path: Path) -> None:
     async with three(tmp_path) as (agents, _leader, others):
         wrong = others[0]
@@ -238,7 +239,7 @@ async def test_an_agent_that_was_started_with_another_key_stores_no_secret_p8(tm
         assert agents.opens(others[1])
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_that_missed_a_rotation_takes_the_file_of_another_without_a_restart_p8(tmp_path: Path) -> None:
     async with three(tmp_path) as (agents, leader, (away, there)):
         await away.stop()
@@ -261,7 +262,7 @@ async def test_an_agent_that_missed_a_rotation_takes_the_file_of_another_without
         assert agents.sealed_with(NEW)
 
 
-@in_loop
+@in_virtual_time
 async def test_an_agent_that_was_left_out_of_a_rotation_takes_the_file_of_the_others_p8(tmp_path: Path) -> None:
     """No secret needs the new key yet, because the leader waits for this agent."""
     async with three(tmp_path) as (agents, leader, (there, left_out)):
@@ -275,7 +276,7 @@ async def test_an_agent_that_was_left_out_of_a_rotation_takes_the_file_of_the_ot
         await leader.until(lambda: agents.sealed_with(NEW))
 
 
-@in_loop
+@in_virtual_time
 async def test_a_lost_agent_does_not_hold_up_a_new_key_p8(tmp_path: Path) -> None:
     async with three(tmp_path) as (agents, leader, (lost, there)):
         await lost.stop()
@@ -286,7 +287,7 @@ async def test_a_lost_agent_does_not_hold_up_a_new_key_p8(tmp_path: Path) -> Non
         await leader.until(lambda: agents.sealed_with(NEW))
 
 
-@in_loop
+@in_virtual_time
 async def test_a_key_changes_while_agents_of_an_older_release_are_left_once_one_other_has_it_p8(tmp_path: Path) -> None:
     """They do not know the question. So one other agent must have messages that it has the key."""
     async with three(tmp_path) as (agents, leader, others):

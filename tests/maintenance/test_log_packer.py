@@ -11,12 +11,12 @@ from agent.maintenance.log_retention import LogKeep
 from agent.store.blobs import BlobStore
 from agent.store.logs import LogStore
 from consensus.messages import NONE
-from tests.api.harness import in_loop
 from tests.cluster.replicas import cluster, finish
 from tests.logs import write
+from tests.virtual_time import in_virtual_time
 
 
-@in_loop
+@in_virtual_time
 async def test_a_log_waits_for_its_run_while_the_agent_is_cut_off(tmp_path: Path) -> None:
     async with cluster(tmp_path) as one:
         leader = await one.leader()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import shutil
-import threading
 import weakref
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
@@ -28,16 +27,18 @@ from consensus.messages import NONE, ConfState, Entry, Message, MessageType, Sna
 from consensus.snapshot_chunks import GIVE_UP_TICKS, make_chunk
 from tests.members import Cluster, Member, Pages, agree, cluster
 from tests.refusals import refused
+from tests.virtual_time import Gate, in_virtual_time
 
 Body = Callable[[Cluster], Awaitable[None]]
 
 
 def run(root: Path, body: Body, **settings: int) -> None:
+    @in_virtual_time
     async def main() -> None:
         async with cluster(root, **settings) as one:
             await body(one)
 
-    asyncio.run(main())
+    main()
 
 
 def test_what_a_leader_answers_is_on_every_member_in_the_same_order(tmp_path: Path) -> None:
@@ -112,7 +113,6 @@ def test_p1_what_was_acknowledged_survives_the_end_of_its_leader(tmp_path: Path)
     run(tmp_path, body)
 
 
-@pytest.mark.slow
 def test_a_leader_that_is_cut_off_takes_no_writes_for_long_and_none_of_them_counts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -311,7 +311,6 @@ def test_an_empty_snapshot_can_be_sent(tmp_path: Path) -> None:
     run(tmp_path, body)
 
 
-@pytest.mark.slow
 def test_without_a_majority_a_proposal_is_refused_or_unknown_after_a_time(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -362,6 +361,7 @@ def test_a_closed_driver_takes_nothing_and_answers_everybody(tmp_path: Path) -> 
 
 
 def test_p9_a_failed_disk_stops_the_member_and_nothing_more_is_acknowledged(tmp_path: Path) -> None:
+    @in_virtual_time
     async def main() -> None:
         async with cluster(tmp_path) as one:
             leader = await one.leader()
@@ -378,12 +378,13 @@ def test_p9_a_failed_disk_stops_the_member_and_nothing_more_is_acknowledged(tmp_
             await other.driver.propose(b"the others go on")
             leader.failed.clear()
 
-    asyncio.run(main())
+    main()
 
 
 def test_p9_a_snapshot_that_cannot_be_read_stops_the_member_and_takes_the_place_of_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    @in_virtual_time
     async def main() -> None:
         async with cluster(tmp_path) as one:
             leader = await one.leader()
@@ -409,7 +410,7 @@ def test_p9_a_snapshot_that_cannot_be_read_stops_the_member_and_takes_the_place_
             await leader.driver.propose(b"the others go on")
             away.failed.clear()
 
-    asyncio.run(main())
+    main()
 
 
 async def far_behind(one: Cluster, lines: list[bytes]) -> tuple[Member, Member]:
@@ -425,40 +426,22 @@ async def far_behind(one: Cluster, lines: list[bytes]) -> tuple[Member, Member]:
     return leader, away
 
 
-class Gate:
-    """Holds a thread until it is opened."""
-
-    def __init__(self) -> None:
-        self._here, self._open = threading.Event(), threading.Event()
-
-    def hold(self) -> None:
-        self._here.set()
-        assert self._open.wait(20)
-
-    async def paused_reason(self) -> None:
-        assert await asyncio.to_thread(self._here.wait, 20)
-
-    def open(self) -> None:
-        self._open.set()
-
-
 def test_a_member_answers_heartbeats_while_it_reads_a_leaders_snapshot(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    gate, finish = Gate(), Pages.finish
-
-    def slowly(pages: Pages) -> list[bytes]:
-        gate.hold()
-        return finish(pages)
-
-    monkeypatch.setattr(Pages, "finish", slowly)
-
     async def body(one: Cluster) -> None:
+        gate, finish = Gate(), Pages.finish
+
+        def slowly(pages: Pages) -> list[bytes]:
+            gate.hold()
+            return finish(pages)
+
+        monkeypatch.setattr(Pages, "finish", slowly)
         leader, away = await far_behind(one, [b"line"])
         term = leader.driver.node.term
         (third,) = (member for member in one.followers() if member is not away)
         away.start()
-        await gate.paused_reason()
+        await gate.reached.wait()
         await third.stop()  # from here on a majority needs the one that reads
         ticks = [leader.driver.ticks.count, away.driver.ticks.count]
         while min(leader.driver.ticks.count - ticks[0], away.driver.ticks.count - ticks[1]) < 3 * driver.ELECTION_TICKS:
@@ -490,7 +473,7 @@ def test_a_snapshot_that_is_written_slowly_is_of_its_own_index_and_holds_up_noth
         leader.book.snapshot = slowly  # type: ignore[method-assign]
         index = leader.driver.applied
         making = asyncio.ensure_future(leader.driver.snapshot())
-        await gate.paused_reason()
+        await gate.reached.wait()
         await leader.driver.propose(b"after it")
         gate.open()
         await making
@@ -505,23 +488,23 @@ def test_a_snapshot_that_is_written_slowly_is_of_its_own_index_and_holds_up_noth
 def test_a_snapshot_whose_receiver_starts_again_on_the_way_arrives(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    gate, feed, fed = Gate(), Pages.feed, 0
-
-    def counted(pages: Pages, data: bytes) -> None:
-        nonlocal fed
-        fed += len(data)
-        if fed == 9 * 2**20:
-            gate.hold()
-        feed(pages, data)
-
-    monkeypatch.setattr(Pages, "feed", counted)
     monkeypatch.setattr(snapshot_chunks, "GIVE_UP_TICKS", 30)
 
     async def body(one: Cluster) -> None:
+        gate, feed, fed = Gate(), Pages.feed, 0
+
+        def counted(pages: Pages, data: bytes) -> None:
+            nonlocal fed
+            fed += len(data)
+            if fed == 9 * 2**20:
+                gate.hold()
+            feed(pages, data)
+
+        monkeypatch.setattr(Pages, "feed", counted)
         lines = [b"%d " % number + b"x" * 60_000 for number in range(200)]
         _leader, away = await far_behind(one, lines)
         away.start()
-        await gate.paused_reason()
+        await gate.reached.wait()
         stopping = asyncio.ensure_future(away.stop())
         gate.open()
         await stopping

@@ -328,6 +328,7 @@ ROUTES = (
         role=Role.ADMIN,
         scope=Within.CLUSTER,
         handler=_set_leases,
+        refusals=(409,),
     ),
     Route(
         method="POST",

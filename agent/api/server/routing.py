@@ -233,7 +233,7 @@ async def _await_freshness(replica: Replica, parameters: ReadQuery) -> None:
     """Wait until this agent is fresh enough for `min_index` and `consistent` (P6)."""
     if parameters.consistent:
         await catch_up(replica)
-    if not await replica.wait_applied(parameters.min_index, MIN_INDEX_WAIT_S):
+    if not await replica.wait_applied(parameters.min_index, replica.patience_s(MIN_INDEX_WAIT_S)):
         message = f"this agent has applied the log up to index {replica.applied_index}, not {parameters.min_index} yet"
         raise Refusal("not_applied_yet", message, 504, retry_after_s=1)
 
@@ -241,7 +241,7 @@ async def _await_freshness(replica: Replica, parameters: ReadQuery) -> None:
 async def catch_up(replica: Replica) -> None:
     """Wait until this agent has applied every write that was acknowledged so far. Raises Refusal("no_leader")."""
     try:
-        async with asyncio.timeout(CATCH_UP_S):
+        async with asyncio.timeout(replica.patience_s(CATCH_UP_S)):
             await replica.caught_up()
     except TimeoutError as error:
         text = (

@@ -12,7 +12,6 @@ import contextlib
 import itertools
 import logging
 import random
-import time
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from socket import AF_INET, AF_INET6, SOCK_STREAM
@@ -24,6 +23,7 @@ from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.errors import AgentStopped, ConfigError, Refusal
 from agent.runtable import levels
 from agent.runtable.rows.model import Level
+from agent.util.clock import loop_time
 from consensus.errors import LogError
 from transport.base import Transport
 from transport.zmq import has_name
@@ -336,4 +336,4 @@ async def _resolve(entry: str, family: int = AF_INET) -> list[str]:
 
 
 def _now_ms() -> int:
-    return time.monotonic_ns() // 1_000_000
+    return int(1000 * loop_time())

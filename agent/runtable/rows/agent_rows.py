@@ -24,6 +24,7 @@ class Agent(Row):
         adoptable: {executor: engine} for those of `executors` whose work is not bound to the agent's host. An agent
             with the same executor and engine can adopt it.
         ephemeral: it never votes, keeps no data, and is removed when it is lost. Fixed at its first registration.
+        election_ms: its election time, if that is raised; 0 = the default.
     """
 
     id: str
@@ -42,6 +43,7 @@ class Agent(Row):
     unfenceable: tuple[str, ...] = ()
     adoptable: dict[str, str] = {}
     ephemeral: bool = False
+    election_ms: Count = 0
 
 
 class Removed(FrozenRow, frozen=True):

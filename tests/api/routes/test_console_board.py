@@ -10,7 +10,6 @@ from typing import Any
 
 import pytest
 
-from agent.leader.schedules.scheduler import run_schedules
 from agent.runtable.views import run_progress
 from agent.service.board import job_board, overview
 from agent.service.problems import problems
@@ -140,7 +139,7 @@ async def test_a_run_that_waits_for_a_slot_too_long_is_late_and_says_why(tmp_pat
         await apply(agent, "long")
         busy = await agent.submit("long", {"config": {"MOCK_DURATION_MS": "gate"}})
         name = await agent.running(busy["id"])
-        agent.tasks.append(asyncio.create_task(run_schedules(agent.replica, agent.service.scheduled_runs)))
+        agent.start("schedules")
         await apply(
             agent,
             "tick",

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 
-from agent.leader.schedules.scheduler import run_schedules
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.api.periods import DAYS, PAST, SECONDS, asked, runs
 
@@ -45,7 +43,7 @@ async def test_a_retry_brings_back_the_later_runs_that_ended_only_because_of_the
 @in_loop
 async def test_scheduled_runs_wait_for_the_failed_one_and_follow_when_it_is_retried(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
-        agent.tasks.append(asyncio.create_task(run_schedules(agent.replica, agent.service.scheduled_runs)))
+        agent.start("schedules")
         await agent.ok("PUT", "/api/v1/projects/p", {})
         await exit_with(agent, 3)
         await apply(agent, SECONDS)

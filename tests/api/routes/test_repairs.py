@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from agent.leader.schedules.scheduler import run_schedules
 from tests.api.asking import JOBS
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.api.periods import DAYS, PAST, SECONDS, WINDOW, asked, encoded, runs, spec
@@ -77,7 +75,7 @@ async def test_the_window_of_the_request_is_kept_and_its_assets_are_named(tmp_pa
 @in_loop
 async def test_a_scheduled_run_is_replaced_and_later_ones_that_wait_for_it_go_on(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
-        agent.tasks.append(asyncio.create_task(run_schedules(agent.replica, agent.service.scheduled_runs)))
+        agent.start("schedules")
         await agent.ok("PUT", "/api/v1/projects/p", {})
         await apply(agent, SECONDS + PAST, MOCK_EXIT_CODE="1")
         await agent.until(lambda: len(agent.replica.table.rows.runs) > 1)

@@ -7,7 +7,6 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from agent.leader.schedules.scheduler import run_schedules
 from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.schedule_rows import Missed, MissedReason, ScheduleTerms, Timetable
@@ -219,7 +218,7 @@ async def test_p11_every_tick_is_shown_with_its_run_or_the_reason_why_it_has_non
 @in_loop
 async def test_ticks_have_their_runs_in_the_list_and_on_the_page_of_their_job(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
-        agent.tasks.append(asyncio.create_task(run_schedules(agent.replica, agent.service.scheduled_runs)))
+        agent.start("schedules")
         await apply(agent, "quick", more='schedule: {start_date: "2024-01-01", interval: "@every 1s"}\n')
         await agent.until(lambda: len(agent.replica.table.rows.finished) >= 2)
         await agent.ok("POST", f"{SCHEDULES}/disable", {"jobs": ["quick"], "reason": "enough"})
@@ -307,7 +306,7 @@ async def test_a_time_zone_that_this_agent_does_not_know_harms_only_its_job(tmp_
 @in_loop
 async def test_a_job_runs_after_another_with_its_ticks_for_windows_and_replays(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
-        agent.tasks.append(asyncio.create_task(run_schedules(agent.replica, agent.service.scheduled_runs)))
+        agent.start("schedules")
         await apply(agent, "first", more='schedule: {start_date: "2024-01-01", interval: "@every 1s"}\n')
         await apply(agent, "second", more="schedule: {after: first}\n")
         await apply(agent, "third", more="schedule: {after: p/second}\n")

@@ -15,14 +15,8 @@ from types import SimpleNamespace
 from typing import Any, Final, cast
 
 from agent.cluster.registration import AgentRegistration
+from agent.daemon.leader_loops import leader_loops
 from agent.errors import Refusal
-from agent.leader.dispatcher import lead
-from agent.leader.http_sensors import HttpGates
-from agent.leader.repairs.reconciler import run_repairs
-from agent.leader.replay_scheduler import run_replays
-from agent.leader.schedules.record_fills import run_record_fills
-from agent.leader.schedules.scheduler import run_schedules
-from agent.leader.schedules.tick_deadlines import run_tick_deadlines
 from agent.rendering.renderer import Renderer
 from agent.replication.cluster_clock import ClusterClock
 from agent.replication.history_writer import HistoryWriter, rows_of
@@ -49,6 +43,7 @@ from tests.chaos.stores import MemoryBlobs
 from tests.chaos.warehouse.shared_files import MemoryDisk
 from tests.chaos.warehouse.tasks import Tasks
 from tests.chaos.warehouse.work import Rendering, TaskEngine
+from tests.leader.notifiers import notifier_of
 from tests.leases.fakes import NoLease
 from tests.runtable import invariants
 from tests.simulator.agenda import Agenda
@@ -174,16 +169,10 @@ class Host:
         return task
 
     def lead(self) -> None:
-        """Start the loops of a leader, as `agent.daemon.main` does. Notifications stay in the table."""
-        replica, service, context = self.replica, self.service, self.service.context
-        self.spawn(lead(replica))
-        self.spawn(run_replays(replica, service.replays.gates_of))
-        self.spawn(run_schedules(replica, service.scheduled_runs))
-        self.spawn(run_record_fills(replica, context.load))
-        self.spawn(service.stale.run_forever())
-        self.spawn(run_repairs(replica, service.repairs.ticks, service.stale.hurry))
-        self.spawn(run_tick_deadlines(replica, service.tick_alerts.rules_of))
-        self.spawn(HttpGates(replica, context.renderer, context.fetch_missing).run_forever())
+        """Start the loops of a leader. Notifications stay in the table, where the checks read them."""
+        for name, loop in leader_loops(self.service, notifier_of(self.service)).items():
+            if name != "notifier":
+                self.spawn(loop())
 
     async def _work(self) -> None:
         renderer, row = self.service.context.renderer, self.row()

@@ -13,13 +13,13 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
-from types import SimpleNamespace
 from typing import Final
 
 from agent import outbound_http
 from agent.leader.repairs import reconciler as repair_reconciler
 from agent.leader.schedules import tick_deadlines
 from agent.service import context
+from agent.service.alerts import problem_alerts
 from agent.worker import orphans
 from tests.chaos.agent import simulated_random
 from tests.chaos.mutants import Patch, patched
@@ -215,22 +215,20 @@ class _Errors(logging.Handler):
 
 @contextmanager
 def _simulated(simulation: Simulation) -> Iterator[None]:
-    """Give the product the simulation's time, ids and network. Loops that only look again now and then do so rarely."""
+    """Give the product the simulation's ids and network. Loops that only look again now and then do so rarely."""
     cluster, logger = simulation.cluster, logging.getLogger("agent")
-    clock = SimpleNamespace(monotonic=cluster.front.boottime_s, thread_time=lambda: 0.0)
-    clock.time, clock.time_ns = lambda: cluster.now() / 1000, lambda: cluster.now() * 10**6
     patches: list[Patch] = [
         (context, "secrets", simulated_random(random.Random(f"{simulation.seed} ids"))),
         (outbound_http, "session", Doors(simulation.tasks).session),
         (repair_reconciler, "AGAIN_MS", DAY),
         (orphans, "CHECK_S", DAY / 1000),
         (tick_deadlines, "FOLLOWER_MS", 6 * HOUR),
+        (problem_alerts, "LOOK_S", 6 * HOUR / 1000),
+        (time, "thread_time", lambda: 0.0),  # costly results are kept for longer
         (logger, "handlers", [_Errors(cluster)]),
         (logger, "propagate", False),
     ]
     for name, module in list(sys.modules.items()):
-        if name.startswith("agent.") and getattr(module, "time", None) is time:
-            patches.append((module, "time", clock))
         if name.startswith("agent.leader.") and hasattr(module, "WAIT_MAX_S"):
             patches.append((module, "WAIT_MAX_S", DAY / 1000))
     with patched(patches), closing(cluster):

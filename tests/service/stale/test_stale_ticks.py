@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 
 import pytest
@@ -108,7 +107,7 @@ async def test_the_leader_finds_them_unasked_also_with_several_commands(
     async with prime(tmp_path) as agent:
         await loaded(agent)
         await ran(agent, replay(1, 2))
-        agent.tasks.append(asyncio.create_task(agent.service.stale.run_forever()))
+        agent.start("stale ticks")
         await agent.until(lambda: not agent.replica.table.rows.results)
         assert await stale(agent) == {"p/facts": [1, 2], "p/week": [1, 2, 3]}
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -11,8 +10,7 @@ import pytest
 from agent.errors import Refusal
 from agent.jobspec.timeline import Timeline
 from agent.leader.schedules import tick_deadlines
-from agent.leader.schedules.scheduler import Tick, run_schedules
-from agent.leader.schedules.tick_deadlines import run_tick_deadlines
+from agent.leader.schedules.scheduler import Tick
 from agent.runtable.rows.notification_rows import Event
 from agent.service.submit import scheduled_runs
 from agent.service.submit.runs import Runs
@@ -45,8 +43,7 @@ async def test_a_disabled_schedule_is_told_of_when_the_deadline_of_a_tick_passes
     async with prime(tmp_path) as agent:
         await agent.service.catalog.put_jobs("p", "n", [file(text=JOB)], CALLER)
         await agent.service.schedules.disable("p", ["told"], "vacation", CALLER)
-        watch = run_tick_deadlines(agent.replica, agent.service.tick_alerts.rules_of)
-        agent.tasks.append(asyncio.create_task(watch))
+        agent.start("tick deadlines")
         event = await first_event(agent)
         assert (event.kind, event.endpoint, event.run_id) == ("sla_miss", "p/n: slack://#late", "")
         assert (event.job, event.reason) == ("told", "disabled")
@@ -63,7 +60,7 @@ async def test_a_job_of_which_no_run_can_be_made_is_told_of_at_once(
     async with prime(tmp_path) as agent:
         await agent.service.catalog.put_jobs("p", "n", [file(text=JOB)], CALLER)
         monkeypatch.setattr(Runs, "prepare_scheduled", refuse)
-        agent.tasks.append(asyncio.create_task(run_schedules(agent.replica, agent.service.scheduled_runs)))
+        agent.start("schedules")
         event = await first_event(agent)
         assert (event.kind, event.endpoint, event.reason) == ("missed", "p/n: slack://#failed", "invalid")
         assert event.message == "its hooks wait for each other"
@@ -80,7 +77,7 @@ async def test_an_error_in_the_dependencies_of_a_job_is_told_of_too(
         text = JOB + "dependencies: [{job: other}]\n"
         await agent.service.catalog.put_jobs("p", "n", [file(text=text)], CALLER)
         monkeypatch.setattr(scheduled_runs, "ticks_gates", fail)
-        agent.tasks.append(asyncio.create_task(run_schedules(agent.replica, agent.service.scheduled_runs)))
+        agent.start("schedules")
         event = await first_event(agent)
         assert (event.kind, event.reason) == ("missed", "invalid")
         assert "out of range" in event.message
@@ -100,8 +97,7 @@ async def test_an_error_in_one_job_stops_no_other(tmp_path: Path, monkeypatch: p
     async with prime(tmp_path) as agent:
         bad = JOB.replace("told", "bad").replace("every 1s", "every 2s")
         await agent.service.catalog.put_jobs("p", "n", [file("bad", bad), file(text=JOB)], CALLER)
-        watch = run_tick_deadlines(agent.replica, agent.service.tick_alerts.rules_of)
-        agent.tasks.append(asyncio.create_task(watch))
+        agent.start("tick deadlines")
         assert (await first_event(agent)).job == "told"
 
 
