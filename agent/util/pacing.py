@@ -7,6 +7,8 @@ from collections.abc import AsyncIterator, Generator, Iterable
 from itertools import islice
 from typing import Final, TypeAlias, TypeVar
 
+from agent.util.clock import loop_time
+
 SLICE_S: Final = 0.004  # before other work gets its turn
 
 T = TypeVar("T")
@@ -16,14 +18,13 @@ Steps: TypeAlias = Generator[None, None, T]
 
 async def paced(steps: Steps[T]) -> T:
     """Return the result of a computation, and let the event loop work in between."""
-    now_s = asyncio.get_running_loop().time
-    until_s = now_s() + SLICE_S
+    until_s = loop_time() + SLICE_S
     try:
         while True:
             next(steps)
-            if now_s() > until_s:
+            if loop_time() > until_s:
                 await asyncio.sleep(0)
-                until_s = now_s() + SLICE_S
+                until_s = loop_time() + SLICE_S
     except StopIteration as end:
         result: T = end.value
         return result
@@ -31,13 +32,12 @@ async def paced(steps: Steps[T]) -> T:
 
 async def in_slices(items: Iterable[T]) -> AsyncIterator[T]:
     """Yield the items of a long loop, and let the event loop work in between. The run table may change there."""
-    now_s = asyncio.get_running_loop().time
-    until_s = now_s() + SLICE_S
+    until_s = loop_time() + SLICE_S
     for item in items:
         yield item
-        if now_s() > until_s:
+        if loop_time() > until_s:
             await asyncio.sleep(0)
-            until_s = now_s() + SLICE_S
+            until_s = loop_time() + SLICE_S
 
 
 async def in_batches(items: Iterable[T], size: int = 500) -> AsyncIterator[list[T]]:
