@@ -46,7 +46,10 @@ class ReplayChecks:
             self._passed_by(table.rows.replays[command.replay_id], command)
         if isinstance(command, c.CancelReplay):
             _check_cancelled(table, command.replay_id)
-        if isinstance(command, c.CreateReplay | c.CancelReplay | c.ResumeReplay) or steps:
+        if (
+            isinstance(command, c.CreateReplay | c.CreateRepair | c.EndRepairPart | c.CancelReplay | c.ResumeReplay)
+            or steps
+        ):
             replays = table.rows.replays.values()
             self.going = [one.id for one in replays if not one.final]
             self.ended = [one.id for one in replays if one.final]
@@ -74,7 +77,8 @@ class ReplayChecks:
         for replay in table.rows.replays.values():
             if not replay.final:
                 raise Violation(f"accepted means it will end (P1): replay {replay.id}")
-            _check_ticks(table, replay)
+            if replay.plan.repair is None:  # the model warehouse checks which ticks a repair runs
+                _check_ticks(table, replay)
 
 
 def _check_cancelled(table: Table, replay_id: str) -> None:

@@ -117,6 +117,8 @@ class WaitChecks:
             at = datetime.fromtimestamp(run.scheduled_at_ms / 1000, UTC)
             return f"/{rfc3339(at)}" in self._cluster.endpoints.opened
         ticks = [self.ticks[gate.plan.project, gate.plan.job, at_ms] for at_ms in gate.plan.ticks_ms]
+        if run.replay and gate.plan.disabled is not None:  # a repair does without ticks from before the schedule began
+            ticks = [tick for tick in ticks if tick != TickState()]
         return all(tick.good or tick.succeeded_at == index for tick in ticks)
 
     def _waits_free(self, run: Run) -> None:

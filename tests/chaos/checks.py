@@ -6,11 +6,12 @@ from collections import Counter, deque
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
+from agent.replication.history_writer import rows_of
 from agent.replication.replica import REPEATABLE
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied
-from agent.runtable.rows.model import Origin, RunState, tick_key
+from agent.runtable.rows.model import Origin, Run, RunState, tick_key
 from agent.runtable.table import Table
 from consensus.messages import Entry, EntryKind
 from tests.chaos.check_notifications import NotificationChecks
@@ -33,6 +34,9 @@ SAID_TWICE: Final = (  # of which the second does nothing, whenever it comes
     c.ClearRun,
     c.GateAnswered,
     c.ReplayTicks,
+    c.StartRepairTick,
+    c.EndRepairPart,
+    c.TickOverdue,
     c.ScheduleTicks,
     c.Delivered,
     c.NotDelivered,
@@ -52,6 +56,7 @@ class Checks:
         self._cluster = cluster
         self.index = 0
         self.final: dict[str, RunState] = {}
+        self.ended: dict[str, Run] = {}  # as each has ended last
         self.tests: set[str] = set()
         self.run_of_key: dict[str, str] = {}
         self.answers: dict[str, str] = {}  # key -> the run, pipeline or replay that a client was told of
@@ -85,7 +90,9 @@ class Checks:
         if self._cluster.trace is not None:
             self._cluster.note(f"applied {entry.index}: {applied.code} {command}")
         self._ended(entry.index, command, applied, steps)
-        self._cluster.history.ended(entry.index, applied.finished)
+        if applied.finished:
+            self._cluster.history.append(rows_of(entry.index, applied.finished))
+            self.ended |= {one.run.id: one.run for one in applied.finished}
         if isinstance(command, c.SubmitRun | c.SubmitPipeline | c.CreateReplay):
             self._submitted(command, applied)
         elif isinstance(command, c.AgentLost | c.AssumeStopped) and applied.ok:

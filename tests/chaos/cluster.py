@@ -38,7 +38,7 @@ from tests.chaos.machine import TableImage as MachineImage
 from tests.chaos.machine import TableMachine
 from tests.chaos.plan import Chaos
 from tests.chaos.pods import ENGINE, KIND, Pods
-from tests.chaos.stores import MemoryBlobs, MemoryHistory
+from tests.chaos.stores import MemoryBlobs, memory_history
 from tests.chaos.watchdog import WatchdogProcess
 from tests.simulator.cluster import FOUNDING, Cluster, Process
 from tests.simulator.disk import Disk
@@ -283,7 +283,7 @@ class ChaosCluster(Cluster):
         self.world = World(self.broke)
         self.pods = Pods(self, self.world)
         self.endpoints = Endpoints(self)
-        self.blobs, self.history = MemoryBlobs(), MemoryHistory()
+        self.blobs, self.history = MemoryBlobs(), memory_history()
         self.checks = Checks(self)
         self.autoscaler = Autoscaler(self)
         self.broken: Violation | None = None
@@ -325,7 +325,7 @@ class ChaosCluster(Cluster):
     def run_of(self, run_id: str) -> Run | None:
         """A run, wherever it is."""
         rows = (host.rows.table.rows.runs.get(run_id) for host in self.hosts())
-        return next((run for run in rows if run is not None), None) or self.history.run(run_id)
+        return next((run for run in rows if run is not None), None) or self.checks.ended.get(run_id)
 
     # -- what goes wrong ---------------------------------------------------------------------------------------------
 

@@ -34,6 +34,16 @@ _TOLD: Final = """
     - on: replay
       endpoints: [{url: 'http://hook.test/replay'}]
 """
+_PROBLEMS: Final = "  webhook: [{on: problem, endpoints: [{url: 'http://hook.test/problem'}]}]\n"
+_WATCHED: Final = """
+  notify:
+    - {on: sla_miss, config: {after_tick: 8s}, channels: ['slack://#late']}
+  webhook:
+    - on: sla_miss
+      endpoints: [{url: 'http://hook.test/late'}]
+    - on: problem
+      endpoints: [{url: 'http://hook.test/problem'}]
+"""
 _DEPENDS: Final = """
 dependencies:
   - {job: source, timeout: 20s}
@@ -57,7 +67,7 @@ def scheduled(name: str, every_s: int) -> JobFile:
 
 SCHEDULED: Final = {  # by name, the rest of `behavior`
     "often": "",
-    "all": "  catch_up: true\n  max_active_runs: 2\n",
+    "all": "  catch_up: true\n  max_active_runs: 2\n" + _WATCHED,
     "newest_tick": "  overlap: skip\n" + _TOLD,
 }
 
@@ -67,6 +77,6 @@ JOBS: Final = (
     _job("two", "  max_active_runs: 2\n", pool="narrow"),
     _job("skips", "  overlap: skip\n"),
     _job("newest", "  overlap: cancel_previous\n" + _TOLD),
-    _job(SOURCE, "  on_agent_lost: rerun\n"),
+    _job(SOURCE, "  on_agent_lost: rerun\n" + _PROBLEMS),
     _job(REPORT, "  max_active_runs: 3\n" + _TOLD + _DEPENDS),
 )

@@ -105,6 +105,7 @@ def run(chaos: Chaos, *, traced: bool = False) -> Outcome:
     for host in cluster.hosts():
         if host.node is not None:
             host.loop.kill()
+    cluster.history.close()
     counts = cluster.counts + cluster.world.counts + cluster.checks.counts
     counts["entries committed"] = len(cluster.observer.truth) - 1
     counts["leaders"] = len(cluster.observer.leaders)

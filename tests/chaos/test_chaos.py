@@ -71,6 +71,8 @@ def test_what_waits_is_replayed_or_told_of_keeps_its_rules_under_changing_leader
     assert outcome.failure is None
     told = ("leaders", "GateAnswered ok", "CreateReplay ok", "events delivered", "events given up")
     assert all(outcome.counts[name] > 1 for name in told), outcome.counts
+    of_loops = ("CreateRepair ok", "StartRepairTick ok", "EndRepairPart ok", "AnnounceProblem ok", "TickOverdue ok")
+    assert all(outcome.counts[name] for name in of_loops if seed == 1), outcome.counts
 
 
 def test_clocks_that_jump_make_nothing_early_and_a_wrong_time_is_mended_without_a_second_run_p2() -> None:

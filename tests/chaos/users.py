@@ -1,18 +1,22 @@
 """Users that run the jobs of `jobs` through the product's use cases: manually, by schedule, as pipelines and replays.
 
-They apply the jobs first. Several users request the same tick, or the same limited job, at once.
+They apply the jobs first, and repair what fails. Several users request the same tick, or the same limited job, at once.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
+from agent.errors import Refusal
 from agent.runtable.rows.model import Origin, tick_key
 from agent.runtable.rows.replay_rows import Reprocess
 from agent.service import Caller, ReplayRequest, RunRequest, Service
+from agent.service.jobs.job_choice import JobChoice
 from agent.service.pipelines import Scope
+from agent.service.repair.request import NamedTick, RepairRequest
 from tests.chaos.cluster import ChaosCluster
 from tests.chaos.jobs import JOBS, LIMITED, PROJECT, PROJECT_CONFIG, REPORT, SOURCE
 from tests.chaos.requests import Answer, Asking, Request
@@ -42,6 +46,7 @@ class Users:
             (5, self._gated),
             (2, self._pipeline),
             (6, self._replay),
+            (4, self._repair),
             (2, self._cancel_replay),
             (3, self._resume_replay),
             (2, self._cancel),
@@ -208,6 +213,30 @@ class Users:
         async def ask(service: Service) -> Answer:
             accepted = await service.replays.create(request, ME)
             return accepted.index, accepted.replay.id
+
+        self._ask(_scoped(key), ask)
+
+    def _repair(self) -> None:
+        """Repair the last hours of `source` and `report`, or every open tick."""
+        rng, key = self._rng, self._new_key()
+        request = RepairRequest(
+            choice=JobChoice(project=PROJECT),
+            stale=rng.random() < 0.5,
+            older=True,
+            parallel=rng.choice([1, 4]),
+            key=key,
+            body_hash=key,
+        )
+        if rng.random() < 0.7:
+            hours = range(self.hour - rng.choice([1, 3, 5]), self.hour)
+            ticks = [NamedTick(PROJECT, job, _ms(hour(number))) for job in (SOURCE, REPORT) for number in hours]
+            request = replace(request, ticks=ticks)
+
+        async def ask(service: Service) -> Answer:
+            started = await service.repairs.start(request, ME)
+            if not started.parts:
+                raise Refusal("nothing_to_repair", "no tick is open")  # a repetition may find some
+            return started.index, started.parts[0].id
 
         self._ask(_scoped(key), ask)
 

@@ -8,9 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-import sqlite3
 from collections.abc import Callable, Coroutine
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final, cast
 
@@ -29,8 +27,6 @@ from agent.runtable.rows.agent_rows import Agent
 from agent.runtable.rows.model import Limits, TableImage
 from agent.runtable.table import Table
 from agent.service import Context, Service
-from agent.store.history import file as history_file
-from agent.store.history.history import History
 from agent.util.notify import Notify
 from agent.worker.preparation import Settings
 from agent.worker.worker import Worker
@@ -39,7 +35,7 @@ from tests.chaos.agent import KEYS, NOWHERE
 from tests.chaos.engine import SimulatedExecutor, World
 from tests.chaos.journal import MemoryJournal
 from tests.chaos.loop import SimulatedLoop
-from tests.chaos.stores import MemoryBlobs
+from tests.chaos.stores import MemoryBlobs, memory_history
 from tests.chaos.warehouse.shared_files import MemoryDisk
 from tests.chaos.warehouse.tasks import Tasks
 from tests.chaos.warehouse.work import Rendering, TaskEngine
@@ -199,9 +195,7 @@ class Cluster:
         self.agenda, self._begin_ms, self._wipes_until_ms = Agenda(), begin_ms, wipes_until_ms
         self.broken: BaseException | None = None
         self.world, self.blobs, self.tasks = World(self.broke), MemoryBlobs(), tasks
-        sql = sqlite3.connect(":memory:", isolation_level=None)
-        history_file._migrate(Path("memory"), sql)
-        self.history = History(Path("memory"), sql, sql)
+        self.history = memory_history()
         self.workers, self.front = [Host(self, node, slots) for node in (1, 2)], Host(self, 3, 0)
         agents = {host.name: host.row() for host in self.workers}
         limits = Limits(finished_max=finished_max)  # lower than the API allows
