@@ -7,14 +7,16 @@ import getpass
 import os
 import re
 import sys
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar, cast
 
 import click
 
-from agent.cli.lazy import shared_options
+from agent.cli.lazy import ENVIRONMENT, SHARED, shared_options
 from agent.cli.terminal import formatting
+from agent.cli.terminal.suggestions import REPEATED
 from agent.client_errors import Refused, Unreachable
 
 if TYPE_CHECKING:
@@ -32,7 +34,6 @@ LISTED_MAX: Final = 10  # names shown of a long list
 FOLDER: Final = "prime.folder"  # key in the context that all commands share
 START: Final = "prime.start"
 TARGET: Final = "prime.target"
-ENVIRONMENT: Final = "prime.environment"
 UNAUTHORIZED: Final = 401
 AGO: Final = re.compile(r"(?=.)(?:(?P<days>[0-9]+)d)?(?P<rest>(?:[0-9.]+(?:h|m|s|ms))*)")
 T = TypeVar("T")
@@ -89,16 +90,27 @@ def online(command: F) -> F:
     @functools.wraps(command)
     def wrapped(*args: Any, **kwargs: Any) -> Any:
         click.get_current_context().meta[START] = kwargs.get("where")
-        try:
+        with client_errors():
             return command(*args, client=make_client(), **kwargs)
-        except Unreachable as error:
-            fail(str(error), UNREACHABLE)
-        except Refused as error:
-            refused(error)
 
-    parameters: list[click.Parameter] = wrapped.__dict__.setdefault("__click_params__", [])
-    parameters += reversed(shared_options())
-    return wrapped  # type: ignore[return-value]  # the same command with more options
+    return agent_options(cast("F", wrapped))
+
+
+def agent_options(command: F) -> F:
+    """Add the options that select an agent."""
+    command.__dict__.setdefault("__click_params__", []).extend(reversed(shared_options()))
+    return command
+
+
+@contextmanager
+def client_errors() -> Iterator[None]:
+    """Exit with code 3 or 4 after an error of a client."""
+    try:
+        yield
+    except Unreachable as error:
+        fail(str(error), UNREACHABLE)
+    except Refused as error:
+        refused(error)
 
 
 def refused(error: Refused) -> None:
@@ -135,18 +147,48 @@ def make_client() -> api.Client:
     """Return a client for the agents that the command line, the environment, the context or the folder names."""
     from agent.cli.connection import target
 
-    environment = environment_of(folder_here()) if environment_name() else None
+    folder = folder_here() if environment_name() else None
+    environment = environment_of(folder)
     if environment is not None and environment.host:
-        return _client(lambda options: target.of_environment(options, environment.name, environment.host))
-    return _client(lambda options: target.find(options, _host_of_folder))
+        client = _client(lambda options: target.of_environment(options, environment.name, environment.host))
+    else:
+        client = _client(lambda options: target.find(options, _host_of_folder))
+    if folder is not None and environment is not None:
+        click.get_current_context().meta[REPEATED] = _repeated(folder)
+        if not environment.host:
+            _check_environment(client, folder, environment.name)
+    return client
 
 
-def cluster_option() -> str:
-    """Return the option by which a command without --environment reaches the same agents, with a space before it."""
-    if not environment_name():
-        return ""
-    target: Target = click.get_current_context().meta[TARGET]
-    return f" --context {target.context}" if target.context else f" --host {','.join(target.hosts)}"
+def _repeated(folder: Folder) -> dict[str, str]:
+    """Return the options with which a command in the current folder reaches the same agents."""
+    meta = click.get_current_context().meta
+    options = {flag: meta[key] for flag, key in SHARED.items() if meta.get(key)}
+    target: Target = meta[TARGET]
+    if "--host" in options:
+        options["--host"] = ",".join(target.hosts)  # without a password
+    if not Path.cwd().is_relative_to(folder.root.resolve()):  # the environment is unknown here
+        del options["--environment"]
+        options |= {"--context": target.context} if target.context else {"--host": ",".join(target.hosts)}
+    return options
+
+
+def _check_environment(client: api.Client, folder: Folder, name: str) -> None:
+    """Exit if an environment without a host has led to the cluster of another. Commands that use its values do more."""
+    context = click.get_current_context()
+    if folder.project is None or context.resilient_parsing or _uses_values(context.command):
+        return
+    with suppress(Refused):  # not applied yet, or the caller may not read it
+        theirs = client.get(("projects", folder.project.name)).get("environment")
+        text = f"the environment {name} has no host, and at {client.hosts[0]} the project {folder.project.name} has"
+        if theirs and theirs != name:
+            fail(f"{text} the environment {theirs}; choose the right cluster with --context", REFUSED)
+        if not theirs:
+            formatting.note(f"note: {text} no environment")
+
+
+def _uses_values(command: click.Command) -> bool:
+    return any(option.name == "environment" and option.envvar for option in command.params)
 
 
 def client_of(text: str) -> api.Client:

@@ -13,17 +13,19 @@ from agent.cli.other_tools import SIMILAR, translated
 HOST: Final = "prime.host"  # key of the last --host in the context that all commands share
 CONTEXT: Final = "prime.context"
 CA: Final = "prime.ca"
-SHARED: Final = frozenset({"--host", "--context", "--ca"})
+ENVIRONMENT: Final = "prime.environment"
+SHARED: Final = {"--environment": ENVIRONMENT, "--host": HOST, "--context": CONTEXT, "--ca": CA}
 
 
 class SharedOption(click.Option):
     """An option that may stand before or after each word of a command. The last one counts."""
 
-    def __init__(self, flag: str, key: str, **options: Any) -> None:
-        """key: where the context keeps the value."""
+    def __init__(self, flag: str, **options: Any) -> None:
+        key = SHARED[flag]
 
         def keep(ctx: click.Context, _option: click.Parameter, value: str | None) -> None:
-            if value is not None:
+            is_typed = ctx.get_parameter_source(flag[2:]) is click.core.ParameterSource.COMMANDLINE
+            if value is not None and (is_typed or key not in ctx.meta):
                 ctx.meta[key] = value
 
         super().__init__([flag], expose_value=False, callback=keep, **options)
@@ -32,9 +34,10 @@ class SharedOption(click.Option):
 def shared_options() -> list[click.Parameter]:
     """Return the options that select an agent."""
     return [
-        SharedOption("--host", HOST, help="URL of an agent, or several separated by commas.", metavar="URL[,URL...]"),
-        SharedOption("--context", CONTEXT, help="Cluster to use; see `prime context`.", metavar="NAME"),
-        SharedOption("--ca", CA, help="CA certificate file (PEM). Default: the system's CAs.", metavar="FILE"),
+        SharedOption("--host", help="URL of an agent, or several separated by commas.", metavar="URL[,URL...]"),
+        SharedOption("--context", help="Cluster to use; see `prime context`.", metavar="NAME"),
+        SharedOption("--environment", help="Cluster to use: that of a name in environments.yaml.", metavar="NAME"),
+        SharedOption("--ca", help="CA certificate file (PEM). Default: the system's CAs.", metavar="FILE"),
     ]
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from agent.jobspec.bundle import with_upper_case
-from agent.jobspec.errors import Problem
+from agent.jobspec.errors import Position, Problem
 from agent.jobspec.files.node_reader import Reader, Reading
 from agent.jobspec.files.project import ProjectConfig
 from agent.jobspec.files.unexpanded import plain_values, warn_of_unexpanded
@@ -39,6 +39,7 @@ class Environment:
     Attributes:
         host: the address of a cluster, or several with commas; "" = the file names none.
         executor: what runs all instances of local commands instead of their own executors; "" = their own.
+        places: where the file sets each variable.
         secrets: for tests and `job exec`. No apply stores them.
         tests_allowed: whether tests may run on the host.
     """
@@ -47,6 +48,7 @@ class Environment:
     host: str = ""
     executor: str = ""
     variables: Mapping[str, str] = field(default_factory=dict)
+    places: Mapping[str, Position] = field(default_factory=dict, repr=False, compare=False)
     secrets: Mapping[str, Secret] = field(default_factory=dict, repr=False)
     tests_allowed: bool = False
 
@@ -66,11 +68,13 @@ def read_environments(folder: Folder) -> tuple[dict[str, Environment], tuple[Pro
 
 def read_environment(name: str, reader: Reader) -> Environment:
     """Read the keys of one environment."""
+    variables = plain_values(reader, "variables")
     environment = Environment(
         name=name,
         host=reader.string("host", ""),
         executor=reader.string("executor", ""),
-        variables=plain_values(reader, "variables"),
+        variables=variables,
+        places={key: reader.child("variables").position(key) for key in variables},
         secrets=read_secrets(reader.child("secrets")),
         tests_allowed=reader.string("tests", "", pattern=_ALLOWED, expected=ALLOWED) == ALLOWED,
     )

@@ -212,3 +212,34 @@ def test_a_saved_jobs_file_is_imported_again_and_a_broken_one_deletes_nothing(lo
     assert (loop.script("load"), len(loop.jobs())) == ("echo new", 4)
     assert loop.save("work.py", "def copy():\n    'Copies.'\n") == []
     assert loop.get("jobs", "one")["spec"]["description"] == "Copies."
+
+
+def test_a_renamed_job_with_runs_stays_until_the_user_has_decided(
+    loop: Loop, ask: Prime, agent: AgentProcess, capsys: pytest.CaptureFixture[str]
+) -> None:
+    shell_job(loop.root, "load", "echo old", 'schedule: {start_date: "2024-01-01", interval: "0 0 1 1 *"}\n')
+    loop.step()
+    assert ask("replay", "create", "load", "2025-01-01", "--wait").code == 0
+    (loop.root / "jobs/load").rename(loop.root / "jobs/fetch")
+    assert loop.replace("jobs/fetch/job.yaml", "name: load", "name: fetch") == []
+    (command,) = re.findall("`prime (job rename .*?)`", capsys.readouterr().err)
+    assert loop.replace("jobs/fetch/job.yaml", "echo old", "echo new") == []
+    assert "job rename" not in capsys.readouterr().err, "it is printed once"
+    loop = Loop(agent, loop.root)  # a restart
+    assert (loop.jobs().keys(), loop.applier.is_rename_decided()) == ({"greet", "load"}, False)
+    assert ask(*command.split()).code == 0
+    assert loop.applier.is_rename_decided()
+    loop._apply()
+    assert (loop.jobs().keys(), loop.script("fetch"), loop.applier.renamed) == ({"greet", "fetch"}, "echo new", {})
+    assert "success" in [one["state"] for one in loop.get("jobs", "fetch", "record")["ranges"]]
+
+
+def test_a_renamed_function_begins_anew_once_the_old_job_is_deleted(loop: Loop, ask: Prime) -> None:
+    assert loop.save("jobs/jobs.py", "import prime\n@prime.job\ndef csat(): ...\n") == []
+    assert ask("job", "run", "csat").code == 0
+    shell_job(loop.root, "unlike", "true")
+    assert loop.replace("jobs/jobs.py", "csat", "satisfaction") == []
+    assert (loop.applier.renamed, "unlike" in loop.jobs()) == ({"csat": "satisfaction"}, True)
+    assert ask("job", "delete", "csat").code == 0
+    loop._apply()
+    assert loop.jobs().keys() == {"greet", "load", "unlike", "satisfaction"}

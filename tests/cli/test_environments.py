@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import click
 import pytest
 
+from agent.cli.main import cli
+from agent.cli.terminal.suggestions import REPEATED, completed
 from agent.client_errors import Refused
 from tests.cli.project import Prime, shell_job
 from tests.cli.terminal import UNUSED_URL, prime
 from tests.e2e.agents import AgentProcess
+from tests.reference.cli import walk
 
 ENVIRONMENTS = """
 staging: {variables: {greeting: hi}}
@@ -53,7 +58,10 @@ def test_a_variable_that_only_an_environment_has_is_valid_only_there(folder: Pat
     assert prime("job", "validate", "--environment", "staging", folder=folder).code == 0
 
 
-@pytest.mark.parametrize("command", ["job validate", "job apply", "job plan", "job run greet", "job exec greet", "dev"])
+@pytest.mark.parametrize(
+    "command",
+    ["job validate", "job apply", "job plan", "job run greet", "job exec greet", "dev", "problems", "run list"],
+)
 def test_an_unknown_environment_is_refused(command: str, folder: Path) -> None:
     done = prime(*command.split(), "--environment", "stagin", folder=folder, env={"PRIME_HOST": UNUSED_URL})
     assert (done.code, "'staging'" in done.err) == (2, True)
@@ -67,7 +75,7 @@ def test_tests_ignore_the_variable(tmp_path: Path) -> None:
 def test_a_reference_to_a_shell_variable_is_a_warning_outside_scripts(folder: Path) -> None:
     settings = folder / "optimus.yaml"
     settings.write_text(settings.read_text().replace("hello", '"${A}"').replace("who: sales", 'who: "${B:-b}"'))
-    (folder / "environments.yaml").write_text('e: {host: "${H}", variables: {v: "${C}", w: $5}, secrets: {s: "${D}"}}')
+    (folder / "environments.yaml").write_text('e: {host: "${H}", variables: {v: "${C}", who: $5}, secrets: {s: "${D}"}}')
     shell_job(folder, "load", "echo ${HOME}")
     warnings = prime("job", "validate", "-o", "json", folder=folder).json()["warnings"]
     in_project = {"project.variables.greeting", "namespaces[0].variables.who"}
@@ -152,3 +160,79 @@ def test_a_plan_in_markdown_keeps_the_text_of_a_job_in_its_block(applied: Prime,
     assert (done.code, heading[:4], fence, end) == (5, "### ", "`````diff", "`````")
     assert summary.startswith("1 job: 0 new, 1 changed")
     assert "      +@everyone" in changes
+
+
+def test_every_command_that_takes_a_context_takes_an_environment_once() -> None:
+    for command, context in walk(cli, click.Context(cli, info_name="prime")):
+        flags = [flag for option in command.params for flag in option.opts]
+        assert "--context" not in flags or flags.count("--environment") == 1, context.command_path
+
+
+@pytest.mark.e2e
+def test_a_suggested_command_reaches_the_cluster_of_the_environment(agent: AgentProcess, folder: Path) -> None:
+    (folder / "environments.yaml").write_text(f"prod: {{host: '{agent.url}'}}\ndev: {{host: '{UNUSED_URL}'}}")
+    assert prime("--environment", "prod", "plugin", "apply", folder=folder, env={"PRIME_ENVIRONMENT": "dev"}).code == 0
+    applied = prime("job", "apply", folder=folder, env={"PRIME_ENVIRONMENT": "prod"})
+    (hint,) = re.findall(r"prime (secret set .*?) \(", applied.err)
+    assert hint.endswith(" --environment prod")
+    assert prime(*hint.split(), folder=folder, stdin="value").code == 0
+    started = prime("job", "run", "greet", "--environment", "prod", folder=folder)
+    hints = re.findall("`prime (.*?)`", started.err)
+    assert [prime(*hint.split(), folder=folder).code for hint in hints] == [0, 0]
+    ignored = {"PRIME_ENVIRONMENT": "dev", "PRIME_HOST": agent.url}
+    assert "TOKEN" in prime("secret", "list", folder=folder, env=ignored).out
+    shell_job(folder, "load", "echo {{ .secret.OTHER }}")
+    outside = prime("job", "apply", folder, "--environment", "prod", folder=folder.parent).err
+    assert f"OTHER --host {agent.url} " in outside, "no environment is known outside the folder"
+
+
+@pytest.mark.e2e
+def test_an_environment_without_a_host_does_not_act_on_the_cluster_of_another(applied: Prime) -> None:
+    noted = applied("secret", "list", "--environment", "staging")
+    assert (noted.code, "no environment" in noted.err) == (0, True)
+    assert applied("job", "apply", "--environment", "staging").code == 0
+    assert applied("secret", "list", "--environment", "staging").err == ""
+    assert applied("secret", "delete", "TOKEN", "--environment", "production").code == 4
+    assert "TOKEN" in applied("secret", "list").out
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("set it with: prime secret set A --namespace n", "set it with: prime secret set A --namespace n{}"),
+        ("see `prime run show 1`, or `prime problems`", "see `prime run show 1{}`, or `prime problems{}`"),
+        (
+            "so: prime run mark RUN success, or prime run cancel RUN",
+            "so: prime run mark RUN success{0}, or prime run cancel RUN{0}",
+        ),
+        ("run it: prime replay create a 1 2; else wait", "run it: prime replay create a 1 2{}; else wait"),
+        ("prime repair --problem 1", "prime repair --problem 1{}"),
+        ("`prime job apply --environment other`", "`prime job apply --environment other`"),
+        ("`prime dev`, `prime context add`, `prime job enable --help`", None),
+        ("error: prime cannot check that; `prime job`", None),
+    ],
+)
+def test_only_commands_that_ask_a_cluster_get_the_options(text: str, expected: str | None) -> None:
+    with click.Context(cli) as context:
+        context.meta[REPEATED] = {"--environment": "a b"}
+        assert completed(text) == (expected or text).format(*[" --environment 'a b'"] * 2)
+
+
+def test_a_variable_that_nothing_declares_or_uses_is_a_warning(folder: Path) -> None:
+    names = "greetin: a, GREETING: b, who: c, bucket: d, in_asset: e, in_code: f, echo: g"
+    (folder / "environments.yaml").write_text(f"staging: {{variables: {{{names}}}}}")
+    shell_job(folder, "load", "echo {{ .proj.bucket }}", "files: [./main.py]")
+    (folder / "jobs/load/main.py").write_text("Variable.get('in_code')")
+    (folder / "jobs/greet/assets/more.txt").write_text("{{ .GLOBAL__IN_ASSET }}")
+    warnings = prime("job", "validate", "--environment", "staging", "-o", "json", folder=folder).json()["warnings"]
+    found = {one["key"]: one["message"] for one in warnings if one["file"] == "environments.yaml"}
+    assert found.keys() == {"staging.variables.greetin", "staging.variables.echo"}
+    assert "'greeting'" in found["staging.variables.greetin"]
+
+
+@pytest.mark.e2e
+def test_a_plan_and_an_apply_warn_of_the_unused_variables_of_their_environment(applied: Prime, folder: Path) -> None:
+    (folder / "environments.yaml").write_text("staging: {variables: {greetin: a}}\nother: {variables: {odd: b}}")
+    for command in ("plan", "apply"):
+        warnings = applied("job", command, "--environment", "staging").err
+        assert ("staging.variables.greetin" in warnings, "odd" in warnings) == (True, False)

@@ -61,7 +61,7 @@ def show_troubles(state: api.ClockView) -> None:
             f"accepts theirs in {state['jump_accepted_in']:.0f} s. If they are wrong, correct them before that"
         )
     if state["table_ahead"]:
-        click.echo(
+        formatting.advice(
             f"TIME AHEAD: the run table is {state['table_ahead']:.0f} s ahead, so schedules, retries and time-outs "
             "wait. If the hosts' clocks are right: `prime cluster clock --accept`"
         )

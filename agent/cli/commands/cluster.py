@@ -92,7 +92,7 @@ def _show_cluster(cluster_state: api.ClusterAnswer) -> None:
             "contact with a leader.\nIf most of the voters are lost for good: `prime cluster recover --help`"
         )
     if cluster_state.get("paused_since"):  # older agents do not send it
-        click.echo(
+        formatting.advice(
             f"PAUSED since its restore at {formatting.cell(cluster_state['paused_since'])}: nothing is started, sent, "
             "mirrored or deleted until `prime cluster resume`"
         )

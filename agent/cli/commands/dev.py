@@ -308,6 +308,7 @@ def _greet(urls: list[str], config: AgentConfig, root: Path, environment: str, *
     applier = Applier(client, root, environment)
     loop = EditLoop(applier, config.data_dir, listens=watch)
     context = _add_context(urls, client.token)
+    applier.option = _option(urls, context, root)
     subject = f"agent {agents[0]['id']} is ready at {urls[0]}" if len(urls) == 1 else f"{len(urls)} agents are ready"
     click.echo(f"{subject}; Ctrl-C stops {'it; its' if len(urls) == 1 else 'them; their'} runs continue")
     if len(urls) > 1:
@@ -331,7 +332,7 @@ def _greet(urls: list[str], config: AgentConfig, root: Path, environment: str, *
     if watch:
         click.echo("saved files are applied, and their errors appear here")
     if name := _job_to_try(applier):
-        click.echo(f"try: prime{_option(urls, context, root)} job run {name} --follow")
+        click.echo(f"try: prime{applier.option} job run {name} --follow")
     if watch:
         threading.Thread(target=loop.run, daemon=True).start()
 

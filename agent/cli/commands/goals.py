@@ -14,6 +14,7 @@ from agent.cli.commands.submission import submit_once
 from agent.cli.common import RUN_FAILED, USAGE, count, fail, format_option, listed, reason_option, with_reason
 from agent.cli.project.unapplied import wait_for_dev
 from agent.cli.terminal import formatting
+from agent.cli.terminal.suggestions import completed
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -150,7 +151,7 @@ def _result(ended: api.RepairView | api.ReplayView) -> str:
         outcome = f"{sum(ended['counts'].values()) + ended['passed']} of {ticks} done"
     else:
         outcome = f"{ended['counts'].get('success', 0)} of {ticks} succeeded"
-    return f"{replay.kind_of(ended)} {ended['id']}  {state}  {outcome}; {ended['why']}"
+    return f"{replay.kind_of(ended)} {ended['id']}  {state}  {outcome}; {completed(ended['why'])}"
 
 
 def _wait_for_others(client: api.Client, plan: api.RepairPlanView | None) -> None:

@@ -26,7 +26,6 @@ from agent.cli.commands.submission import (
 from agent.cli.common import (
     RUN_FAILED,
     USAGE,
-    cluster_option,
     count,
     environment_name,
     fail,
@@ -202,8 +201,7 @@ def _after_submit(client: api.Client, started: api.RunView, *, wait: bool, follo
         formatting.note(f"run {run_id} is accepted")
     if follow:
         if started["gates"]:
-            explain = f"prime{cluster_option()} run explain {run_id}"
-            formatting.note(f"the run does not start yet: `{explain}` shows what it waits for")
+            formatting.note(f"the run does not start yet: `prime run explain {run_id}` shows what it waits for")
         end(follow_run(client, run_id, err=formatting.wants_document()), shown=True)
     elif wait:
         end(wait_for_run(client, run_id))
@@ -213,8 +211,7 @@ def _after_submit(client: api.Client, started: api.RunView, *, wait: bool, follo
 
 def _show_id(run_id: str) -> None:
     click.echo(run_id)
-    prime = f"prime{cluster_option()}"
-    formatting.note(f"see `{prime} run show {run_id}`, or follow it with `{prime} run logs {run_id} -f`")
+    formatting.note(f"see `prime run show {run_id}`, or follow it with `prime run logs {run_id} -f`")
 
 
 def _adhoc(client: api.Client, file: Path, project: str | None) -> tuple[dict[str, Any], str, str, ConfigNames]:
@@ -440,6 +437,7 @@ def validate(where: Path) -> None:
     from agent.project.checks.offline_checks import validate as check
     from agent.project.environments import read_environments
     from agent.project.folder import load_folder
+    from agent.project.unused_variables import unused_variables
     from agent.testing.case_files import SUFFIX, read_tests
 
     folder = in_environment(load_folder(where))
@@ -451,7 +449,8 @@ def validate(where: Path) -> None:
         report = Report() if is_test else check(folder, below, jobs=progress.over(jobs))
     tests = read_tests(folder, (below,), jobs) if folder.project is not None else None
     found = (*tests.problems, *read_environments(folder)[1]) if tests is not None else ()
-    report.problems = list(dict.fromkeys([*report.problems, *found, *folder.dag_problems(below)]))
+    unused = unused_variables(folder, jobs) if below is None else ()
+    report.problems = list(dict.fromkeys([*report.problems, *found, *unused, *folder.dag_problems(below)]))
     dags = dag_report(folder, jobs, report.problems, below)
     if not folder.is_project and not report.jobs and not report.problems:
         fail(f"{no_project(where)}. It has no jobs either, so there is nothing to check", USAGE)

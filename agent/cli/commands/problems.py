@@ -24,6 +24,7 @@ from agent.cli.common import (
 from agent.cli.completion import applied_jobs
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
+from agent.cli.terminal.suggestions import completed
 from agent.util.table_names import short_name
 
 if TYPE_CHECKING:
@@ -224,7 +225,7 @@ def _repair(group: Group) -> Iterator[str]:
 
 
 def _line(label: str, text: str) -> str:
-    return f"  {label:<10}{text}"
+    return f"  {label:<10}{completed(text)}"
 
 
 def _table(entries: Sequence[api.JobTicksView]) -> None:
@@ -276,14 +277,14 @@ def show_outlook(outlook: api.OutlookView | None) -> None:
         closed = "; the tick is closed, but has no success" if ticks["closed"] else ""
         formatting.sentence(f"root cause: {headline(subject, ticks['kind'], _why(root))}{output}{closed}")
     if outlook["root_count"] > len(outlook["roots"]):
-        click.echo(f"and {count(outlook['root_count'] - len(outlook['roots']), 'more job')}: `prime problems`")
+        formatting.advice(f"and {count(outlook['root_count'] - len(outlook['roots']), 'more job')}: `prime problems`")
     for command in dict.fromkeys(root["command"] for root in outlook["roots"] if root["command"]):
-        click.echo(f"repair: {command}")
+        formatting.advice(f"repair: {command}")
     for text in dict.fromkeys(text for root in outlook["roots"] for text in root.get("advice", ())):
-        click.echo(f"note: {formatting.cell(text)}")
+        formatting.advice(f"note: {formatting.cell(text)}")
     if others := outlook.get("other_open_ticks"):
         job = _Names(with_project=True).one(others)
-        click.echo(f"its job has {count(others['count'], 'missing tick')}: `prime problems --job {job}`")
+        formatting.advice(f"its job has {count(others['count'], 'missing tick')}: `prime problems --job {job}`")
     if expected(outlook):
         click.echo(f"this run {expected(outlook)}")
 

@@ -156,9 +156,11 @@ def resume(client: api.Client, assume_stopped: bool) -> None:  # noqa: FBT001  c
     waiting runs begin again.
     """
     response = client.post(("cluster", "resume"), {"assume_stopped": assume_stopped})
-    click.echo("the cluster is resumed; ticks up to now get no run, and `prime problems` lists those that jobs need")
+    formatting.advice(
+        "the cluster is resumed; ticks up to now get no run, and `prime problems` lists those that jobs need"
+    )
     for note in response["notes"]:
-        click.echo(note)
+        formatting.advice(note)
 
 
 @click.command()

@@ -342,7 +342,7 @@ def _show(replay: api.ReplayView) -> None:
         if replay["until"] and replay["finished_at"] is None
         else ""
     )
-    click.echo(f"{replay['why']}{until}")
+    formatting.advice(f"{replay['why']}{until}")
     if replay["repair"]:
         days = " of {from} to {to}".format_map(period) if (period := replay.get("backfill")) else ""
         click.echo(f"part of the {kind_of(replay)} {replay['repair']}{days}; cancel and resume act on all its replays")

@@ -144,13 +144,13 @@ def show_ticks(response: api.TicksAnswer) -> None:
         return
     if status["due_tick"] is not None and status["late_s"] >= 1:
         why = f": {status['message']}" if status["message"] else ""
-        click.echo(f"due since {formatting.cell(status['due_tick'])}, {_late(status)} late{why}")
+        formatting.advice(f"due since {formatting.cell(status['due_tick'])}, {_late(status)} late{why}")
     if status["state"] == "disabled":
         click.echo(f"disabled: {reason_of(status)}")
     else:
         following = response["next"] or [next_of(status) or "no more ticks"]
         why = f"; {status['message']}" if status["message"] and status["due_tick"] is None else ""
-        click.echo(f"next: {', '.join(map(formatting.cell, following))}{why}")
+        formatting.advice(f"next: {', '.join(map(formatting.cell, following))}{why}")
 
 
 @click.command("ticks", cls=Command)

@@ -15,24 +15,23 @@ import click
 from agent.cli.common import (
     REFUSED,
     RUN_FAILED,
-    UNREACHABLE,
     USAGE,
+    client_errors,
     client_of,
     count,
+    environment_name,
     fail,
     format_option,
     no_environment,
     open_folder,
     problem_view,
     python_option,
-    refused,
     show_problems,
 )
 from agent.cli.completion import folder_jobs
 from agent.cli.lazy import Command
 from agent.cli.systems import is_linux, refuse_agent, typed_words
 from agent.cli.terminal import formatting
-from agent.client_errors import Refused, Unreachable
 
 if TYPE_CHECKING:
     from agent.project.environments import Environment
@@ -95,7 +94,7 @@ def test(
     from agent.testing.selection import Selection
 
     folder = _folder_of(what)
-    place = _environment(folder, environment)
+    place = _environment(folder, environment or environment_name())
     chosen = _select(folder, Selection(what, text, level == "render"), changed_since)
     if place.host and not listing and running(place, chosen.cases):
         chosen = _without_other_teams(chosen, place)
@@ -109,12 +108,8 @@ def test(
         _make_room(junit)
     begin_s = time.monotonic()
     runner = Runner(chosen.suite.index, place, client_of, at_a_time=at_a_time, keep=keep)
-    try:
+    with client_errors():
         outcomes = _run(folder, runner, chosen.cases, fail_fast=fail_fast, quiet=formatting.wants_document())
-    except Unreachable as error:
-        fail(str(error), UNREACHABLE)
-    except Refused as error:
-        refused(error)
     took_s = time.monotonic() - begin_s
     gaps = coverage_of(chosen.suite.index, chosen.cases, outcomes) if coverage else None
     if not formatting.wants_document():
@@ -203,12 +198,8 @@ def _without_other_teams(chosen: Selected, place: Environment) -> Selected:
     from agent.util.text import listed
 
     project = chosen.suite.index.project
-    try:
+    with client_errors():
         own = own_namespaces(client_of(place.host), project)
-    except Unreachable as error:
-        fail(str(error), UNREACHABLE)
-    except Refused as error:
-        refused(error)
     if own is None:
         return chosen
     kept, others = in_namespaces(chosen, own)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -12,6 +12,7 @@ import click
 
 from agent.cli.common import listed, no_environment, problem_view, show_applied, show_problems
 from agent.cli.project.apply import apply_jobs, apply_project, drop_settled_warnings
+from agent.cli.project.dev_renames import renames
 from agent.cli.project.job_selection import Selection
 from agent.cli.project.plan import delete_jobs
 from agent.cli.terminal import formatting
@@ -22,6 +23,7 @@ from agent.project.environments import DEV, enter, read_environments
 from agent.project.folder import Folder, FolderJob, entries_of, load_folder, load_project
 from agent.project.layout import ENVIRONMENTS_FILE, PROJECT_FILE
 from agent.project.requests import project_body
+from agent.project.unused_variables import unused_variables
 from agent.project.watch import Watch, project_paths
 
 if TYPE_CHECKING:
@@ -59,11 +61,16 @@ class Applier:
     Attributes:
         refused: the files that are not applied, each with its content and its problems.
         warned: whether the last apply of a job had warnings, by name.
+        option: what a command needs to reach the agents, with a space before it.
+        renamed: the likely new name of each job that is gone. The old job stays and the new one is not applied, until
+            the user renames or deletes the old one.
     """
 
     def __init__(self, client: api.Client, root: Path, environment: str = "") -> None:
         """environment: its name; "" = `dev`, if the folder has it."""
         self.client, self.root, self._environment = client, root, environment
+        self.option = ""
+        self.renamed: dict[str, str] = {}
         self.refused: dict[str, tuple[object, _Problems]] = {}
         self.warned: dict[str, bool] = {}
         self._applied = _Applied()
@@ -97,7 +104,7 @@ class Applier:
         if folder.project.name != self.project:
             if self.project:
                 formatting.note(f"note: the project {self.project} stays applied, with its jobs")
-            self._applied, self.warned = _Applied(), {}
+            self._applied, self.warned, self.renamed = _Applied(), {}, {}
         is_first = not self.project
         changed = self._settings(folder)
         if not self.project:
@@ -111,6 +118,22 @@ class Applier:
         for verb, names in (("applied", [*changed, *applied]), ("deleted", deleted)):
             if names:
                 click.echo(f"{verb} {listed(names)}")
+
+    def rename_notes(self) -> list[str]:
+        """Return the commands that decide about each job in `renamed`."""
+        return [
+            f"{new} looks like {old} under a new name, and is not applied yet. To keep the history: "
+            f"`prime job rename {old} {new}{self.option}`. To begin anew: `prime job delete {old}{self.option}`"
+            for old, new in self.renamed.items()
+        ]
+
+    def is_rename_decided(self) -> bool:
+        """Return whether the user has decided about a job in `renamed`. Raises ClientError."""
+        names = self._job_names() if self.renamed else set()
+        return any(old not in names or new in names for old, new in self.renamed.items())
+
+    def _job_names(self) -> set[str]:
+        return {job["name"] for job in self.client.get(("projects", self.project, "jobs"), consistent=True)["jobs"]}
 
     def _enter_environment(self, folder: Folder) -> Sequence[Problem]:
         """Give the folder the variables of the environment. Return the problems of its file."""
@@ -168,8 +191,10 @@ class Applier:
         jobs = {job.file.path: job for job in folder.jobs()}
         errors = [problem for problem in folder.problems[known:] if problem.severity is Severity.ERROR]
         unreadable = {*errors} - self._imported(folder, watch)
-        show_problems([problem_view(problem) for problem in folder.ignored if problem not in self._ignored], folder)
-        self._ignored = set(folder.ignored)
+        unused = unused_variables(folder, list(jobs.values()), folder.environment) if folder.environment else ()
+        ignored = [*folder.ignored, *unused]
+        show_problems([problem_view(problem) for problem in ignored if problem not in self._ignored], folder)
+        self._ignored = set(ignored)
         read = self._read(folder, jobs.values(), watch)
         before = self._applied.jobs
         changed = {read[path].name for path in jobs if before.get(path) != read[path]}
@@ -188,13 +213,27 @@ class Applier:
                 self._refuse(folder, path, read[path], _taken(jobs[path], owners[read[path].name]))
             elif before.get(path) != read[path]:
                 sent.append(jobs[path])
+        self._find_renames(sent, owners)
+        sent = [job for job in sent if read[job.file.path].name not in self.renamed.values()]
         responses = self._send(folder, sent, read)
         drop_settled_warnings(responses, folder, sent)
         for response in responses:
             if changed.intersection(response["jobs"]) or response["warnings"]:
                 show_applied(response, folder)
         applied = [name for response in responses for name in response["jobs"] if name in changed]
-        return sorted(applied), self._delete(folder, jobs, owners)
+        return sorted(applied), self._delete(folder, jobs, [*owners, *self.renamed])
+
+    def _find_renames(self, sent: Sequence[FolderJob], names: Collection[str]) -> None:
+        """Set `renamed`, and print what is new in it. names: of all jobs in the folder."""
+        known, noted = self._applied.namespaces, self.rename_notes()
+        new = [spec for job in sent if (spec := job.file.parsed.job) is not None and spec.name not in known]
+        applied = self._job_names() if new else set()
+        ours = applied & {*known, *self.renamed} if known or self.renamed else applied  # at the start, any may be
+        new = [spec for spec in new if spec.name not in applied]
+        self.renamed = renames(self.client, self.project, new, ours - {*names})
+        for text in self.rename_notes():
+            if text not in noted:
+                formatting.note(text)
 
     def _imported(self, folder: Folder, watch: Watch) -> set[Problem]:
         """Watch what the jobs files have read. Report and return their errors, and report those of DAG files."""

@@ -65,15 +65,22 @@ class EditLoop:
             begin_s = time.thread_time()
             has_changed = self._watch.has_changed()
             wait_s = max(LOOK_S, (time.thread_time() - begin_s) / IDLE_SHARE)
-            if has_changed or self._failure:
+            if has_changed or self._failure or self._is_rename_decided():
                 self._wait_for_quiet()
                 self.apply()
                 wait_s = AGAIN_S if self._failure else wait_s
             answer = {"folder": str(self._applier.root), "refused": list(self._applier.refused)}
+            answer["notes"] = self._applier.rename_notes()
             for command in commands:
                 with command, suppress(OSError):  # it has stopped waiting
                     command.settimeout(AGAIN_S)
                     command.sendall(json.dumps(answer).encode())
+
+    def _is_rename_decided(self) -> bool:
+        try:
+            return self._applier.is_rename_decided()
+        except ClientError:
+            return True  # the apply reports it
 
     def _wait_for_quiet(self) -> None:
         """Return when a burst of saves has ended. An editor may remove a file before it writes the new one."""

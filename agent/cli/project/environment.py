@@ -2,39 +2,41 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import click
 
-from agent.cli.common import ENVIRONMENT, REFUSED, environment_name, fail, problem_view, show_problems
+from agent.cli.common import REFUSED, environment_name, fail, folder_here, problem_view, show_problems
+from agent.cli.lazy import ENVIRONMENT, SharedOption
+from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
     from agent.cli import api
     from agent.cli.connection.own_namespaces import Own
-    from agent.project.folder import Folder
+    from agent.project.folder import Folder, FolderJob
 
 F = TypeVar("F", bound=Callable[..., Any])
 SWITCH: Final = "prime.switch"  # key in the context that all commands share
 
 
-def _kept_as(key: str) -> Callable[[click.Context, click.Parameter, object], None]:
-    def keep(context: click.Context, _option: click.Parameter, value: object) -> None:
-        context.meta[key] = value
-
-    return keep
-
-
 def environment_option(command: F) -> F:
-    """Add `--environment NAME`. The project folder and the client of the command are then those of that environment."""
-    return click.option(
-        "--environment",
-        envvar="PRIME_ENVIRONMENT",
-        callback=_kept_as(ENVIRONMENT),
-        expose_value=False,
-        help="Use the values of this environment in environments.yaml. Default: PRIME_ENVIRONMENT.",
-        metavar="NAME",
-    )(command)
+    """Add `--environment NAME` for a command that uses its values. Only such a command reads PRIME_ENVIRONMENT."""
+    text = "Use the values of this environment in environments.yaml. Default: PRIME_ENVIRONMENT."
+    options: list[click.Parameter] = command.__dict__.setdefault("__click_params__", [])
+    options[:] = [option for option in options if option.name != "environment"]  # that of `online`
+    options.append(SharedOption("--environment", envvar="PRIME_ENVIRONMENT", help=text, metavar="NAME"))
+    return command
+
+
+def take_dev_environment() -> None:
+    """Choose the environment `dev` if the folder has it and the user has chosen none. Make any client first."""
+    from agent.project.environments import DEV, read_environments
+
+    meta, folder = click.get_current_context().meta, folder_here()
+    if ENVIRONMENT not in meta and folder is not None and DEV in read_environments(folder)[0]:
+        meta[ENVIRONMENT] = DEV
+        formatting.note(f"note: using the environment {DEV}, as `prime dev` does; --environment '' uses none")
 
 
 def applying_options(command: F) -> F:
@@ -42,7 +44,7 @@ def applying_options(command: F) -> F:
     switch = click.option(
         "--switch-environment",
         is_flag=True,
-        callback=_kept_as(SWITCH),
+        callback=lambda context, _option, value: context.meta.update({SWITCH: value}),
         expose_value=False,
         help="Allow another environment than the project was applied with, or none.",
     )
@@ -63,6 +65,14 @@ def show_unexpanded(folder: Folder) -> None:
     own = [problem for problem in problems if problem.key.startswith(f"{folder.environment}.variables.")]
     warnings = [problem for problem in (*folder.problems, *own) if problem.message.startswith(NOT_EXPANDED)]
     show_problems([problem_view(problem) for problem in warnings], folder)
+
+
+def show_unused(folder: Folder, jobs: Sequence[FolderJob]) -> None:
+    """Print the warnings about variables of the command's environment that nothing reads. jobs: all of the folder."""
+    from agent.project.unused_variables import unused_variables
+
+    if folder.environment:
+        show_problems([problem_view(one) for one in unused_variables(folder, jobs, folder.environment)], folder)
 
 
 def refuse_other(applied: api.ProjectView | None, folder: Folder, own: Own, *, switch: bool) -> None:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from agent.cli.common import REFUSED, RUN_FAILED, USAGE, count, fail, listed, problem_view, show_problems
 from agent.cli.connection.own_namespaces import Own, own_namespaces
+from agent.cli.project.environment import show_unused
 from agent.cli.project.project_settings import applied_settings, changes_of
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
@@ -126,6 +127,8 @@ def read_jobs(
     below = where if where.resolve() != folder.root.resolve() else None
     with Progress("reading jobs") as progress:
         selection = Selection(folder, list(progress.over(folder.jobs(below))), below)
+    if below is None:
+        show_unused(folder, selection.jobs)
     try:
         if folder.project is not None:
             _leave_out_others(selection, folder.project.name, own_namespaces(client, folder.project.name))

@@ -43,6 +43,7 @@ from agent.cli.project.project_settings import (
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
 from agent.cli.terminal.streams import plain
+from agent.cli.terminal.suggestions import completed
 from agent.client_errors import Refused
 from agent.jobspec.job_patterns import is_pattern
 from agent.project.requests import APPLY_S
@@ -215,7 +216,7 @@ def _lines(
         if job.get("renamed_to"):
             yield f"    this job was renamed to {job['renamed_to']}: change its file, or it runs as a second job"
         for note in schedule["notes"] if (schedule := job.get("schedule")) else ():  # an older agent sends none
-            yield f"    {plain(note)}"
+            yield f"    {completed(plain(note))}"
         yield from _texts(job["texts"])
         yield from _past_ticks(job, revisions.get(f"{project}/{job['name']}"))
     for namespace, names in missing.items():
@@ -262,7 +263,7 @@ def _past_ticks(job: api.PlannedJobView, revision: api.PlannedRevisionView | Non
         own = f"    outdates {count(revision['ticks'], 'tick')} of {job['name']}"
         yield own + below if revision["jobs_below"] else own
         if revision["command"]:
-            yield f"    after the apply: {plain(revision['command'])}"
+            yield f"    after the apply: {completed(plain(revision['command']))}"
 
 
 def _values(changes: Sequence[api.PlannedValueView]) -> Iterator[str]:

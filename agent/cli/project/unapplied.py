@@ -43,6 +43,8 @@ def wait_for_dev(client: api.Client) -> None:
         return
     except (OSError, ValueError):  # it watches no folder, or it ends
         return
+    for text in answer.get("notes", ()):  # it may be of an older release
+        formatting.note(f"note: {text}")
     folder = folder_here()
     if answer["refused"] and folder is not None and str(folder.root) == answer["folder"]:
         formatting.note(f"note: `prime dev` could not apply {listed(answer['refused'])}; it has printed the errors")

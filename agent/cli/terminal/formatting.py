@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import click
 
 from agent.cli.terminal.streams import Guarded, masked, plain
+from agent.cli.terminal.suggestions import completed
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -84,6 +85,11 @@ def _width() -> int:
     return shutil.get_terminal_size((0, 0)).columns if sys.stdout.isatty() and _form() != "wide" else 0
 
 
+def advice(text: str) -> None:
+    """Print a line of the result that may suggest a command."""
+    click.echo(completed(text))
+
+
 def sentence(text: str) -> None:
     """Print a text. On a terminal its lines end between words."""
     if width := _width():
@@ -99,6 +105,8 @@ def table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     On a terminal it fits the width and has ages. A pipe or a file, and `-o wide`, get all columns and exact times.
     """
     texts = [[cell(value) for value in row] for row in rows]
+    if head[-1] == "WHY":
+        texts = [[*row[:-1], completed(row[-1])] for row in texts]
     if _form() == "name":
         for row in texts:
             click.echo(row[0])
@@ -161,7 +169,7 @@ def clear() -> None:
 
 def note(text: str) -> None:
     """Print a note to stderr. It is never part of the result."""
-    click.echo(text, err=True)
+    click.echo(completed(text), err=True)
 
 
 class WaitNotes:
@@ -217,7 +225,7 @@ def _excerpt(problem: api.ProblemView, texts: Mapping[str, str]) -> None:
 
         line, column = around(lines[problem["line"] - 1], problem["column"])
         indent = "".join("\t" if letter == "\t" else " " for letter in line[: column - 1])
-        note(f"    {masked(line)}")
+        click.echo(f"    {masked(line)}", err=True)
         note(f"    {indent}^")
 
 
