@@ -159,6 +159,7 @@ class AwaitedView(TypedDict, closed=True):
     run: str | None
     scheduled_at: str | None
     state: str
+    data: DataDays | None
 
 BackfillBody = TypedDict("BackfillBody", {
     "from": str,
@@ -252,6 +253,12 @@ class CreatedTestView(TypedDict, closed=True):
     dir: str | None
     index: int
 
+DataDays = TypedDict("DataDays", {
+    "label": str,
+    "from": str,
+    "to": str,
+}, closed=True)
+
 class Day(TypedDict, closed=True):
     day: str
     since: str
@@ -265,6 +272,13 @@ class DayCell(TypedDict, closed=True):
     unloaded: int
     first: str | None
     last: str | None
+
+class DayTickView(TypedDict, closed=True):
+    scheduled_at: str
+    data: DataDays | None
+    due: bool
+    run: str | None
+    state: str
 
 class DaysAnswer(TypedDict, closed=True):
     days: list[Day]
@@ -281,6 +295,7 @@ class DeadlineView(TypedDict, closed=True):
     passed: bool
     expected_end: str | None
     if_repaired: bool
+    data: DataDays | None
 
 class DeliveryView(TypedDict, closed=True):
     run_id: str
@@ -308,19 +323,22 @@ class DisableBody(TypedDict):
     reason: str
     external: NotRequired[bool]
 
-class DismissBody(TypedDict):
-    reason: NotRequired[str]
-    problems: NotRequired[Sequence[str]]
-    project: NotRequired[str | None]
-    namespace: NotRequired[str | None]
-    jobs: NotRequired[Sequence[str]]
-    since: NotRequired[str | None]
-    until: NotRequired[str | None]
-    stale: NotRequired[bool]
-    seen: NotRequired[int | None]
-    dry_run: NotRequired[bool]
-    runs: NotRequired[Sequence[str]]
-    events: NotRequired[bool]
+DismissBody = TypedDict("DismissBody", {
+    "reason": NotRequired[str],
+    "problems": NotRequired[Sequence[str]],
+    "project": NotRequired[str | None],
+    "namespace": NotRequired[str | None],
+    "jobs": NotRequired[Sequence[str]],
+    "since": NotRequired[str | None],
+    "until": NotRequired[str | None],
+    "stale": NotRequired[bool],
+    "seen": NotRequired[int | None],
+    "dry_run": NotRequired[bool],
+    "runs": NotRequired[Sequence[str]],
+    "events": NotRequired[bool],
+    "from": NotRequired[str | None],
+    "to": NotRequired[str | None],
+})
 
 class DismissalView(TypedDict, closed=True):
     dismissed: list[JobTicksView]
@@ -591,6 +609,7 @@ class JobTicksView(TypedDict, closed=True):
     changed: bool
     expected_end: str | None
     if_repaired: bool
+    data: DataDays | None
 
 class JobView(TypedDict, closed=True):
     name: str
@@ -649,6 +668,7 @@ class LeftOutTickView(TypedDict, closed=True):
     under_way: bool
     data_from: str | None
     data_to: str | None
+    data: DataDays | None
 
 class LimitsAnswer(TypedDict, closed=True):
     limits: LimitsView
@@ -919,6 +939,7 @@ class PlannedTickView(TypedDict, closed=True):
     window: WindowView
     run: bool
     why: str
+    data: DataDays | None
 
 class PlannedValueView(TypedDict, closed=True):
     what: str
@@ -1004,6 +1025,7 @@ class ProblemGroupView(TypedDict, closed=True):
     step: str
     narrowed: bool
     dismissed_inputs: list[JobTicksView]
+    data: DataDays | None
     tables: list[str]
     table_count: int
 
@@ -1092,6 +1114,8 @@ RepairBody = TypedDict("RepairBody", {
     "upstream": NotRequired[bool],
     "downstream": NotRequired[bool],
     "backfill": NotRequired[BackfillBody | None],
+    "from": NotRequired[str | None],
+    "to": NotRequired[str | None],
 })
 
 class RepairPlanAnswer(TypedDict, closed=True):
@@ -1152,6 +1176,7 @@ class RepairedTickView(TypedDict, closed=True):
     relies_on: str | None
     data_from: str | None
     data_to: str | None
+    data: DataDays | None
 
 class ReplayAnswer(TypedDict, closed=True):
     replay: ReplayView
@@ -1234,6 +1259,7 @@ class ReplayedJobView(TypedDict, closed=True):
     passed: int
     counts: dict[str, int]
     cursor: str | None
+    data: DataDays | None
 
 class ReplaysAnswer(TypedDict, closed=True):
     replays: list[ReplayView]
@@ -1360,6 +1386,8 @@ class RunView(TypedDict, closed=True):
     replay: str | None
     repeats: str | None
     notifications: list[UnsentView]
+    data: DataDays | None
+    replay_kind: str | None
 
 class RunWindowView(TypedDict, closed=True):
     start: str
@@ -1396,6 +1424,9 @@ class ScheduleView(TypedDict, closed=True):
     due_tick: str | None
     late_s: float
     next_tick: str | None
+    last_data: DataDays | None
+    due_data: DataDays | None
+    next_data: DataDays | None
 
 class SchedulesAnswer(TypedDict, closed=True):
     schedules: list[ScheduleView]
@@ -1477,6 +1508,7 @@ class TableAnswer(TypedDict, closed=True):
     complete_until: str | None
     complete_day: str | None
     rows: int | None
+    complete_data: DataDays | None
     upstream: list[str]
     downstream: list[str]
     above: list[TableLinkView]
@@ -1511,6 +1543,7 @@ class TableTickView(TypedDict, closed=True):
     rows: int | None
     why: str
     output: str
+    data: DataDays | None
 
 class TableView(TypedDict, closed=True):
     name: str
@@ -1521,6 +1554,7 @@ class TableView(TypedDict, closed=True):
     complete_until: str | None
     complete_day: str | None
     rows: int | None
+    complete_data: DataDays | None
 
 class TablesAnswer(TypedDict, closed=True):
     tables: list[TableView]
@@ -1539,6 +1573,7 @@ class TickClearView(TypedDict, closed=True):
     state: str
     instances: list[str]
     left: str | None
+    data: DataDays | None
 
 class TickRangeView(TypedDict, closed=True):
     first: str
@@ -1549,6 +1584,7 @@ class TickRangeView(TypedDict, closed=True):
     stale: bool
     dismissed: bool
     run: str | None
+    data: DataDays | None
 
 TickState: TypeAlias = Literal["cancelled", "cancelled_after_task", "disabled", "dismissed", "due", "earlier", "failed", "failed_after_task", "failed_elsewhere", "failures", "followed_failed", "followed_skipped", "following", "forgotten", "invalid", "late", "lost", "marked_failed", "none", "outage", "overlap_cancelled", "overlap_skipped", "restored", "running", "skipped", "stale", "started_late", "success", "upstream_failed"]
 
@@ -1560,12 +1596,15 @@ class TickView(TypedDict, closed=True):
     state: str
     reason: str | None
     message: str
+    data: DataDays | None
 
 class TicksAnswer(TypedDict, closed=True):
     schedule: ScheduleView | None
     past: list[TickView]
     next: list[str]
     meta: MetaView
+    next_data: list[DataDays | None]
+    of_day: list[DayTickView]
 
 class TicksToReplayView(TypedDict, closed=True):
     first: str
@@ -1733,6 +1772,7 @@ class ListTicksQuery(TypedDict):
     consistent: NotRequired[bool | None]
     limit: NotRequired[int | None]
     next: NotRequired[int | None]
+    day: NotRequired[str | None]
 
 class GetTickRecordQuery(TypedDict):
     min_index: NotRequired[int | None]
@@ -1781,20 +1821,23 @@ class ShowRequestQuery(TypedDict):
     min_index: NotRequired[int | None]
     consistent: NotRequired[bool | None]
 
-class ListRunsQuery(TypedDict):
-    min_index: NotRequired[int | None]
-    consistent: NotRequired[bool | None]
-    project: NotRequired[str | None]
-    namespace: NotRequired[str | None]
-    job: NotRequired[str | None]
-    state: NotRequired[RunState | None]
-    origin: NotRequired[Origin | None]
-    since: NotRequired[str | None]
-    until: NotRequired[str | None]
-    limit: NotRequired[int | None]
-    cursor: NotRequired[str | None]
-    replay: NotRequired[str | None]
-    id: NotRequired[str | None]
+ListRunsQuery = TypedDict("ListRunsQuery", {
+    "min_index": NotRequired[int | None],
+    "consistent": NotRequired[bool | None],
+    "project": NotRequired[str | None],
+    "namespace": NotRequired[str | None],
+    "job": NotRequired[str | None],
+    "state": NotRequired[RunState | None],
+    "origin": NotRequired[Origin | None],
+    "since": NotRequired[str | None],
+    "until": NotRequired[str | None],
+    "limit": NotRequired[int | None],
+    "cursor": NotRequired[str | None],
+    "replay": NotRequired[str | None],
+    "id": NotRequired[str | None],
+    "from": NotRequired[str | None],
+    "to": NotRequired[str | None],
+})
 
 class ShowRunQuery(TypedDict):
     min_index: NotRequired[int | None]
@@ -1882,6 +1925,8 @@ ListProblemsQuery = TypedDict("ListProblemsQuery", {
     "job": NotRequired[str | None],
     "problem": NotRequired[str | None],
     "limit": NotRequired[int | None],
+    "from": NotRequired[str | None],
+    "to": NotRequired[str | None],
 })
 
 class ShowRepairQuery(TypedDict):

@@ -16,7 +16,7 @@ EXAMPLES: Final = {
     "schema": ("prime schema", "prime schema test", "prime schema --save"),
     "job run": (
         "prime job run load --follow",
-        "prime job run load --at 2026-01-05T02:00:00Z --wait",
+        "prime job run load --day 2026-01-04 --wait",
         "prime job run load --config TABLE=test --param country=de",
         "prime job run load --downstream         # and all jobs that depend on it",
         "prime job run load.yaml                 # without applying it",
@@ -29,25 +29,36 @@ EXAMPLES: Final = {
         "prime job exec load -- bash  # a shell in the task's place",
     ),
     "job validate": ("prime job validate", "prime job validate jobs/load/job.yaml"),
-    "job compile": ("prime job compile load --at 2026-01-05T02:00:00Z",),
+    "job compile": ("prime job compile load --day 2026-01-04", "prime job compile load --at 2026-01-05T02:00:00Z"),
     "job graph": ("prime job graph load --downstream", "prime job graph -o mermaid"),
     "job disable": ('prime job disable load --reason "the source is down"',),
     "plugin add": ("prime plugin add python", "prime plugin add sql --as warehouse"),
     "run list": (
         "prime run list load",
+        "prime run list --day 2026-01-04",
         "prime run list --state failed --since 24h",
         "prime run list --last-failure -o name",
     ),
     "run show": ("prime run show load", "prime run show 9a1f -o json"),
-    "run logs": ("prime run logs load", "prime run logs load -f", "prime run logs 9a1f --instance sql --attempt 1"),
+    "run logs": (
+        "prime run logs load",
+        "prime run logs load -f",
+        "prime run logs load --day 2026-01-04",
+        "prime run logs 9a1f --instance sql --attempt 1",
+    ),
     "run explain": ("prime run explain load", "prime run explain p-k72s"),
     "run retry": ("prime run retry 9a1f", "prime run retry 9a1f --latest         # with the job as it is applied now"),
     "run clear": ("prime run clear 9a1f --task --downstream", "prime run clear --job load --from 2026-01-01 --dry-run"),
     "run mark": ('prime run mark 9a1f success --reason "imported the file by hand"',),
-    "problems": ("prime problems", "prime problems --job report", "prime problems --check -o json"),
+    "problems": (
+        "prime problems",
+        "prime problems --job report",
+        "prime problems --from 2026-01-01 --to 2026-01-07",
+        "prime problems --check -o json",
+    ),
     "problems dismiss": (
         'prime problems dismiss --problem 3f9a1c2e --reason "the source has no data for that day"',
-        'prime problems dismiss load --until 2026-01-05 --reason "loaded by hand"',
+        'prime problems dismiss load --to 2026-01-04 --reason "loaded by hand"',
         'prime problems dismiss load --stale --reason "the reload has changed no rows"',
     ),
     "backfill": (
@@ -56,7 +67,7 @@ EXAMPLES: Final = {
     ),
     "repair": (
         "prime repair --dry-run",
-        "prime repair load --since 24h --wait",
+        "prime repair load --from 2026-01-04 --to 2026-01-04 --wait",
         "prime repair --stale --older --except mail --yes",
     ),
     "replay create": (

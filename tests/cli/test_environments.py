@@ -75,7 +75,9 @@ def test_tests_ignore_the_variable(tmp_path: Path) -> None:
 def test_a_reference_to_a_shell_variable_is_a_warning_outside_scripts(folder: Path) -> None:
     settings = folder / "optimus.yaml"
     settings.write_text(settings.read_text().replace("hello", '"${A}"').replace("who: sales", 'who: "${B:-b}"'))
-    (folder / "environments.yaml").write_text('e: {host: "${H}", variables: {v: "${C}", who: $5}, secrets: {s: "${D}"}}')
+    (folder / "environments.yaml").write_text(
+        'e: {host: "${H}", variables: {v: "${C}", who: $5}, secrets: {s: "${D}"}}'
+    )
     shell_job(folder, "load", "echo ${HOME}")
     warnings = prime("job", "validate", "-o", "json", folder=folder).json()["warnings"]
     in_project = {"project.variables.greeting", "namespaces[0].variables.who"}

@@ -70,6 +70,7 @@ def dev(data_dir: Path | None, http: str, agents: int, log_level: str, *, no_wat
 
     If Docker is not available, jobs with the executor docker run as local processes, without their images.
     """
+    from agent.config.election_time import MAX_S, shortest_lease_s
     from agent.config.settings import SHORT_LEASE_S, AgentConfig, host_port, is_loopback
     from agent.config.task_environment import for_development, shared_python_cache
     from agent.errors import ConfigError
@@ -92,7 +93,7 @@ def dev(data_dir: Path | None, http: str, agents: int, log_level: str, *, no_wat
             bind="127.0.0.1:0",
             database=f"sqlite:///{(data_dir / 'runs.db').resolve()}",
             fallback=(("docker", "process"),),
-            lease_ttl_s=SHORT_LEASE_S,
+            lease_ttl_s=shortest_lease_s(MAX_S) if os.environ.get("PRIME_ELECTION_TIME") else SHORT_LEASE_S,
             tests=True,
             bootstrap_token="" if is_loopback(host) else str(data_dir / "bootstrap.token"),
             task_environment=for_development(os.environ),

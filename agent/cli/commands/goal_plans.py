@@ -15,18 +15,19 @@ from agent.cli.terminal import formatting
 if TYPE_CHECKING:
     from agent.cli import api
 
+    Tick = api.RepairedTickView | api.LeftOutTickView
+
 ROWS_MAX: Final = 100  # of each table
-_TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
+_TIME: Final = re.compile(r"\d{4}-\d\d-\d\d(T[\d:.]+Z| \d\d:\d\d)?")
 
 
 def show_plan(plan: api.RepairPlanView, kind: str) -> None:
-    """Print a plan. That of a backfill shows the days of the data in place of the times of ticks."""
-    left_out, by_days = [tick for tick in plan["left_out"] if not tick["under_way"]], kind == "backfill"
-    _table("JOB", "WHAT", list(_rows(plan["ticks"], list(map(_what, plan["ticks"])), by_days=by_days)), by_days=by_days)
+    """Print a plan. It shows the days of the data, and the times of ticks that have none."""
+    left_out = [tick for tick in plan["left_out"] if not tick["under_way"]]
+    _table("JOB", "WHAT", plan["ticks"], list(map(_what, plan["ticks"])))
     if plan["ticks"] and left_out:
         click.echo()
-    whys = [tick["why"] for tick in left_out]
-    _table("LEFT OUT", "WHY", list(_rows(left_out, whys, by_days=by_days)), by_days=by_days)
+    _table("LEFT OUT", "WHY", left_out, [tick["why"] for tick in left_out])
     formatting.note(_summary(plan, kind))
     if plan.get("done_total"):
         formatting.note(f"loaded already: {count(plan['done_total'], 'tick')}; --again runs these too")
@@ -57,21 +58,20 @@ def _what(tick: api.RepairedTickView) -> str:
     return f"{action}{keeps}: {tick['why']}{'; the job has changed since' if tick['changed'] else ''}"
 
 
-def _table(first: str, last: str, rows: Sequence[tuple[object, ...]], *, by_days: bool) -> None:
-    if rows:
-        formatting.table([first, "TICKS", "DATA FROM" if by_days else "FROM", "TO", last], rows[:ROWS_MAX])
+def _table(first: str, last: str, ticks: Sequence[Tick], texts: Sequence[str]) -> None:
+    if rows := list(_rows(ticks, texts)):
+        start = "DATA FROM" if any(map(formatting.day, ticks)) else "FROM"
+        formatting.table([first, "TICKS", start, "TO", last], rows[:ROWS_MAX])
     if len(rows) > ROWS_MAX:
         formatting.note(f"and {count(len(rows) - ROWS_MAX, 'more line')}; -o json shows the ticks")
 
 
-def _rows(
-    ticks: Sequence[api.RepairedTickView | api.LeftOutTickView], texts: Sequence[str], *, by_days: bool
-) -> Iterator[tuple[object, ...]]:
+def _rows(ticks: Sequence[Tick], texts: Sequence[str]) -> Iterator[tuple[object, ...]]:
     """Yield one row for successive ticks of a job whose texts differ only in times. It has the first text."""
-    ends = ((tick["data_from"], tick["data_to"]) if by_days else (tick["scheduled_at"],) * 2 for tick in ticks)
+    periods = ((formatting.day(tick) or tick["scheduled_at"]).split("..") for tick in ticks)
     rows = (
-        (f"{tick['project']}/{tick['job']}", first, last, text)
-        for tick, (first, last), text in zip(ticks, ends, texts, strict=True)
+        (f"{tick['project']}/{tick['job']}", period[0], period[-1], text)
+        for tick, period, text in zip(ticks, periods, texts, strict=True)
     )
     for _alike, group in groupby(rows, key=lambda row: (row[0], _TIME.sub("", row[3]))):
         jobs, firsts, lasts, whys = zip(*group, strict=True)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from agent.cli.commands.days import applied_time, day_option, local_data, local_time, refuse_with_day
 from agent.cli.commands.job_choice import as_query, choice_options, jobs_argument, take_choice
 from agent.cli.commands.job_exec import exec_
 from agent.cli.commands.local_job import checked, find, instance_of, local_run
@@ -76,6 +78,8 @@ from agent.project.requests import job_body
 from agent.util.collector import rare_collections
 
 if TYPE_CHECKING:
+    from datetime import date
+
     from agent.cli import api
     from agent.jobspec.render.config_names import ConfigNames
     from agent.project.folder import Folder, FolderJob
@@ -100,6 +104,7 @@ job.add_command(exec_)
 
 @job.command()
 @click.argument("name", required=False, shell_complete=applied_jobs)
+@day_option
 @click.option("--at", help="Scheduled time of the run (RFC 3339). Default: now.", metavar="TIME")
 @click.option("--request-id", help="A repeated request with the same id returns the same run.", metavar="ID")
 @data_options
@@ -129,6 +134,7 @@ job.add_command(exec_)
 def run(
     client: api.Client,
     name: str | None,
+    day: date | None,
     at: str | None,
     request_id: str | None,
     since: str | None,
@@ -156,6 +162,7 @@ def run(
     if (name is None) == (file is None):
         fail("expected either the name of a job or a spec with --file", USAGE)
     body: Any = {"params": params_of(param), **data_of(since, until, asset)}
+    refuse_with_day(day and (at or since))
     if at is not None:
         body["scheduled_at"] = moment(at, "--at")
     scope = pipelines.scope_of(upstream=upstream, downstream=downstream, pipeline=pipeline)
@@ -172,6 +179,8 @@ def run(
     if file is not None:
         if scope is not None or check_dependencies:
             fail("--file runs a single spec at once: apply it to run it with its dependencies or dependents", USAGE)
+        if day is not None:
+            fail("--day needs the ticks of an applied job: use --at with --file, or `prime job exec --day`", USAGE)
         body["spec"], in_namespace, project, names = _adhoc(client, file, project)
         body["spec"]["assets"] |= body.pop("assets", {})
         body["config"] = config_of(config, "--config", names)
@@ -183,6 +192,7 @@ def run(
     job_url: Final = ("projects", project_name(project), "jobs", name)
     note_difference(client, project_name(project), name)
     body["config"] = config_of(config, "--config", applied_names(client.get(job_url))) if config else {}
+    body |= {"scheduled_at": applied_time(client, job_url[1], name, None, day)} if day else {}
     body |= {"check_dependencies": True} if check_dependencies else {}
     if scope is None:
         started = submit_once(lambda key: client.post((*job_url, "runs"), body, key=key), request_id)
@@ -304,7 +314,8 @@ def _show_job(response: api.JobDetailView) -> None:
         f"# {response['job']['project']}/{response['job']['namespace']}, applied {response['job']['updated_at']}"
     )
     if status := response.get("schedule"):  # older agents do not send it
-        more = reason_of(status) or f"next tick {formatting.cell(next_of(status))}"
+        data = status.get("next_data")
+        more = reason_of(status) or f"next {'data' if data else 'tick'} {formatting.tick(next_of(status), data)}"
         click.echo(f"# schedule {status['state']}: {formatting.cell(more)}")
     formatting.exact(response["yaml"].rstrip())
     for asset, digest in response["assets"].items():
@@ -476,7 +487,8 @@ def validate(where: Path) -> None:
 
 @job.command("compile")
 @click.argument("name", shell_complete=folder_jobs)
-@click.option("--at", help="Scheduled time (RFC 3339). Needed without --from. Default: now.", metavar="TIME")
+@day_option
+@click.option("--at", help="Scheduled time (RFC 3339). Needed without --day or --from. Default: now.", metavar="TIME")
 @click.option("--instance", help="Name of a step, a hook, or a command that the job waits for. Default: the task.")
 @data_options
 @config_option
@@ -486,6 +498,7 @@ def validate(where: Path) -> None:
 @format_option
 def compile_(
     name: str,
+    day: date | None,
     at: str | None,
     instance: str | None,
     since: str | None,
@@ -506,12 +519,13 @@ def compile_(
 
     interval = interval_of(since, until)
     folder, job, bundle = local_run(name, interval, asset, config, param)
-    if at is None and interval is None:
-        fail("expected --at TIME, or a data window with --from and --to", USAGE)
-    moment = read_moment(at or "0s", "--at")
+    if at is None and day is None and interval is None:
+        fail("expected --day DAY, --at TIME, or a data window with --from and --to", USAGE)
+    moment = local_time(bundle, at, day)
+    data = local_data(bundle, moment)
     instance = instance_of(folder, bundle, instance)
     compiled = checked(folder, lambda: offline_checks.compile_job(bundle, job, moment, instance))
-    texts = {path: _text(data) for path, data in compiled.files.items()}
+    texts = {path: _text(content) for path, content in compiled.files.items()}
     packed = checked(folder, lambda: offline_checks.packed_files(folder, job))
     if formatting.wants_document():
         task = compiled
@@ -532,7 +546,8 @@ def compile_(
             }
         )
         return
-    click.echo(f"window {rfc3339(compiled.window.start)} to {rfc3339(compiled.window.end)}")
+    window = f"window {rfc3339(compiled.window.start)} to {rfc3339(compiled.window.end)}"
+    click.echo(f"data of {data['label']}, {window}" if data else window)
     formatting.table(["NAME", "VALUE"], [*compiled.environment.items(), *((key, MASK) for key in compiled.secrets)])
     for path, text in texts.items():
         formatting.exact(f"\n--- {path}\n{formatting.file_text(text)}")
@@ -559,11 +574,13 @@ def next_(name: str, after: str | None, number: int) -> None:
     """Show the next ticks of a job's schedule. A job without a schedule has none. Needs no agent."""
     from datetime import UTC, datetime
 
+    from agent.jobspec.errors import SpecError
     from agent.jobspec.render.template_context import rfc3339
     from agent.jobspec.ticks import next_ticks
+    from agent.project.checks.offline_checks import bundle_of
 
     moment = datetime.now(UTC) if after is None else read_moment(after, "--after")
-    folder, _job, spec = find(name)
+    folder, job, spec = find(name)
     scheduled = bool(spec.schedule.interval)
     moments = checked(folder, lambda: next_ticks(spec, moment, number)) if scheduled else []
     ticks = [rfc3339(tick) for tick in moments]
@@ -574,4 +591,8 @@ def next_(name: str, after: str | None, number: int) -> None:
         why = f"runs as soon as {after} has succeeded" if after else "has no schedule.interval: it runs only on request"
         click.echo(f"the job {name} {why}")
     else:
-        click.echo("\n".join(ticks) if ticks else "no more ticks")
+        if sys.stdout.isatty():  # scripts read the times
+            with suppress(SpecError, ValueError):  # the ticks of a job are known also if it lacks its plugin
+                bundle = bundle_of(folder, job, spec, {})
+                ticks = [formatting.tick(rfc3339(tick), local_data(bundle, tick)) for tick in moments]
+        click.echo("\n".join(ticks) or "no more ticks")

@@ -5,10 +5,11 @@ from __future__ import annotations
 import functools
 import re
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 import click
 
+from agent.cli.commands.days import option_of_a_day, period_of_days
 from agent.cli.common import REFUSED, USAGE, fail, job_of, online
 from agent.cli.completion import runs_and_jobs
 from agent.cli.terminal import formatting
@@ -16,6 +17,8 @@ from agent.client_errors import Refused
 from agent.util.ids import ALPHABET, CHARACTERS, PIPELINE
 
 if TYPE_CHECKING:
+    from datetime import date
+
     from agent.cli import api
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -24,6 +27,7 @@ IDS: Final = (
     "The ids of pipelines begin with p-."
 )
 SEARCHED: Final = 100  # newest runs of a job in which other projects are looked for
+_OF_TICKS: Final[frozenset[api.Origin]] = frozenset({"schedule", "replay", "external"})
 _PREFIX: Final = re.compile(rf"[{ALPHABET}]{{4,{CHARACTERS}}}", re.IGNORECASE)
 
 
@@ -43,10 +47,47 @@ def on_a_run(command: F) -> F:
     """Mark a command as `online`. Its `run_id` is an id, also if the user named a job."""
 
     @functools.wraps(command)
-    def wrapped(*args: Any, client: api.Client, run_id: str | None, **kwargs: Any) -> Any:
-        return command(*args, client=client, run_id=run_id and find(client, run_id), **kwargs)
+    def wrapped(*args: Any, client: api.Client, run_id: str | None, day: date | None, **kwargs: Any) -> Any:
+        if day is not None and not run_id:
+            fail("--day needs the name of a job in place of the run id", USAGE)
+        found = run_id and (find(client, run_id) if day is None else _of_day(client, run_id, day))
+        return command(*args, client=client, run_id=found, **kwargs)
 
-    return online(wrapped)  # type: ignore[return-value]  # the same command with more options
+    with_day = option_of_a_day("--day", text="With the name of a job: its latest run with the data of this day.")
+    return cast("F", with_day(online(wrapped)))
+
+
+def _of_day(client: api.Client, text: str, day: date) -> str:
+    """Return the id of a job's latest run with the data of a day. Exits if the day has runs of several ticks."""
+    project, name = job_of(text)
+    query: api.ListRunsQuery = {"job": name, "project": project or None, "limit": SEARCHED}
+    query |= period_of_days(day, day)
+    response = client.get(("runs",), **query)
+    runs = response["runs"]
+    while response["next_cursor"] and len(runs) < SEARCHED:
+        response = client.get(("runs",), **query | {"cursor": response["next_cursor"]})
+        runs += response["runs"]
+    _refuse_several_projects(runs, name)
+    if not runs:
+        none = f"the job {name} has no run with the data of {day}, or none is kept; see `prime job ticks {name}`"
+        fail("; ".join(response["notes"]) or none, REFUSED)
+    latest = {run["scheduled_at"]: run for run in reversed(runs)}
+    ticks = {run["scheduled_at"] for run in runs if run["origin"] in _OF_TICKS}
+    if len(ticks) > 1 or len({*map(formatting.day, runs)}) > 1:  # a manual run is one more run of the same data
+        shown = [
+            f"  {run['id']}  {formatting.tick(at, run['data'])}  {run['state']}" for at, run in sorted(latest.items())
+        ]
+        more = [f"  ...; see `prime run list {text} --day {day}`"] if response["next_cursor"] else []
+        fail("\n".join([f"{name} has runs of several ticks with the data of {day}; use one id:", *shown, *more]), USAGE)
+    job = f"{runs[0]['project']}/{name}"
+    formatting.note(f"run {runs[0]['id']} is the latest of {job}, for {formatting.day(runs[0]) or day}")
+    return runs[0]["id"]
+
+
+def _refuse_several_projects(runs: list[api.RunView], name: str) -> None:
+    projects = sorted({run["project"] for run in runs})
+    if len(projects) > 1:
+        fail(f"several projects have a job {name!r}: use {' or '.join(f'{one}/{name}' for one in projects)}", REFUSED)
 
 
 def find(client: api.Client, text: str) -> str:
@@ -64,7 +105,9 @@ def find(client: api.Client, text: str) -> str:
         fail(
             f"{text!r} is a job, and the run {other} begins so: use {other}, or {job} for the job's latest run", REFUSED
         )
-    formatting.note(f"run {latest['id']} is the latest of {job}")
+    formatting.note(
+        f"run {latest['id']} is the latest of {job}" + (f", for {day}" if (day := formatting.day(latest)) else "")
+    )
     return latest["id"]
 
 
@@ -73,9 +116,7 @@ def _latest(client: api.Client, text: str) -> api.RunView | None:
     project, name = job_of(text)
     response = client.get(("runs",), job=name, project=project or None, limit=1 if project else SEARCHED)
     runs = response["runs"]
-    projects = sorted({run["project"] for run in runs})
-    if len(projects) > 1:
-        fail(f"several projects have a job {name!r}: use {' or '.join(f'{one}/{name}' for one in projects)}", REFUSED)
+    _refuse_several_projects(runs, name)
     if not runs and not _PREFIX.fullmatch(text) and "notes" in response:  # older agents send no notes
         none = f"the job {name} has no runs yet, or none is kept; `prime job run {name}` starts one"
         fail("; ".join(response["notes"]) or none, REFUSED)

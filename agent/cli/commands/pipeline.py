@@ -163,11 +163,12 @@ def _show(pipeline: api.PipelineView) -> None:
             run["state"],
             run["reason"],
             formatting.duration(run["started_at"], run["finished_at"]) or None,
+            formatting.day(run),
             ", ".join(gate["what"] for gate in run["gates"] if gate["state"] == "waiting") or None,
         )
         for run in pipeline["runs"]
     ]
-    formatting.table(["RUN", "JOB", "STATE", "REASON", "TOOK", "WAITS FOR"], rows)
+    formatting.table(["RUN", "JOB", "STATE", "REASON", "TOOK", "DATA", "WAITS FOR"], rows)
     _note_forgotten(pipeline)
 
 
@@ -221,8 +222,8 @@ def show_gates(gates: list[api.GateExplanationView]) -> None:
     ]
     if open_:
         click.echo("")
-        ticks = [(awaited["job"], awaited["scheduled_at"], awaited["state"], awaited["run"]) for awaited in open_]
-        formatting.table(["JOB", "TICK", "STATE", "RUN"], ticks)
+        ticks = [(one["job"], one["scheduled_at"], one["state"], one["run"], formatting.day(one)) for one in open_]
+        formatting.table(["JOB", "TICK", "STATE", "RUN", "DATA"], ticks)
     missing: dict[str, list[str]] = {}
     for awaited in open_:
         if awaited["state"] == "missing" and awaited["scheduled_at"]:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
 
+from agent.cli.commands.days import period_of_days, period_options
 from agent.cli.commands.job_choice import as_query, choice_options, take_choice
 from agent.cli.common import (
     RUN_FAILED,
@@ -60,6 +61,7 @@ _HAPPENED: Final = {
     metavar="JOB",
 )
 @choice_options
+@period_options
 @click.option("--problem", help="Show one problem with all its jobs.", metavar="ID")
 @click.option("-L", "--limit", default=10, show_default=True, type=click.IntRange(1, 200), help="Problems, at most.")
 @click.option("--check", is_flag=True, help="Exit with code 1 if a tick is missing or an event has failed.")
@@ -84,7 +86,7 @@ def _list(client: api.Client, selection: dict[str, Any], *, check: bool) -> None
     if choice.keys() - {"namespace"} == {"jobs"} and len(choice["jobs"]) == 1 and "*" not in choice["jobs"][0]:
         project, _, selection["job"] = choice.pop("jobs")[0].rpartition("/")  # without a project, of any
         selection["project"] = project or selection["project"]
-    selection |= as_query(choice)
+    selection |= as_query(choice) | period_of_days(selection.pop("first"), selection.pop("last"))
     until_s = time.monotonic() + UNREAD_S
     response = client.get(("problems",), consistent=True, **selection)
     while response["unread"] and time.monotonic() < until_s:  # each request waits for more causes
@@ -152,9 +154,9 @@ def _problem(problem: api.ProblemGroupView, names: _Names) -> Iterator[str]:
     first = problem["roots"][0]
     alone = problem["root_jobs"] == 1
     subject = names.one(first) if alone else count(problem["root_jobs"], "job")
-    ticks = when(first["last"])
+    ticks = formatting.day(first) or when(first["last"])
     if problem["root_ticks"] > 1:
-        ticks = f"{problem['root_ticks']} ticks since {when(problem['since'])}"
+        ticks = f"{problem['root_ticks']} ticks since {_first_day(problem) or when(problem['since'])}"
     yield headline(f"{subject} ({ticks})", problem["kind"], _why(problem))
     if problem["output"]:
         yield f"  {formatting.cell(problem['output'])}"
@@ -165,7 +167,8 @@ def _problem(problem: api.ProblemGroupView, names: _Names) -> Iterator[str]:
     yield from _tables(problem, "" if names.with_project else first["project"])
     for deadline in problem["deadlines"][:DEADLINES_MAX]:
         due = f"{'was' if deadline['passed'] else 'is'} due {when(deadline['due'])}"
-        yield _line("deadline", "; ".join(filter(None, (f"{names.one(deadline)} {due}", expected(deadline)))))
+        subject = " ".join(filter(None, (names.one(deadline), formatting.day(deadline), due)))
+        yield _line("deadline", "; ".join(filter(None, (subject, expected(deadline)))))
     if problem["deadline_count"] > DEADLINES_MAX:
         yield _line("", f"and {count(problem['deadline_count'] - DEADLINES_MAX, 'more deadline')}")
     if not problem["deadlines"] and not problem["command"] and expected(first):
@@ -188,6 +191,9 @@ def _stale(stale: api.StaleGroupView, names: _Names, problems: Sequence[api.Prob
     else:
         yield f"{ticks}: the data of {names.one(stale)} has changed or was marked as failed after they read it"
     yield _line("jobs", names.some(stale["ticks"], stale["stale_jobs"]))
+    if days := [data for one in stale["ticks"] if (data := one.get("data"))]:
+        ends = sorted(end for data in days for end in data["label"].split(".."))
+        yield _line("data", "..".join(dict.fromkeys((ends[0], ends[-1]))))
     yield from _tables(stale, "" if names.with_project else stale["project"])
     yield from _repair(stale)
     yield from (_line("note", text) for text in stale.get("advice", ()))  # older agents do not send it
@@ -204,6 +210,10 @@ def _event(event: api.FailedEventView, names: _Names) -> Iterator[str]:
     yield _line("look", f"prime run {'logs' if event['output'] else 'explain'} {event['run']}")
     yield _line("retry", event["command"])
     yield _line("dismiss", f"prime problems dismiss --run {event['run']} --reason TEXT")
+
+
+def _first_day(view: api.ProblemGroupView | api.JobTicksView) -> str:
+    return (formatting.day(view) or "").partition("..")[0]
 
 
 def _why(cause: api.ProblemGroupView | api.RootCauseView) -> str:
@@ -238,10 +248,11 @@ def _table(entries: Sequence[api.JobTicksView]) -> None:
             one["last"],
             one["run"],
             one["expected_end"],
+            formatting.day(one),
         )
         for one in entries
     ]
-    formatting.table(["JOB", "KIND", "TICKS", "FIRST", "LAST", "RUN", "EXPECTED END"], rows)
+    formatting.table(["JOB", "KIND", "TICKS", "FIRST", "LAST", "RUN", "EXPECTED END", "DATA"], rows)
 
 
 def headline(subject: str, kind: str, why: str) -> str:
@@ -271,7 +282,9 @@ def show_outlook(outlook: api.OutlookView | None) -> None:
         return
     for root in outlook["roots"]:
         ticks = root["ticks"]
-        period = when(ticks["last"]) if ticks["count"] == 1 else f"{ticks['count']} ticks since {when(ticks['first'])}"
+        period = formatting.day(ticks) or when(ticks["last"])
+        if ticks["count"] > 1:
+            period = f"{ticks['count']} ticks since {_first_day(ticks) or when(ticks['first'])}"
         subject = f"{formatting.cell(ticks['job'])} ({period})"
         output = f": {formatting.cell(root['output'])}" if root["output"] else ""
         closed = "; the tick is closed, but has no success" if ticks["closed"] else ""
@@ -293,9 +306,10 @@ def show_outlook(outlook: api.OutlookView | None) -> None:
 @click.argument("jobs", nargs=-1, metavar="[JOB...]", shell_complete=applied_jobs)
 @click.option("--problem", "ids", multiple=True, help="A problem with what only it holds up. Repeatable.", metavar="ID")
 @click.option("--namespace", help="Only jobs of this namespace.")
+@period_options
 @click.option("--at", help="Only this tick, or the ticks of this date.", metavar="TIME")
-@click.option("--since", help="Only ticks from this time on: RFC 3339, a date, or an age (90m, 2d).", metavar="TIME")
-@click.option("--until", help="Only ticks up to this time. A date includes that day.", metavar="TIME")
+@click.option("--since", help="Only ticks due from this time on: RFC 3339, a date, or an age (2d).", metavar="TIME")
+@click.option("--until", help="Only ticks due up to this time. A date includes that day.", metavar="TIME")
 @click.option("--stale", is_flag=True, help="Dismiss the ticks that are stale because of these ticks.")
 @click.option("--run", "runs", multiple=True, help="The failed run of an event. Repeatable.", metavar="RUN")
 @click.option("--events", is_flag=True, help="Dismiss the failed events of these jobs, in place of ticks.")
@@ -312,6 +326,7 @@ def dismiss(client: api.Client, jobs: Sequence[str], ids: Sequence[str], project
     if not options["reason"].strip() and not options["dry_run"]:
         fail("expected --reason TEXT, which says why these ticks need no repair", USAGE)
     period = period_of_ticks(options.pop("since"), options.pop("until"), options.pop("at"))
+    period |= period_of_days(options.pop("first"), options.pop("last"))
     if ids and (jobs or period):
         fail("expected either --problem ID, or jobs and a period; --project and --namespace narrow both", USAGE)
     events = {key: value for key in ("runs", "events") if (value := options.pop(key))}  # older agents refuse the keys
@@ -341,10 +356,10 @@ def _show_dismissed(response: api.DismissalView, *, dry_run: bool) -> None:
         click.echo("no such ticks are missing or stale; nothing was dismissed")
         return
     rows = [
-        (f"{one['project']}/{one['job']}", one["kind"], one["count"], one["first"], one["last"])
+        (f"{one['project']}/{one['job']}", one["kind"], one["count"], one["first"], one["last"], formatting.day(one))
         for one in response["dismissed"]
     ]
-    formatting.table(["JOB", "KIND", "TICKS", "FIRST", "LAST"], rows)
+    formatting.table(["JOB", "KIND", "TICKS", "FIRST", "LAST", "DATA"], rows)
     what = f"{count(response['ticks'], 'tick')} of {count(response['jobs'], 'job')}"
     cut = f" ({response['jobs'] - len(rows)} are not listed)" if response["jobs"] > len(rows) else ""
     click.echo(f"{'would dismiss' if dry_run else 'dismissed'} {what}{cut}")

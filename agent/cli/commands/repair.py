@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from agent.cli.commands import goals
+from agent.cli.commands.days import period_of_days, period_options
 from agent.cli.commands.job_choice import choice_options, jobs_argument, take_choice, within
 from agent.cli.common import USAGE, fail, job_of, moment, online, period_of_ticks
 from agent.cli.lazy import Command
@@ -18,8 +19,9 @@ if TYPE_CHECKING:
 
 @click.command(cls=Command)
 @jobs_argument
-@click.option("--since", help="Only ticks from this time on: RFC 3339, a date, or an age (90m, 2d).", metavar="TIME")
-@click.option("--until", help="Only ticks up to this time. A date includes that day.", metavar="TIME")
+@period_options
+@click.option("--since", help="Only ticks due from this time on: RFC 3339, a date, or an age (2d).", metavar="TIME")
+@click.option("--until", help="Only ticks due up to this time. A date includes that day.", metavar="TIME")
 @click.option("-p", "--project", help="Only jobs of this project. Default: from optimus.yaml, else all.")
 @choice_options
 @click.option("--match", default="", help="Only problems with this text in their cause.", metavar="TEXT")
@@ -43,6 +45,7 @@ def repair(
     """
     here, is_named = project or job_of("")[0], options["jobs"] or problem or tick  # these can be of other projects
     body: api.RepairBody = take_choice(options, here) | period_of_ticks(options.pop("since"), options.pop("until"))
+    body |= period_of_days(options.pop("first"), options.pop("last"))
     body |= {
         "project": project or (None if is_named else here or None),
         "ticks": [_named(here, text) for text in tick],

@@ -136,6 +136,7 @@ def _show_plan(plan: api.PlanAnswer) -> None:
     rows = [
         (
             f"{tick['project']}/{tick['job']}",
+            formatting.day(tick),
             tick["scheduled_at"],
             tick["window"]["start"],
             tick["window"]["end"],
@@ -144,7 +145,7 @@ def _show_plan(plan: api.PlanAnswer) -> None:
         )
         for tick in plan["ticks"]
     ]
-    formatting.table(["JOB", "TICK", "WINDOW FROM", "TO", "WHAT", "WHY"], rows)
+    formatting.table(["JOB", "DATA", "TICK", "WINDOW FROM", "TO", "WHAT", "WHY"], rows)
     runs = sum(tick["run"] for tick in plan["ticks"])
     extent = "" if len(rows) == plan["total"] else f", the first {len(rows)} are shown"
     ticks = "1 tick" if plan["total"] == 1 else f"{plan['total']} ticks"
@@ -186,10 +187,11 @@ def _show_replays(response: api.ReplaysAnswer, *, filtered: bool) -> None:
             _bad(replay) or None,
             replay["created_at"],
             replay["requested_by"],
+            _days(replay) or next(map(formatting.day, replay["jobs"]), None),
         )
         for replay in response["replays"]
     ]
-    formatting.table(["REPLAY", "JOB", "STATE", "FROM", "TO", "DONE", "FAILED", "CREATED", "BY"], rows)
+    formatting.table(["REPLAY", "JOB", "STATE", "FROM", "TO", "DONE", "FAILED", "CREATED", "BY", "DATA"], rows)
     if not rows:
         formatting.note("no replays match" if filtered else "there are no replays")
 
@@ -198,6 +200,12 @@ def _jobs(replay: api.ReplayView) -> str:
     """Return the first job of a replay and the number of others. Those of a repair need not depend on the first."""
     first, others = f"{replay['project']}/{replay['job']}", len(replay["jobs"]) - 1
     return f"{first} and {others} {'more' if replay['repair'] else 'downstream'}" if others > 0 else first
+
+
+def _days(replay: api.ReplayView) -> str:
+    """Return the days of a backfill, "" for another replay."""
+    days = replay.get("backfill")
+    return "..".join(dict.fromkeys((days["from"], days["to"]))) if days else ""
 
 
 def _ended(progress: Progress) -> int:
@@ -312,7 +320,10 @@ def until_ended(client: api.Client, replay: Whole) -> Whole:
 
 def _show(replay: api.ReplayView) -> None:
     state = formatting.coloured(replay["state"], formatting.COLOURS.get(replay["state"]))
-    click.echo(f"replay {replay['id']}  {replay['project']}/{replay['job']}  {state}")
+    subject = f"{replay['project']}/{replay['job']}"
+    if replay["repair"]:  # its first job is only one of many
+        subject = " ".join(filter(None, (", ".join(sorted({job["project"] for job in replay["jobs"]})), _days(replay))))
+    click.echo(f"{kind_of(replay)} {replay['id']}  {subject}  {state}")
     options = [
         f"{replay['parallel']} at once",
         *(["the last first"] if replay["reverse"] else []),
@@ -321,10 +332,11 @@ def _show(replay: api.ReplayView) -> None:
         *(["waits for dependencies"] if replay["check_dependencies"] else []),
     ]
     formatting.table(
-        ["JOB", "FROM", "TO", "TICKS", "RUNS", "SKIPPED", "ENDED"],
+        ["JOB", "DATA", "FROM", "TO", "TICKS", "RUNS", "SKIPPED", "ENDED"],
         [
             (
                 f"{job['project']}/{job['job']}",
+                formatting.day(job),
                 job["start"],
                 job["end"],
                 job["ticks"],

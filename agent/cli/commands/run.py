@@ -11,6 +11,7 @@ import click
 
 from agent.cli.api_choices import MARKED_STATES, ORIGINS, RUN_STATES
 from agent.cli.commands import pipeline as pipelines
+from agent.cli.commands.days import option_of_a_day, period_of_days
 from agent.cli.commands.import_run import import_run
 from agent.cli.commands.named_run import IDS, on_a_run, run_argument, stripped
 from agent.cli.commands.problems import show_outlook
@@ -29,6 +30,7 @@ from agent.cli.common import (
     reason_option,
     show_applied,
     with_reason,
+    without,
 )
 from agent.cli.completion import applied_jobs, instances, run_ids, runs_and_jobs
 from agent.cli.lazy import LazyGroup
@@ -37,7 +39,7 @@ from agent.cli.terminal import formatting
 if TYPE_CHECKING:
     from agent.cli import api
 
-FILTERS: Final = ("project", "namespace", "job", "state", "origin", "replay", "since", "until", "cursor")
+FILTERS: Final = ("project", "namespace", "job", "state", "origin", "replay", "since", "until", "day", "cursor")
 LAST: Final[dict[str, dict[str, str]]] = {
     "last": {},
     "last_failure": {"state": "failed"},
@@ -62,6 +64,7 @@ run.add_command(import_run)
 @click.option("--state", type=click.Choice(RUN_STATES), help="Only runs in this state.")
 @click.option("--origin", type=click.Choice(ORIGINS), help="Only runs of this origin.")
 @click.option("--replay", help="Only runs of this replay.", metavar="ID")
+@option_of_a_day("--day", text="Only runs with the data of this day.")
 @click.option("--since", help="Created at or after this time: RFC 3339, or an age (90m, 2d).", metavar="TIME")
 @click.option("--until", help="Created before this time.", metavar="TIME")
 @click.option(
@@ -90,7 +93,8 @@ def list_runs(client: api.Client, of: str | None, pipeline: str | None, **select
     for key in ("since", "until"):
         if selection[key] is not None:
             selection[key] = moment(selection[key], f"--{key}")
-    response = client.get(("runs",), **selection)
+    query = without(selection, "day") | period_of_days(selection["day"], selection["day"])
+    response = client.get(("runs",), **query)
     if not response["runs"] and selection["project"]:  # an unknown project is an error, not an empty list
         client.get(("projects", selection["project"]))
     if response.get("notes"):  # older agents send no notes
@@ -110,10 +114,11 @@ def _show_runs(response: api.RunsAnswer, selection: dict[str, Any], *, newest_on
             run["created_at"],
             formatting.duration(run["started_at"], run["finished_at"]) or None,
             run["requested_by"],
+            formatting.day(run),
         )
         for run in response["runs"]
     ]
-    formatting.table(["RUN", "JOB", "STATE", "REASON", "ORIGIN", "SCHEDULED", "CREATED", "TOOK", "BY"], rows)
+    formatting.table(["RUN", "JOB", "STATE", "REASON", "ORIGIN", "SCHEDULED", "CREATED", "TOOK", "BY", "DATA"], rows)
     if not rows:
         formatting.note("no runs match" if any(selection[key] for key in FILTERS) else "there are no runs yet")
     if response["next_cursor"] and not newest_only:
@@ -400,10 +405,17 @@ def clear(
 def _show_period(response: api.PeriodClearAnswer) -> None:
     """Print what a clear did, or would do, with the run of each tick."""
     rows = [
-        (row["run"], row["scheduled_at"], row["state"], ", ".join(row["instances"]) or None, row["left"])
+        (
+            row["run"],
+            row["scheduled_at"],
+            row["state"],
+            formatting.day(row),
+            ", ".join(row["instances"]) or None,
+            row["left"],
+        )
         for row in response["runs"]
     ]
-    formatting.table(["RUN", "TICK", "STATE", "RUNS AGAIN", "LEFT BECAUSE"], rows)
+    formatting.table(["RUN", "TICK", "STATE", "DATA", "RUNS AGAIN", "LEFT BECAUSE"], rows)
     again = sum(bool(row["instances"]) for row in response["runs"])
     verb = "would be" if response["index"] is None else "is" if again == 1 else "are"
     formatting.note(f"{count(again, 'run')} {verb} cleared, {len(rows) - again} left")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from datetime import datetime
+from itertools import starmap, zip_longest
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -72,7 +73,9 @@ def list_schedules(client: api.Client, due: str | None, limit: int, **selection:
 
 
 def _show_schedules(found: list[api.ScheduleView], limit: int, *, filtered: bool, more: bool) -> None:
-    formatting.table(["JOB", "STATE", "LAST TICK", "NEXT TICK", "LATE", "REASON"], map(_row, found[:limit]))
+    formatting.table(
+        ["JOB", "STATE", "LAST TICK", "NEXT TICK", "LATE", "LAST DATA", "NEXT DATA", "REASON"], map(_row, found[:limit])
+    )
     if not found:
         formatting.note("no schedules match" if filtered else "no applied job has a schedule")
     if elsewhere := sum(status["reason"] == "not_taken_over" for status in found):
@@ -97,7 +100,8 @@ def _seconds(due: str) -> float:
 
 def _row(status: api.ScheduleView) -> list[object]:
     job = f"{status['project']}/{status['job']}"
-    return [job, status["state"], status["last_tick"], next_of(status), _late(status), reason_of(status) or None]
+    days = [data and data["label"] for data in (status.get("last_data"), status.get("next_data"))]
+    return [job, status["state"], status["last_tick"], next_of(status), _late(status), *days, reason_of(status) or None]
 
 
 def next_of(status: api.ScheduleView) -> str | None:
@@ -133,24 +137,28 @@ def show_ticks(response: api.TicksAnswer) -> None:
             _ticks_of(tick),
             tick["run"],
             tick["state"],
+            formatting.day(tick),
             ": ".join(filter(None, (tick["reason"], tick["message"]))) or None,
         )
         for tick in response["past"]
     ]
-    formatting.table(["TICK", "RUN", "STATE", "REASON"], rows)
+    formatting.table(["TICK", "RUN", "STATE", "DATA", "REASON"], rows)
     status = response["schedule"]
     if status is None:
         click.echo("the job has no schedule.interval: it runs only on request")
         return
     if status["due_tick"] is not None and status["late_s"] >= 1:
         why = f": {status['message']}" if status["message"] else ""
-        formatting.advice(f"due since {formatting.cell(status['due_tick'])}, {_late(status)} late{why}")
+        formatting.advice(
+            f"due since {formatting.tick(status['due_tick'], status.get('due_data'))}, {_late(status)} late{why}"
+        )
     if status["state"] == "disabled":
         click.echo(f"disabled: {reason_of(status)}")
     else:
-        following = response["next"] or [next_of(status) or "no more ticks"]
+        ticks = starmap(formatting.tick, zip_longest(response["next"], response.get("next_data", ())))
+        following = ", ".join(ticks) or formatting.cell(next_of(status) or "no more ticks")
         why = f"; {status['message']}" if status["message"] and status["due_tick"] is None else ""
-        formatting.advice(f"next: {', '.join(map(formatting.cell, following))}{why}")
+        formatting.advice(f"next: {following}{why}")
 
 
 @click.command("ticks", cls=Command)
@@ -178,8 +186,9 @@ def _show_record(response: api.RecordAnswer) -> None:
     rows = []
     for each in response["ranges"]:
         flags = ["stale"] * each["stale"] + ["dismissed"] * each["dismissed"]
-        rows.append((_ticks_of(each), ", ".join((each["state"], *flags)), each["run"], each["why"] or None))
-    formatting.table(["TICKS", "STATE", "RUN", "WHY"], rows)
+        state = ", ".join((each["state"], *flags))
+        rows.append((_ticks_of(each), state, each["run"], formatting.day(each), each["why"] or None))
+    formatting.table(["TICKS", "STATE", "RUN", "DATA", "WHY"], rows)
     if not rows:
         formatting.note("the job has no past ticks in this period")
     if response["more"]:

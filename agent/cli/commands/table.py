@@ -93,6 +93,8 @@ def _state(one: Table | api.TableLinkView) -> str:
 
 
 def _through(one: Table) -> str | None:
+    if data := one.get("complete_data"):
+        return data["label"].rpartition("..")[2]
     return one["complete_day"] or one["complete_until"] or one["complete_through"]
 
 
@@ -154,7 +156,7 @@ def _show_ticks(ticks: Sequence[api.TableTickView], names: _Names) -> None:
         (
             tick["scheduled_at"],
             *([names.jobs([tick["job"]])] if several else []),
-            tick["day"] or tick["until"],
+            formatting.day(tick) or tick["day"] or tick["until"],
             "stale" if tick["cell"] == "stale" else tick["state"],
             _rows(tick),
             tick["run"],
@@ -162,4 +164,4 @@ def _show_ticks(ticks: Sequence[api.TableTickView], names: _Names) -> None:
         )
         for tick in ticks
     ]
-    formatting.table(["TICK", *(["WRITER"] if several else []), "DATA THROUGH", "STATE", "ROWS", "RUN", "CAUSE"], rows)
+    formatting.table(["TICK", *(["WRITER"] if several else []), "DATA", "STATE", "ROWS", "RUN", "CAUSE"], rows)

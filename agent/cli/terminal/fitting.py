@@ -9,7 +9,19 @@ from typing import Final
 
 AGES: Final = frozenset({"AT", "CREATED", "ENDED", "SINCE", "STARTED", "UNTIL", "UPDATED"})
 """Columns whose times are shown as ages. Ticks stay as they are, because other commands take them as arguments."""
-LEAST: Final = ("BY", "SET BY", "VERSION", "LABELS", "OWNER", "ORIGIN", "EXECUTORS", "CREATED", "TYPE", "TOOK")
+LEAST: Final = (
+    "NEXT DATA",
+    "BY",
+    "SET BY",
+    "VERSION",
+    "LABELS",
+    "OWNER",
+    "ORIGIN",
+    "EXECUTORS",
+    "CREATED",
+    "TYPE",
+    "TOOK",
+)
 """Columns that are left out of a table that is too wide, in this order."""
 GAP: Final = 2
 TEXT_MIN: Final = 30  # characters for a text in the last column before other columns are left out

@@ -18,7 +18,15 @@ from agent.cli.terminal.streams import Guarded, masked, plain
 from agent.cli.terminal.suggestions import completed
 
 if TYPE_CHECKING:
+    from typing import TypedDict
+
     from agent.cli import api
+
+    class WithData(TypedDict):
+        """Any view of a tick."""
+
+        data: api.DataDays | None
+
 
 FORM: Final = "prime.form"  # key of the value of `-o` in the context that all commands share
 COLOURS: Final = {
@@ -103,8 +111,11 @@ def table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     """Print a table. Without rows it is only the head.
 
     On a terminal it fits the width and has ages. A pipe or a file, and `-o wide`, get all columns and exact times.
+    A column for the days of data is left out if no row has any.
     """
     texts = [[cell(value) for value in row] for row in rows]
+    kept = [n for n, name in enumerate(head) if not name.endswith("DATA") or any(row[n] != "-" for row in texts)]
+    head, *texts = ([row[n] for n in kept] for row in (head, *texts))
     if head[-1] == "WHY":
         texts = [[*row[:-1], completed(row[-1])] for row in texts]
     if _form() == "name":
@@ -141,6 +152,16 @@ def cell(value: object) -> str:
         return "-"
     text = plain(str(value).replace("\r", "\\r").replace("\n", "\\n"))
     return FRACTION.sub("Z", text) if MOMENT.fullmatch(text) else text
+
+
+def day(view: WithData) -> str | None:
+    """Return the day of a tick's data, or the days of some ticks. None: the job has no window, or the agent is old."""
+    return data["label"] if (data := view.get("data")) else None
+
+
+def tick(at: str | None, data: api.DataDays | None) -> str:
+    """Return a tick as a sentence names it: `2026-12-14 (tick 2026-12-15T02:00:00Z)`, or only its time."""
+    return f"{data['label']} (tick {cell(at)})" if data else cell(at)
 
 
 def inline_json(value: object) -> str:
@@ -250,10 +271,11 @@ def show_run(
     reason = f" ({run['reason']})" if run["reason"] else ""
     state = coloured(run["state"], COLOURS.get(run["state"]))
     click.echo(f"run {run['id']}  {run['project']}/{run['namespace'] or '-'}/{run['job']}  {state}{reason}")
-    origin = f"replay {run['replay']}" if run.get("replay") else run["origin"]
+    origin = f"{run.get('replay_kind') or 'replay'} {run['replay']}" if run.get("replay") else run["origin"]
     request = f"{origin} by {run['requested_by']} via {run['via']} at {cell(run['created_at'])}"
     took = duration(run["started_at"], run["finished_at"])
-    sentence(f"scheduled at {cell(run['scheduled_at'])}, {request}" + (f", took {took}" if took else ""))
+    data = f"data of {day(run)}, " if day(run) else ""
+    sentence(f"{data}scheduled at {cell(run['scheduled_at'])}, {request}" + (f", took {took}" if took else ""))
     if run.get("pipeline"):
         click.echo(f"of pipeline {run['pipeline']}")
     if window:

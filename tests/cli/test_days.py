@@ -1,0 +1,142 @@
+"""Commands show the day of a tick's data, and select by it."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.cli.project import Prime
+from tests.cli.terminal import UNUSED_URL, on_terminal, prime
+from tests.e2e.agents import AgentProcess
+
+DAY, NEXT_DAY, TICK = "2024-03-14", "2024-03-15", "2024-03-15T02:00:00Z"
+JOBS: dict[str, tuple[str, dict[str, str], dict[str, Any]]] = {
+    "load": ("0 2 * * *", {"size": "1d"}, {}),
+    "sums": ("0 2 * * *", {"size": "1d"}, {"dependencies": [{"job": "load", "on_failure": "fail"}]}),
+    "hourly": ("0 * * * *", {"size": "1h"}, {}),
+    "east": ("0 20 * * *", {"size": "1d", "location": "Asia/Tokyo"}, {}),
+    "plain": ("0 2 * * *", {}, {}),
+}
+
+
+def write_project(root: Path) -> Path:
+    """Write jobs that fail while the folder has a file with their name and the time of the tick."""
+    (root / "optimus.yaml").write_text(
+        f"project: {{name: {root.name}}}\nnamespaces: [{{name: a, job: {{path: jobs}}}}]"
+    )
+    for name, (interval, window, more) in JOBS.items():
+        script = f'echo "from $DSTART"; test ! -e "{root}/$JOB_NAME@$SCHEDULED_AT"'
+        spec = {
+            "version": 3,
+            "name": name,
+            "owner": "me",
+            "schedule": {"start_date": "2024-03-01", "end_date": "2024-03-31", "interval": interval},
+            "behavior": {"needs_ticks": "all"},
+            "task": {"name": "shell", "config": {"SCRIPT": script}, **({"window": window} if window else {})},
+        }
+        (root / "jobs" / name).mkdir(parents=True)
+        (root / "jobs" / name / "job.yaml").write_text(json.dumps(spec | more))
+    return root
+
+
+@pytest.fixture
+def root(tmp_path: Path) -> Path:
+    return write_project(tmp_path)
+
+
+@pytest.fixture
+def days(agent: AgentProcess, root: Path) -> Prime:
+    def ask(*words: str) -> Any:
+        return prime("--host", agent.url, *words, folder=root)
+
+    assert ask("job", "apply").code == 0
+    return ask
+
+
+@pytest.mark.e2e
+def test_a_failed_day_has_one_date_in_every_command(days: Prime, root: Path) -> None:
+    broken, here = root / f"load@{TICK}", ("--project", root.name)
+    broken.touch()
+    failed = days("backfill", "load", "sums", "--from", "2024-03-13", "--to", NEXT_DAY, "--yes", "--wait", "-o", "json")
+    assert failed.code == 1
+    assert f"load ({DAY}) failed" in days("problems", *here, "--from", DAY, "--to", DAY).out
+    assert days("problems", *here, "--check", "--from", NEXT_DAY).code == 0
+    assert days("problems", *here, "--check", "--to", "2024-03-13").code == 0
+    (run,) = days("run", "list", "load", "--day", DAY, "-o", "json").json()["runs"]
+    assert (run["scheduled_at"], run["state"]) == (TICK, "failed")
+    row = days("run", "list", "load", "--day", DAY).out.splitlines()[1].split()
+    assert (row[0], row[-1]) == (run["id"], DAY)
+    assert f"from {DAY}T" in days("run", "logs", "load", "--day", DAY).out
+    assert f"data of {DAY}, scheduled at {TICK}, backfill r-" in days("run", "show", "load", "--day", DAY).out
+    assert [DAY in line.split() for line in days("job", "ticks", "load").out.splitlines() if run["id"] in line] == [
+        True
+    ]
+    title = days("replay", "show", run["replay"]).out.splitlines()[0]
+    assert title.split() == ["backfill", run["replay"], root.name, f"2024-03-13..{NEXT_DAY}", "failed"]
+    assert DAY in days("problems", "dismiss", "load", "--from", DAY, "--to", DAY, "--dry-run").out.split()
+
+    broken.unlink()
+    assert days("repair", "--from", NEXT_DAY, "--dry-run", "-o", "json").json()["plan"]["total"] == 0
+    repaired = days("repair", "--from", DAY, "--to", DAY, "--yes", "--wait")
+    assert (repaired.code, repaired.out.splitlines()[1].split()[:4]) == (0, [f"{root.name}/load", "1", DAY, DAY])
+    assert days("run", "wait", "load", "--day", DAY).code == 0
+
+
+@pytest.mark.e2e
+def test_a_day_selects_its_tick_for_a_run_and_for_an_import(days: Prime) -> None:
+    def time_of(*words: str) -> str:
+        return str(days(*words, "--day", DAY, "-o", "json").json()["run"]["scheduled_at"])
+
+    assert time_of("job", "run", "load") == time_of("run", "import", "sums", "--state", "success") == TICK
+    assert time_of("job", "run", "east") == time_of("run", "show", "east") == f"{DAY}T20:00:00Z"
+    assert time_of("job", "run", "plain") == time_of("run", "show", "plain") == f"{DAY}T02:00:00Z"
+    assert "DATA" not in days("run", "list", "plain").out
+    assert days("run", "show", "load", "--day", NEXT_DAY).code == 4
+
+
+@pytest.mark.e2e
+def test_the_ticks_of_a_day_are_listed_where_one_is_needed(days: Prime) -> None:
+    several = days("job", "run", "hourly", "--day", DAY)
+    assert (several.code, f"{DAY}T06:00:00Z ({DAY} 05:00)" in several.err) == (2, True)
+    ids = [days("job", "run", "hourly", "--at", f"{DAY}T{hour}:00:00Z").out.strip() for hour in ("06", "07")]
+    assert f"{DAY} 05:00" in days("run", "list", "hourly", "--day", DAY).out
+    refused = days("run", "cancel", "hourly", "--day", DAY)
+    assert (refused.code, [one in refused.err for one in ids]) == (2, [True, True])
+
+
+@pytest.mark.parametrize(("job", "tick"), [("load", TICK), ("east", f"{DAY}T20:00:00Z"), ("plain", f"{DAY}T02:00:00Z")])
+def test_a_job_is_compiled_for_a_day_without_an_agent(job: str, tick: str, root: Path) -> None:
+    compiled = prime("job", "compile", job, "--day", DAY, "-o", "json", folder=root).json()
+    assert compiled["scheduled_at"] == tick
+    shown = prime("job", "compile", job, "--at", tick, folder=root).out
+    assert shown.startswith("window" if job == "plain" else f"data of {DAY},")
+
+
+def test_the_next_ticks_have_their_days_on_a_terminal(root: Path) -> None:
+    words = ("job", "next", "load", "--after", f"{DAY}T12:00:00Z", "--count", "1")
+    assert (prime(*words, folder=root).out, on_terminal(*words, folder=root)) == (f"{TICK}\n", f"{DAY} (tick {TICK})\n")
+
+
+@pytest.mark.parametrize(
+    ("words", "named"),
+    [
+        (f"job compile hourly --day {DAY}", "24 ticks"),
+        ("job compile load --day 2023-01-01", "no tick"),
+        ("job compile load --day 9999-12-31", ""),
+        ("job compile load --day 14.03.2024", "--day"),
+        (f"job compile load --day {DAY} --at {TICK}", "--at"),
+        (f"job compile load --day {DAY} --from {DAY} --to {NEXT_DAY}", "--from"),
+        (f"job run load --day {DAY} --at {TICK}", "--at"),
+        (f"job run jobs/load/job.yaml --day {DAY}", "--at"),
+        (f"run clear --job load --from {DAY} --day {DAY}", "--day"),
+        ("run import load --state success", "--day"),
+        (f"problems --from {NEXT_DAY} --to {DAY}", "--from"),
+        (f"repair --from {TICK}", "--from"),
+    ],
+)
+def test_a_wrong_selection_is_a_usage_error(words: str, named: str, root: Path) -> None:
+    done = prime("--host", UNUSED_URL, *words.split(), folder=root)
+    assert (done.code, named in done.err) == (2, True), done
