@@ -5,24 +5,28 @@ from __future__ import annotations
 import itertools
 import json
 import os
+import shutil
 import ssl
+import tempfile
 import time
 import uuid
 from collections.abc import Mapping, Sequence
 from datetime import date, datetime
 from http.client import HTTPException
 from pathlib import Path
-from typing import Any, Final
+from typing import IO, Any, Final
 from urllib.error import HTTPError, URLError
 from urllib.parse import quote, urlsplit
 from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
+import prime
 from prime import _values
 
 TEMPORARY: Final = (429, 502, 503, 504)
 WAIT_S: Final = 20  # of one request that waits for a run
 QUICK_S: Final = 0.5  # a task keeps its slot for a wait that ends so soon
 _LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
+_Json = dict[str, Any]
 
 
 class RequestFailed(Exception):
@@ -102,8 +106,16 @@ class Client:
     def result(self, run_id: str, *, timeout_s: float | None = None) -> Any:
         """Wait for the end of a run, and return the value of its task: a list with `for_each`, None if it is skipped.
 
-        Raises RunFailed, RequestFailed, and TimeoutError, after which the run continues.
+        The value is JSON, with texts for other types. Raises RunFailed, RequestFailed, and TimeoutError, after which
+        the run continues.
         """
+        return self._read(run_id, timeout_s, exact=False)
+
+    def value(self, run_id: str, *, timeout_s: float | None = None) -> Any:
+        """Like `result`, but return the value with its types. Its files are copied to new temporary folders."""
+        return self._read(run_id, timeout_s, exact=True)
+
+    def _read(self, run_id: str, timeout_s: float | None, *, exact: bool) -> Any:
         path = f"runs/{quote(run_id, safe='')}"
         run = self._wait(path, time.monotonic() + (float("inf") if timeout_s is None else timeout_s))
         if not run["finished_at"]:
@@ -112,8 +124,38 @@ class Client:
             return None
         if run["state"] != "success":
             raise RunFailed(f"the run {run_id} of {run['job']} is {run['state']}; see `prime run show {run_id}`", run)
-        found = self.request(f"{path}/outputs?consistent=true")["outputs"]
-        return _result(run, {one["instance"]: one["outputs"] for one in found})
+        if (task := _last_task(run)) is None:
+            return _values.decode({})
+        query = f"consistent=true&instance={quote(task['name'], safe='')}{'&brief=true' if exact else ''}"
+        found = {one["instance"]: one for one in self.request(f"{path}/outputs?{query}")["outputs"]}
+        items = [one for one in run["instances"] if one["item_of"] == task["name"] and not one["dropped"]]
+        instances = [one for one in items if one["item"] != _values.IDLE] if task["for_each"] else [task]
+        values = [self._value(run, one, found.get(one["name"]), exact=exact) for one in instances]
+        return values if task["for_each"] else values[0]
+
+    def _value(self, run: _Json, instance: _Json, found: _Json | None, *, exact: bool) -> Any:
+        """Return the value of a task or an item. found: its entry in the outputs of the run."""
+        name, lacks = instance["name"], f"the run {run['id']} of {run['job']} has no value"
+        if instance["state"] != "success":
+            return None
+        if found is None:
+            raise RunFailed(f"{lacks}: {name} was marked as successful", run)
+        about = found.get("value")
+        if about is None and "output" in found["note"]:  # some were dropped, such as one with a secret
+            raise RunFailed(f"{lacks}: {found['note']}", run)
+        if not exact and (about is None or found["outputs"]):
+            return _values.decode(found["outputs"])
+        if about is not None and about["gone"]:
+            raise RunFailed(f"{lacks}: that of {name} is gone: {about['gone']}", run)
+        if not exact:
+            raise RunFailed(f"{lacks} in JSON: that of {name} is too large or too deep; use Client.value", run)
+        with tempfile.TemporaryFile() as file:
+            self._request(f"runs/{run['id']}/value?consistent=true&instance={quote(name, safe='')}", into=file)
+            file.seek(0)
+            try:
+                return _values.decode(json.load(file)) if about is None else _values.load(file)
+            except prime.Fail as error:
+                raise RunFailed(f"the value of the run {run['id']} is not available: {error}", run) from error
 
     def _wait(self, path: str, until_s: float) -> dict[str, Any]:
         """Return a run when it has ended, or at a time. A task lends its slot meanwhile, which the run may need."""
@@ -136,13 +178,19 @@ class Client:
             method: default: POST if there is a body, else GET.
             key: the Idempotency-Key. Without one, a change that may have reached an agent is not sent again.
         """
+        return self._request(path, body, method, key)
+
+    def _request(
+        self, path: str, body: Any = None, method: str = "", key: str = "", into: IO[bytes] | None = None
+    ) -> Any:
+        """See `request`. into: gets the bytes of the response, which is no JSON."""
         method = method or ("GET" if body is None else "POST")
         data, is_safe = None if body is None else json.dumps(body).encode(), method == "GET" or bool(key)
         until_s = time.monotonic() + self._patience_s
         for number in itertools.count():
             host = self._hosts[self._current]
             try:
-                return self._send(f"{host}/api/v1/{path.lstrip('/')}", method, data, key)
+                return self._send(f"{host}/api/v1/{path.lstrip('/')}", method, data, key, into)
             except HTTPError as error:
                 failure = _refusal(error)
                 repeats = error.code in TEMPORARY and (is_safe or error.code == TEMPORARY[0])
@@ -157,7 +205,7 @@ class Client:
             time.sleep(min(0.1 * number, 5))
         raise failure
 
-    def _send(self, url: str, method: str, data: bytes | None, key: str) -> Any:
+    def _send(self, url: str, method: str, data: bytes | None, key: str, into: IO[bytes] | None) -> Any:
         request = Request(url, data, {"Content-Type": "application/json"}, method=method)  # noqa: S310  HTTP, see above
         if key:
             request.add_header("Idempotency-Key", key)
@@ -165,7 +213,13 @@ class Client:
             request.add_unredirected_header("Authorization", f"Bearer {self._token}")
         proxies = ProxyHandler({} if self._in_task or urlsplit(url).hostname in _LOOPBACK else None)
         with build_opener(proxies, HTTPSHandler(context=self._tls)).open(request, timeout=2 * WAIT_S) as response:
-            return json.loads(response.read() or "null")
+            if into is None:
+                return json.loads(response.read() or "null")
+            into.truncate(into.seek(0))
+            shutil.copyfileobj(response, into)
+            if response.length:  # reading in pieces does not notice that
+                raise ConnectionError("the response is incomplete")
+            return None
 
 
 def _lend_slot(client: Client, state: str) -> bool:
@@ -198,24 +252,11 @@ def _refusal(error: HTTPError) -> RequestFailed:
         return RequestFailed(f"HTTP {error.code} {error.reason}", error.code)
 
 
-def _result(run: dict[str, Any], outputs: dict[str, dict[str, Any]]) -> Any:
-    """Return the value of a successful run. outputs: by instance."""
-
-    def value(instance: dict[str, Any]) -> Any:
-        name = instance["name"]
-        if instance["state"] != "success":
-            return None
-        if name not in outputs and not any(attempt["state"] == "success" for attempt in instance["attempts"]):
-            raise RunFailed(f"the run {run['id']} of {run['job']} has no value: {name} was marked as successful", run)
-        return _values.decode(outputs.get(name, {}))
-
+def _last_task(run: _Json) -> _Json | None:
+    """Return the task or the step that gives the value of a run; None if it has several last steps."""
     tasks = [one for one in run["instances"] if one["type"] == "task" and not one["item_of"]]
     if not tasks:
         raise RunFailed(f"the run {run['id']} of {run['job']} has no value: it was imported", run)
     awaited = {name for one in tasks for name in one.get("after", ())}
     task, *others = (one for one in tasks if one["name"] not in awaited)
-    if others:  # several last steps
-        return _values.decode({})
-    if not task["for_each"]:
-        return value(task)
-    return [value(one) for one in run["instances"] if one["item_of"] == task["name"] and not one["dropped"]]
+    return None if others else dict(task)

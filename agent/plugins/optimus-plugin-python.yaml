@@ -11,7 +11,11 @@ programs:
   - programs/python_start.py
   - lib/prime/__init__.py
   - lib/prime/_client.py
+  - lib/prime/_encoding.py
+  - lib/prime/_logs.py
+  - lib/prime/_tables.py
   - lib/prime/_task.py
+  - lib/prime/_transfer.py
   - lib/prime/_values.py
 plugin_versions:
   default:

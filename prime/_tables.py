@@ -1,0 +1,273 @@
+"""The values of NumPy, pandas, polars and Arrow, encoded by the task's own packages.
+
+A frame of pandas is encoded column by column, because Arrow changes columns of objects, names that are no texts, the
+types of categories and the frequency of an index.
+"""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Callable
+from datetime import timedelta, timezone
+from importlib import import_module
+from typing import Any, Final
+
+import prime
+from prime._encoding import Decoder, Encoder, Tag, Unsupported, name_of
+from prime._values import dumps
+
+COLUMNS_MAX: Final = 100  # in a description
+TEXT_MAX: Final = 100
+_SAFE_ARROW: Final = (14, 0, 1)  # earlier releases unpickle a part of what they read
+
+
+def details(value: Any) -> dict[str, Any]:
+    """Return the shape and the columns of a value, for its description."""
+    package, name = name_of(type(value)).split(".", 1)
+    columns = []
+    if name == "DataFrame":
+        columns = [*zip(value.columns, value.dtypes, strict=True)]
+    elif package == "pyarrow" and name in ("Table", "RecordBatch"):
+        columns = [(field.name, field.type) for field in value.schema]
+    shape = getattr(value, "shape", ()) or ([len(value)] if package == "pyarrow" else [])
+    listed = [{"name": _shown(name), "type": _shown(kind)} for name, kind in columns[:COLUMNS_MAX]]
+    return ({"shape": [*map(int, shape)]} if shape else {}) | ({"columns": listed} if listed else {})
+
+
+def _shown(value: object) -> str:
+    return str(value)[:TEXT_MAX].encode(errors="replace").decode()
+
+
+def encode(encoder: Encoder, value: Any) -> Tag | None:
+    """Return the tree of a value; None if its type is unknown. Raises Unsupported."""
+    package = type(value).__module__.partition(".")[0]
+    try:
+        tag = _ENCODERS[package](encoder, import_module(package), value)
+    except ImportError:
+        raise Unsupported(
+            f"has a {name_of(type(value))}, which needs pyarrow; add that to the job's packages"
+        ) from None
+    if tag is not None and "v" not in tag:
+        tag["v"] = f"{name_of(type(value))} of {' x '.join(map(str, details(value).get('shape', [1])))}"
+    return tag
+
+
+def decode(decoder: Decoder, tag: Tag) -> Any:
+    """Return the value of a tree."""
+    return _DECODERS[tag["$"]](decoder, import_module(tag["$"].partition(".")[0]), tag)
+
+
+# -- NumPy -------------------------------------------------------------------------------------------------------------
+
+
+def _of_numpy(encoder: Encoder, numpy: Any, value: Any) -> Tag | None:
+    if type(value) is numpy.ndarray:
+        return {"$": "numpy.ndarray", "at": _npy(encoder, value)}
+    if not isinstance(value, numpy.generic):
+        return None
+    if type(value.item()) in (bool, int, float) and value.dtype.kind in "biuf":
+        return {"$": "numpy.number", "v": encoder.encode(value.item()), "type": value.dtype.char}
+    return {"$": "numpy.scalar", "v": encoder.encode(str(value)), "at": _npy(encoder, numpy.asarray(value))}
+
+
+def _npy(encoder: Encoder, array: Any) -> list[int]:
+    if array.dtype.hasobject:
+        raise Unsupported("has a NumPy array of objects; return its tolist()")
+    import_module("numpy").save(buffer := io.BytesIO(), array, allow_pickle=False)
+    return encoder.add(buffer.getbuffer())
+
+
+def _array(decoder: Decoder, at: list[int]) -> Any:
+    return import_module("numpy").load(io.BytesIO(decoder.read(at)), allow_pickle=False)
+
+
+# -- Arrow and polars --------------------------------------------------------------------------------------------------
+
+
+def _of_arrow(encoder: Encoder, arrow: Any, value: Any) -> Tag | None:
+    for kind in ("Table", "RecordBatch", "ChunkedArray", "Array"):
+        if isinstance(value, getattr(arrow, kind)):
+            return {"$": f"pyarrow.{kind}", "at": _ipc(encoder, value)}
+    return None
+
+
+def _ipc(encoder: Encoder, value: Any) -> list[int]:
+    arrow = import_module("pyarrow")
+    if isinstance(value, arrow.Array | arrow.ChunkedArray):
+        value = (arrow.record_batch if isinstance(value, arrow.Array) else arrow.table)([value], names=[""])
+    with arrow.ipc.new_stream(buffer := io.BytesIO(), value.schema) as writer:
+        writer.write(value)
+    return encoder.add(buffer.getbuffer())
+
+
+def _stream(decoder: Decoder, at: list[int]) -> Any:
+    arrow = import_module("pyarrow")
+    if tuple(map(int, arrow.__version__.split(".")[:3])) < _SAFE_ARROW:
+        raise prime.Fail(f"expected pyarrow 14.0.1 or later, which reads data safely, got {arrow.__version__}")
+    return arrow.ipc.open_stream(decoder.read(at))
+
+
+def _of_polars(encoder: Encoder, polars: Any, value: Any) -> Tag | None:
+    if type(value) is polars.LazyFrame:
+        raise Unsupported("has a polars.LazyFrame, which is a query; return its collect()")
+    if type(value) not in (polars.DataFrame, polars.Series):
+        return None
+    frame = value.to_frame() if type(value) is polars.Series else value
+    if polars.Object in frame.dtypes:
+        raise Unsupported("has a column of polars with objects; convert it")
+    frame.write_ipc_stream(buffer := io.BytesIO())
+    return {"$": name_of(type(value)), "at": encoder.add(buffer.getbuffer())}
+
+
+def _polars_frame(decoder: Decoder, polars: Any, tag: Tag) -> Any:
+    return polars.read_ipc_stream(io.BytesIO(decoder.read(tag["at"])))
+
+
+# -- pandas ------------------------------------------------------------------------------------------------------------
+
+
+def _of_pandas(encoder: Encoder, pandas: Any, value: Any) -> Tag | None:
+    kind = type(value)
+    if value is pandas.NA or value is pandas.NaT:
+        return {"$": "pandas.NA" if value is pandas.NA else "pandas.NaT", "v": None}
+    if kind is pandas.DataFrame:
+        columns = [_column(encoder, pandas, column) for _name, column in value.items()]
+        inner = {"columns": columns, "names": _index(encoder, pandas, value.columns)}
+    elif kind is pandas.Series:
+        inner = {"column": _column(encoder, pandas, value), "name": encoder.encode(value.name)}
+    elif isinstance(value, pandas.Index):
+        return {"$": "pandas.Index", "index": _index(encoder, pandas, value)}
+    elif kind in (pandas.Timestamp, pandas.Timedelta, pandas.Period, pandas.Interval):
+        text = value.isoformat() if kind is pandas.Timestamp else str(value)
+        return {"$": "pandas.scalar", "v": text, "column": _column(encoder, pandas, pandas.Series([value]))}
+    else:
+        return None
+    index, attributes = _index(encoder, pandas, value.index), encoder.encode(dict(value.attrs))
+    return {"$": name_of(kind), **inner, "index": index, "attrs": attributes}
+
+
+def _column(encoder: Encoder, pandas: Any, column: Any) -> Tag:
+    """Return the tree of the values of a series or an index."""
+    kind, values = column.dtype, column.array
+    if isinstance(kind, import_module("numpy").dtype):
+        if kind.hasobject:  # in the data, so that the tree stays small
+            return {"objects": encoder.add(dumps(encoder.encode(column.tolist())))}
+        return {"npy": _npy(encoder, column.to_numpy())}
+    if isinstance(kind, pandas.CategoricalDtype):
+        categories = _index(encoder, pandas, kind.categories)
+        return {"codes": _npy(encoder, values.codes), "categories": categories, "ordered": bool(kind.ordered)}
+    if isinstance(kind, pandas.DatetimeTZDtype):
+        return {"npy": _npy(encoder, values.tz_convert(None).to_numpy()), "zone": _zone(kind.tz)}
+    if isinstance(kind, pandas.StringDtype):
+        strings = {"storage": kind.storage, "nan": kind.na_value is not pandas.NA}
+        if kind.storage == "python":
+            return {"objects": encoder.add(dumps(encoder.encode(values.tolist()))), "strings": strings}
+        return {"arrow": _ipc(encoder, values.__arrow_array__()), "strings": strings}
+    if not hasattr(kind, "__from_arrow__"):
+        raise Unsupported(f"has a column of the type {kind}, which prime cannot encode; convert it")
+    name = "" if isinstance(kind, pandas.ArrowDtype) else str(kind)
+    return {"arrow": _ipc(encoder, values.__arrow_array__()), "type": name}
+
+
+def _zone(zone: Any) -> str | float:
+    """Return the name of a zone, or its offset in seconds."""
+    if name := getattr(zone, "key", None) or getattr(zone, "zone", None):
+        return str(name)
+    if (offset := zone.utcoffset(None)) is None:
+        raise Unsupported(f"has times with a {type(zone).__name__}; convert them to a zone of zoneinfo")
+    return float(offset.total_seconds())
+
+
+def _index(encoder: Encoder, pandas: Any, index: Any) -> Tag:
+    tag: Tag = {"names": encoder.encode([*index.names])}
+    if isinstance(index, pandas.RangeIndex):
+        return tag | {"range": [index.start, index.stop, index.step]}
+    if isinstance(index, pandas.MultiIndex):
+        levels = [_index(encoder, pandas, level) for level in index.levels]
+        return tag | {"levels": levels, "codes": [_npy(encoder, codes) for codes in index.codes]}
+    if isinstance(index, pandas.DatetimeIndex | pandas.TimedeltaIndex) and index.freq is not None:
+        if _has_name(pandas, index.freq):
+            tag["freq"] = index.freqstr
+        else:
+            encoder.warnings[f"an index arrives without its frequency {type(index.freq).__name__}"] = None
+    return tag | {"column": _column(encoder, pandas, index)}
+
+
+def _has_name(pandas: Any, frequency: Any) -> bool:
+    try:
+        return bool(pandas.tseries.frequencies.to_offset(frequency.freqstr) == frequency)
+    except ValueError:
+        return False
+
+
+def _values(decoder: Decoder, pandas: Any, tag: Tag) -> Any:
+    """Return the array of `_column`."""
+    if "codes" in tag:
+        categories = _pandas_index(decoder, pandas, tag["categories"])
+        return pandas.Categorical.from_codes(_array(decoder, tag["codes"]), categories, tag["ordered"])
+    if "npy" in tag:
+        values, zone = _array(decoder, tag["npy"]), tag.get("zone")
+        if zone is None:
+            return values
+        zone = zone if isinstance(zone, str) else timezone(timedelta(seconds=zone))
+        return pandas.DatetimeIndex(values).tz_localize("UTC").tz_convert(zone).array
+    numpy, kind = import_module("numpy"), None
+    if strings := tag.get("strings"):
+        kind = pandas.StringDtype(strings["storage"], **({"na_value": numpy.nan} if strings["nan"] else {}))
+    if "objects" in tag:
+        values = numpy.fromiter(decoder.read_tree(tag["objects"]), object)
+        return values if kind is None else pandas.array(values, dtype=kind)
+    values = _stream(decoder, tag["arrow"]).read_all().column(0)
+    if kind is None:
+        kind = pandas.api.types.pandas_dtype(tag["type"]) if tag["type"] else pandas.ArrowDtype(values.type)
+    return kind.__from_arrow__(values).copy()  # Arrow's buffers are read-only
+
+
+def _pandas_index(decoder: Decoder, pandas: Any, tag: Tag) -> Any:
+    names = decoder.decode(tag["names"])
+    if "range" in tag:
+        return pandas.RangeIndex(*tag["range"], name=names[0])
+    if "levels" in tag:
+        levels = [_pandas_index(decoder, pandas, level) for level in tag["levels"]]
+        return pandas.MultiIndex(levels, [_array(decoder, at) for at in tag["codes"]], names=names)
+    values = _values(decoder, pandas, tag["column"])
+    index = pandas.Index(values, dtype=values.dtype, name=names[0], tupleize_cols=False)
+    return type(index)(index, freq=tag["freq"]) if "freq" in tag else index
+
+
+def _series(decoder: Decoder, pandas: Any, column: Tag) -> Any:
+    values = _values(decoder, pandas, column)
+    return pandas.Series(values, dtype=values.dtype, copy=False)  # the type keeps pandas from inferring another
+
+
+def _pandas_table(decoder: Decoder, pandas: Any, tag: Tag) -> Any:
+    index = _pandas_index(decoder, pandas, tag["index"])
+    if "column" in tag:
+        table = _series(decoder, pandas, tag["column"])
+        table.name = decoder.decode(tag["name"])
+    else:
+        columns = {number: _series(decoder, pandas, column) for number, column in enumerate(tag["columns"])}
+        table = pandas.DataFrame(columns, index=pandas.RangeIndex(len(index)))
+        table.columns = _pandas_index(decoder, pandas, tag["names"])
+    table.index, table.attrs = index, decoder.decode(tag["attrs"])
+    return table
+
+
+_ENCODERS: Final = {"numpy": _of_numpy, "pandas": _of_pandas, "polars": _of_polars, "pyarrow": _of_arrow}
+_DECODERS: Final[dict[str, Callable[[Decoder, Any, Tag], Any]]] = {
+    "numpy.ndarray": lambda decoder, _, tag: _array(decoder, tag["at"]),
+    "numpy.scalar": lambda decoder, _, tag: _array(decoder, tag["at"])[()],
+    "numpy.number": lambda decoder, numpy, tag: numpy.dtype(tag["type"]).type(decoder.decode(tag["v"])),
+    "pyarrow.Table": lambda decoder, _, tag: _stream(decoder, tag["at"]).read_all(),
+    "pyarrow.RecordBatch": lambda decoder, _, tag: _stream(decoder, tag["at"]).read_next_batch(),
+    "pyarrow.ChunkedArray": lambda decoder, _, tag: _stream(decoder, tag["at"]).read_all().column(0),
+    "pyarrow.Array": lambda decoder, _, tag: _stream(decoder, tag["at"]).read_next_batch().column(0),
+    "polars.DataFrame": _polars_frame,
+    "polars.Series": lambda decoder, polars, tag: _polars_frame(decoder, polars, tag).to_series(),
+    "pandas.DataFrame": _pandas_table,
+    "pandas.Series": _pandas_table,
+    "pandas.Index": lambda decoder, pandas, tag: _pandas_index(decoder, pandas, tag["index"]),
+    "pandas.scalar": lambda decoder, pandas, tag: _series(decoder, pandas, tag["column"]).iloc[0],
+    "pandas.NA": lambda _, pandas, _tag: pandas.NA,
+    "pandas.NaT": lambda _, pandas, _tag: pandas.NaT,
+}

@@ -1,0 +1,185 @@
+"""The ways of a value that is no small file in `out/`: to a `store`, out of a pod, and split into items."""
+
+from __future__ import annotations
+
+import json
+import os
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from importlib import import_module
+from pathlib import Path
+from typing import IO, Any, Final
+
+import prime
+from prime import _values
+from prime._values import BASE64, BYTES_MAX, IDLE, Packed
+
+VALUE_BYTES_MAX: Final = 256 * 1024 * 1024  # as in `agent/util/value_file.py`
+ITEMS_BYTES_MAX: Final = 64 * 1024  # as in `agent/jobspec/jobspec.py`
+LABEL_MAX: Final = 60
+ALWAYS_FITS_BYTES: Final = 1000  # the message of a pod shrinks with each container that is added to it
+UPLOAD_S: Final = 120.0  # an agent that restarts is back by then
+
+
+def leave(folder: Path, packed: Packed) -> Packed:
+    """Leave a value for the agent, and return what it gets. Raises OSError."""
+    if packed.size > BYTES_MAX and (store := os.environ.get("PRIME_STORE")):
+        packed = _stored(packed, store)
+    elif packed.size > VALUE_BYTES_MAX:
+        cure = 'give the job a store, such as store="s3://bucket/team"'
+        packed = packed.gone(f"it has {packed.size} bytes, and agents keep at most {VALUE_BYTES_MAX}; {cure}")
+    if room := os.environ.get("PRIME_VALUE_ROOM"):
+        return _out_of_pod(folder / "out" / "outputs.json", packed, int(room))
+    _values.save(folder / "out" / "value", packed)
+    return packed
+
+
+# -- stores ------------------------------------------------------------------------------------------------------------
+
+
+def _open(url: str, mode: str) -> Any:
+    if "::" in url:  # a value must not choose file systems that interpret what they read
+        raise ValueError("expected a URL without `::`")
+    system, path = import_module("fsspec").core.url_to_fs(url)
+    if mode == "wb" and url.partition("://")[0] in ("file", "local", "sftp", "ssh", url):  # these have folders
+        system.makedirs(path.rpartition("/")[0], exist_ok=True)
+    return system.open(path, mode)
+
+
+def _stored(packed: Packed, store: str) -> Packed:
+    """Write a value to a store, and return the reference to it."""
+    from hashlib import sha256
+
+    url, digest = f"{store.rstrip('/')}/{os.environ['PRIME_RUN_ID']}/{os.urandom(8).hex()}.prime", sha256()
+    try:
+        with _open(url, "wb") as file:
+            for piece in packed:
+                digest.update(piece)
+                file.write(piece)
+    except ImportError as error:
+        return packed.gone(f"its store needs a package ({error}); add fsspec and its driver to the job's packages")
+    except Exception as error:  # each file system has its own
+        return packed.gone(f"it cannot be written to its store: {type(error).__name__}: {error}"[:500])
+    header = {**packed.header, "url": url, "size": packed.size, "hash": digest.hexdigest()}
+    return Packed(header, packed.tree if len(packed.tree) <= BYTES_MAX else b"")
+
+
+@contextmanager
+def downloaded(header: dict[str, Any], folder: Path | None) -> Iterator[IO[bytes]]:
+    """Yield a checked copy of a value in a store. Raises prime.Fail, and the errors of the file system."""
+    import tempfile
+    from hashlib import sha256
+
+    from prime._encoding import pieces
+
+    url, digest, cure = header["url"], sha256(), "run its producer again"
+    with tempfile.TemporaryFile(dir=folder) as copy:
+        try:
+            with _open(url, "rb") as file:
+                file.seek(header.get("offset", 0))
+                for piece in pieces(file, header["size"]):
+                    digest.update(piece)
+                    copy.write(piece)
+        except ImportError as error:
+            cure = "add fsspec and its driver to the packages of this job"
+            raise prime.Fail(f"it is in {url}, which needs a package ({error}); {cure}") from None
+        except FileNotFoundError:
+            raise prime.Fail(f"it is gone from its store, which has no {url}; {cure}") from None
+        except EOFError:
+            raise prime.Fail(f"{url} is incomplete; {cure}") from None
+        if not digest.hexdigest().startswith(header["hash"]):
+            raise prime.Fail(f"{url} has changed since it was written; {cure}")
+        copy.seek(0)
+        yield copy
+
+
+# -- pods --------------------------------------------------------------------------------------------------------------
+
+
+def _out_of_pod(message: Path, packed: Packed, room: int) -> Packed:
+    """Return a value in the termination message of a pod if it fits into its `room`, else send it to the agent."""
+    if (data := _message(packed, room)) is None:
+        failure = _upload(packed)
+        # The agent prefers what it has received. Only one that has adopted the pod reads this cause.
+        cause = failure or "its pod has sent it to an agent that was lost then"
+        data = Packed({"about": {"type": packed.header["about"]["type"]}, "gone": cause}).head
+        packed = packed.gone(failure) if failure else packed
+    message.write_bytes(data)
+    return packed
+
+
+def _message(packed: Packed, room: int) -> bytes | None:
+    """Return a value as a text of at most `room` bytes. JSON goes without its description if that might not fit."""
+    from base64 import b64encode
+
+    if packed.size > ALWAYS_FITS_BYTES and packed.header.keys() == {"about", "tree"} and len(packed.tree) <= room:
+        try:
+            if len(data := _values.encode(json.loads(packed.tree))) <= room:
+                return data
+        except ValueError:  # outputs have narrower limits than values
+            pass
+    if packed.size > room:
+        return None
+    data = BASE64 + b64encode(b"".join(packed)) if packed.parts else b"".join(packed)
+    return data if len(data) <= room else None
+
+
+def _upload(packed: Packed) -> str:
+    """Send a value to the callback listener of the agent. Return why that has failed, or ""."""
+    from http.client import HTTPConnection, HTTPException
+    from urllib.parse import urlsplit
+
+    too_large = f"it has {packed.size} bytes, more than a pod can return by itself"
+    if not (url := urlsplit(os.environ.get("OPTIMUS_HOST", ""))).netloc:
+        return f"{too_large}; start the agents with --kubernetes-callback-host"
+    until_s = time.monotonic() + UPLOAD_S
+    while True:
+        connection = HTTPConnection(url.netloc, timeout=UPLOAD_S / 4)
+        try:
+            connection.request("PUT", f"{url.path}/value", iter(packed), {"Content-Length": str(packed.size)})
+            response = connection.getresponse()
+            if response.status < 300:
+                return ""
+            failure = f"HTTP {response.status} {response.reason}"
+            until_s = until_s if response.status >= 500 else 0
+        except (OSError, HTTPException) as error:
+            failure = str(error)
+        finally:
+            connection.close()
+        if time.monotonic() > until_s:
+            return f"{too_large}, and the pod cannot send it to its agent ({failure}); let pods reach {url.hostname}"
+        time.sleep(2)
+
+
+# -- items -------------------------------------------------------------------------------------------------------------
+
+
+def pack_items(values: Sequence[object]) -> Packed:
+    """Return a value whose data has each element as a value of its own, and whose tree lists the items."""
+    from hashlib import sha256
+
+    about, items, parts, sizes = {"type": "items", "length": len(values)}, [], list[Any](), []
+    for position, value in enumerate(values):
+        packed, digest = _values.pack(value), sha256()
+        if "gone" in packed.header:
+            return Packed({"about": about, "gone": packed.header["gone"]})
+        for piece in packed:
+            digest.update(piece)
+        item = {"position": position, "label": "", "hash": digest.hexdigest()[:12]}
+        room = min(LABEL_MAX, ITEMS_BYTES_MAX // len(values) - len(_values.dumps(item)))
+        items.append(item | {"label": _label(packed, room)})
+        parts += [packed.head, packed.tree, *packed.parts]
+        sizes.append(packed.size)
+    return Packed({"about": about, "items": sizes}, _values.dumps(items or [IDLE]), parts)
+
+
+def _label(packed: Packed, room: int) -> str:
+    """Return a short text for people by which an element is known. room: for its JSON."""
+    from prime._encoding import as_text, shown
+
+    tree = json.loads(packed.tree)
+    text = " ".join(as_text(shown(tree) if packed.header.get("tagged") else tree)[: 4 * room].split())[:room]
+    while len(_values.dumps(text)) - len('""') > room:
+        text = text[:-1]
+    return text
