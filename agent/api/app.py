@@ -33,6 +33,7 @@ from agent.api.routes import (
     tables,
     tests,
     tick_records,
+    values,
     webhooks,
 )
 from agent.api.routes import problems as problem_routes
@@ -166,6 +167,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     *tick_records.ROUTES,
     *tables.ROUTES,
     *runs.ROUTES,
+    *values.ROUTES,
     *webhooks.ROUTES,
     *run_plans.ROUTES,
     *pipelines.ROUTES,

@@ -10,13 +10,13 @@ import asyncio
 from contextvars import ContextVar
 from dataclasses import replace
 from datetime import datetime
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final, Literal, NoReturn
 
 import msgspec
 from aiohttp import web
 
 from agent.api import views
-from agent.api.routes import runs
+from agent.api.routes import runs, values
 from agent.api.schemas import run_schema as r
 from agent.api.schemas import schema as s
 from agent.api.server import auth, problems, sse
@@ -47,13 +47,14 @@ from agent.util.pacing import in_slices
 from agent.util.shares import Shares
 from agent.util.text import listed
 from agent.util.timestamps import milliseconds, moment
+from agent.worker.worker import Worker
 
 NO_ATTEMPT: Final = "no attempt on this agent has this capability"
 SLOT_WAIT_S: Final = 20.0  # of one request for a slot
 _TASK: Final = "task:"  # before the name of such a caller
 _EVER: Final = 2**62  # milliseconds
 _OWN: Final[ContextVar[Run]] = ContextVar("own run")
-_PUBLIC: Final = {route.name: route for route in runs.ROUTES}
+_PUBLIC: Final = {route.name: route for route in (*runs.ROUTES, *values.ROUTES)}
 
 
 class StartBody(s.Request, frozen=True):
@@ -154,8 +155,13 @@ async def _catch_up(request: web.Request) -> None:
 def _own_run(request: web.Request) -> Run:
     """Return the run of the attempt that has sent a request. Raises Refusal."""
     worker = context_of(request).worker
-    if (run := worker.run_of(request.match_info["capability"])) is not None:
-        return run
+    if (run := worker.run_of(request.match_info["capability"])) is None:
+        refuse_unknown(worker)
+    return run
+
+
+def refuse_unknown(worker: Worker) -> NoReturn:
+    """Raise the Refusal for a capability that a worker does not know."""
     if not worker.knows_capabilities:
         raise Refusal("joining", "the agent is still looking for its attempts; try again", 503, retry_after_s=1)
     raise Refusal("forbidden", NO_ATTEMPT, 403)
@@ -234,8 +240,8 @@ async def _list(request: web.Request, asked: r.RunsQuery) -> r.RunsAnswer:
         raise Refusal("invalid", "query: a task cannot list runs by id or replay", 400)
     async with request.app[runs.LISTS].place(auth.caller(request).principal):
         like = replace(runs.run_filter(asked), project=own.project, namespace=own.namespace)
-        page = await context.service.queries.page(like, asked.limit, asked.cursor)
-    found = [views.run(run) async for run in in_slices(page.runs)]
+        page = await runs.page_of_runs(context.service, like, asked)
+    found = await views.runs(context, page.runs)
     incomplete = bool(context.service.context.replica.history.gaps)
     return r.RunsAnswer(runs=found, next_cursor=page.next_cursor, meta=views.meta(context), incomplete=incomplete)
 
@@ -290,7 +296,7 @@ async def _slot(request: web.Request, sent: SlotBody) -> SlotAnswer:
 
 
 ROUTES: Final = (
-    *(_PUBLIC[name] for name in ("showRun", "waitForRun", "runOutputs")),
+    *(_PUBLIC[name] for name in ("showRun", "waitForRun", "runOutputs", "runValue")),
     replace(_PUBLIC["listRuns"], handler=_list),
     replace(_PUBLIC["submitRun"], handler=_start, body_bytes_max=BODY_BYTES_MAX),
     Route(

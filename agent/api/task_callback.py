@@ -1,8 +1,8 @@
 """The callback listener on the container network: older images fetch their environment and files from it.
 
-It serves three paths, and only to attempts that run on this agent. An attempt authenticates with its capability: in
-the path (OPTIMUS_HOST ends with it), as a bearer token, or in the header `Prime-Capability`. Responses contain real
-secrets. The third path is for pods: they fetch `in/` from it if that is too large for Kubernetes objects.
+It serves only attempts that run on this agent. An attempt authenticates with its capability: in the path (OPTIMUS_HOST
+ends with it), as a bearer token, or in the header `Prime-Capability`. Responses contain real secrets. Pods fetch `in/`
+from it if that is too large for Kubernetes objects, and send it the values of functions.
 `task_api.py` adds the routes for jobs with `api: true`.
 """
 
@@ -27,7 +27,9 @@ from agent.errors import Refusal
 from agent.jobspec.errors import SpecError
 from agent.security.keyring import SecretError
 from agent.util.shares import Shares
+from agent.util.value_file import PIECE_BYTES, VALUE_BYTES_MAX
 from agent.worker.preparation import CallbackPayload
+from agent.worker.value_delivery import receive_value
 
 log = logging.getLogger(__name__)
 
@@ -80,6 +82,7 @@ def build_callback_app(context: ApiContext) -> web.Application:
             app.router.add_post(f"{prefix}{base}/run_input", _run_input)
             app.router.add_post(f"{prefix}{base}/instance", _instance)
     app.router.add_get("/{capability}/files", _files_packed)
+    app.router.add_put("/{capability}/value", _value)
     task_api.add_to(app)
     return app
 
@@ -118,6 +121,20 @@ async def _files_packed(request: web.Request) -> web.StreamResponse:
     while piece := await asyncio.to_thread(next, pieces, b""):
         await response.write(piece)
     return response
+
+
+async def _value(request: web.Request) -> web.Response:
+    """Write the value of a pod's function to `out/` of its attempt."""
+    worker, capability = request.app[CONTEXT].worker, _capability(request)
+    if (folder := worker.pod_folder(capability)) is None:
+        task_api.refuse_unknown(worker)
+    if not 0 < (size := request.content_length or 0) <= VALUE_BYTES_MAX or "Content-Encoding" in request.headers:
+        raise Refusal("too_large", f"expected a plain body with a Content-Length of at most {VALUE_BYTES_MAX}", 413)
+    try:
+        await receive_value(request.content.iter_chunked(PIECE_BYTES), size, folder, worker.values)
+    except OSError as error:
+        raise Refusal("disk_full", f"the agent cannot store the value: {error.strerror or error}", 507) from error
+    return web.Response(status=204)
 
 
 def _files(payload: CallbackPayload) -> tuple[dict[str, str], dict[str, str]]:

@@ -248,6 +248,10 @@ class CodeBody(TypedDict):
     verifier: str
     iss: NotRequired[str]
 
+class ColumnView(TypedDict, closed=True):
+    name: str
+    type: str
+
 class CreatedTestView(TypedDict, closed=True):
     project: str
     dir: str | None
@@ -505,6 +509,10 @@ class GridRunView(TypedDict, closed=True):
 
 class HandshakeView(TypedDict, closed=True):
     challenge: str
+
+class InputsAnswer(TypedDict, closed=True):
+    files: dict[str, str]
+    values: list[SourceView]
 
 class InstanceView(TypedDict, closed=True):
     name: str
@@ -837,6 +845,7 @@ class OutputsView(TypedDict, closed=True):
     attempt: int
     outputs: dict[str, Any]
     note: str
+    value: ValueView | None
 
 class OverviewAnswer(TypedDict, closed=True):
     counts: dict[str, int]
@@ -1460,6 +1469,11 @@ class SessionsAnswer(TypedDict, closed=True):
     sessions: list[SessionView]
     total: int
 
+class SourceView(TypedDict, closed=True):
+    run: str
+    instance: str
+    position: int | None
+
 class SpecFile(TypedDict):
     path: str
     yaml: str
@@ -1677,6 +1691,16 @@ class UnsentView(TypedDict, closed=True):
     endpoint: str
     instance: str | None
 
+class ValueView(TypedDict, closed=True):
+    type: str
+    size: int
+    length: int | None
+    shape: list[int] | None
+    columns: list[ColumnView]
+    place: Literal["", "agents", "run", "store"]
+    url: str
+    gone: str
+
 class WindowBody(TypedDict):
     start: str
     end: str
@@ -1858,12 +1882,6 @@ class RunAssetsQuery(TypedDict):
     instance: NotRequired[str | None]
     attempt: NotRequired[int | None]
 
-class RunOutputsQuery(TypedDict):
-    min_index: NotRequired[int | None]
-    consistent: NotRequired[bool | None]
-    instance: NotRequired[str | None]
-    attempt: NotRequired[int | None]
-
 class ExplainRunQuery(TypedDict):
     min_index: NotRequired[int | None]
     consistent: NotRequired[bool | None]
@@ -1877,6 +1895,25 @@ class DiffRunQuery(TypedDict):
 class CompareRunSpecQuery(TypedDict):
     min_index: NotRequired[int | None]
     consistent: NotRequired[bool | None]
+
+class RunOutputsQuery(TypedDict):
+    min_index: NotRequired[int | None]
+    consistent: NotRequired[bool | None]
+    instance: NotRequired[str | None]
+    attempt: NotRequired[int | None]
+    brief: NotRequired[bool | None]
+
+class RunValueQuery(TypedDict):
+    min_index: NotRequired[int | None]
+    consistent: NotRequired[bool | None]
+    instance: NotRequired[str | None]
+    position: NotRequired[int | None]
+
+class RunInputsQuery(TypedDict):
+    min_index: NotRequired[int | None]
+    consistent: NotRequired[bool | None]
+    instance: NotRequired[str | None]
+    values: NotRequired[str | None]
 
 class ShowPipelineQuery(TypedDict):
     min_index: NotRequired[int | None]
@@ -2076,13 +2113,15 @@ class Client(client.Client):
     @overload
     def get(self, path: tuple[Literal["runs"], str, Literal["assets"]], **query: Unpack[RunAssetsQuery]) -> AssetsAnswer: ...
     @overload
-    def get(self, path: tuple[Literal["runs"], str, Literal["outputs"]], **query: Unpack[RunOutputsQuery]) -> OutputsAnswer: ...
-    @overload
     def get(self, path: tuple[Literal["runs"], str, Literal["explain"]], **query: Unpack[ExplainRunQuery]) -> ExplainAnswer: ...
     @overload
     def get(self, path: tuple[Literal["runs"], str, Literal["diff"]], **query: Unpack[DiffRunQuery]) -> DiffAnswer: ...
     @overload
     def get(self, path: tuple[Literal["runs"], str, Literal["spec"]], **query: Unpack[CompareRunSpecQuery]) -> RunSpecAnswer: ...
+    @overload
+    def get(self, path: tuple[Literal["runs"], str, Literal["outputs"]], **query: Unpack[RunOutputsQuery]) -> OutputsAnswer: ...
+    @overload
+    def get(self, path: tuple[Literal["runs"], str, Literal["inputs"]], **query: Unpack[RunInputsQuery]) -> InputsAnswer: ...
     @overload
     def get(self, path: tuple[Literal["pipelines"], str], **query: Unpack[ShowPipelineQuery]) -> PipelineAnswer: ...
     @overload
@@ -2249,6 +2288,8 @@ class Client(client.Client):
     def poll(self, path: tuple[Literal["replays"], str, Literal["wait"]], timeout_s: int) -> ReplayAnswer: ...
     @overload
     def poll(self, path: tuple[Literal["repairs"], str, Literal["wait"]], timeout_s: int) -> RepairAnswer: ...
+    @overload
+    def text(self, path: tuple[Literal["runs"], str, Literal["value"]], **query: Unpack[RunValueQuery]) -> Iterator[bytes]: ...
     @overload
     def text(self, path: tuple[Literal["runs"], str, Literal["instances"], str, Literal["logs"]], **query: Unpack[InstanceLogsQuery]) -> Iterator[bytes]: ...
     @overload

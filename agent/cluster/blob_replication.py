@@ -10,7 +10,6 @@ import asyncio
 import hashlib
 import logging
 import os
-import time
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -21,6 +20,7 @@ from agent.errors import Refusal
 from agent.replication.replica import Replica
 from agent.store.blobs import BLOB_BYTES_MAX, BlobStore
 from agent.store.errors import BlobDamaged, BlobError, BlobMissing, is_full
+from agent.util.clock import loop_time
 from agent.util.notify import Notify
 from agent.util.pacing import in_batches
 from consensus.configuration import Configuration
@@ -97,7 +97,7 @@ class BlobReplication:
         requests = {asyncio.create_task(self._request_hold(other, digests)) for other in sorted(others - {node})}
         try:
             async with asyncio.timeout(SPREAD_S * -(-len(digests) // NAMES_MAX)):
-                while requests and not _majority(config, holders):
+                while requests and not is_majority(config, holders):
                     done, requests = await asyncio.wait(requests, return_when=asyncio.FIRST_COMPLETED)
                     holders |= {task.result() for task in done} - {0}
         except TimeoutError:
@@ -107,7 +107,7 @@ class BlobReplication:
         finally:
             for task in requests:
                 task.cancel()
-        if not _majority(config, holders):
+        if not is_majority(config, holders):
             text = "too few agents are reachable to store the data; nothing was changed"
             raise Refusal("no_majority", text, 503, retry_after_s=1)
         self._note_held(digests, frozenset(holders))
@@ -119,16 +119,16 @@ class BlobReplication:
         only together with those that it references.
         """
         confirmations = [self._held.get(digest) for digest in digests]
-        now_s = time.monotonic()
+        now_s = loop_time()
         fresh = [
             confirmation[1]
             for confirmation in confirmations
             if confirmation is not None and now_s - confirmation[0] < HELD_S
         ]
-        return len(fresh) == len(digests) and _majority(config, frozenset.intersection(*fresh))
+        return len(fresh) == len(digests) and is_majority(config, frozenset.intersection(*fresh))
 
     def _note_held(self, digests: Sequence[str], holders: frozenset[int]) -> None:
-        now_s = time.monotonic()
+        now_s = loop_time()
         for digest in digests:
             self._held.pop(digest, None)
             self._held[digest] = (now_s, holders)
@@ -313,7 +313,8 @@ class BlobReplication:
         return await asyncio.to_thread(lambda: list(self._references_in(kind, data)))
 
 
-def _majority(config: Configuration, holders: Collection[int]) -> bool:
+def is_majority(config: Configuration, holders: Collection[int]) -> bool:
+    """Return whether some nodes are a majority of the voters."""
     return all(
         2 * sum(node in holders for node in half) > len(half)
         for half in (config.voters.incoming, config.voters.outgoing)

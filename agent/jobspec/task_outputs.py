@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Collection, Iterator, Mapping
-from typing import Final
+from itertools import chain
+from typing import Final, TypeGuard
 
 import msgspec
+
+from agent.util.value_file import body_of, header_of
 
 OUTPUTS_BYTES_MAX: Final = 1024 * 1024  # per file, and for all outputs of an attempt
 DEPTH_MAX: Final = 32  # of nested lists and maps; templates print no deeper than `gofmt.DEPTH_MAX`
@@ -15,7 +18,7 @@ RETURN_KEY: Final = "return_value"  # Airflow's name for the return value of a t
 SHORT_SECRET: Final = 4
 """Characters. A shorter secret counts only as a whole value, because other values contain it by chance."""
 
-_encoder: Final = msgspec.json.Encoder(order="deterministic")
+_encoder: Final = msgspec.json.Encoder()
 
 
 class OutputsRefused(ValueError):
@@ -59,28 +62,30 @@ def _parse(data: bytes) -> object:
 
 def value_problem(value: object) -> str | None:
     """Return why templates cannot read a value from JSON; None = they can."""
-    for part, depth in _walk(value):
-        if depth > DEPTH_MAX and isinstance(part, dict | list):
+    for depth, parts in enumerate(_levels(value)):
+        if depth > DEPTH_MAX and any(isinstance(part, dict | list) for part in parts):
             return TOO_DEEP
-        if isinstance(part, int) and abs(part) > sys.float_info.max:
+        if any(abs(part) > sys.float_info.max for part in parts if type(part) is int):
             return "has a number that is too large"
     return None
 
 
-def _walk(value: object) -> Iterator[tuple[object, int]]:
-    """Yield every part of a value with its depth: the value itself, and the keys and values in its maps."""
-    pending: list[tuple[object, int]] = [(value, 0)]
-    while pending:
-        part, depth = pending.pop()
-        yield part, depth
-        if isinstance(part, dict):
-            pending += ((inner, depth + 1) for pair in part.items() for inner in pair)
-        elif isinstance(part, list):
-            pending += ((inner, depth + 1) for inner in part)
+def _levels(value: object) -> Iterator[list[object]]:
+    """Yield the parts of a value at each depth: the value itself, and the keys and values in its maps."""
+    parts = [value]
+    while parts:
+        yield parts
+        above, parts = parts, []
+        for part in above:
+            if isinstance(part, dict):
+                parts += part
+                parts += part.values()
+            elif isinstance(part, list):
+                parts += part
 
 
 def encode_outputs(values: Mapping[str, object]) -> bytes:
-    """Return the blob of outputs. The same outputs give the same bytes. Raises OutputsRefused if they are too large."""
+    """Return the blob of outputs. Keys keep their order. Raises OutputsRefused if they are too large."""
     data = _encoder.encode(values)
     if len(data) > OUTPUTS_BYTES_MAX:
         raise OutputsRefused(f"has {len(data)} bytes of outputs; at most {OUTPUTS_BYTES_MAX} are kept")
@@ -88,21 +93,62 @@ def encode_outputs(values: Mapping[str, object]) -> bytes:
 
 
 def decode_outputs(data: bytes) -> dict[str, object]:
-    """Return the outputs in a blob.
+    """Return the outputs in a blob. Those of a function are its value as JSON, if that is small enough.
 
-    Raises msgspec.ValidationError for bytes that `encode_outputs` cannot have produced.
+    Raises msgspec.ValidationError for bytes that no agent can have stored.
     """
-    return msgspec.json.decode(data, type=dict[str, object])
+    return explained_outputs(data)[0]
+
+
+def explained_outputs(data: bytes) -> tuple[dict[str, object], str]:
+    """Return the outputs in a blob, and why a function's value gives none. Raises as `decode_outputs`."""
+    if (header := header_of(data)) is None:
+        return msgspec.json.decode(data, type=dict[str, object]), ""
+    if header.gone:
+        return {}, f"its value is gone: {header.gone}"
+    if not header.tree:
+        return {}, f"its value has more than {OUTPUTS_BYTES_MAX} bytes of JSON, so only functions can read it"
+    try:
+        value = shown_value(body_of(data)[: header.tree], tagged=header.tagged)
+    except OutputsRefused as refused:
+        return {}, f"its value {refused}, so only functions can read it"
+    return value if is_own_outputs(value) else {RETURN_KEY: value}, ""
+
+
+def shown_value(tree: bytes, *, tagged: bool) -> object:
+    """Return the tree of a function's value as JSON, with texts for other types. Raises OutputsRefused."""
+    if not tagged:
+        return _parse(tree)
+    from prime._encoding import shown
+
+    try:
+        value: object = shown(msgspec.json.decode(tree))
+    except (ValueError, LookupError, TypeError, RecursionError):
+        raise OutputsRefused("cannot be read as JSON") from None
+    if (problem := value_problem(value)) is not None:
+        raise OutputsRefused(problem)
+    return value
+
+
+def is_own_outputs(value: object) -> TypeGuard[dict[str, object]]:
+    """Return whether the keys of a function's value are its outputs. Any other value is the output `return_value`."""
+    return isinstance(value, dict) and bool(value) and RETURN_KEY not in value
 
 
 def containing_secret(values: Mapping[str, object], secrets: Collection[str]) -> frozenset[str]:
     """Return the names of outputs that contain one of these secrets, in their name or their value."""
-    sought = frozenset(secret.strip() for secret in secrets) - {""}
-    return frozenset(name for name, value in values.items() if _contains([name, value], sought))
+    sought = sought_secrets(secrets)
+    return frozenset(name for name, value in values.items() if sought and contains_secret([name, value], sought))
 
 
-def _contains(value: object, secrets: Collection[str]) -> bool:
-    for part, _depth in _walk(value):
+def sought_secrets(secrets: Collection[str]) -> frozenset[str]:
+    """Return secrets as they are searched for."""
+    return frozenset(secret.strip() for secret in secrets) - {""}
+
+
+def contains_secret(value: object, secrets: Collection[str]) -> bool:
+    """Return whether JSON contains one of the `sought_secrets`."""
+    for part in chain.from_iterable(_levels(value)):
         if isinstance(part, bool | dict | list) or part is None:
             continue
         text = part if isinstance(part, str) else _encoder.encode(part).decode()

@@ -9,7 +9,8 @@ from typing import Final
 
 import msgspec
 
-from agent.jobspec.task_outputs import decode_outputs
+from agent.jobspec.python_calls import IDLE
+from agent.jobspec.task_outputs import explained_outputs
 from agent.jobspec.template_lookups import TaskOutputs
 from agent.runtable.rows.model import Instance, InstanceState, Run
 from agent.store.blobs import BlobStore
@@ -65,7 +66,7 @@ class _OutputsOfRun(Mapping[str, InstanceOutputs]):
     def __getitem__(self, name: str) -> InstanceOutputs:
         if name not in self._found:
             row = self._by_name[name]
-            rows = (item for item in self._rows if item.plan.item_of == name and not item.dropped)
+            rows = items_of(self._rows, name)
             items = (ItemOutputs(item.plan.item, item.state.value, item.outputs, _left(item)) for item in rows)
             listed = None if row.plan.at_once is None else tuple(items)
             self._found[name] = InstanceOutputs(row.outputs, _note(row), listed, _left(row))
@@ -76,6 +77,12 @@ class _OutputsOfRun(Mapping[str, InstanceOutputs]):
 
     def __len__(self) -> int:
         return len(self._by_name)
+
+
+def items_of(instances: Sequence[Instance], name: str) -> list[Instance]:
+    """Return the items of a task or a step, without the idle one that stands for an empty list."""
+    items = [one for one in instances if one.plan.item_of == name and not one.dropped]
+    return [] if len(items) == 1 and msgspec.json.decode(items[0].plan.item) == IDLE else items
 
 
 def _left(instance: Instance) -> str | None:
@@ -97,15 +104,16 @@ class RunOutputs(Mapping[str, TaskOutputs]):
 
     def __init__(self, outputs: Mapping[str, InstanceOutputs], blobs: BlobStore) -> None:
         self._outputs = outputs
-        self._read = lru_cache(maxsize=KEPT_MAX)(lambda digest: decode_outputs(blobs.get(digest)))
+        self._read = lru_cache(maxsize=KEPT_MAX)(lambda digest: explained_outputs(blobs.get(digest)))
 
     def __getitem__(self, name: str) -> TaskOutputs:
         row = self._outputs[name]
         results = None if row.items is None else tuple(self._result(item) for item in row.items)
-        return TaskOutputs(self._values(row.digest), row.note, results, self._values(row.left))
+        values, why = self._read(row.digest) if row.digest is not None else ({}, "")
+        return TaskOutputs(values, why or row.note, results, self._values(row.left))
 
     def _values(self, digest: str | None) -> Mapping[str, object]:
-        return self._read(digest) if digest is not None else {}
+        return self._read(digest)[0] if digest is not None else {}
 
     def _result(self, row: ItemOutputs) -> Mapping[str, object]:
         outputs, left = _ReadLater(lambda: self._values(row.digest)), _ReadLater(lambda: self._values(row.left))

@@ -8,7 +8,7 @@ import tarfile
 import threading
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path, PurePosixPath
-from typing import Final
+from typing import IO, Final
 
 from agent.jobspec.errors import ArchiveError
 from agent.jobspec.file_archive import Unpacker, files_problems
@@ -17,6 +17,7 @@ from agent.jobspec.limits import leaves_folder
 from agent.jobspec.render.compile import Compiled
 from agent.jobspec.render.launch import SCRIPT_FILE
 from agent.util.files import remove_tree, write_all
+from agent.util.value_file import VALUES_FOLDER
 
 PIECE_BYTES: Final = 256 * 1024
 _PARENTS: Final = threading.Lock()  # a removal must not take the empty parent that a new attempt has just found
@@ -71,6 +72,14 @@ class AttemptFolder:
             (into / name).chmod(0o755)
         for member in unpacker.listing.files.values():
             _write_pieces(f"{into}/{member.path}", unpacker.content(member), 0o755 if member.executable else 0o644)
+
+    def new_value(self, number: int) -> IO[bytes]:
+        """Return an empty file for a value that the attempt reads, after `fill`. Blocks; raises OSError."""
+        folder = self.directory / "in" / VALUES_FOLDER
+        folder.mkdir(exist_ok=True)
+        folder.chmod(0o755)
+        _write_new(folder / str(number), b"", 0o644)
+        return (folder / str(number)).open("wb")
 
     def packed(self) -> Iterator[bytes]:
         """Yield `in/` as a tar archive in pieces, for attempts that cannot access the directory.

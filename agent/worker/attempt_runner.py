@@ -17,12 +17,13 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from agent.cluster.value_replication import ValueGone
 from agent.executor_registry import fetch
 from agent.jobspec.errors import PluginError, SpecError
 from agent.leases.interface import FOREVER, LeaseGuard
 from agent.rendering.task_outputs import outputs_of_run
 from agent.replication.replica import Replica
-from agent.runtable.rows.model import Reason, policy_of
+from agent.runtable.rows.model import Reason, Run, policy_of
 from agent.security.keyring import SecretError
 from agent.store.errors import BlobDamaged, BlobMissing, StoreError, is_full
 from agent.store.journal import JournalEntry
@@ -30,17 +31,21 @@ from agent.store.logs import LogStore
 from agent.util.clock import loop_time
 from agent.worker.attempt import EndNote, LocalAttempt, StartNote
 from agent.worker.attempt_finder import AttemptFinder
+from agent.worker.attempt_folder import AttemptFolder
 from agent.worker.attempt_records import MESSAGE_MAX, AttemptRecords
 from agent.worker.confinement import user_refusal
 from agent.worker.engine_retry import DISK_FULL, FULL_WAIT_S, retry_until_answered, until_stopped
 from agent.worker.inputs import HistoryBehind
 from agent.worker.log_copier import copy_logs_to_end
-from agent.worker.output_collector import fetch_closed
+from agent.worker.output_collector import VALUE, CollectedOutputs, fetch_closed
 from agent.worker.preparation import STOP_GRACE_S, Blocked, Preparer, Settings
 from agent.worker.reporter import Reporter
+from agent.worker.value_collector import LargeValue
+from agent.worker.value_delivery import deliver
 from agent.worker.workspaces import WorkspaceLost, Workspaces
 from executors.base import AttemptSpec, Executor, Outcome
 from executors.errors import DiskFull, EngineUnreachable, ExecutorError, StartRefused, Unsettled
+from executors.given import NAME as GIVEN
 
 log = logging.getLogger(__name__)
 
@@ -308,8 +313,11 @@ class AttemptRunner:
             raise Blocked(f"the policy of its namespace has the user {attempt.user}, which {where} cannot use: {why}")
         await self._workspaces.open(attempt, run)
         inputs = await self._preparer.inputs(attempt, run, self.replica, self._reporter.network)
-        outputs = outputs_of_run(run)
-        return await self._preparer.prepare_attempt(attempt, run, attempt.sealed, outputs, inputs)
+        prepared = await self._preparer.prepare_attempt(attempt, run, attempt.sealed, outputs_of_run(run), inputs)
+        if inputs is not None and inputs.sources:
+            folder = AttemptFolder(prepared[0].directory)
+            await deliver(inputs.sources, folder, self._reporter.blobs, self._reporter.values)
+        return prepared
 
     # -- end ---------------------------------------------------------------------------------------------------------
 
@@ -411,10 +419,22 @@ class AttemptRunner:
         executor = self._executors.get(attempt.executor)
         directory = self._preparer.directory(attempt.run_id, attempt.instance, attempt.number)
         attempt.fetched = await fetch_closed(executor, attempt.name, self._settings.attempts, directory)
+        if note.exit_code != 0:
+            attempt.fetched = {**attempt.fetched, VALUE: None}
         current = self._preparer.secrets(self.replica.table, run)
         collected = await self._preparer.collect_outputs(attempt, run, current, outputs_of_run(run))
+        if collected.large is not None:
+            collected = await self._stored(collected.large, collected.note, run)
+        elif collected == CollectedOutputs(of_function=True) and note.exit_code == 0 and attempt.executor != GIVEN:
+            collected = CollectedOutputs.gone("its process has ended without returning one")
         message = "; ".join(text for text in (note.message, collected.note) if text)
         return msgspec.structs.replace(note, outputs=collected.data, message=message[:MESSAGE_MAX])
+
+    async def _stored(self, value: LargeValue, note: str, run: Run) -> CollectedOutputs:
+        try:
+            return CollectedOutputs(await value.store(self._reporter.values, run, self.replica.clock_ms()), note)
+        except ValueGone as error:
+            return CollectedOutputs.gone(str(error), value.header)
 
 
 def _note_full_disk(attempt: LocalAttempt, error: Exception) -> None:

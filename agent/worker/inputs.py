@@ -1,26 +1,35 @@
-"""The file `in/.inputs.json`: the outputs of the upstream ticks that a run awaits, for the jobs in its key `inputs`.
+"""What an attempt reads of earlier work (docs/design/values.md).
 
-They are read when the attempt is prepared, so a tick that changes later makes the run stale, as with any other data.
+`in/.inputs.json` has the outputs of the upstream ticks that a run awaits, for the jobs in its key `inputs`. A function
+also gets the values of steps. They are read when the attempt is prepared, so a tick that changes later makes the run
+stale, as with any other data.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import msgspec
 
 from agent.errors import PrimeError
+from agent.jobspec import bundle as bundles
 from agent.jobspec.awaited import awaited_ticks, with_read_ticks
 from agent.jobspec.bundle import Bundle, timing_bundle
 from agent.jobspec.data_windows import DataWindows
+from agent.jobspec.file_archive import INPUTS_FILE
 from agent.jobspec.given import INPUT, GivenResult
+from agent.jobspec.instances import task_called
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.task_outputs import decode_outputs
+from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.python_calls import VALUES
+from agent.jobspec.task_outputs import RETURN_KEY, decode_outputs, explained_outputs, is_own_outputs
 from agent.jobspec.timeline import Timeline
 from agent.leader.schedules.timelines import timeline_of
+from agent.rendering.task_outputs import items_of
 from agent.replication.replica import Replica
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, TriggerRule
 from agent.runtable.rows.model import AttemptState, Instance, InstanceKind, InstanceState, Origin, Run, RunState
@@ -32,10 +41,40 @@ from agent.store.blobs import BlobStore
 from agent.store.errors import BlobDamaged, BlobMissing, HistoryError
 from agent.store.run_records import run_of
 from agent.util.timestamps import timestamp
+from agent.util.value_file import VALUES_FOLDER, Header, body_of, header_of, items_in, size_of, span_of
 from agent.worker.reporter import Network
 
 BYTES_MAX: Final = 4 * 1024 * 1024  # P12
+VALUES_BYTES_MAX: Final = 2 * 1024**3  # of the files of an attempt's values
+RUN_FILE: Final = f"{VALUES_FOLDER}/run.json"
 _Result = dict[str, Any]
+
+
+class Wanted(msgspec.Struct, frozen=True):
+    """The config `PRIME_VALUES`: the jobs and steps whose values a function reads, and the step with its item."""
+
+    jobs: tuple[str, ...] = ()
+    steps: tuple[str, ...] = ()
+    item: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """A value that an attempt gets as a file. blob: its outputs. position: of the element for an item."""
+
+    run: str
+    instance: str
+    blob: str
+    size: int
+    position: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class InputFiles:
+    """The inputs of an attempt. files: by their path in `in/`. sources: their entries name each by its position."""
+
+    files: Mapping[str, bytes]
+    sources: Sequence[Source]
 
 
 class NoInput(ValueError):
@@ -50,26 +89,100 @@ class HistoryBehind(PrimeError):
     """This agent cannot read an upstream run yet."""
 
 
+def has_inputs(job: JobSpec) -> bool:
+    """Return whether an instance of a job can have inputs."""
+    return bool(job.inputs) or any(VALUES in step.config for step in job.steps or ())
+
+
+def wanted_by(job: JobSpec, name: str) -> Wanted | None:
+    """Return the values that an instance reads; None if it is no function. Raises NoInput."""
+    task = task_called(job, name)
+    try:
+        return msgspec.json.decode(task.config[VALUES], type=Wanted) if task and VALUES in task.config else None
+    except msgspec.DecodeError as error:
+        raise NoInput(f"the config {VALUES} is invalid: {error}; apply the job again") from error
+
+
+def jobs_read(job: JobSpec, wanted: Wanted | None) -> list[str]:
+    """Return the `inputs` of a job that an instance gets. A function does without those that only others read."""
+    if wanted is None:
+        return [*(job.inputs or ())]
+    of_steps = (wanted_by(job, step.instance) for step in job.steps or ())
+    of_others = {name for other in of_steps if other is not None for name in other.jobs} - {*wanted.jobs}
+    return [name for name in job.inputs or () if name not in of_others]
+
+
+async def tick_run_id(replica: Replica, project: str, job: str, tick_ms: int) -> str | None:
+    """Return the id of the run that counts for a tick; None if it has none, "" if the history no longer has it."""
+    found = tick_run(replica.table, project, job, tick_ms)
+    if found is None or found[0]:
+        return None if found is None else found[0]
+    await replica.history_settled()
+    table = replica.table
+    former = (key for key in table.renamed if job_names.meant(table, key) == f"{project}/{job}")
+    for name in (job, *(key.partition("/")[2] for key in former)):
+        if run_id := await asyncio.to_thread(replica.history.run_of_tick, project, name, tick_ms, found[1]):
+            return run_id
+    return ""
+
+
 class Inputs:
     """The reader of the inputs of one attempt."""
 
     def __init__(self, replica: Replica, blobs: BlobStore, network: Network | None, run: Run, bundle: Bundle) -> None:
         self._replica, self._blobs, self._network, self._run, self._bundle = replica, blobs, network, run, bundle
-        self._size = 0
+        self._size, self._sources = 0, list[Source]()
+        self._exact = False  # what is being read is for an argument of a function
 
-    async def read(self) -> bytes:
-        """Return the content of the file. Raises NoInput, HistoryBehind, StoreError."""
+    async def read(self, wanted: Wanted | None, instance: str) -> InputFiles:
+        """Return the inputs of an instance. Raises NoInput, HistoryBehind, StoreError."""
         found = {}
-        for name in self._bundle.job.inputs or ():
+        for name in jobs_read(self._bundle.job, wanted):
+            self._exact = wanted is not None and name in wanted.jobs
             try:
                 found[name] = await self._ticks(name)
             except ValueError as error:
                 raise NoInput(f"input {name}: {error}") from error
             except HistoryError as error:
                 raise HistoryBehind(str(error)) from error
-        data = msgspec.json.encode(found)
-        _check_size(len(data))
-        return data
+        files = {INPUTS_FILE: msgspec.json.encode(found)} if found else {}
+        if wanted is None:
+            _check_size(sum(map(len, files.values())))
+        elif wanted.steps or wanted.item:
+            files[RUN_FILE] = msgspec.json.encode(await self._of_run(wanted, instance))
+        if (size := sum(source.size for source in self._sources)) > VALUES_BYTES_MAX:
+            cure = "give their producers a store, or read them in the items of a for_each"
+            raise NoInput(f"its values have {size} bytes, and the limit is {VALUES_BYTES_MAX}; {cure}")
+        return InputFiles(files, self._sources)
+
+    async def _of_run(self, wanted: Wanted, name: str) -> _Result:
+        """Return the entries for the steps of the attempt's own run, and for its item."""
+        run, self._exact = self._run, True
+        found: _Result = {"steps": {one: await self._of_step(run, self._step(one), "this run") for one in wanted.steps}}
+        own = run.instance(name)
+        if wanted.item and own is not None and own.plan.item_of:
+            found["item"] = await self._item(self._step(wanted.item), msgspec.json.decode(own.plan.item))
+        return found
+
+    def _step(self, name: str) -> Instance:
+        if (step := self._run.instance(name)) is None:
+            raise NoInput(f"the run has no step {name}")
+        return step
+
+    async def _item(self, split: Instance, item: Any) -> _Result:
+        """Return the entry for the element of a split list that an item stands for."""
+        blob = await self._blob("outputs", split.outputs) if split.outputs is not None else b""
+        header = header_of(blob)
+        items = [] if header is None else items_in(header, blob)
+        if split.outputs is None or header is None or item not in items:
+            return {"outputs": {}, "note": f"the list of {split.plan.name} no longer has it; retry that step"}
+        position = items.index(item)
+        size = 0 if header.url else span_of(header, blob, position)[1]
+        return self._as_file(Source(self._run.id, split.plan.name, split.outputs, size, position))
+
+    def _as_file(self, source: Source) -> _Result:
+        self._sources.append(source)
+        return {"outputs": {}, "value": str(len(self._sources) - 1)}
 
     async def _ticks(self, name: str) -> list[_Result]:
         run, table = self._run, self._replica.table
@@ -86,7 +199,9 @@ class Inputs:
         results = []
         for tick_ms in await self._awaited(job, gate):
             tick = f"its tick {timestamp(tick_ms)}"
-            results.append(await self._result(await self._tick_run(job, tick_ms, tick), tick, lenient=lenient))
+            if (run_id := await tick_run_id(self._replica, run.project, job, tick_ms)) is None:
+                raise NoInput(f"{tick} has no run; replay that tick, or run this job with --upstream")
+            results.append(await self._result(run_id, tick, lenient=lenient))
         return results
 
     async def _awaited(self, job: str, gate: GatePlan | None) -> Sequence[int]:
@@ -114,22 +229,6 @@ class Inputs:
         job = replace(job, schedule=timeline.parts[-1].spec)  # a job with `after` has none of its own
         bundle = timing_bundle(job, project, row.namespace, rows.projects[project].presets)
         return DataWindows.of(replace(bundle, timetables=timeline.parts))
-
-    async def _tick_run(self, job: str, tick_ms: int, tick: str) -> str:
-        """Return the id of the run that counts for a tick; "" if the history no longer has it."""
-        project = self._run.project
-        found = tick_run(self._replica.table, project, job, tick_ms)
-        if found is None:
-            raise NoInput(f"{tick} has no run; replay that tick, or run this job with --upstream")
-        if found[0]:
-            return found[0]
-        await self._replica.history_settled()
-        table = self._replica.table
-        former = (key for key in table.renamed if job_names.meant(table, key) == f"{project}/{job}")
-        for name in (job, *(key.partition("/")[2] for key in former)):
-            if run_id := await asyncio.to_thread(self._replica.history.run_of_tick, project, name, tick_ms, found[1]):
-                return run_id
-        return ""
 
     async def _ended(self, run_id: str, what: str) -> Run:
         replica = self._replica
@@ -162,10 +261,16 @@ class Inputs:
         steps = [one for one in tasks if not one.plan.item_of]
         if not is_step(run, steps[0]):
             return entry | await self._of_task(run, steps[0], what)
+        last = {step.plan.name for step in steps} - {name for step in steps for name in step.plan.after}
+        if self._exact and len(last) == 1 and await self._is_function(run, *last):  # its steps may have gigabytes
+            return {**await self._of_step(run, next(one for one in steps if one.plan.name in last), what), **entry}
         results = {step.plan.name: await self._of_step(run, step, what) for step in steps}
-        last = results.keys() - {name for step in steps for name in step.plan.after}
         value = results[last.pop()] if len(last) == 1 else {"outputs": {}}
         return {**value, **entry, "steps": results}
+
+    async def _is_function(self, run: Run, name: str) -> bool:
+        bundle = await asyncio.to_thread(bundles.decode, await self._blob("bundle", run.bundle))
+        return wanted_by(bundle.job, name) is not None
 
     async def _of_step(self, run: Run, step: Instance, what: str) -> _Result:
         """Return the result of a step. One that was marked has a note, so that the others can be read."""
@@ -177,15 +282,14 @@ class Inputs:
     async def _of_task(self, run: Run, task: Instance, what: str) -> _Result:
         """Return the outputs of a task or a step, or those of its items."""
         if task.plan.at_once is None or task.items is None:
-            return await self._outputs(task, what)
+            return await self._outputs(run, task, what)
         items = [
-            {"item": msgspec.json.decode(one.plan.item), **await self._outputs(one, what)}
-            for one in run.instances
-            if one.plan.item_of == task.plan.name and not one.dropped
+            {"item": msgspec.json.decode(one.plan.item), **await self._outputs(run, one, what)}
+            for one in items_of(run.instances, task.plan.name)
         ]
         return {"outputs": {}, "results": items}
 
-    async def _outputs(self, instance: Instance, what: str) -> _Result:
+    async def _outputs(self, run: Run, instance: Instance, what: str) -> _Result:
         """Return the state and the outputs of a task or an item. A note says why outputs were dropped."""
         last = instance.last if instance.kept is None else None
         entry: _Result = {"state": instance.state.value, "outputs": {}}
@@ -196,10 +300,29 @@ class Inputs:
             raise _Marked(f"{what} was marked as successful, and has no outputs; replay it")
         if instance.outputs is not None:
             data = await self._blob("outputs", instance.outputs)
+            if (header := header_of(data)) is not None:
+                size = len(data) if header.url else size_of(header, data)
+                return entry | await self._value(
+                    header, data, Source(run.id, instance.plan.name, instance.outputs, size)
+                )
             self._size += len(data)
             _check_size(self._size)
             entry["outputs"] = decode_outputs(data)
         return entry | ({"note": last.message} if last is not None and "output" in last.message else {})
+
+    async def _value(self, header: Header, blob: bytes, source: Source) -> _Result:
+        """Return the entry for the value of a function. Small JSON is not parsed for another function."""
+        if not self._exact:
+            self._size += header.tree
+            _check_size(self._size)
+            outputs, why = await asyncio.to_thread(explained_outputs, blob)
+            return {"outputs": outputs, **({"note": why} if why else {})}
+        if header.tree and not header.tagged and self._size + header.tree <= BYTES_MAX:
+            with suppress(ValueError, RecursionError):  # the task reports what is wrong with its file
+                raw = _raw_outputs(body_of(blob)[: header.tree])
+                self._size += header.tree
+                return {"outputs": raw}
+        return self._as_file(source)
 
     async def _blob(self, kind: str, digest: str) -> bytes:
         try:
@@ -209,6 +332,13 @@ class Inputs:
                 raise
         await self._network.fetch_whole(kind, digest, read=True)
         return await asyncio.to_thread(self._blobs.get, digest)
+
+
+def _raw_outputs(tree: bytes) -> object:
+    """Return the outputs for a value that is JSON, unparsed. Raises ValueError, RecursionError."""
+    raw = msgspec.json.decode(tree, type=msgspec.Raw)
+    keys = msgspec.json.decode(tree, type=dict[str, msgspec.Raw]) if tree.startswith(b"{") else None
+    return raw if is_own_outputs(keys) else {RETURN_KEY: raw}
 
 
 def _given(run: Run, result: GivenResult) -> _Result:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from agent.store.errors import is_full
+from agent.util.clock import loop_time
 from agent.util.pacing import SLICE_S
 from agent.worker.attempt import LocalAttempt
 from agent.worker.engine_retry import ENGINE_WAIT_S, FULL_WAIT_S
@@ -85,15 +85,15 @@ async def with_masks(lines: AsyncIterator[LogLine], values: Sequence[str]) -> As
     The same lines always give the same records, so `unseen` can count those.
     """
     maskers, time_ns = {stream: Masker(values) for stream in Stream}, 0
-    until_s = time.monotonic() + SLICE_S
+    until_s = loop_time() + SLICE_S
     async for line in lines:
         data, time_ns = line.data if line.partial else line.data + b"\n", max(time_ns, line.time_ns)
         output = b""
         for piece in maskers[line.stream].feed_in_steps(data):
             output += piece
-            if time.monotonic() > until_s:  # an engine returns many lines at once, and many values make each slow
+            if loop_time() > until_s:  # an engine returns many lines at once, and many values make each slow
                 await asyncio.sleep(0)
-                until_s = time.monotonic() + SLICE_S
+                until_s = loop_time() + SLICE_S
         for record in (line,) if output == data else _records(output, line.stream, line.time_ns):
             yield record
     for stream, masker in maskers.items():

@@ -6,13 +6,16 @@ An attempt may leave anything in its `out/`. Only regular files are opened there
 from __future__ import annotations
 
 import asyncio
+import base64
+import io
 import os
 import stat
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import IO, Final
 
 from agent.jobspec.task_outputs import (
     OUTPUTS_BYTES_MAX,
@@ -23,10 +26,14 @@ from agent.jobspec.task_outputs import (
     parse_return,
 )
 from agent.jobspec.yaml_document import shorten
+from agent.util.value_file import MAGIC, Header, gone_blob
+from agent.worker.value_collector import HEAD_BYTES, LargeValue, collect_value
 from executors.base import ReadsOutputs
 from executors.errors import ExecutorError
+from prime._values import BASE64
 
 FILES: Final = {"return.json": parse_return, "outputs.json": parse_outputs}  # in `out/`; the later one counts
+VALUE: Final = "value"  # in `out/`; it counts in place of those
 NAMES_MAX: Final = 10
 _FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 
@@ -38,11 +45,19 @@ Fetched = Mapping[str, bytes | ExecutorError | None]
 class CollectedOutputs:
     """The outputs of an attempt.
 
-    data: the blob with them; None: there are none. note: which outputs were rejected, and why.
+    data: the blob with them; None: there are none. note: which outputs were rejected, and why. large: the value
+    of a function that has yet to be stored. of_function: the attempt was to return a value.
     """
 
     data: bytes | None = None
     note: str = ""
+    large: LargeValue | None = None
+    of_function: bool = False
+
+    @classmethod
+    def gone(cls, cause: str, header: Header | None = None) -> CollectedOutputs:
+        """Return the outputs of a function whose value is not kept."""
+        return cls(gone_blob(cause, header), f"its value is gone: {cause}")
 
 
 async def fetch_closed(executor: object, attempt: str, root: Path, directory: Path) -> Fetched:
@@ -77,11 +92,13 @@ def collect(
         root: the directory of all attempts.
         directory: the directory of this attempt, below `root`.
         secrets: returns the secrets that outputs must not contain. Called only if there are outputs.
-        fetched: from `fetch_closed`.
+        fetched: from `fetch_closed`. With the key `VALUE`, that file is not read.
 
     Blocks. Raises only what `secrets` raises. Rejected outputs do not fail the attempt: its work is done, and perhaps
     no instance reads them. An instance that does read them gets the reason.
     """
+    if VALUE not in (fetched or ()) and (value := read_value(partial(_opened, root, directory, VALUE), secrets)):
+        return value
     values: dict[str, object] = {}
     notes: list[str] = []
     for name, parse in FILES.items():
@@ -89,6 +106,8 @@ def collect(
             data = fetched[name] if fetched and name in fetched else _read(root, directory, name)
             if isinstance(data, ExecutorError):
                 notes.append(f"out/{name} cannot be read ({data}): its outputs were ignored")
+            elif data is not None and data.startswith((MAGIC, BASE64)):  # the message of a pod
+                return read_value(partial(_unwrapped, data), secrets) or CollectedOutputs()
             elif data is not None:
                 values |= parse(data)
         except OutputsRefused as refused:
@@ -107,6 +126,30 @@ def collect(
     return CollectedOutputs(encoded, "; ".join(notes))
 
 
+def read_value(
+    opened: Callable[[], IO[bytes] | None], secrets: Callable[[], Collection[str]]
+) -> CollectedOutputs | None:
+    """Return the outputs for the value in a file; None if it has no value. Blocks; raises as `secrets`."""
+    try:
+        if (file := opened()) is None:
+            return None
+        with file:
+            head, size = file.read(HEAD_BYTES), file.seek(0, os.SEEK_END)
+    except (OSError, ValueError):  # a function leaves a regular file that every user can read
+        return None
+    if not head.startswith(MAGIC):  # any task may have a file of this name
+        return None
+    header, kept = collect_value(head, size, opened, secrets())
+    if header.gone:
+        return CollectedOutputs.gone(header.gone, header)
+    note = "; ".join(header.warnings)
+    return CollectedOutputs(kept, note) if isinstance(kept, bytes) else CollectedOutputs(None, note, kept)
+
+
+def _unwrapped(message: bytes) -> IO[bytes]:
+    return io.BytesIO(base64.b64decode(message[len(BASE64) :]) if message.startswith(BASE64) else message)
+
+
 def _note_on_secrets(hidden: frozenset[str], unnamed: frozenset[str]) -> str:
     """Return the note about outputs that were left out. unnamed: those whose name contains a secret itself."""
     names = [shorten(name) for name in sorted(hidden - unnamed)]
@@ -117,7 +160,15 @@ def _note_on_secrets(hidden: frozenset[str], unnamed: frozenset[str]) -> str:
 
 
 def _read(root: Path, directory: Path, name: str) -> bytes | None:
-    """Return a file in an attempt's `out/`. None: it does not exist. Raises OutputsRefused, OSError.
+    """Return a file in an attempt's `out/`. None: it does not exist. Raises OutputsRefused, OSError."""
+    if (file := _opened(root, directory, name)) is None:
+        return None
+    with file:
+        return file.read(OUTPUTS_BYTES_MAX + 1)
+
+
+def _opened(root: Path, directory: Path, name: str) -> IO[bytes] | None:
+    """Open a file in an attempt's `out/`. Returns and raises as `_read`.
 
     The file's type is checked before it is opened: opening a device or a pipe may have effects, or block.
     """
@@ -136,8 +187,7 @@ def _read(root: Path, directory: Path, name: str) -> bytes | None:
     try:
         if not stat.S_ISREG(os.fstat(found).st_mode):
             raise OutputsRefused("is not a regular file; links are not followed")
-        with open(f"/proc/self/fd/{found}", "rb") as file:  # noqa: PTH123 - a descriptor's own name, no path
-            return file.read(OUTPUTS_BYTES_MAX + 1)
+        return open(f"/proc/self/fd/{found}", "rb")  # noqa: PTH123 - a descriptor's own name, no path
     finally:
         os.close(found)
 

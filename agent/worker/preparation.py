@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
+import os
 import shutil
 from collections import deque
 from collections.abc import Callable, Collection, Mapping
@@ -18,13 +19,14 @@ import msgspec
 
 from agent.jobspec.bundle import Bundle, executor_of, spec_of
 from agent.jobspec.errors import PluginError, Problem, SecretsNeeded, SpecError
-from agent.jobspec.file_archive import INPUTS_FILE
 from agent.jobspec.given import result_of, results_of
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import KubernetesSpec, Pull
+from agent.jobspec.python_calls import CALL_FILE, VALUES
 from agent.jobspec.quantity import cores, size_bytes
 from agent.jobspec.render.compile import Compiled, spec_file
 from agent.jobspec.render.launch import Launch, attempt_environment, launch
+from agent.jobspec.task_outputs import OUTPUTS_BYTES_MAX
 from agent.rendering.external_secrets import ExternalSecret
 from agent.rendering.renderer import Renderer, SealedSecrets
 from agent.rendering.task_outputs import InstanceOutputs, outputs_of_run
@@ -39,10 +41,11 @@ from agent.store.logs import LogStore
 from agent.util.timestamps import moment
 from agent.worker.attempt import LocalAttempt
 from agent.worker.attempt_folder import AttemptFolder
-from agent.worker.inputs import Inputs, NoInput
+from agent.worker.inputs import InputFiles, Inputs, NoInput, has_inputs, wanted_by
 from agent.worker.masked_secrets import note_of, values_in
 from agent.worker.output_collector import CollectedOutputs, Fetched, collect
 from agent.worker.reporter import Network
+from agent.worker.warm_starts import warm_start
 from executors.base import AttemptSpec, Confinement, PodOptions, Resources
 from executors.container_paths import WORKSPACE_DIRECTORY
 from executors.given import NAME as GIVEN
@@ -53,6 +56,7 @@ log = logging.getLogger(__name__)
 
 NOTHING: Final = Launch(image="", entrypoint=None, argv=())
 STOP_GRACE_S: Final = 10.0
+POD_MESSAGE_BYTES: Final = 4095  # that come back from a pod by themselves
 UNPACKING_MAX: Final = 2  # archives at a time, so that threads stay free for other work on the disk
 ROOM_BYTES: Final = 8 * 1024 * 1024  # that must be free to prepare an attempt: space for its first files and its log
 
@@ -112,7 +116,8 @@ def _collect_and_scrub(
     root: Path, directory: Path, fetched: Fetched, secrets: Callable[[], Collection[str]]
 ) -> CollectedOutputs:
     try:
-        return collect(root, directory, secrets, fetched)
+        collected = collect(root, directory, secrets, fetched)
+        return replace(collected, of_function=os.path.lexists(directory / "in" / CALL_FILE))
     finally:
         AttemptFolder(directory).scrub()
 
@@ -140,20 +145,24 @@ class Preparer:
         """Return the secrets that a run may use on this agent."""
         return self._renderer.secrets(table, run.project, run.namespace)
 
-    async def inputs(self, attempt: LocalAttempt, run: Run, replica: Replica, network: Network | None) -> bytes | None:
-        """Return the `.inputs.json` of an attempt, None if it gets none. Raises as `Inputs.read`.
+    async def inputs(
+        self, attempt: LocalAttempt, run: Run, replica: Replica, network: Network | None
+    ) -> InputFiles | None:
+        """Return the outputs and values for `in/` of an attempt, None if it gets none. Raises as `Inputs.read`.
 
-        A hook runs without the file if an input has no value, because it may have to report just that.
+        A hook runs without them if an input has no value, because it may have to report just that.
         """
         if run.bundle in self._without_inputs:  # spares most attempts a thread
             return None
         bundle, name = await asyncio.to_thread(self._renderer.bundle, run.bundle), _in_job(run, attempt)
-        if not bundle.job.inputs:
+        if not has_inputs(bundle.job):
             self._without_inputs.append(run.bundle)
-        if not bundle.job.inputs or results_of(bundle.given, attempt.instance, name) is not None:
+            return None
+        if results_of(bundle.given, attempt.instance, name) is not None:
             return None
         try:
-            return await Inputs(replica, self._renderer.blobs, network, run, bundle).read()
+            inputs = Inputs(replica, self._renderer.blobs, network, run, bundle)
+            return await inputs.read(wanted_by(bundle.job, name), attempt.instance)
         except NoInput:
             if name in tasks_of(bundle.job):
                 raise
@@ -165,7 +174,7 @@ class Preparer:
         run: Run,
         sealed: SealedSecrets,
         outputs: Mapping[str, InstanceOutputs],
-        inputs: bytes | None = None,
+        inputs: InputFiles | None = None,
     ) -> tuple[AttemptSpec, str]:
         """Render an attempt, fill its directory and store the masked copy.
 
@@ -186,7 +195,7 @@ class Preparer:
         """
         rendered = await self._renderer.in_thread(run.project, self._compile, attempt, run, sealed, outputs)
         if inputs is not None and isinstance(real := rendered[1], Compiled):
-            rendered = rendered[0], replace(real, files={**real.files, INPUTS_FILE: inputs})
+            rendered = rendered[0], replace(real, files={**real.files, **inputs.files})
         prepared = await asyncio.to_thread(self._write, attempt, run, *rendered)
         for entry, digest in rendered[0].archives.items():
             async with self._unpacking:
@@ -237,8 +246,7 @@ class Preparer:
         if isinstance(compiled, Exception):
             raise compiled
         bundle = self._renderer.bundle(run.bundle)
-        own = (attempt.capability,) if bundle.job.api is True else ()  # a reader of the log could start runs with it
-        attempt.masked = maskable((*compiled.secret_values, *own)) if attempt.masks else ()
+        attempt.masked = self._to_mask(attempt, compiled.secret_values) if attempt.masks else ()
         attempt.masked_note = note_of(attempt.masked, self._renderer.keyring, attempt.name)
         spec = self._spec(attempt, run, bundle, compiled)
         AttemptFolder(spec.directory).fill(compiled, closed=attempt.executor == "process")
@@ -246,6 +254,10 @@ class Preparer:
             spec.workspace.mkdir(exist_ok=True)
             spec.workspace.chmod(0o777)
         return spec, attempt.compiled
+
+    def _to_mask(self, attempt: LocalAttempt, secrets: Collection[str]) -> tuple[str, ...]:
+        """Return the values to mask. With the capability, a reader of the log could ask for the attempt's secrets."""
+        return maskable((*secrets, attempt.capability if self._settings.callback_host(attempt.executor) else ""))
 
     def recall_masked(self, attempt: LocalAttempt, note: str) -> None:
         """Set the values to mask for an attempt that another process has prepared."""
@@ -255,7 +267,8 @@ class Preparer:
         """Return the values to mask if the attempt began now. Raises SecretError, PluginError, StoreError."""
         sealed, outputs = self.secrets(table, run), outputs_of_run(run)
         read_by = self._renderer.secrets_read_by
-        return maskable(await self._renderer.in_thread(run.project, read_by, run, attempt.instance, sealed, outputs))
+        secrets = await self._renderer.in_thread(run.project, read_by, run, attempt.instance, sealed, outputs)
+        return self._to_mask(attempt, secrets)
 
     async def find_items(self, run: Run, name: str, outputs: Mapping[str, InstanceOutputs]) -> tuple[str, ...]:
         """Return the values for each of which a task gets an instance. Raises as `prepare_attempt`."""
@@ -321,6 +334,9 @@ class Preparer:
         if workspace is not None:
             environment["WORKSPACE"] = str(workspace) if attempt.executor == "process" else WORKSPACE_DIRECTORY
             environment["WORKSPACE_LOST"] = "false" if attempt.workspace else "true"
+        if attempt.executor == "kubernetes" and VALUES in config:
+            is_large = bundle.job.metadata.kubernetes.large_outputs is True
+            environment["PRIME_VALUE_ROOM"] = str(OUTPUTS_BYTES_MAX if is_large else POD_MESSAGE_BYTES)
         if results is not None:
             environment[RESULT] = msgspec.json.encode(result_of(results, attempt.number)).decode()
         return AttemptSpec(
@@ -351,6 +367,7 @@ class Preparer:
             confinement=Confinement(scope_of(run.project, run.namespace), attempt.user) if attempt.policy else None,
             masked=attempt.masked or (),
             masked_note=attempt.masked_note,
+            warm=warm_start(run.project, run.namespace, compiled, environment.keys()),
         )
 
     def _workspace(self, attempt: LocalAttempt, run: Run) -> Path | None:

@@ -12,12 +12,14 @@ from typing import Final, Protocol
 
 import msgspec
 
+from agent.cluster.value_replication import ValueGone, Values
 from agent.errors import Refusal
 from agent.replication.replica import Replica
 from agent.runtable import commands as c
-from agent.store.blobs import BlobStore
+from agent.store.blobs import BlobStore, name_of
 from agent.store.errors import BlobError, is_full
 from agent.util.clock import loop_time
+from agent.util.value_file import gone_blob, header_of
 from agent.worker.attempt import LocalAttempt
 from agent.worker.attempt_records import ends_the_agent
 
@@ -59,9 +61,10 @@ class Reporter:
         network: Network | None,
         on_report: Callable[[Report], None],
         agent_id: str,
+        values: Values,
     ) -> None:
-        self._replica, self._blobs, self.network, self._on_report = replica, blobs, network, on_report
-        self._agent_id = agent_id
+        self._replica, self.blobs, self.network, self._on_report = replica, blobs, network, on_report
+        self._agent_id, self.values = agent_id, values
 
     def report_start_later(self, attempt: LocalAttempt, journal: Callable[[LocalAttempt], Awaitable[None]]) -> None:
         """Start a task that journals and reports the start after a short delay.
@@ -120,10 +123,15 @@ class Reporter:
                     replicated_s = loop_time()
             except Refusal as refusal:
                 log.warning("outputs cannot be replicated yet", extra=_details(report, refusal))
+            except ValueGone as error:
+                assert outputs is not None
+                outputs = gone_blob(str(error), header_of(outputs))
+                report = _with_outputs(report, name_of(outputs), f"its value is gone: {error}")
+                continue
             except BlobError as error:
                 if not is_full(error):
                     log.warning("outputs cannot be stored", extra={"run": report.run_id, "error": str(error)})
-                    report, outputs = _without_outputs(report, error), None
+                    report, outputs = _with_outputs(report, None, f"its outputs could not be stored: {error}"), None
                     continue
                 log.warning("the disk is full; outputs are waiting", extra={"run": report.run_id})
             else:
@@ -140,8 +148,10 @@ class Reporter:
             wait_s = min(REPORT_WAIT_MAX_S, wait_s * 2)
 
     async def _replicate_outputs(self, outputs: bytes) -> None:
-        """Store outputs on a majority of disks, including this one. Raises Refusal, BlobError."""
-        digest = await asyncio.to_thread(self._blobs.put, outputs)
+        """Store outputs on a majority of disks, including this one. Raises Refusal, BlobError, ValueGone."""
+        if (header := header_of(outputs)) is not None and header.held is not None:
+            await self.values.spread(header.held)
+        digest = await asyncio.to_thread(self.blobs.put, outputs)
         if self.network is not None:
             await self.network.spread([digest])
 
@@ -150,10 +160,9 @@ def _details(report: Report, refusal: Refusal) -> dict[str, object]:
     return {"run": report.run_id, "instance": report.instance, "attempt": report.number, "code": refusal.code}
 
 
-def _without_outputs(report: Report, error: BlobError) -> Report:
-    """Return the report of an end without its outputs, which are lost. The rest stays true."""
+def _with_outputs(report: Report, outputs: str | None, lost: str) -> Report:
+    """Return the report of an end whose outputs are lost, with what stands for them. The rest stays true."""
     assert isinstance(report, c.InstanceEnded)
-    lost = f"its outputs could not be stored: {error}"
     return msgspec.structs.replace(
-        report, outputs=None, message=f"{report.message}; {lost}" if report.message else lost
+        report, outputs=outputs, message=f"{report.message}; {lost}" if report.message else lost
     )

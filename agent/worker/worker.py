@@ -22,6 +22,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from agent.cluster.value_replication import ValueLimits, Values
 from agent.leases.interface import LeaseGuard
 from agent.rendering.renderer import Renderer
 from agent.rendering.task_outputs import outputs_of_run
@@ -31,6 +32,7 @@ from agent.runtable.rows.model import Attempt, Instance, InstanceKind, Run
 from agent.store.errors import JournalFull, LogsError
 from agent.store.journal import Journal
 from agent.store.logs import LogStore
+from agent.store.values import ValueStore
 from agent.util.ids import AttemptKey
 from agent.util.timestamps import moment, timestamp
 from agent.worker.attempt import LocalAttempt, attempt_name, open_intents
@@ -67,12 +69,14 @@ class Worker:
         settings: Settings,
         lease: LeaseGuard,
         blobs: Network | None = None,
+        values: Values | None = None,
     ) -> None:
         """Create a worker.
 
         Args:
             lease: the lease of this agent.
             blobs: access to the blobs of the other agents. None: the agent is alone.
+            values: the large values of functions. None: those of an agent that is alone, and has none yet.
         """
         self.replica = replica
         self._lease = lease
@@ -88,7 +92,10 @@ class Worker:
         self._executors = executors
         self._renderer = renderer
         self._preparer = Preparer(renderer, logs, settings)
-        self.reporter = Reporter(replica, renderer.blobs, blobs, self._notify_reported, settings.agent_id)
+        self.values = values or Values(
+            ValueStore(settings.attempts.parent / "values"), (), replica, None, ValueLimits()
+        )
+        self.reporter = Reporter(replica, renderer.blobs, blobs, self._notify_reported, settings.agent_id, self.values)
         self._logs = logs
         self._settings = settings
         self._journal_thread = journal_thread
@@ -134,6 +141,7 @@ class Worker:
             group.create_task(self.cleanup.run_forever(), name="clean-up")
             group.create_task(self.orphans.check_forever(), name="strays")
             group.create_task(self.workspaces.run_forever(), name="workspaces")
+            group.create_task(self.values.run_forever(), name="values")
             while True:
                 changes = (self.replica.changed(), self._lease.changed())
                 self._reconcile(group)
@@ -269,6 +277,11 @@ class Worker:
         """Return the directory of the attempt with this capability. None: there is no such attempt."""
         attempt = self._with_capability(capability)
         return None if attempt is None else AttemptFolder(self._directory(attempt))
+
+    def pod_folder(self, capability: str) -> AttemptFolder | None:
+        """Return the directory of the pod with this capability. Only the agent writes there. None: there is none."""
+        attempt = self._with_capability(capability)
+        return AttemptFolder(self._directory(attempt)) if attempt and attempt.executor == "kubernetes" else None
 
     def run_of(self, capability: str) -> Run | None:
         """Return the run of the attempt with this capability. None: there is none, or it may no longer work."""

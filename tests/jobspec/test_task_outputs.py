@@ -73,8 +73,8 @@ def test_a_returned_value_that_is_no_object_is_the_output_return_value() -> None
         parse_return(b"{")
 
 
-def test_the_same_outputs_give_the_same_blob_and_too_many_none() -> None:
-    assert encode_outputs({"b": 1, "a": [2.5]}) == encode_outputs({"a": [2.5], "b": 1}) == b'{"a":[2.5],"b":1}'
+def test_the_blob_keeps_the_order_of_keys_and_too_many_outputs_give_none() -> None:
+    assert encode_outputs({"b": 1, "a": [2.5]}) == b'{"b":1,"a":[2.5]}'
     assert decode_outputs(b'{"a":[2.5],"b":1}') == {"a": [2.5], "b": 1}
     with pytest.raises(OutputsRefused, match="at most 1048576 are kept"):
         encode_outputs({"a": "x" * OUTPUTS_BYTES_MAX})

@@ -181,7 +181,7 @@ async def test_what_a_task_puts_out_is_found_by_the_hook_after_it_and_shown(tmp_
         assert run["state"] == "success"
         assert (await environment(agent, run))["GOT"] == "1000000"
         digest = run["instances"][0]["attempts"][0]["outputs"]
-        assert agent.service.context.blobs.get(digest) == b'{"\\u001b":["x"],"rows":1000000.0}'
+        assert agent.service.context.blobs.get(digest) == b'{"rows":1000000.0,"\\u001b":["x"]}'
         answer = await agent.ok("GET", f"/api/v1/runs/{run['id']}/outputs")
         assert answer["outputs"] == [
             {"instance": "container", "attempt": 1, "outputs": {"rows": 1e6, "\x1b": ["x"]}, "note": ""},

@@ -427,25 +427,6 @@ class AssetsView(View, frozen=True):
     files: dict[str, str] = {}
 
 
-class OutputsView(View, frozen=True):
-    """The outputs of an attempt for later instances of its run.
-
-    - `attempt`: 0 if a repair has kept the instance from an earlier run.
-    - `note`: the reason if some were rejected.
-    """
-
-    instance: str
-    attempt: int
-    outputs: dict[str, Any]
-    note: str
-
-
-class OutputsAnswer(View, frozen=True):
-    """The outputs of a run's instances, in the order of the instances."""
-
-    outputs: list[OutputsView]
-
-
 class AssetsAnswer(View, frozen=True):
     """What was rendered for each instance."""
 

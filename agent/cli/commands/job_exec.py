@@ -95,7 +95,7 @@ def exec_(
     earlier = _earlier_outputs(folder, bundle, outputs)
     label, value = _item(folder, job, bundle, instance, item, moment, earlier if outputs and not is_dag else None)
     compiled = checked(folder, lambda: _render(folder, job, bundle, instance, moment, environment, earlier, value))
-    compiled = _with_inputs(bundle, compiled, inputs, moment)
+    compiled = _with_steps(bundle, _with_inputs(bundle, compiled, inputs, moment), earlier)
     if is_dag and outputs:  # its task has no agent from which it could read them
         compiled = replace(compiled, files={**compiled.files, EARLIER_FILE: outputs.read_bytes()})
     compiled = _with_debugger(bundle, compiled) if debug else compiled
@@ -120,8 +120,21 @@ def exec_(
     if written.note:
         formatting.note(plain(f"note: {written.note}"))
     if written.data is not None:
-        click.echo(f"outputs: {formatting.inline_json(json.loads(written.data))}")
+        _show(written.data)
     raise SystemExit(code)
+
+
+def _show(blob: bytes) -> None:
+    """Print the outputs of an instance, and the type of a function's value if JSON does not show it."""
+    from agent.jobspec.task_outputs import decode_outputs
+    from agent.util.value_file import header_of, size_of
+
+    header, outputs = header_of(blob), decode_outputs(blob)
+    if header is not None and not header.gone and (header.tagged or not outputs):
+        shape = f", {' x '.join(map(str, header.about.shape))}" if header.about.shape else ""
+        click.echo(plain(f"value: {header.about.type}{shape}, {size_of(header, blob)} bytes {header.url}".rstrip()))
+    if outputs:
+        click.echo(f"outputs: {formatting.inline_json(outputs)}")
 
 
 def _confirm(environment: Environment) -> None:
@@ -180,8 +193,9 @@ def _with_inputs(bundle: Bundle, compiled: Compiled, file: Path | None, at: date
     from agent.jobspec.file_archive import INPUTS_FILE
     from agent.jobspec.instances import tasks_of
     from agent.util.timestamps import milliseconds, timestamp
+    from agent.worker.inputs import jobs_read, wanted_by
 
-    wanted = bundle.job.inputs or ()
+    known, wanted = bundle.job.inputs or (), jobs_read(bundle.job, wanted_by(bundle.job, compiled.instance))
     if file is None and not (wanted and compiled.instance in tasks_of(bundle.job)):
         return compiled
     kind = dict[str, dict[str, object] | list[dict[str, object]]]
@@ -189,8 +203,8 @@ def _with_inputs(bundle: Bundle, compiled: Compiled, file: Path | None, at: date
         given = msgspec.json.decode(file.read_bytes(), type=kind) if file is not None else {}
     except (ValueError, RecursionError) as error:
         fail(f'--inputs {file}: expected JSON such as {{"JOB": {{"KEY": 1}}}}: {error}', USAGE)
-    if given.keys() != {*wanted}:
-        expected = f"--inputs FILE with the outputs of {listed(wanted)}" if wanted else "no --inputs for this job"
+    if not {*wanted} <= given.keys() <= {*known}:
+        expected = f"--inputs FILE with the outputs of {listed(known)}" if known else "no --inputs for this job"
         fail(plain(f"expected {expected}, got {listed(list(given)) or 'none'}"), USAGE)
     usual = {"scheduled_at": timestamp(milliseconds(at)), "run": "", "state": "success", "outputs": {}}
     ticks = {name: [{"outputs": one}] if isinstance(one, dict) else one for name, one in given.items()}
@@ -198,6 +212,26 @@ def _with_inputs(bundle: Bundle, compiled: Compiled, file: Path | None, at: date
         fail(plain(f"--inputs {file}: a tick has no key {strange[0]}; put its values below `outputs`"), USAGE)
     data = msgspec.json.encode({name: [usual | tick for tick in each] for name, each in ticks.items()})
     return replace(compiled, files={**compiled.files, INPUTS_FILE: data})
+
+
+def _with_steps(bundle: Bundle, compiled: Compiled, earlier: Mapping[str, TaskOutputs]) -> Compiled:
+    """Return a function with the values of the steps that it reads, from --outputs."""
+    import msgspec
+
+    from agent.worker.inputs import RUN_FILE, wanted_by
+
+    wanted = wanted_by(bundle.job, compiled.instance)
+    if wanted is None or not wanted.steps:
+        return compiled
+    if lacking := [name for name in wanted.steps if earlier[name].note == NOT_GIVEN]:
+        example = json.dumps({lacking[0]: {"return_value": 1}})
+        cure = f"add --from-run RUN, or --outputs FILE with JSON such as {example}"
+        fail(plain(f"{compiled.instance} reads the values of {listed(lacking)}; {cure}"), USAGE)
+    steps = {
+        name: {"outputs": one.values} if (one := earlier[name]).results is None else {"results": one.results}
+        for name in wanted.steps
+    }
+    return replace(compiled, files={**compiled.files, RUN_FILE: msgspec.json.encode({"steps": steps})})
 
 
 def _with_debugger(bundle: Bundle, compiled: Compiled) -> Compiled:

@@ -10,7 +10,7 @@ import subprocess
 import sys
 import tempfile
 import uuid
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -25,7 +25,7 @@ from agent.jobspec.render.compile import Compiled
 from agent.jobspec.render.launch import Launch, attempt_environment, launch
 from agent.jobspec.task_outputs import OUTPUTS_BYTES_MAX
 from agent.worker.attempt_folder import AttemptFolder
-from agent.worker.output_collector import FILES, CollectedOutputs, collect
+from agent.worker.output_collector import FILES, VALUE, CollectedOutputs, collect, read_value
 from executors.container_paths import DATA_DIRECTORY, WORKSPACE_DIRECTORY, XCOM_DIRECTORY
 from executors.errors import ExecutorError
 from executors.local.python_tools import PythonCache
@@ -46,6 +46,7 @@ class Execution:
     Attributes:
         instance: the name of `compiled`, or that of one of its items.
         archives: the packed entries of the job's `files`.
+        values: the files of `in/.values/` that its inputs name, each in pieces.
         command: what runs in its place; () = the instance itself.
     """
 
@@ -55,6 +56,7 @@ class Execution:
     scheduled_at: datetime
     archives: Mapping[str, bytes]
     in_container: bool
+    values: Sequence[Iterable[bytes]] = ()
     command: Sequence[str] = ()
 
 
@@ -70,6 +72,9 @@ def execute(execution: Execution) -> tuple[int, CollectedOutputs]:
         folder.fill(compiled)
         for entry, archive in execution.archives.items():
             folder.unpack(entry, [archive], compiled.files)
+        for number, pieces in enumerate(execution.values):
+            with folder.new_value(number) as file:
+                file.writelines(pieces)
         variables = _variables(execution, config, folder.directory)
         if execution.command and knows_command:
             variables[COMMAND] = shlex.join(execution.command)
@@ -182,7 +187,10 @@ def _has_terminal() -> bool:
 
 def _outputs(directory: Path, secrets: Collection[str]) -> CollectedOutputs:
     """Return the outputs that an agent would keep. The files are read here, because its way to do that needs Linux."""
-    found: dict[str, bytes | ExecutorError | None] = dict.fromkeys(FILES)
+    value = directory / "out" / VALUE
+    if kept := read_value(lambda: value.open("rb") if value.is_file() else None, lambda: secrets):
+        return kept if kept.large is None else CollectedOutputs(kept.large.shown, kept.note)
+    found: dict[str, bytes | ExecutorError | None] = dict.fromkeys((*FILES, VALUE))
     for name in FILES:
         try:
             if (file := directory / "out" / name).is_file():

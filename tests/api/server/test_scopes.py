@@ -68,6 +68,8 @@ def inputs(names: Names) -> dict[str, dict[str, Any]]:
         "planRepair": own,
         "setPool": {"slots": 1},
         "createTest": {"project": project},
+        "runValue": {"instance": "shell"},
+        "runInputs": {"instance": "shell"},
         "searchLogs": {"q": "error"},
         "showTable": {"name": f"of.{job}"},
         "listDays": {"until": "2024-01-05"},

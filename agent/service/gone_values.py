@@ -1,0 +1,90 @@
+"""The gone values that the ticks of a repair or backfill would read (docs/design/values.md).
+
+A plan names them. With `stale` it has their producers too, which are marked as failed when it starts. A step whose
+value is gone is not kept of an earlier run.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.instances import tasks_of
+from agent.rendering.task_outputs import items_of
+from agent.runtable.commands import KeptInstance
+from agent.runtable.rows.model import Instance, InstanceKind, InstancePlan, InstanceState, Run, RunState
+from agent.runtable.ticks.tick_runs import tick_run
+from agent.service.context import Context
+from agent.store.errors import BlobError
+from agent.store.run_records import run_of
+from agent.util.value_file import header_of
+from agent.worker.inputs import NoInput, Wanted, tick_run_id, wanted_by
+
+
+def wanted_in(bundle: Bundle) -> dict[str, Wanted]:
+    """Return what each function of a job reads, by its instance."""
+    found = {}
+    for name in tasks_of(bundle.job):
+        with suppress(NoInput):  # its attempt reports that
+            if (wanted := wanted_by(bundle.job, name)) is not None:
+                found[name] = wanted
+    return found
+
+
+async def cause_of(context: Context, instances: Sequence[Instance]) -> str:
+    """Return why the value of one of some instances is gone; "" if none is, as far as this agent can tell."""
+    headers = []
+    for digest in {one.outputs for one in instances if one.outputs is not None}:
+        with suppress(BlobError):  # its reader waits for it
+            headers.append(header_of(await context.load(digest)))
+    return next(filter(None, await context.gone_values([one for one in headers if one is not None])), "")
+
+
+def _with_items(run: Run, name: str) -> list[Instance]:
+    step = run.instance(name)
+    return [] if step is None else [step, *items_of(run.instances, name)]
+
+
+async def gone_tick(context: Context, project: str, job: str, tick_ms: int) -> tuple[Run, str] | None:
+    """Return the successful run of a tick and why its value is gone; None if it is not."""
+    replica = context.replica
+    if (tick_run(replica.table, project, job, tick_ms) or ("", None))[1] is not RunState.SUCCESS:
+        return None
+    run_id = await tick_run_id(replica, project, job, tick_ms)
+    await replica.history_settled()
+    if not run_id or (row := await asyncio.to_thread(replica.history.get, run_id)) is None:
+        return None
+    run = run_of(row)
+    steps = [one.plan for one in run.instances if one.plan.kind is InstanceKind.TASK and not one.plan.item_of]
+    last = {step.name for step in steps} - {name for step in steps for name in step.after}
+    cause = await cause_of(context, _with_items(run, *last)) if len(last) == 1 else ""
+    return (run, cause) if cause else None
+
+
+async def gone_steps(context: Context, run: Run, bundle: Bundle, done: Collection[str]) -> dict[str, str]:
+    """Return the steps in `done` whose gone value another step of a run needs, each with the cause."""
+    needed = {
+        name
+        for reader, wanted in wanted_in(bundle).items()
+        if reader not in done
+        for name in (*wanted.steps, wanted.item)
+        if name in done
+    }
+    causes = {name: await cause_of(context, _with_items(run, name)) for name in sorted(needed)}
+    return {name: cause for name, cause in causes.items() if cause}
+
+
+async def without_gone(
+    context: Context, run: Run, bundle: Bundle, plans: Sequence[InstancePlan], kept: Sequence[KeptInstance]
+) -> tuple[KeptInstance, ...]:
+    """Return what a run can keep of an earlier one: not the steps whose gone value it needs, nor those after them."""
+    while True:
+        unfinished = {one.item_of for one in kept if one.state is InstanceState.PENDING}
+        again = {*await gone_steps(context, run, bundle, {one.name for one in kept} - unfinished)}
+        if not again:
+            return tuple(kept) if any(one.state is InstanceState.SUCCESS for one in kept) else ()
+        for plan in plans:
+            again |= set() if again.isdisjoint(plan.after) else {plan.name}
+        kept = [one for one in kept if (one.item_of or one.name) not in again]

@@ -1,0 +1,140 @@
+"""The value that a function has written: checked, searched for secrets, and stored (docs/design/values.md)."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import secrets as randomness
+from collections.abc import AsyncIterator, Callable, Collection
+from dataclasses import dataclass
+from typing import IO, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from agent.cluster.value_replication import ValueGone, Values
+from agent.jobspec.task_outputs import SHORT_SECRET, OutputsRefused, contains_secret, shown_value, sought_secrets
+from agent.runtable.rows.model import Run
+from agent.util.value_file import (
+    BYTES_MAX,
+    HEADER_BYTES_MAX,
+    PIECE_BYTES,
+    VALUE_BYTES_MAX,
+    Header,
+    Held,
+    blob_of,
+    body_of,
+    header_of,
+)
+
+HEAD_BYTES: Final = HEADER_BYTES_MAX + BYTES_MAX  # has the header, and the tree if that is small
+SECRET: Final = "it contains a secret; let its reader take the secret itself"  # noqa: S105  a message
+
+
+@dataclass(frozen=True, slots=True)
+class LargeValue:
+    """A value that is too large for a blob.
+
+    Attributes:
+        tree: empty if it is too large too.
+        searched: the bytes at its beginning in which no secret was found.
+        opened: opens its file; None = it does not exist.
+    """
+
+    header: Header
+    tree: bytes
+    size: int
+    searched: int
+    opened: Callable[[], IO[bytes] | None]
+    secrets: Collection[bytes]
+
+    @property
+    def shown(self) -> bytes:
+        """A blob with its description and its tree."""
+        return blob_of(replace(self.header, size=self.size), self.tree)
+
+    async def store(self, values: Values, run: Run, now_ms: int) -> bytes:
+        """Store it on this agent, and return the blob that refers to it. Raises ValueGone."""
+        origin = run.project, run.namespace, run.job, run.id, run.scheduled_at_ms
+        held = await values.put(Held(randomness.token_hex(16), *origin, now_ms, self.size), self._pieces())
+        return blob_of(replace(self.header, held=held), self.tree)
+
+    async def _pieces(self) -> AsyncIterator[bytes]:
+        for offset in range(0, self.size, PIECE_BYTES):
+            yield await asyncio.to_thread(self._piece, offset)
+
+    def _piece(self, offset: int) -> bytes:
+        """Return a piece that has no secret, nor the beginning of one. Raises ValueGone, OSError."""
+        size, overlap = min(PIECE_BYTES, self.size - offset), max(map(len, self.secrets), default=0)
+        try:
+            file = self.opened()
+        except OutputsRefused:
+            file = None
+        if file is None:
+            raise ValueGone("its file was replaced while the agent read it")
+        with file:
+            file.seek(offset)
+            data = file.read(size + overlap)
+        if len(data) < size:
+            raise ValueGone("its file has changed while the agent read it")
+        if any(data.find(secret, max(0, self.searched - offset)) >= 0 for secret in self.secrets):
+            raise ValueGone(SECRET)
+        return data[:size]
+
+
+def collect_value(
+    head: bytes, size: int, opened: Callable[[], IO[bytes] | None], secrets: Collection[str]
+) -> tuple[Header, bytes | LargeValue | None]:
+    """Return the header of a value, and its blob unless it is large or gone. Blocks.
+
+    head: the first `HEAD_BYTES` of its file, which has `size` bytes.
+    """
+    try:
+        header = _checked(head, size)
+    except ValueError:  # its message could quote a secret
+        return Header(gone="out/value is not in the format of prime"), None
+    sought = sought_secrets(secrets)
+    long = {secret for secret in sought if len(secret) >= SHORT_SECRET}
+    texts = [header.about.type, header.gone, header.url, *header.warnings, *(one.name for one in header.about.columns)]
+    if contains_secret(texts, long):
+        return Header(gone=SECRET), None
+    body = body_of(head)
+    tree = body[: header.tree] if header.tree <= BYTES_MAX else b""
+    forms = {form for secret in long for form in (secret.encode(errors="replace"), _in_json(secret))}
+    if _tree_has(tree, sought, long, tagged=header.tagged) or any(body.find(one, len(tree)) >= 0 for one in forms):
+        return replace(header, gone=SECRET), None
+    if size > VALUE_BYTES_MAX:
+        return replace(header, gone=f"it has {size} bytes, and agents keep at most {VALUE_BYTES_MAX}"), None
+    if size == len(head) and (header.url or len(body) <= BYTES_MAX):
+        return header, head
+    return header, LargeValue(header, tree, size, len(head) - len(body) + len(tree), opened, forms)
+
+
+def _checked(head: bytes, size: int) -> Header:
+    """Return the header of a task's file. Raises ValueError."""
+    header = header_of(head)
+    if header is None or (line := head.index(b"\n") + 1) > HEADER_BYTES_MAX:
+        raise ValueError("no header")
+    if header.held is not None or (not header.url and (header.size or header.offset or header.hash)):
+        raise ValueError("only agents write references")
+    if line + header.tree > size or line + sum(header.items or ()) > max(size, header.size):
+        raise ValueError("it is incomplete")
+    if header.url and size != min(len(head), line + header.tree):
+        raise ValueError("a reference has no data")
+    return header
+
+
+def _in_json(secret: str) -> bytes:
+    return json.dumps(secret, ensure_ascii=False)[1:-1].encode(errors="replace")
+
+
+def _tree_has(tree: bytes, sought: Collection[str], long: Collection[str], *, tagged: bool) -> bool:
+    """Return whether a tree has a secret by the rules for outputs. It is parsed only if its bytes have one."""
+    if not any(_in_json(secret) in tree for secret in sought):
+        return False
+    try:  # the tags have numbers and short texts of their own
+        return contains_secret(msgspec.json.decode(tree), long) or contains_secret(
+            shown_value(tree, tagged=tagged), sought
+        )
+    except (ValueError, RecursionError):
+        return True

@@ -1,0 +1,74 @@
+"""The copies of values into the directory of an attempt: those that it reads, and the one that its pod returns."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import shutil
+from collections.abc import AsyncIterable, Sequence
+from typing import IO, Final
+
+from agent.cluster.value_replication import RESERVE_BYTES, ValueGone, Values
+from agent.store.blobs import BlobStore
+from agent.util.value_file import BYTES_MAX, gone_blob
+from agent.worker.attempt_folder import AttemptFolder
+from agent.worker.inputs import Source
+from agent.worker.output_collector import VALUE
+
+CURE: Final = "`prime repair --stale` runs its producer again"
+
+
+async def deliver(sources: Sequence[Source], folder: AttemptFolder, blobs: BlobStore, values: Values) -> None:
+    """Write the files of the values that an attempt reads. That of a gone value has the cause.
+
+    Raises OSError, BlobError.
+    """
+    await _need_room(sum(source.size for source in sources), folder, values)
+    for number, source in enumerate(sources):
+        blob = await asyncio.to_thread(blobs.get, source.blob)
+        with await asyncio.to_thread(folder.new_value, number) as file:
+            try:
+                await _write(values.content(blob, source.position), file)
+            except ValueGone as error:
+                file.seek(0)
+                file.truncate()
+                file.write(gone_value(str(error), source.run))
+
+
+def gone_value(cause: str, run_id: str) -> bytes:
+    """Return the file that a reader gets for a gone value."""
+    return gone_blob(f"it is gone from the run {run_id}: {cause}; {CURE}")
+
+
+async def receive_value(pieces: AsyncIterable[bytes], size: int, folder: AttemptFolder, values: Values) -> None:
+    """Write `out/value` of a pod. It gets its name when it is complete and durable. Raises OSError."""
+    await _need_room(size, folder, values)
+    partial = folder.directory / "out" / f"{VALUE}.part"
+    try:
+        with await asyncio.to_thread(partial.open, "xb") as file:  # fails beside another request of the pod
+            try:
+                await _write(pieces, file)
+                await asyncio.to_thread(os.fsync, file.fileno())
+                if file.tell() != size:
+                    raise OSError(errno.EIO, "the value is incomplete")
+                await asyncio.to_thread(partial.replace, partial.with_name(VALUE))
+            finally:
+                partial.unlink(missing_ok=True)
+    except FileExistsError:  # or it is left from before a restart; the pod tries again
+        await asyncio.to_thread(partial.unlink, missing_ok=True)
+        raise
+
+
+async def _write(pieces: AsyncIterable[bytes], file: IO[bytes]) -> None:
+    async for piece in pieces:
+        await asyncio.to_thread(file.write, piece)
+    await asyncio.to_thread(file.flush)
+
+
+async def _need_room(size: int, folder: AttemptFolder, values: Values) -> None:
+    """Raise OSError unless the disk has room for large files, and for the log beside them."""
+    if size > BYTES_MAX:
+        await values.give_way(size)
+        if (await asyncio.to_thread(shutil.disk_usage, folder.directory)).free < size + RESERVE_BYTES[0]:
+            raise OSError(errno.ENOSPC, f"too little space for values of {size} bytes")

@@ -1,0 +1,166 @@
+"""Large values: on a majority before they are named (P1), checked when they are read (P9), and within limits (P12)."""
+
+import hashlib
+import os
+from contextlib import asynccontextmanager
+from types import SimpleNamespace as Row
+
+import msgspec
+import pytest
+
+from agent.cluster.value_replication import MIB, UNKNOWN_CAUSE, ValueGone, ValueLimits, Values
+from agent.errors import Refusal
+from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan
+from agent.runtable.rows.model import Kept
+from agent.store.errors import BlobMissing
+from agent.store.value_eviction import Needs, evicted
+from agent.store.values import ValueStore
+from agent.util.value_file import PIECE_BYTES, Header, Held, blob_of
+from tests.cluster.replicas import cluster
+from tests.runtable.builders import START_MS
+from tests.small_disk import fill, small_disk
+from tests.virtual_time import in_virtual_time
+from tests.waiting import async_until
+
+LARGE = os.urandom(PIECE_BYTES + 300_000)
+DAY_MS = 86_400_000
+
+
+def held_of(name, size, namespace="n", age_ms=0, run="ended"):
+    return Held(hashlib.sha256(name.encode()).hexdigest()[:32], "p", namespace, "j", run, 0, START_MS - age_ms, size)
+
+
+async def put(values, name, data=LARGE, **keys):
+    async def pieces():
+        for at in range(0, len(data), PIECE_BYTES):
+            yield data[at : at + PIECE_BYTES]
+
+    return await values.put(held_of(name, len(data), **keys), pieces())
+
+
+async def read(values, held, position=None, items=None):
+    return b"".join([piece async for piece in values.content(blob_of(Header(held=held, items=items)), position)])
+
+
+async def cause(values, held):
+    return (await values.causes([Header(held=held)]))[0]
+
+
+def values_of(member, folder=None, **limits):
+    store = ValueStore(folder or member.directory / "values")
+    return Values(store, store.load(), member.replica, member.calls, ValueLimits(**limits))
+
+
+def file_of(member, held):
+    return member.directory / "values" / held.id
+
+
+@asynccontextmanager
+async def three(root, **limits):
+    async with cluster(root) as one:
+        yield one, [values_of(member, **limits) for member in one.up]
+
+
+@in_virtual_time
+async def test_a_value_survives_the_loss_of_its_agent_and_a_late_agent_fetches_it(tmp_path):
+    async with three(tmp_path) as (one, (first, second, third)):
+        one.cut([1, 2], [3])
+        await first.spread(held := await put(first, "a"))
+        assert not file_of(one.members[3], held).exists()
+        one.cut([1], [2, 3])
+        assert await read(third, held) == LARGE
+        assert await read(third, held, 0, (400_000, 5)) == LARGE[-400_005:-5]  # an item across two pieces
+        one.members[3].go(third.run_forever())
+        await async_until(file_of(one.members[3], held).with_suffix(".json").exists)
+        assert ValueStore(one.members[3].directory / "values").load() == [held]
+        assert second.used_bytes == len(LARGE)
+
+
+@in_virtual_time
+async def test_without_a_majority_a_value_is_neither_stored_nor_gone(tmp_path):
+    async with three(tmp_path) as (one, (first, second, _third)):
+        one.cut([1], [2], [3])
+        held = await put(first, "a")
+        with pytest.raises(Refusal) as refused:
+            await first.spread(held)
+        assert (refused.value.code, await cause(second, held)) == ("no_majority", "")
+        with pytest.raises(BlobMissing):
+            await read(second, held)
+        one.cut([1], [2, 3])
+        assert await cause(second, held) == UNKNOWN_CAUSE
+
+
+@in_virtual_time
+async def test_a_value_for_which_the_majority_has_no_room_is_gone(tmp_path):
+    async with cluster(tmp_path) as one:
+        first, *_small = (values_of(member, bytes_max=10 * MIB if member.node == 1 else MIB) for member in one.up)
+        with pytest.raises(ValueGone, match="values-max"):
+            await first.spread(await put(first, "a"))
+        assert (first.used_bytes, [*tmp_path.glob("*/values/*")]) == (0, [])
+
+
+@in_virtual_time
+async def test_damaged_copies_are_never_read_and_the_last_one_names_the_cause(tmp_path):
+    async with three(tmp_path) as (one, (first, *_others)):
+        await first.spread(held := await put(first, "a"))
+        await async_until(lambda: len([*tmp_path.glob("*/values/*.json")]) == 3)
+        for node in (1, 2):
+            file_of(one.members[node], held).write_bytes(LARGE[:-1] + bytes([LARGE[-1] ^ 1]))
+        assert await read(first, held) == LARGE
+        assert [file_of(member, held).exists() for member in one.up] == [False, False, True]
+        file_of(one.members[3], held).write_bytes(LARGE[1:])
+        with pytest.raises(ValueGone, match="damaged"):
+            await read(first, held)
+
+
+@in_virtual_time
+async def test_the_disk_stays_within_the_limit_and_old_values_expire(tmp_path):
+    async with cluster(tmp_path, 1) as one:
+        member = one.members[1]
+        values = values_of(member, bytes_max=350, keep_s=86_400)
+        ages = {"a": 3 * DAY_MS, "b": 2 * DAY_MS, "c": 2, "d": 1}
+        stored = [await put(values, name, bytes(100), age_ms=age_ms) for name, age_ms in ages.items()]
+        with pytest.raises(ValueGone, match="no room"):
+            await put(values, "too large", bytes(351))
+        assert values.used_bytes == 300  # nothing was deleted for it
+        await values.expire()
+        causes = [await cause(values, held) for held in stored]
+        assert ["values-max" in causes[0], "values-keep" in causes[1], *causes[2:]] == [True, True, "", ""]
+        (member.directory / "values" / "left by a crash").touch()
+        restarted = values_of(member, bytes_max=150)
+        await restarted.give_way()
+        assert {path.stem for path in (member.directory / "values").iterdir()} == {stored[-1].id}
+
+
+@in_virtual_time
+async def test_values_give_way_when_the_disk_fills(tmp_path):
+    with small_disk(tmp_path / "disk", 72) as disk:
+        async with cluster(tmp_path, 1) as one:
+            values = values_of(one.members[1], disk / "values")
+            old, new = await put(values, "old", age_ms=1), await put(values, "new")
+            assert ("on the disk" in await cause(values, old), await cause(values, new)) == (True, "")
+            fill(disk)
+            await values.give_way()
+            assert "on the disk" in await cause(values, new)
+            with pytest.raises(ValueGone, match="on the disk"):
+                await put(values, "later")
+
+
+def test_the_largest_namespace_loses_its_oldest_values_that_are_not_needed():
+    small, needed = held_of("s", 10, "small", 9), held_of("needed", 10, age_ms=8, run="r")
+    old, new = held_of("old", 10, age_ms=5), held_of("new", 10)
+    stored, is_needed = [new, small, old, needed], lambda held: held.run == "r"
+    assert evicted(stored, 1, is_needed) == [old]
+    assert evicted(stored, 20, is_needed) == [old, new]
+    assert evicted(stored, 99, is_needed) == [old, new, small]
+    assert evicted(stored, 99, is_needed, held_of("more", 99)) == [old, new]
+    assert evicted(stored, 1, is_needed, held_of("more", 99, "small")) == [small]
+
+
+def test_a_run_needs_its_own_values_those_it_keeps_and_those_it_awaits():
+    gates = [Gate(GatePlan(GateKind.TICKS, "p", "j", ticks_ms=(7,))), Gate(GatePlan(GateKind.RUN, run_id="piped"))]
+    needs = Needs()
+    needs.add(Row(id="own", namespace="n", instances=[Row(kept=None), Row(kept=Kept("earlier"))], gates=gates))
+    assert [needs(held_of("a", 1, run=run)) for run in ("own", "earlier", "piped", "other")] == [True] * 3 + [False]
+    awaited = msgspec.structs.replace(held_of("a", 1), tick_ms=7)
+    assert (needs(awaited), needs(msgspec.structs.replace(awaited, namespace="other"))) == (True, False)

@@ -1,0 +1,109 @@
+"""What an agent keeps of the value that a function has written, also from a pod."""
+
+import asyncio
+import io
+import json
+from datetime import date
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+import prime
+from agent.cluster.value_replication import ValueGone
+from agent.jobspec.task_outputs import explained_outputs
+from agent.util.value_file import PIECE_BYTES, Held, header_of
+from agent.worker.output_collector import collect
+from prime import _values
+
+MIB = 1024 * 1024
+SECRET = 'hunter"2'
+
+
+@pytest.fixture
+def attempt(tmp_path):
+    (tmp_path / "run" / "out").mkdir(parents=True)
+    return tmp_path / "run"
+
+
+def collected(attempt, value, secrets=()):
+    _values.write(attempt, value)
+    return collect(attempt.parent, attempt, lambda: secrets)
+
+
+def stored(large):
+    async def put(held, pieces):
+        got.extend([piece async for piece in pieces])
+        return held
+
+    got, run = [], SimpleNamespace(project="p", namespace="n", job="j", id="r", scheduled_at_ms=0)
+    return asyncio.run(large.store(SimpleNamespace(put=put), run, 0)), b"".join(got)
+
+
+def test_templates_read_the_small_json_of_a_large_value(attempt):
+    value = {"rows": 3, "day": date.min, "data": bytes(5 * MIB)}
+    blob, file = stored(collected(attempt, value).large)
+    assert explained_outputs(blob) == ({"rows": 3, "day": "0001-01-01", "data": "5242880 bytes"}, "")
+    assert _values.load(io.BytesIO(file)) == value
+    assert "only functions" in explained_outputs(stored(collected(attempt, "x" * MIB).large)[0])[1]
+
+
+@pytest.mark.parametrize(
+    "value", [{"a": [f"x{SECRET}"]}, {SECRET: 1}, (SECRET,), SECRET.encode(), ["ab"], [123], SECRET + "x" * 2 * MIB]
+)
+def test_a_value_with_a_secret_is_gone_as_a_whole(attempt, value):
+    outputs = collected(attempt, value, [SECRET, "ab", "123"])
+    assert (b"hunter" in outputs.data, "secret" in outputs.note, explained_outputs(outputs.data)[0]) == (
+        False,
+        True,
+        {},
+    )
+
+
+def test_a_secret_is_found_across_two_pieces(attempt):
+    head = len(b"".join(_values.pack(bytes(2 * PIECE_BYTES)))) - 2 * PIECE_BYTES
+    value = bytes(PIECE_BYTES - head - 3) + SECRET.encode()
+    with pytest.raises(ValueGone, match="secret"):
+        stored(collected(attempt, value.ljust(2 * PIECE_BYTES), [SECRET]).large)
+
+
+def test_the_syntax_and_the_tags_of_a_value_are_no_secrets(attempt):
+    assert collected(attempt, [True, None, "abc", b"abc"], ["true", "null", "ab", "0", "v"]).note == ""
+
+
+@pytest.mark.parametrize(
+    "header",
+    [
+        {"held": msgspec.to_builtins(Held("0" * 32, "p", "other", "j", "r", 0, 0, 1))},
+        {"size": 7},
+        {"tree": 99},
+        {"items": [99]},
+        {"about": 1},
+    ],
+)
+def test_a_task_cannot_write_a_reference_or_a_false_header(attempt, header):
+    (attempt / "out" / "value").write_bytes(_values.MAGIC + json.dumps(header).encode() + b"\n1")
+    kept = header_of(collect(attempt.parent, attempt, tuple).data)
+    assert (kept.held, "format" in kept.gone) == (None, True)
+
+
+def test_another_task_may_have_a_file_of_that_name(attempt):
+    (attempt / "out" / "value").write_text("42")
+    (attempt / "out" / "outputs.json").write_text('{"a": 1}')
+    assert collect(attempt.parent, attempt, tuple).data == b'{"a":1}'
+
+
+def test_a_value_beyond_the_limit_is_gone_and_names_the_cure(attempt):
+    with (attempt / "sparse").open("wb") as file:
+        file.truncate(257 * MIB)
+    assert "store=" in collected(attempt, prime.File(attempt / "sparse")).note
+
+
+@pytest.mark.parametrize("value", [None, "x" * (4095 - len('{"return_value":""}')), (date.min, b"\xff" * 2000)])
+def test_a_pod_returns_a_small_value_without_a_route_to_its_agent(attempt, monkeypatch, value):
+    monkeypatch.setenv("PRIME_VALUE_ROOM", "4095")
+    monkeypatch.setenv("OPTIMUS_HOST", "")
+    blob = collected(attempt, value).data
+    assert len((attempt / "out" / "outputs.json").read_text().encode()) <= 4095
+    assert (_values.load(io.BytesIO(blob)) if header_of(blob) else _values.decode(json.loads(blob))) == value
+    assert "--kubernetes-callback-host" in collected(attempt, "x" * 4096).note
