@@ -8,15 +8,17 @@ PagerDuty developer.pagerduty.com: "Events API v2"; github.com/PagerDuty/api-sch
 from __future__ import annotations
 
 import json
-from datetime import datetime
+from datetime import date, datetime
 from typing import Any
 
 import msgspec
 import pytest
 
+from agent.jobspec.data_windows import DataDays
 from agent.jobspec.jobspec import EndpointSpec
 from agent.jobspec.render.notifications import NotificationAddress, NotificationTarget
 from agent.leader.notify.mail import Mail
+from agent.leader.notify.notice import Cause
 from agent.leader.notify.notifier import message
 from agent.leader.notify.pagerduty import PAGERDUTY_REFUSALS
 from agent.leader.notify.post import AGAIN, Message
@@ -232,3 +234,17 @@ def test_a_mail_about_a_problem_has_its_error_its_blocked_jobs_and_its_command()
     )
     assert isinstance(mail, Mail)
     assert all(text in mail.text for text in ("no <table>", "p/a, p/b and 23 more", "prime repair p/load"))
+
+
+def test_every_channel_names_the_day_of_the_data_before_the_tick() -> None:
+    cause = Cause(data=DataDays("2026-01-01", date(2026, 1, 1), date(2026, 1, 1)))
+    webhook = NotificationTarget(on="failure", place="p", webhook=EndpointSpec(url="https://x"))
+    mail, slack, page, hook = (
+        message(event(), rule, SLACK, now_ms=0, cause=cause)
+        for rule in (wish("mail://a@b"), wish("slack://#x"), wish("pagerduty://#x"), webhook)
+    )
+    for text in (mail.subject, sent(slack)["text"].splitlines()[0], sent(page)["payload"]["summary"]):
+        assert ("2026-01-01" in text, "2026-01-02" in text) == (True, False)
+    assert sent(hook)["data"] == {"label": "2026-01-01", "from": "2026-01-01", "to": "2026-01-01"}
+    text = sent(message(event(EventKind.PROBLEM), wish("slack://#x"), SLACK, now_ms=0, cause=cause))["text"]
+    assert text.index("2026-01-01") < text.index("2026-01-02")

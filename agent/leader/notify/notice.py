@@ -8,6 +8,9 @@ from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import quote
 
+import msgspec
+
+from agent.jobspec.data_windows import DataDays, labelled
 from agent.jobspec.render.notifications import NotificationAddress, NotificationTarget
 from agent.runtable.rows.notification_rows import PROBLEM_GONE, Event, EventKind, ProblemFacts
 from agent.runtable.views.explain_gates import replay_command
@@ -32,10 +35,12 @@ class Cause:
     Attributes:
         error: the masked last line of the failed attempt, which may be that of an upstream job.
         upstream: what holds up the run; "" = nothing.
+        data: the days of the data of its ticks; None = the job has no window.
     """
 
     error: str = ""
     upstream: str = ""
+    data: DataDays | None = None
 
 
 NO_CAUSE: Final = Cause()
@@ -79,6 +84,7 @@ def described(notice: Notice) -> dict[str, object]:
         "job": event.job,
         "run": event.run_id or None,
         "scheduled_at": timestamp(event.scheduled_at_ms),
+        "data": msgspec.to_builtins(cause.data),
         "state": event.state,
         "reason": event.reason or None,
         "instance": event.instance or None,
@@ -131,6 +137,7 @@ def summary(notice: Notice) -> str:
     if event.problem is not None:
         return _problem_summary(event.problem, gone=event.state == PROBLEM_GONE)
     what = f"{event.project}/{event.job}" + (f" ({event.instance})" if event.instance else "")
+    what += f" for {cause.data.label}" if cause.data is not None and event.kind is not EventKind.REPLAY else ""
     if cause.upstream and event.kind is EventKind.FAILURE:
         return f"{what} did not start, because of {cause.upstream}"
     runs = f"{event.ticks} scheduled runs" if event.ticks > 1 else "a scheduled run"
@@ -173,7 +180,10 @@ def details_of(notice: Notice) -> list[str]:
     event, rule = notice.event, notice.rule
     missed = _missed(event)
     details = [f"run {event.run_id}"] if event.run_id else []
-    details += [f"{'scheduled at' if event.problem is None else 'since'} {timestamp(event.scheduled_at_ms)}"]
+    if event.problem is None:
+        details += [f"scheduled at {timestamp(event.scheduled_at_ms)}"]
+    else:
+        details += [f"since {labelled(notice.cause.data, event.scheduled_at_ms)}"]
     details += [f"last at {missed['to']}", f"to run them: {missed['replay']}"] if missed is not None else []
     details += [f"severity {rule.severity}"] if rule.severity else []
     details += [f"team {rule.team}"] if rule.team else []

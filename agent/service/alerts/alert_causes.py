@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from agent.errors import Refusal
@@ -41,7 +42,7 @@ class AlertCauses:
     def __init__(self, queries: Queries, endings: Endings, outlooks: Outlooks, days: DataDayFinder) -> None:
         self._queries, self._endings, self._outlooks, self._days = queries, endings, outlooks, days
 
-    async def data(self, event: Event) -> DataDays | None:
+    async def _data(self, event: Event) -> DataDays | None:
         """Return the data of the run or the ticks of an event, or of the oldest tick of its problem."""
         at_ms, own = event.scheduled_at_ms, f"{event.project}/{event.job}"
         if event.problem is not None:
@@ -54,7 +55,10 @@ class AlertCauses:
         return (await self._days.of_jobs([own])).of_period(own, at_ms, event.last_tick_ms if event.ticks else at_ms)
 
     async def of(self, event: Event) -> Cause:
-        """Return the cause of an event, as far as it can be read now."""
+        """Return the cause of an event and the days of its data, as far as they can be read now."""
+        return replace(await self._cause(event), data=await self._data(event))
+
+    async def _cause(self, event: Event) -> Cause:
         if not event.run_id or event.kind not in _WITH_CAUSE:
             return NO_CAUSE
         found = NO_CAUSE

@@ -1,4 +1,4 @@
-"""The time of steps in a row beside a pipeline of jobs, and the CPU time of a step at ten times the number."""
+"""The time of steps in a row beside an earlier release, and the CPU time of a step at ten times the number."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ from statistics import median
 
 from tests.bench_shop.bench import Bench, Release, Row, ratio
 from tests.bench_shop.parts.cost import FULL_JOBS, Side, in_turns, singly
-from tests.bench_shop.project import job
-from tests.bench_shop.sites import Agent, Site
+from tests.bench_shop.sites import Site
 
 ROW = 40
 FEW = 100
@@ -39,25 +38,13 @@ def _chain(length: int) -> str:
 
 def _row(bench: Bench, baseline: Release) -> Row:
     with Site(bench) as new, Site(bench, baseline) as old:
-        (steps,), (jobs,) = new.found(), old.found()
-        steps.put_jobs(_chain(ROW))
-        after = ["", *(f"dependencies: [{{job: job-{number}}}]\n" for number in range(ROW - 1))]
-        jobs.put_jobs(*(job(f"job-{number}", more=after[number]) for number in range(ROW)))
+        agents = (*new.found(), *old.found())
         took_ms: tuple[list[float], list[float]] = [], []
-        for _ in range(7):
-            for times, work in zip(
-                took_ms, (partial(singly, steps, f"steps{ROW}", 1), partial(_pipeline, jobs)), strict=True
-            ):
+        for agent in agents:
+            agent.put_jobs(_chain(ROW))
+        for _ in range(11):
+            for times, agent in zip(took_ms, agents, strict=True):
                 began_s = time.monotonic()
-                work()
+                singly(agent, f"steps{ROW}", 1)
                 times.append(1000 * (time.monotonic() - began_s) / ROW)
-    return ratio(
-        f"time of {ROW} steps in a row, against {ROW} jobs on {baseline.name}", *map(median, took_ms), "ms each"
-    )
-
-
-def _pipeline(agent: Agent) -> None:
-    found = agent.api("/projects/p/jobs/job-0/pipelines", {"scope": "downstream"})["pipeline"]
-    while found["state"] in {"queued", "running"}:
-        found = agent.api(f"/pipelines/{found['id']}/wait?timeout=60")["pipeline"]
-    assert (found["state"], len(found["runs"])) == ("success", ROW)
+    return ratio(f"time of {ROW} steps in a row, against {baseline.name}", *map(median, took_ms), "ms each")
