@@ -6,7 +6,7 @@ The daemon, the harness of the API's tests and the simulations all take them fro
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Container, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from typing import Any
 
@@ -25,7 +25,7 @@ Loop = Callable[[], Coroutine[Any, Any, None]]
 
 
 def leader_loops(
-    service: Service, notifier: Notifier, silent: Callable[[], Container[int]] = frozenset
+    service: Service, notifier: Notifier, silent: Callable[[], frozenset[int]] = frozenset
 ) -> dict[str, Loop]:
     """Return the loops by name. Each ends when cancelled. silent: returns the nodes that get no work now."""
     context, replica = service.context, service.context.replica

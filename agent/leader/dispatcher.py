@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Container
+from collections.abc import Callable
 
 from agent.errors import Refusal
 from agent.replication.replica import Replica
@@ -21,10 +21,11 @@ WAIT_MAX_S = 60.0  # after this time, a wall clock that was set forward is notic
 REFUSED_WAIT_S = 1.0  # before the next try if the log refused the commands (a full disk)
 
 
-async def lead(replica: Replica, silent: Callable[[], Container[int]] = frozenset) -> None:
+async def lead(replica: Replica, silent: Callable[[], frozenset[int]] = frozenset) -> None:
     """Plan and propose while this agent leads. Ends when cancelled.
 
     silent: returns the nodes of agents that get no work now. `replica.notify_changed` is called when they change.
+        Agents that have missed a few heartbeats get none either: work for a dead agent would wait for its lease.
     """
     term, since_s = 0, 0.0  # the term in which it leads, and when that was first noticed
     while True:
@@ -36,7 +37,7 @@ async def lead(replica: Replica, silent: Callable[[], Container[int]] = frozense
         if term != replica.term:
             term, since_s = replica.term, loop_time()
         led_ms = 1000 * (loop_time() - since_s)
-        commands = plan(replica.table, replica.clock.now_ms(), silent(), led_ms)
+        commands = plan(replica.table, replica.clock.now_ms(), silent() | replica.driver.contacts.quiet(), led_ms)
         if commands:
             try:
                 await asyncio.gather(*(replica.propose_in_term(command, term) for command in commands))

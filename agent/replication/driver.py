@@ -26,6 +26,7 @@ from typing import Any, Final
 
 from agent.config import election_time
 from agent.errors import AgentStopped, Refusal
+from agent.replication.contacts import Contacts
 from agent.replication.io_thread import LogThread
 from agent.replication.log_maintenance import LogMaintenance
 from agent.replication.network import Network
@@ -139,6 +140,7 @@ class Driver:
         self._loaded: tuple[SnapshotMeta, Any] | None = None  # a leader's snapshot that the core has accepted
         self._installing: asyncio.Task[None] | None = None
         self.leader_contact_s: float | None = None  # time of the last message from the current leader
+        self.contacts = Contacts(election_s, lambda: self.node.config.members)
         self.failure: AgentStopped | None = None
         self._closed = False
 
@@ -275,6 +277,7 @@ class Driver:
 
     def _take_messages(self) -> None:
         for message in self._network.received():
+            self.contacts.note(message.sender)
             try:
                 if message.type is MessageType.SNAPSHOT:
                     self.snapshots.offered(message)

@@ -154,6 +154,7 @@ class Replica:
             election_s=election_s,
         )
         self.driver.on_role = self._on_role
+        self.driver.contacts.on_return = self.notify_changed
 
     # -- reading -----------------------------------------------------------------------------------------------------
 
