@@ -26,6 +26,6 @@ def with_trigger(job: JobSpec, reader: Reader) -> JobSpec:
     if params[EVENT].type is not ParamType.JSON:
         trigger.problem("webhook", f"its body is the param {EVENT}; give that param the type json, or remove it")
     for name, param in params.items():
-        if name != EVENT and param.default is None:
+        if name != EVENT and param.must_be_set:
             trigger.problem("webhook", f"a webhook sets only the param {EVENT}; give the param {name} a default")
     return replace(job, params=params, trigger=TriggerSpec(webhook=WebhookTriggerSpec(secret=secret)))
