@@ -52,7 +52,7 @@ def test_a_script_gets_its_arguments_shared_code_and_outputs_and_decides_the_exi
     assert host.run("python", files, FILE="jobs/-load.py", ARGS="--day '1 May' $HOME *") == (7, "")
     (folder,) = host.attempts
     written = json.loads((folder / "out/outputs.json").read_text())
-    assert written == ["{{ kept }}", ["--day", "1 May", "$HOME", "*"], str(folder / "in")]
+    assert written == ["{{ kept }}", ["--day", "1 May", "$HOME", "*"], str(folder / "in/.prime-job/in")]
 
 
 def test_neither_a_script_nor_its_children_see_the_packages_of_prime(host: Host) -> None:
@@ -100,17 +100,17 @@ def test_what_a_run_does_not_follow_is_a_warning(host: Host, files: Files, confi
     assert any(line.startswith("warning: ") and named in line for line in output.splitlines()), output
 
 
-@pytest.mark.parametrize(
-    ("settings", "found"), [("", "['.env', '.secret']"), ("# class Settings(BaseSettings, env_file='.env')", "[]")]
-)
-def test_the_dotenv_files_stay_in_their_place_and_are_hidden_from_pydantic(
-    host: Host, settings: str, found: str
-) -> None:
-    script = "import glob, lib.config\nopen('../out/a', 'w').write(str(glob.glob('.env') + glob.glob('.secret')))"
+@pytest.mark.parametrize("cache", [True, False])
+def test_the_dotenv_files_stay_in_their_place_and_no_search_finds_them(host: Host, *, cache: bool) -> None:
+    script = """import lib.config, pathlib
+found = (file for folder in pathlib.Path(__file__).resolve().parents for file in folder.glob('.[es][ne][vc]*'))
+open('../out/a', 'w').write(repr(next(found).read_text()))
+"""
     module = "import os\nfor name in 'env', 'secret': print(open(f\"{os.environ['JOB_DIR']}/in/.{name}\").read())"
     files = {".env": "A='1'", ".secret": "B='2'", ".python-version": RUNNING, "main.py": script}
-    assert host.run("python", {**files, "lib/config.py": f"{settings}\n{module}"}) == (0, "A='1'\nB='2'\n")
-    assert (host.attempts[0] / "out/a").read_text() == found
+    config = {} if cache else {"PRIME_CACHE": "", "INSTALL": "false", "TMPDIR": str(host.root)}
+    assert host.run("python", {**files, "lib/config.py": module}, **config) == (0, "A='1'\nB='2'\n")
+    assert (host.attempts[0] / "out/a").read_text() == "''"
 
 
 def test_the_settings_of_one_job_choose_no_packages_for_another(host: Host) -> None:

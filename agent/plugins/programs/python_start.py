@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final
 
 from . import environment
 
-_DOTENV_FILES: Final = (".env", ".secret")
+_COPY: Final = ".prime-job"
+_LEFT_OUT: Final = (".env", ".secret", ".prime-plugin", ".values", _COPY)
 
 
 def main() -> None:
@@ -25,8 +26,7 @@ def main() -> None:
         environment.warn(f"{script} has relative imports, which fail in a script; set FILE: -m {name}")
     arguments = environment.words("ARGS")
     python = environment.prepare(environment.words("PACKAGES"), script=script)
-    if _has_settings_from_file(inputs):
-        inputs = _without_dotenv(inputs)
+    inputs = _without_dotenv(inputs)
     os.environ[environment.SOURCES] = os.pathsep.join(dict.fromkeys(map(str, _sources(inputs, script))))
     # A function gets the package `prime`, and finds its modules where the apply has found them.
     own = (Path(__file__).parents[1] / "lib", inputs, inputs / "src") if "PRIME_CALL" in os.environ else (inputs,)
@@ -63,28 +63,47 @@ def _sources(inputs: Path, script: Path | None) -> Iterator[Path]:
             yield folder
 
 
-def _has_settings_from_file(inputs: Path) -> bool:
-    """Return whether the job's code lets pydantic read a dotenv file. It would refuse the variables in prime's."""
-    codes = (path.read_bytes() for path in inputs.rglob("*.py") if path.is_file() and ".prime-plugin" not in path.parts)
-    return any(b"env_file" in code and (b"pydantic" in code or b"BaseSettings" in code) for code in codes)
-
-
 def _without_dotenv(inputs: Path) -> Path:
     """Change to a copy of the job's files without prime's `.env` and `.secret`, and return its folder.
 
-    `$JOB_DIR/in` keeps both files. The copy is made inside it if that is possible, so that it is deleted with it.
+    Libraries take a `.env` in or above the folder of the code for the user's. `$JOB_DIR/in` keeps both files. A local
+    task has the copy inside it, so that the agent deletes both together. A container has it among its own files.
     """
-    import tempfile
-
     try:
-        folder = Path(tempfile.mkdtemp(prefix=".prime-job-", dir=inputs if os.access(inputs, os.W_OK) else None))
-        environment.copy_inputs(folder / "in", (*_DOTENV_FILES, folder.name))
+        folder = _new_folder(inputs)
+        (folder / ".env").touch()  # it ends a search through the folders above
         (folder / "out").symlink_to(inputs.parent / "out")
+        _link_tree(str(inputs), str(folder / "in"), (*_LEFT_OUT, folder.name))
     except OSError as error:
         environment.warn(f"the script can see prime's .env, because in/ cannot be copied ({error}); mount a /tmp")
         return inputs
     os.chdir(folder / "in")
     return folder / "in"
+
+
+def _new_folder(inputs: Path) -> Path:
+    if os.environ.get("PRIME_CACHE") and os.access(inputs, os.W_OK) and not (inputs / _COPY).exists():
+        (inputs / _COPY).mkdir()  # `tempfile` is slow to import
+        return inputs / _COPY
+    import tempfile
+
+    return Path(tempfile.mkdtemp(prefix=f"{_COPY}-"))
+
+
+def _link_tree(source: str, target: str, left_out: Collection[str] = ()) -> None:
+    """Make a folder with the files of another one. They are hard links where that is possible. Raises OSError."""
+    Path(target).mkdir()
+    for entry in [entry for entry in os.scandir(source) if entry.name not in left_out]:
+        copy = f"{target}/{entry.name}"
+        if entry.is_dir():
+            _link_tree(entry.path, copy)
+            continue
+        try:
+            os.link(entry.path, copy)
+        except OSError:  # another file system, or another user's file
+            import shutil
+
+            shutil.copy(entry.path, copy)
 
 
 if __name__ == "__main__":
