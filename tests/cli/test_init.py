@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -11,6 +13,7 @@ import yaml
 
 from agent.cli.commands.schema import kind_of
 from agent.cli.project.init_jobs import DBT_PACKAGES
+from agent.plugins.programs.uv_settings import with_pip_settings
 from agent.project.folder import load_folder
 from tests.cli.project import PLUGIN
 from tests.cli.terminal import prime
@@ -27,6 +30,19 @@ def test_a_new_project_is_valid_and_its_tests_pass(tmp_path: Path) -> None:
     assert (validated.code, validated.json()) == (0, {"jobs": 4, "tests": 5, "errors": [], "warnings": []})
     tested = prime("test", "-o", "json", folder=folder, env={"PRIME_PYTHON_CACHE": str(CACHE)})
     assert (tested.code, tested.json()["passed"]) == (0, 5), tested.json()
+
+
+@pytest.mark.e2e
+def test_uv_runs_the_unit_tests_of_a_new_project_without_a_package_prime(tmp_path: Path) -> None:
+    assert prime("init", "prime", "--with", "python", folder=tmp_path).code == 0
+    project, programs = tmp_path / "prime", Path(sys.executable).parent
+    variables = {name: value for name, value in os.environ.items() if name not in ("VIRTUAL_ENV", "PYTHONPATH")}
+    variables = with_pip_settings(variables) | {"PATH": f"{programs}:{os.defpath}"}
+    command = ["uv", "run", "--python", sys.executable, "pytest"]
+    done = subprocess.run(command, cwd=project, env=variables, capture_output=True, text=True, check=False)
+    assert (done.returncode, "1 passed" in done.stdout) == (0, True), done
+    assert 'name = "prime"' not in (project / "uv.lock").read_text()
+    assert str(programs.parent) not in (project / "conftest.py").read_text() + (project / "pyproject.toml").read_text()
 
 
 def test_the_first_job_stops_at_its_first_error(tmp_path: Path) -> None:

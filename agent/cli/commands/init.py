@@ -15,7 +15,7 @@ from agent.cli.commands.schema import EDITOR_SETTINGS, editor_files, first_line,
 from agent.cli.common import USAGE, fail, open_folder, user_name
 from agent.cli.lazy import Command
 from agent.cli.project.init_ci import CI, ENVIRONMENTS, without_tests
-from agent.cli.project.init_jobs import JOBS, job_files, job_name
+from agent.cli.project.init_jobs import JOBS, job_files, job_name, pytest_files
 from agent.cli.terminal import formatting
 
 PROJECT: Final = """\
@@ -72,6 +72,12 @@ def _tasks(_context: click.Context, _option: click.Parameter, texts: tuple[str, 
     return list(tasks)
 
 
+def _print_package(context: click.Context, _option: click.Parameter, is_set: object) -> None:
+    if is_set:
+        click.echo(Path(__file__).parents[3] / "prime")
+        context.exit()
+
+
 @click.command(cls=Command)
 @click.argument("folder", required=False, default=".", type=click.Path(file_okay=False, path_type=Path))
 @click.option(
@@ -88,6 +94,13 @@ def _tasks(_context: click.Context, _option: click.Parameter, texts: tuple[str, 
     callback=_tasks,
     metavar=",".join(JOBS),
     help="Add a job and its test for each of these tasks, also to an existing project.",
+)
+@click.option(
+    "--print-package",
+    is_flag=True,
+    expose_value=False,
+    callback=_print_package,
+    help="Only print the folder of the Python package prime, which tests of functions import.",
 )
 def init(folder: Path, ci: str, tasks: list[str]) -> None:
     """Create a project in FOLDER, with a first job, its tests, a CI file and schemas for editors.
@@ -109,6 +122,13 @@ def init(folder: Path, ci: str, tasks: list[str]) -> None:
     for task in tasks:
         own = job_files(task, name, owner)
         files |= {posixpath.normpath(f"{jobs}/{job_name(task)}/{path}"): text for path, text in own.items()}
+    for file, text in pytest_files(name).items() if "python" in tasks else ():
+        if os.path.lexists(folder / file):
+            formatting.note(
+                f"{folder / file} stays as it is; for `uv run pytest`, compare it with that of a new project"
+            )
+        else:
+            files[file] = text
     if existing := [file for file in files if os.path.lexists(folder / file)]:
         fail(f"{folder / existing[0]} exists already; choose another folder", USAGE)
     files = {file: first_line(file) + text for file, text in files.items()}

@@ -11,7 +11,7 @@ DBT_PACKAGES: Final = "dbt-core==1.10.23 dbt-duckdb==1.12.0"
 
 _PYTHON: Final = {
     "jobs.py": '''\
-# For packages, run `uv add --script jobs.py NAME`, or put a pyproject.toml beside optimus.yaml.
+# For packages, run `uv add NAME`.
 import prime
 
 
@@ -24,6 +24,19 @@ def orders(run: prime.Run, product: str = "coffee"):
         print(*row)
     return {"rows": len(rows)}
 ''',
+    "test_orders.py": """\
+# `uv run pytest` calls the functions directly. `prime test` runs job.test.yaml on an agent.
+import runpy
+from pathlib import Path
+
+import prime
+
+orders = runpy.run_path(str(Path(__file__).with_name("jobs.py")))["orders"]
+
+
+def test_it_counts_the_orders_of_a_day():
+    assert orders(prime.Run.of("2026-01-04")) == {"rows": 2}
+""",
     "job.test.yaml": """\
 version: 1
 job: hello-python
@@ -135,6 +148,37 @@ tests:
       /dbt: {outputs: {nodes: 2, passed: 2}}
 """,
 }
+_PYTEST: Final = {
+    "pyproject.toml": """\
+[project]
+name = "@PROJECT@-jobs"
+version = "0.1.0"
+requires-python = ">=3.10"
+dependencies = []  # never prime: on PyPI that name belongs to another program
+
+[dependency-groups]
+dev = ["pytest"]
+
+[tool.pytest.ini_options]
+pythonpath = [".", "src"]  # where tasks find your modules
+""",
+    "conftest.py": '''\
+"""Lets tests import the package `prime` of the installed command. Tasks get that package from their agent."""
+
+import importlib.util
+import shutil
+import subprocess
+import sys
+
+if importlib.util.find_spec("prime") is None:
+    if shutil.which("prime") is None:
+        raise RuntimeError("the tests need the command `prime` on the PATH")
+    folder = subprocess.check_output(["prime", "init", "--print-package"], text=True).strip()
+    spec = importlib.util.spec_from_file_location("prime", f"{folder}/__init__.py")
+    sys.modules["prime"] = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(sys.modules["prime"])
+''',
+}
 JOBS: Final = {"python": _PYTHON, "sql": _SQL, "dbt": _DBT}
 """By the name of their task."""
 
@@ -147,3 +191,8 @@ def job_name(task: str) -> str:
 def job_files(task: str, project: str, owner: str) -> dict[str, str]:
     """Return the files of the job with this task."""
     return {path: text.replace("@OWNER@", owner).replace("@PROJECT@", project) for path, text in JOBS[task].items()}
+
+
+def pytest_files(project: str) -> dict[str, str]:
+    """Return the files beside optimus.yaml with which `uv run pytest` can call the functions of jobs."""
+    return {path: text.replace("@PROJECT@", project.lstrip("-_.")) for path, text in _PYTEST.items()}
