@@ -46,6 +46,7 @@ __all__ = [
     "Ticks",
     "job",
     "spec",
+    "step",
 ]
 
 
@@ -126,6 +127,8 @@ class Job:
 
 DEFINED: list[Job] = []
 """The jobs that this process has defined, in order."""
+STEPS: dict[int, tuple[object, dict[str, Any]]] = {}
+"""The functions with `@step` and their keywords, by the `id` of the function."""
 
 if TYPE_CHECKING:
 
@@ -143,11 +146,14 @@ if TYPE_CHECKING:
         start: str | date = ...,
         timezone: str = ...,
         window: str = ...,
-        after: _Upstream = ...,
+        after: _Upstream | Sequence[_Upstream] = ...,
         needs: Sequence[_Upstream] | Mapping[str, _Upstream | Sequence[_Upstream]] = ...,
         retries: int = ...,
-        for_each: Iterable[Any] = ...,
+        retry_delay: str | float | timedelta = ...,
+        steps: Sequence[Callable[..., Any]] = ...,
+        for_each: Iterable[Any] | _Upstream = ...,
         args: Mapping[str, Any] = ...,
+        store: str = ...,
         reads: Sequence[str] = ...,
         writes: Sequence[str] = ...,
         **keys: Any,
@@ -164,11 +170,14 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
         cron, start: the schedule, and the day or the time at which it begins.
         timezone: that of the schedule and the window. Default: UTC.
         window: the span of data of a run, such as "1d", or "incremental". Default: that of the job in `after`.
-        after: the job runs for each successful tick of this one.
+        after: the job runs for each successful tick of this one. Of a list, the others count as `needs`.
         needs: further upstream jobs, as a list or by the names of arguments.
-        retries: how often a failed attempt is repeated.
-        for_each: the function is called for each of these values, with the argument `item`.
-        args: constants for the function's arguments, as JSON can hold them.
+        retries, retry_delay: how often a failed attempt is repeated, and after which time, such as "30s".
+        steps: functions that run before this one. An argument with the name of one gets its value.
+        for_each: the function is called for each of these values, with the argument `item`. It can also be a step or
+            an upstream job that returns the values.
+        args: constants for the function's arguments. A text can have variables, such as "{{ .proj.schema }}".
+        store: the fsspec URL of a folder for values above 1 MiB. Default: the agents keep them.
         reads, writes: the names of tables. A job waits for the jobs that write what it reads.
         keys: any top-level key of a job.yaml.
     """
@@ -180,6 +189,39 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
     if function is None:
         return define
     return Job(function, keys) if keys else define(function)
+
+
+if TYPE_CHECKING:
+
+    @overload
+    def step(function: _Function, /) -> _Function: ...
+
+    @overload
+    def step(
+        *,
+        retries: int = ...,
+        retry_delay: str | float | timedelta = ...,
+        for_each: Iterable[Any] | _Upstream = ...,
+        args: Mapping[str, Any] = ...,
+        after: Sequence[Callable[..., Any]] = ...,
+        **keys: Any,
+    ) -> Callable[[_Function], _Function]: ...
+
+
+def step(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
+    """Give keywords to a function that a job has in `steps`. The function stays as it is.
+
+    Args:
+        retries, retry_delay, for_each, args: as for a job.
+        after: steps that run before it, besides those whose values it takes.
+        keys: any key of a step in a job.yaml, such as `timeout` or `pool`.
+    """
+
+    def define(function: Callable[..., Any]) -> Callable[..., Any]:
+        STEPS[id(function)] = function, dict(keys)
+        return function
+
+    return define if function is None else define(function)
 
 
 def spec(name: str, /, **keys: Any) -> Job:

@@ -14,15 +14,17 @@ import sys
 import traceback
 from collections.abc import Collection, Iterator
 from functools import cache
+from importlib.machinery import SourceFileLoader
 from pathlib import Path
-from types import ModuleType
+from types import FrameType, ModuleType
 from typing import Any, Final
 
 import prime
-from prime._specs import plain, spec_of
+from prime._specs import lacking, plain, spec_of
 
 JOBS_FILE: Final = re.compile(r"(.+_)?jobs\.py")
 _BASES: Final = (Path(), Path("src"))  # where the task finds the project's modules
+_READS: Final = ("open", "os.scandir", "os.listdir")  # audit events
 _Error = tuple[str, int, str]  # file, line, message
 
 
@@ -34,8 +36,10 @@ def main(result: str, target: str, *namespaces: str) -> None:
         target: a jobs file, or a module that is only imported.
         namespaces: the folders of the namespaces.
     """
-    root, opened, is_file = Path.cwd(), set(), target.endswith(".py")
-    sys.addaudithook(lambda event, values: opened.add(values[0]) if event in ("open", "os.scandir") else None)
+    root, is_file = Path.cwd(), target.endswith(".py")
+    opened: set[tuple[str, str]] = set()
+    sys.addaudithook(lambda event, values: _note_read(opened, event, values) if event in _READS else None)
+    _store_bytecode()
     jobs: list[dict[str, Any]] = []
     errors: list[_Error] = []
     try:
@@ -43,14 +47,45 @@ def main(result: str, target: str, *namespaces: str) -> None:
     except BaseException as error:  # also SystemExit: a file that ends early has not defined all of its jobs
         errors.append(_failure(error, root, target))
     os.chdir(root)
+    data = {(_inside(root, reader), name) for reader, path in [*opened] if reader and (name := _inside(root, path))}
     if is_file and not errors:
         jobs = list(_jobs(root, target, tuple(namespaces), errors))
+    for job in jobs:
+        code = job.pop("code")
+        job["found"] = sorted({name for reader, name in data if reader in code} - {*map(str, _BASES)})
     modules: list[object] = list(sys.modules.values())  # those with a compiled file were not opened
-    opened |= {vars(module).get("__file__") for module in modules if isinstance(module, ModuleType)}
-    paths = {_inside(root, os.fsdecode(path)) for path in list(opened) if isinstance(path, str | bytes | Path)}
-    found = {"jobs": jobs, "errors": errors, "read": sorted(path for path in paths if path)}
+    files = [vars(module).get("__file__") for module in modules if isinstance(module, ModuleType)]
+    paths = {_inside(root, path) for path in (*files, *(path for _, path in [*opened])) if isinstance(path, str)}
+    warnings = [(job["line"], f"job {job['spec']['name']}: {text}") for job in jobs for text in job.pop("warnings")]
+    found = {"jobs": jobs, "errors": errors, "warnings": warnings, "read": sorted(path for path in paths if path)}
     Path(result).write_text(json.dumps(found), encoding="ascii")
     os._exit(0)  # a thread that the import has started must not hold up the command
+
+
+def _note_read(opened: set[tuple[str, str]], event: str, values: tuple[Any, ...]) -> None:
+    """Note a file or a folder, after the file of the module whose import reads it as data, or else after ""."""
+    if not isinstance(values[0], str | bytes | Path):
+        return
+    frame: FrameType | None = sys._getframe(2)  # noqa: SLF001  documented, and `inspect` would read files
+    is_code = frame is not None and frame.f_code.co_filename.startswith("<frozen importlib")
+    if is_code and event != "open":
+        return
+    while frame is not None and frame.f_code.co_name != "<module>":
+        frame = frame.f_back
+    is_written = event == "open" and values[2] & os.O_WRONLY
+    opened.add(("" if is_code or is_written or frame is None else frame.f_code.co_filename, os.fsdecode(values[0])))
+
+
+def _store_bytecode() -> None:
+    """Store the compiled modules of installed packages, which uv does not compile. The project's folder gets none."""
+    store, installed = SourceFileLoader.set_data, (f"{sys.prefix}/lib/", f"{sys.prefix}/lib64/")
+
+    def set_data(loader: SourceFileLoader, path: str, *more: Any, **named: Any) -> None:
+        if path.startswith(installed):
+            store(loader, path, *more, **named)
+
+    SourceFileLoader.set_data = set_data  # type: ignore[method-assign, assignment]
+    sys.dont_write_bytecode = False
 
 
 @cache
@@ -102,35 +137,44 @@ def _jobs(root: Path, file: str, namespaces: tuple[str, ...], errors: list[_Erro
 def _job(job: prime.Job, namespaces: tuple[str, ...]) -> dict[str, Any]:
     if not isinstance(name := vars(job)["name"], str):
         raise TypeError(f"name: expected a text, got {type(name).__name__}")
-    spec, assets = spec_of(job), dict(job.keys.get("assets", {}))
+    (spec, calls), assets = spec_of(job), dict(job.keys.get("assets", {}))
     if not all(isinstance(text, str) for pair in assets.items() for text in pair):
         raise TypeError("assets: expected texts by their paths")
-    module = job.function.__module__ if job.function is not None else ""
-    files = _entries(module, namespaces) if module else []
-    spec = json.loads(json.dumps(spec, allow_nan=False, default=plain))
-    return {"line": job.line, "spec": spec, "assets": assets, "module": module, "files": files}
+    modules = calls.modules if calls is not None else []
+    code = {path.as_posix(): entry for module in modules for path, entry in _entries(module, namespaces).items()}
+    return {
+        "line": job.line,
+        "spec": json.loads(json.dumps(spec, allow_nan=False, default=plain)),
+        "assets": assets,
+        "modules": modules,
+        "code": code,
+        "files": sorted({*code.values()}),
+        "lacks": lacking(job),
+        "timezone": str(job.keys.get("timezone", "")),
+        "has_run": calls is None or calls.has_run,
+        "warnings": calls.warnings if calls is not None else [],
+    }
 
 
 # -- the files of a function -------------------------------------------------------------------------------------------
 
 
 @cache
-def _entries(module: str, namespaces: Collection[str]) -> list[str]:
-    """Return the entries of `files` for a module and the project's modules that it imports, also inside functions.
+def _entries(module: str, namespaces: Collection[str]) -> dict[Path, str]:
+    """Return the files of a module and of the project's modules that it imports, each with its entry of `files`.
 
     A top-level package goes whole, with its data. Of one that has a namespace's folder, only the imported files go.
     """
-    entries, seen, pending = set(), set(), [module]
+    entries, pending = dict[Path, str](), [module]
     for name in pending:  # grows in the loop
         for base, path in _files_of(name):
-            if path in seen:
+            if path in entries:
                 continue
-            seen.add(path)
             top = base / path.relative_to(base).parts[0]
             has_jobs = any(Path(folder).is_relative_to(top) for folder in namespaces)
-            entries.add((path if has_jobs else top).as_posix())
+            entries[path] = (path if has_jobs else top).as_posix()
             pending += _imports(path, path.relative_to(base).parts[:-1])
-    return sorted(entries)
+    return entries
 
 
 @cache

@@ -18,14 +18,15 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Collection, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from agent.jobspec.errors import Problem
+from agent.jobspec.errors import Problem, Severity, has_errors
 from agent.project import jobs_files
 from agent.project.disk import LINK, Reader, entries_in, location, overlap
+from agent.project.followers import Followers
 from agent.project.layout import ASSETS, JOB_FILE, PARENT_FILE, PLUGINS, PROJECT_FILE, find_folder
 from agent.project.plugin_folder import read_plugins
 from agent.project.sent_files import Packer
@@ -105,6 +106,7 @@ class Folder(Reader):
         reads_assets: false = its jobs come without their assets.
         dags: the result of each namespace's DAG files, once they are read.
         importer: runs the jobs files and DAG files; None = they are left out.
+        inherits_windows: false = its jobs in Python lack what they take from the job in `after`.
         listings: what dbt has listed, or the error, by the hash of its config and files (`dbt_listing.py`).
     """
 
@@ -118,16 +120,19 @@ class Folder(Reader):
     program_files: list[Path] = field(default_factory=list)
     unread: list[str] = field(default_factory=list)
     reads_assets: bool = True
+    inherits_windows: bool = True
     dags: dict[str, DagFolder] = field(default_factory=dict, repr=False, compare=False)
     listings: dict[str, bytes | str] = field(default_factory=dict, repr=False, compare=False)
     _names: set[str] | None = field(default=None, repr=False, compare=False)
     packer: Packer = field(init=False, repr=False, compare=False)
     importer: jobs_files.Importer | None = field(init=False, repr=False, compare=False)
+    followers: Followers = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         Reader.__post_init__(self)
         self.packer = Packer(self.root)
         self.importer = jobs_files.Importer(self._real_root, self.packer)
+        self.followers = Followers(lambda: self._without_assets(inherits_windows=False))
 
     def jobs(
         self, below: Path | None = None, *, chosen: Callable[[bytes], object] | None = None
@@ -197,9 +202,14 @@ class Folder(Reader):
 
     def job_files(self) -> list[JobOnDisk]:
         """Return all jobs of the project without their assets. It adds nothing to `problems`."""
+        return [job.file for job in self._without_assets(inherits_windows=True).jobs()]
+
+    def _without_assets(self, *, inherits_windows: bool) -> Folder:
+        """Return a folder with its own `problems`, which shares the results of this one's imports."""
         plain = Folder(self.root, self.is_project, self.project, reads_assets=False, _names=self._names)
-        plain.importer, plain.dags = self.importer, self.dags
-        return [job.file for job in plain.jobs()]
+        plain.importer, plain.dags, plain.followers = self.importer, self.dags, self.followers
+        plain.presets, plain.inherits_windows = self.presets, inherits_windows
+        return plain
 
     def job_names(self) -> Collection[str]:
         """Return the names of all jobs of the project, as of the first call."""
@@ -261,12 +271,18 @@ class Folder(Reader):
         found = self.importer.load(
             name, text, folders, lambda job: entries_of(JobOnDisk(job.path, job.text, {}, parents))
         )
-        for problem in found.problems:
+        jobs = [(JobOnDisk(job.path, job.text, job.assets, parents, names=self.job_names), job) for job in found.jobs]
+        self.followers.add(jobs)
+        texts = [self.followers.text_of(*job) if self.inherits_windows else (job[0].text, None) for job in jobs]
+        problems = [*found.problems, *found.warnings, *(problem for _text, problem in texts if problem is not None)]
+        for problem in problems:
             self._add(problem)
-        self.unread += [name] if found.problems and name not in self.unread else []
-        for job in found.jobs:
-            file = JobOnDisk(job.path, job.text, job.assets, parents, names=self.job_names)
-            yield FolderJob(namespace, file, self.packer, self)
+        self.ignored |= {problem: None for problem in problems if problem.severity is Severity.WARNING}
+        if has_errors(problems):
+            self.unread += [name] if name not in self.unread else []
+            return
+        for (file, _job), (text, _problem) in zip(jobs, texts, strict=True):
+            yield FolderJob(namespace, replace(file, text=text), self.packer, self)
 
     def _job_files(self, base: Path, others: Collection[str], below: Path | None) -> list[tuple[str, bool]]:
         """Return every job.yaml and jobs file below `base` in order, each with whether it has only `assets` nearby.

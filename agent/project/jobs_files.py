@@ -14,10 +14,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from agent.jobspec.errors import Problem
+from agent.jobspec.errors import Problem, Severity
 from agent.project import children
 from agent.project.children import ChildFailed
 from agent.project.sent_files import Packer
+from agent.util.text import listed
 
 NAME: Final = re.compile(r"([^.].*_)?jobs\.py")
 IMPORT_S: Final = 60.0
@@ -26,19 +27,36 @@ _IMPORTS_PRIME: Final = re.compile(r"^\ufeff?(from\s+prime\b|import\s+([\w. ]+,\
 _BLOCK: Final = re.compile(r"^# /// script\n(?:#(?: .*)?\n)*?# ///$", re.MULTILINE)  # PEP 723
 _ESCAPED: Final = re.compile("[\x7f-\x9f\u2028\u2029\ud800-\udfff\ufeff\ufffe\uffff]")  # JSON allows these, YAML not
 _PATH: Final = re.compile(r"(.*\.(?:py|zip))#[^/]*")  # also of a DAG
+_NO_DATA: Final = re.compile(r"\..*|.*\.py|(job|this|.*\.test)\.yaml")
+_ANY_PYTHON: Final = ">=3.10"  # as every task has
+_ADD_FILES: Final = "add what it lacks to the keyword `files`"
 _HOME: Final = Path(__file__).parents[2]  # of prime's packages
 
 
 @dataclass(frozen=True, slots=True)
 class Defined:
-    """A job of a jobs file. text: its job.yaml. module: that of its function, "" if it has none."""
+    """A job of a jobs file, or a DAG. The latter has only the first four attributes.
+
+    Attributes:
+        text, spec: its job.yaml, and the keys of that.
+        modules: those of its functions.
+        found: the data files and folders that the import of these modules has read.
+        lacks: what it takes from the job in `after` (`followers.py`): "window" and "time zone".
+        timezone: its keyword of that name.
+        has_run: whether its tasks may read their window.
+    """
 
     path: str
     line: int
     text: str
     assets: dict[str, bytes]
-    module: str
-    files: tuple[str, ...]
+    spec: dict[str, Any] = field(default_factory=dict)
+    modules: tuple[str, ...] = ()
+    files: tuple[str, ...] = ()
+    found: tuple[str, ...] = ()
+    lacks: tuple[str, ...] = ()
+    timezone: str = ""
+    has_run: bool = True
 
 
 @dataclass(slots=True)
@@ -47,6 +65,7 @@ class Imported:
 
     jobs: list[Defined] = field(default_factory=list)
     problems: list[Problem] = field(default_factory=list)
+    warnings: list[Problem] = field(default_factory=list)
     read: list[str] = field(default_factory=list)
 
 
@@ -127,22 +146,26 @@ class Importer:
         result.read += found["read"]
         result.problems += [Problem(name, line, 1, "", message) for name, line, message in found["errors"]]
         result.jobs = [_defined(file, job, packages) for job in found["jobs"]]
-        for job, error in self._unimportable(result.jobs, entries, python, scratch) if not result.problems else ():
-            message = f"the task could not import {job.module}: {error}; add what it lacks to the keyword `files`"
-            result.problems.append(Problem(file, job.line, 1, "", message))
+        result.warnings = [Problem(file, line, 1, "", text, Severity.WARNING) for line, text in found["warnings"]]
+        if not result.problems:
+            read = {name for name in found["read"] if (self._root / name).exists()}
+            for problem in self._lacking(file, result.jobs, read, entries, python, scratch):
+                (result.problems if problem.severity is Severity.ERROR else result.warnings).append(problem)
 
     def _packages(self, file: str, text: str) -> _Packages:
         """Return the packages of a jobs file: those of its block, else those of the project."""
         text, project = text.replace("\r\n", "\n"), self._texts("pyproject.toml", "uv.lock", "uv.toml")
         if block := _BLOCK.search(text):
-            _refuse_namesake(file, "\n".join(line[2:] for line in block[0].splitlines()[1:-1]))
+            _declared(file, "\n".join(line[2:] for line in block[0].splitlines()[1:-1]))
             lock = {f"{PACKAGES_ASSET}.lock": text for text in self._texts(f"{file}.lock").values()}
             return _Packages(PACKAGES_ASSET, {PACKAGES_ASSET: f"{block[0]}\n", **lock})
         if re.search(r"(?m)^# /// script$", text):
             raise ChildFailed("the block `# /// script` has no end; begin each line with `# `, and add `# ///`")
         if re.search(r"(?m)^\s*\[project\]", project.get("pyproject.toml", "")):
-            _refuse_namesake("pyproject.toml", project["pyproject.toml"])
-            return _Packages("pyproject.toml", project)
+            declared = _declared("pyproject.toml", project["pyproject.toml"])
+            needs_python = declared.get("requires-python", _ANY_PYTHON) != _ANY_PYTHON
+            if needs_python or declared.get("dependencies") or declared.get("dynamic"):  # else no index is needed
+                return _Packages("pyproject.toml", project)
         return _Packages()
 
     def _texts(self, *names: str) -> dict[str, str]:
@@ -158,45 +181,68 @@ class Importer:
             self._pythons[key] = children.interpreter(scratch, config)
         return self._pythons[key]
 
-    def _unimportable(
-        self, jobs: Sequence[Defined], entries: Callable[[Defined], Iterable[str]], python: list[str], scratch: Path
-    ) -> Iterator[tuple[Defined, str]]:
-        """Yield a job for each module that cannot be imported from only the job's files, with the error."""
+    def _lacking(
+        self,
+        file: str,
+        jobs: Sequence[Defined],
+        read: set[str],
+        entries: Callable[[Defined], Iterable[str]],
+        python: list[str],
+        scratch: Path,
+    ) -> Iterator[Problem]:
+        """Yield a problem for each module that needs files which the task of a job does not get.
+
+        If the task gets all that the import has read, that is enough. Else the module is imported from its files.
+        """
         enough: dict[str, list[set[str]]] = {}  # by module: entries with which it can be imported
         failed: set[str] = set()
-        for job in sorted((job for job in jobs if job.module), key=lambda job: len(job.files)):
-            if job.module in failed or any(some <= {*job.files} for some in enough.get(job.module, ())):
+        for number, job in enumerate(sorted(jobs, key=lambda job: len(job.files))):
+            unknown = (module for module in job.modules if module not in failed)
+            modules = [one for one in unknown if not any(some <= {*job.files} for some in enough.get(one, ()))]
+            if not modules:
                 continue
-            folder = scratch / f"task-{sum(map(len, enough.values())) + len(failed)}"
-            if not self._copy(job, entries(job), folder):
+            packed, messages = self._packer.pack(job.path, entries(job))
+            if messages or (job.files and not packed):
                 continue  # the checks of the job report it
-            if errors := _collect(python, folder, scratch, job.module)["errors"]:
-                failed.add(job.module)
-                yield job, errors[0][2].replace(f"{folder}/", "")
-            else:
-                enough.setdefault(job.module, []).append({*job.files})
+            sent = {name for archive in packed.values() for name in archive.listing.files} | job.assets.keys()
+            for module in modules:
+                folder, errors = scratch / f"task-{number}", []
+                if not read <= sent:
+                    children.copy_files(self._packer, job.path, packed, folder)
+                    errors = _collect(python, folder, scratch, module)["errors"]
+                if errors:
+                    failed.add(module)
+                    error = errors[0][2].replace(f"{folder}/", "")
+                    yield Problem(file, job.line, 1, "", f"the task could not import {module}: {error}; {_ADD_FILES}")
+                else:
+                    enough.setdefault(module, []).append({*job.files})
+            if failed.isdisjoint(modules) and (unsent := [name for name in job.found if self._is_unsent(name, sent)]):
+                message = f"job {job.spec['name']}: the import reads {listed(unsent, 5)}, which its task does not get"
+                yield Problem(file, job.line, 1, "", f"{message}; {_ADD_FILES}", Severity.WARNING)
 
-    def _copy(self, job: Defined, entries: Iterable[str], folder: Path) -> bool:
-        """Write the files that a job's task gets. Return whether all entries are valid."""
-        packed, messages = self._packer.pack(job.path, entries)
-        if messages or (job.files and not packed):
-            return False
-        children.copy_files(self._packer, job.path, packed, folder)
-        return True
+    def _is_unsent(self, name: str, sent: Collection[str]) -> bool:
+        """Return whether a task lacks a file, or all data files below a folder that has some."""
+        path = self._root / name
+        if not path.is_dir():
+            return path.is_file() and name not in sent
+        data = [f"{name}/{one.name}" for one in path.iterdir() if one.is_file() and not _NO_DATA.fullmatch(one.name)]
+        return bool(data) and not any(one in sent for one in data)
 
 
-def _refuse_namesake(file: str, declaration: str) -> None:
-    """Raise ChildFailed if the TOML of a declaration requires the package `prime`."""
+def _declared(file: str, declaration: str) -> Mapping[str, Any]:
+    """Return the keys of a declaration of packages in TOML. Raises ChildFailed, also if it requires `prime`."""
     import tomllib
 
     try:
         document = tomllib.loads(declaration)
     except tomllib.TOMLDecodeError as error:
         raise ChildFailed(f"the packages in {file} are not valid TOML: {error}") from error
-    required = document.get("project", document).get("dependencies", ())
+    declared: Mapping[str, Any] = document.get("project", document)
+    required = declared.get("dependencies", ())
     if isinstance(required, list) and any(re.match(r"(?i)\s*prime(?![\w.-])", str(one)) for one in required):
         why = "on PyPI that is another company's program; remove it, as tasks get `prime` from the agent"
         raise ChildFailed(f"{file} requires the package prime, and {why}")
+    return declared
 
 
 def _collect(python: Sequence[str], folder: Path, scratch: Path, *arguments: str) -> Any:
@@ -217,12 +263,14 @@ def as_yaml(spec: Mapping[str, Any]) -> str:
 
 
 def _defined(file: str, job: dict[str, Any], packages: _Packages) -> Defined:
-    """Return a job of the child's result, with the files and packages of its function."""
+    """Return a job of the child's result, with the files and packages of its functions."""
     spec, assets = job["spec"], job["assets"]
-    config = spec["task"].get("config") if job["module"] and isinstance(spec["task"], dict) else None
+    tasks = (spec["steps"].values() if "steps" in spec else [spec["task"]]) if job["modules"] else ()
+    configs = [task["config"] for task in tasks if isinstance(task.get("config"), dict)]
     needed: Collection[str] = job["files"]
-    if isinstance(config, dict) and packages.requirements and "REQUIREMENTS" not in config:
-        config["REQUIREMENTS"] = packages.requirements
+    if packages.requirements and (configs := [config for config in configs if "REQUIREMENTS" not in config]):
+        for config in configs:
+            config["REQUIREMENTS"] = packages.requirements
         assets |= packages.texts if packages.are_assets else {}
         needed = [*needed, *(() if packages.are_assets else packages.texts)]
     own = spec.get("files", [])
@@ -232,10 +280,15 @@ def _defined(file: str, job: dict[str, Any], packages: _Packages) -> Defined:
     if files:
         spec["files"] = files
     return Defined(
-        f"{file}#{spec['name'].replace('/', '_')}",
-        job["line"],
-        as_yaml(spec),
-        {path: text.encode() for path, text in sorted(assets.items())},
-        job["module"],
-        tuple(files),
+        path=f"{file}#{spec['name'].replace('/', '_')}",
+        line=job["line"],
+        spec=spec,
+        text=as_yaml(spec),
+        assets={path: text.encode() for path, text in sorted(assets.items())},
+        modules=tuple(job["modules"]),
+        files=tuple(files),
+        found=tuple(job["found"]),
+        lacks=tuple(job["lacks"]),
+        timezone=job["timezone"],
+        has_run=job["has_run"],
     )

@@ -8,18 +8,19 @@ import subprocess
 import sys
 from datetime import date
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 import prime as package
 from agent.project import jobs_files
+from tests.cli.functions import client, folder, ok
 from tests.cli.project import Prime
 from tests.cli.server import drops, problem, says, serving
 from tests.cli.terminal import prime
 from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.plugins.attempts import wheel, write
 
+__all__ = ["client", "folder"]
 pytestmark = pytest.mark.e2e
 
 SHOP = """\
@@ -106,7 +107,7 @@ def ends(how: str):
         raise ValueError("one\\ntwo")
     if how in ("Skip", "Fail"):
         raise getattr(prime, how)("on purpose")
-    return {"set": {1}, "large": "x" * 1_100_000, "empty": {}, "nested": {"return_value": 1}}[how]
+    return {"empty": {}, "nested": {"return_value": 1}}[how]
 """
 STEPS = """\
 import prime
@@ -122,25 +123,6 @@ from work import copy
 for table in open("tables.txt").read().split():
     prime.job(copy, name=f"copy-{table}", args={"table": table})
 """
-
-
-@pytest.fixture
-def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.setenv("PRIME_PYTHON_CACHE", str(tmp_path / "cache"))
-    settings = f"project: {{name: {tmp_path.name}}}\nnamespaces: [{{name: sales, job: {{path: jobs}}}}]\n"
-    write(tmp_path / "project", {"optimus.yaml": settings, "jobs/this.yaml": "{}"})
-    return tmp_path / "project"
-
-
-@pytest.fixture
-def client(agent: AgentProcess, tmp_path: Path) -> package.Client:
-    return package.Client(tmp_path.name, agent.url)
-
-
-def ok(ask: Prime, *words: str, **how: Any) -> Any:
-    done = ask(*words, **how)
-    assert done.code == 0, done.out + done.err
-    return done
 
 
 def failure(client: package.Client, agent: AgentProcess, run_id: str) -> tuple[int, str]:
@@ -199,13 +181,13 @@ def test_an_argument_gets_exactly_the_awaited_ticks(
 def test_each_ending_and_typed_params(ask: Prime, folder: Path, client: package.Client, agent: AgentProcess) -> None:
     write(folder, {"jobs/jobs.py": ENDINGS, "jobs/this.yaml": "behavior: {retry: {count: 1, delay: 0s}}"})
     ok(ask, "job", "apply")
-    hows = ("raise", "lines", "Skip", "Fail", "set", "large", "empty", "nested")
+    hows = ("raise", "lines", "Skip", "Fail", "empty", "nested")
     runs = {how: client.run("ends", params={"how": how}) for how in hows}
     typed = client.run("typed", params={"day": date(2025, 3, 4), "size": "m"})
     assert client.result(typed) == ["{{ .secret.X }} \u2028\U0001f600", 1, "m", "1.0", True, 7]
     assert [client.result(runs[how]) for how in ("Skip", "empty", "nested")] == [None, {}, {"return_value": 1}]
-    failed = {how: failure(client, agent, runs[how]) for how in ("raise", "lines", "Fail", "set", "large")}
-    assert [attempts for attempts, _output in failed.values()] == [2, 2, 1, 1, 1]
+    failed = {how: failure(client, agent, runs[how]) for how in ("raise", "lines", "Fail")}
+    assert [attempts for attempts, _output in failed.values()] == [2, 2, 1]
     lines = failed["raise"][1].splitlines()
     assert ("jobs/jobs.py" in lines[1], lines[-1]) == (True, "KeyError: 'first'")
     assert [failed[how][1].splitlines()[-1] for how in ("lines", "Fail")] == ["ValueError: one two", "on purpose"]

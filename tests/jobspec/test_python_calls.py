@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 import pytest
 
 from agent.jobspec import bundle as bundles
-from agent.jobspec import intervals, python_calls, task_outputs
+from agent.jobspec import intervals, jobspec, python_calls, task_outputs
 from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.files.job import JobSpec, dump_job, parse_job
 from agent.jobspec.files.params import values
@@ -44,6 +44,7 @@ def test_a_function_fails_without_a_retry_unless_its_job_has_a_rule(config: str,
 def test_the_package_has_the_numbers_of_the_agent() -> None:
     theirs = python_calls.NO_RETRY, task_outputs.OUTPUTS_BYTES_MAX, task_outputs.DEPTH_MAX, task_outputs.RETURN_KEY
     assert theirs == (_task.NO_RETRY, _values.BYTES_MAX, _values.DEPTH_MAX, _values.RETURN_KEY)
+    assert (python_calls.IDLE, jobspec.ITEMS_MAX) == (_values.IDLE, _task.ITEMS_MAX)
 
 
 AT = datetime(2026, 3, 1, 17, tzinfo=UTC)

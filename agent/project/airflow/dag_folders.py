@@ -170,7 +170,7 @@ def _job(
     problems = (one for one in parse_job(text, path, above).problems if one.severity is Severity.ERROR)
     if errors := [f"{one.key}: {one.message}" for one in problems if one.file == path]:
         return None, errors
-    return Defined(path, dag.line, text, translation.assets(), "", ()), []
+    return Defined(path, dag.line, text, translation.assets()), []
 
 
 def _warnings(dag: Dag, file: str, producers: Mapping[str, Dag]) -> Iterator[Problem]:

@@ -1,5 +1,5 @@
 # /// script
-# dependencies = ["duckdb>=1.1", "psycopg[binary]>=3.2", "tabulate>=0.9"]
+# dependencies = ["duckdb>=1.1", "polars>=1.20", "psycopg[binary]>=3.2", "tabulate>=0.9"]
 # ///
 """The first and the last job of the pipeline. Between them are `load` and `models`."""
 
@@ -9,6 +9,7 @@ from datetime import datetime
 from decimal import Decimal
 from pathlib import Path
 
+import polars as pl
 from lib.warehouse import connect
 from tabulate import tabulate
 
@@ -18,11 +19,12 @@ JUNE = {"end_date": "2025-06-30"}
 DAILY = {"cron": "0 2 * * *", "start": "2025-05-31", "schedule": JUNE, "window": "1d"}
 WEEKLY = {"cron": "0 4 * * MON", "start": "2025-06-02", "schedule": JUNE, "window": "1w"}
 TASK = {"config": {"URL": "{{ .proj.warehouse }}", "REPORTS": "{{ .proj.reports }}"}}
+COLUMNS = {"id": pl.Int64, "day": pl.Date, "station": pl.String, "minutes": pl.Int64, "cents": pl.Int64}
 
 
 @prime.job(**DAILY, files=["exports"], writes=["extracted"], task=TASK)
 def extract(run: prime.Run):
-    """Copies one day of the export into the table `extracted`."""
+    """Copies one day of the export into the table `extracted`, and returns it as a frame."""
     rows = []
     with Path("exports/rentals.csv").open(encoding="utf-8", newline="") as export:
         for line in csv.DictReader(export, delimiter=";"):
@@ -40,17 +42,18 @@ def extract(run: prime.Run):
         for row in rows:
             database.execute("INSERT INTO extracted VALUES ($1, $2, $3, $4, $5)", row)
     print(f"extracted {len(rows)} rentals of {run.day}")
-    return len(rows)
+    return pl.DataFrame(rows, COLUMNS, orient="row")
 
 
 @prime.job(**WEEKLY, needs=[extract, "models"], reads=["station_weeks"], task=TASK)
-def report(extract: prime.Ticks[int], run: prime.Run):
+def report(extract: prime.Ticks[pl.DataFrame], run: prime.Run):
     """Writes the rentals and revenue of each station in one week."""
     with connect() as database:
         query = "SELECT station, rentals, minutes, cents FROM station_weeks WHERE week = $1 ORDER BY cents DESC"
         rows = database.execute(query, [run.day]).fetchall()
-    if (counted := sum(row[1] for row in rows)) != sum(extract):
-        raise prime.Fail(f"the models have {counted} rentals, but {sum(extract)} were extracted")
+    week = pl.concat(extract)
+    if (counted := sum(row[1] for row in rows)) != len(week):
+        raise prime.Fail(f"the models have {counted} rentals, but {len(week)} were extracted")
 
     lines = [(station, rentals, minutes, cents / 100) for station, rentals, minutes, cents in rows]
     headers, formats = ("station", "rentals", "minutes", "revenue"), (None, ".0f", ".0f", ".2f")

@@ -1,0 +1,236 @@
+"""The arguments of a job's functions: the source of each, and the params that they declare.
+
+A source names where a value comes from. `agent/jobspec/python_calls.py` and `_task.py` resolve it for each attempt.
+"""
+
+from __future__ import annotations
+
+import ast
+import builtins
+import inspect
+import json
+import re
+import sys
+import typing
+from collections.abc import Callable, Collection, Iterable, Mapping
+from datetime import date
+from functools import cache
+from pathlib import Path
+from typing import Any, Final
+
+import prime
+
+Source = dict[str, Any]
+_TYPES: Final = {str: "string", int: "integer", float: "number", bool: "boolean", date: "date"}
+_VARIABLE: Final = re.compile(r"\{\{\s*(\.proj\.\w+|\.GLOBAL__\w+)\s*\}\}")
+_OTHER_TEMPLATE: Final = re.compile(r"\{\{[^{}]*?\.(proj\b|secret\.|params\.|DSTART|DEND|START_DATE|END_DATE).*?\}\}")
+_COMPUTED: Final = object()  # a default that is no literal
+
+
+def sources_of(
+    function: Callable[..., Any], given: Mapping[str, Source], args: Mapping[str, Any], declared: Collection[str]
+) -> dict[str, Source]:
+    """Return the source of each argument. Raises ValueError.
+
+    Args:
+        given: the sources that an argument gets by its name: steps, upstream jobs and the item.
+        args: the constants.
+        declared: the params that the job's keywords declare.
+    """
+    arguments, sources = _arguments(function), {}
+    takes_any = any(argument.kind is argument.VAR_KEYWORD for argument, _hint in arguments.values())
+    named = _named(function)
+    if not takes_any and (unknown := sorted(args.keys() - named.keys())):
+        raise ValueError(f"args: the function has no argument {unknown[0]!r}")
+    for name, (argument, hint) in named.items():
+        if argument.kind is argument.POSITIONAL_ONLY:
+            raise ValueError(f"the argument {name!r} cannot be passed by its name; remove the / behind it")
+        source = {"run": True} if name == "run" else given.get(name, {})
+        if name in args and source and "item" not in source:
+            raise ValueError(f"args: the argument {name!r} gets the {next(iter(source))} of that name; rename it")
+        if name not in args:
+            sources[name] = _with_hint(source, name, hint) if source else _own_source(argument, hint, given, declared)
+    return sources | {name: _constant(name, value) for name, value in args.items()}
+
+
+def _with_hint(source: Source, name: str, hint: Any) -> Source:
+    if (typing.get_origin(hint) or hint) is not prime.Ticks:
+        return source
+    if "job" not in source:
+        raise ValueError(f"the argument {name!r} is no upstream job, so it has no ticks; remove prime.Ticks")
+    return {"ticks": source["job"]}
+
+
+def _own_source(argument: inspect.Parameter, hint: Any, given: Collection[str], declared: Collection[str]) -> Source:
+    """Return the source of an argument that is a secret or can be a param."""
+    if hint is prime.Secret:
+        return {"secret": argument.name.upper()}
+    kind = _declaration(argument, hint).get("type")
+    if kind is None and argument.default is argument.empty and argument.name not in declared:
+        known = f"it could be {', '.join(given)}" if given else "the job has no upstream and no steps"
+        remedy = "give it a default, a type such as str, dict or prime.Secret, or a value in `args`"
+        raise ValueError(f"the argument {argument.name!r} has no value ({known}); {remedy}")
+    return {"param": kind or "any"}
+
+
+# -- constants ---------------------------------------------------------------------------------------------------------
+
+
+def _constant(name: str, value: object) -> Source:
+    """Return the source of a constant. Raises ValueError."""
+    if is_json(value):
+        return {"value": value}
+    from prime._encoding import to_json
+
+    try:
+        return {"tagged": to_json(value)}
+    except ValueError as error:
+        raise ValueError(f"args: {name}: {error}") from None
+
+
+def is_json(value: object, depth: int = 0) -> bool:
+    """Return whether JSON keeps a value and its types."""
+    if type(value) is dict:
+        return depth < 32 and all(type(key) is str and is_json(inner, depth + 1) for key, inner in value.items())
+    if type(value) is list:
+        return depth < 32 and all(is_json(inner, depth + 1) for inner in value)
+    if type(value) is int or type(value) is float:
+        return abs(value) <= sys.float_info.max
+    return value is None or type(value) in (str, bool)
+
+
+def as_template(value: object) -> str:
+    """Return a template that gives a value as JSON. It renders the variables in texts, and leaves other braces."""
+    if isinstance(value, dict):
+        return f"{{{', '.join(f'{escaped(key)}: {as_template(inner)}' for key, inner in value.items())}}}"
+    if isinstance(value, list):
+        return f"[{', '.join(map(as_template, value))}]"
+    if not isinstance(value, str) or not _VARIABLE.search(value):
+        return escaped(value)
+    parts = [
+        json.dumps(part, ensure_ascii=False) if n % 2 == 0 else part for n, part in enumerate(_VARIABLE.split(value))
+    ]
+    words = [part for part in parts if part != '""']
+    return f"{{{{ toJson {words[0] if len(words) == 1 else '(print ' + ' '.join(words) + ')'} }}}}"
+
+
+def escaped(value: object) -> str:
+    """Return a value as JSON that a template leaves as it is."""
+    return json.dumps(value).replace("{{", "{\\u007b")
+
+
+def unrendered(source: Source) -> str:
+    """Return the first text in a constant that looks like a template of prime and stays as it is, or ""."""
+    found = _OTHER_TEMPLATE.search(_VARIABLE.sub("", json.dumps(source, ensure_ascii=False)))
+    return found[0] if found else ""
+
+
+# -- params ------------------------------------------------------------------------------------------------------------
+
+
+def params_of(calls: Iterable[tuple[Callable[..., Any], Mapping[str, Source]]], *, has_event: bool) -> dict[str, Any]:
+    """Return the params that the annotations of a job's functions declare. Raises ValueError.
+
+    A param has a default only if that is the same literal in every function. Else each function keeps its own.
+    """
+    uses: dict[str, list[tuple[dict[str, Any], object]]] = {}
+    for function, sources in calls:
+        for name, (argument, hint) in _named(function).items():
+            if "param" in sources[name]:
+                declared = _declaration(argument, hint) or ({"type": "json"} if has_event and name == "event" else {})
+                uses.setdefault(name, []).append((declared, _default(function, argument)))
+    params = {}
+    for name, each in uses.items():
+        declarations, defaults = [declared for declared, _ in each if declared], [default for _, default in each]
+        if any(declared != declarations[0] for declared in declarations):
+            raise ValueError(f"the steps share the param {name}; give it one type in all of them, or rename one")
+        if not declarations:
+            continue
+        params[name] = dict(declarations[0])
+        if any(default is inspect.Parameter.empty for default in defaults):
+            continue
+        is_shared = len({repr(default) for default in defaults}) == 1 and defaults[0] not in (None, _COMPUTED)
+        params[name] |= (
+            {"default": defaults[0]} if is_shared and params[name]["type"] != "json" else {"required": False}
+        )
+    return params
+
+
+def _declaration(argument: inspect.Parameter, hint: Any) -> dict[str, Any]:
+    """Return the type and the choices of the param that an annotation declares, {} if it declares none."""
+    if argument.default is argument.empty and (typing.get_origin(hint) or hint) in (dict, list):
+        return {"type": "json"}
+    choices = typing.get_args(hint) if typing.get_origin(hint) is typing.Literal else ()
+    kinds = {type(choice) for choice in choices} or [hint]
+    kind = next((name for known, name in _TYPES.items() if [*kinds] == [known]), None)
+    return {"type": kind, **({"choices": [*choices]} if choices else {})} if kind else {}
+
+
+def _default(function: Callable[..., Any], argument: inspect.Parameter) -> object:
+    """Return the default of an argument if its `def` has it as a literal, else _COMPUTED."""
+    if argument.default is argument.empty:
+        return argument.default
+    code = getattr(inspect.unwrap(function), "__code__", None)
+    node = _written_defaults(code.co_filename).get((code.co_firstlineno, argument.name)) if code else None
+    if isinstance(node, ast.Call) and type(argument.default) is date and ast.unparse(node.func).endswith("date"):
+        is_literal = len(node.args) == 3 and all(isinstance(part, ast.Constant) for part in node.args)
+    else:
+        is_literal = isinstance(node.operand if isinstance(node, ast.UnaryOp) else node, ast.Constant)
+    return argument.default if is_literal else _COMPUTED
+
+
+@cache
+def _written_defaults(file: str) -> dict[tuple[int, str], ast.expr | None]:
+    """Return the defaults in a file, by the first line of their function and the name of their argument."""
+    try:
+        tree = ast.parse(Path(file).read_bytes())
+    except (OSError, SyntaxError):  # a function of a package without its source
+        return {}
+    found: dict[tuple[int, str], ast.expr | None] = {}
+    for node in ast.walk(tree):
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            line, written = min(part.lineno for part in (node, *node.decorator_list)), node.args
+            pairs = (
+                *zip(reversed(written.args), reversed(written.defaults), strict=False),
+                *zip(written.kwonlyargs, written.kw_defaults, strict=True),
+            )
+            found |= {(line, argument.arg): default for argument, default in pairs}
+    return found
+
+
+# -- signatures --------------------------------------------------------------------------------------------------------
+
+
+def _named(function: Callable[..., Any]) -> dict[str, tuple[inspect.Parameter, Any]]:
+    """Return the arguments of a function without `*args` and `**kwargs`."""
+    variadic = inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD
+    return {name: pair for name, pair in _arguments(function).items() if pair[0].kind not in variadic}
+
+
+@cache
+def _arguments(function: Callable[..., Any]) -> dict[str, tuple[inspect.Parameter, Any]]:
+    """Return the arguments of a function by name, each with its annotation."""
+    options: dict[str, Any] = {}
+    if sys.version_info >= (3, 14):  # it would evaluate names that exist only for type checkers
+        from annotationlib import Format
+
+        options["annotation_format"] = Format.STRING
+    names = _Names({**vars(builtins), **getattr(inspect.unwrap(function), "__globals__", {})})
+    arguments = inspect.signature(function, **options).parameters
+    return {name: (argument, _evaluated(argument.annotation, names)) for name, argument in arguments.items()}
+
+
+class _Names(dict[str, Any]):
+    """The names of a module. One that is imported only for type checkers stands for any type."""
+
+    def __missing__(self, _name: str) -> object:
+        return object
+
+
+def _evaluated(annotation: object, names: _Names) -> object:
+    if not isinstance(annotation, str):
+        return annotation
+    try:
+        return eval(annotation, {}, names)  # noqa: S307  as `typing.get_type_hints`, which gives up at one unknown name
+    except (AttributeError, SyntaxError, TypeError):
+        return prime.Ticks if re.match(r"(prime\.)?Ticks\b", annotation) else None

@@ -1,0 +1,241 @@
+"""The task or the steps with which a job calls its functions (docs/design/functions.md)."""
+
+from __future__ import annotations
+
+import inspect
+import json
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import cache
+from typing import Any, Final
+
+import prime
+from prime._arguments import Source, as_template, escaped, is_json, params_of, sources_of, unrendered
+from prime._task import SECRET, SKIPPED
+from prime._values import IDLE
+
+Spec = dict[str, Any]
+Upstreams = Mapping[str, "str | list[str]"]  # the names of upstream jobs, by the argument that would get their values
+_Function = Callable[..., Any]
+RETRY: Final = {"retries": "count", "retry_delay": "delay"}
+_OF_STEP: Final = {*RETRY, "for_each", "args", "after"}  # the other keywords of a step are keys of its YAML
+_NAME_MAX: Final = 100  # of a step
+
+
+def merge(base: Spec, more: Mapping[str, Any]) -> Spec:
+    """Add keys to a spec, and return it. Mappings merge, and lists are joined."""
+    for key, value in more.items():
+        if isinstance(value, Mapping):
+            if not isinstance(base.get(key), dict):
+                base[key] = {}
+            merge(base[key], value)
+        elif isinstance(value, list | tuple) and isinstance(base.get(key), list):
+            base[key] = [*base[key], *(one for one in value if one not in base[key])]
+        else:
+            base[key] = value
+    return base
+
+
+def listed(value: Any) -> list[Any]:
+    """Return the values of a keyword that takes one value or a list."""
+    return [*value] if isinstance(value, list | tuple) else [value]
+
+
+def layers(function: object) -> Iterator[object]:
+    """Yield a function, and those that its decorators have wrapped."""
+    seen = set()
+    while function is not None and id(function) not in seen:
+        seen.add(id(function))
+        yield function
+        function = getattr(function, "__wrapped__", None)
+
+
+def retry_of(keys: Mapping[str, Any]) -> Spec:
+    """Return the block `retry` for the keywords of a job or a step. A number is a delay in seconds."""
+    retry = {key: keys[keyword] for keyword, key in RETRY.items() if keyword in keys}
+    if type(retry.get("delay")) in (int, float):
+        retry["delay"] = f"{retry['delay']}s"
+    return {"retry": retry} if retry else {}
+
+
+def constant_items(values: Any) -> tuple[str, str]:
+    """Return `for_each.values` for constants or a template, and the form of its items. Raises ValueError."""
+    if isinstance(values, str):
+        return values, "plain"
+    if not isinstance(values, Iterable):
+        raise TypeError(f"for_each: expected a list, a step or an upstream job, got {type(values).__name__}")
+    if is_json(values := [*values]):
+        return escaped(values), "plain"
+    from prime._encoding import to_json
+
+    return escaped([*map(to_json, values)]), "tagged"
+
+
+class Calls:
+    """The calls of one job. Its constructor raises ValueError, TypeError.
+
+    Attributes:
+        spec: the keys of the job that call its functions.
+        modules: those of its functions.
+        tick_inputs: the upstream jobs that a function reads with `prime.Ticks`.
+        has_run: whether a function takes the argument `run`.
+        warnings: about constants.
+    """
+
+    def __init__(self, job: prime.Job, upstreams: Upstreams, job_named: Callable[[object], str]) -> None:
+        """job_named: returns the name of the job that a function defines, or ""."""
+        assert job.function is not None
+        self._keys, self._upstreams, self._job_named = job.keys, upstreams, job_named
+        self._functions = _functions(job.function, job.keys.get("steps", ()), upstreams)
+        self._sources: dict[str, dict[str, Source]] = {}
+        self._steps: dict[str, Spec] = {}
+        self._inputs: list[str] = []
+        *before, last = self._functions
+        for name in before:
+            try:
+                self._add(name, _step_keys(self._functions[name]) or {})
+            except (ValueError, TypeError) as error:  # noqa: PERF203  the message names the step
+                raise ValueError(f"step {name}: {error}") from None
+        own: Spec = {key: job.keys[key] for key in ("for_each", "args") if key in job.keys}
+        if "values" in job.keys.get("task", {}).get("for_each", {}):
+            own["for_each"] = ""  # a template, which the keyword `task` replaces
+        self._add(last, {**(_step_keys(job.function) or {}), **own})
+        self.spec = self._spec(job.function, last)
+        self.modules = [*dict.fromkeys(function.__module__ for function in self._functions.values())]
+        every = [source for sources in self._sources.values() for source in sources.values()]
+        self.tick_inputs = {name for source in every for name in listed(source.get("ticks", []))}
+        self.has_run = any("run" in source for source in every)
+        remedy = "only variables such as {{ .proj.schema }} are rendered; use `run`, a param or prime.Secret"
+        self.warnings = [f"args: {text} stays as it is, because {remedy}" for text in map(unrendered, every) if text]
+
+    def _spec(self, function: _Function, last: str) -> Spec:
+        keys, has_event = self._keys, "webhook" in self._keys.get("trigger", ())
+        calls = [(self._functions[name], sources) for name, sources in self._sources.items()]
+        more = {"description": inspect.getdoc(function), "params": params_of(calls, has_event=has_event)}
+        spec = {key: value for key, value in {**more, "inputs": [*dict.fromkeys(self._inputs)]}.items() if value}
+        spec["requires_prime"] = "0.23"  # an older agent would call the function without its arguments
+        task = dict(keys.get("task", {}))
+        if len(self._steps) == 1 and "steps" not in keys and _step_keys(function) is None:
+            own = {key: value for key, value in self._steps[last].items() if key != "after"}
+            return {**spec, "task": merge({"name": "python", **own}, task)}
+        spec |= {"window": task.pop("window")} if "window" in task else {}
+        merge(self._steps[last], {"for_each": task.pop("for_each")} if "for_each" in task else {})
+        awaited = {name for step in self._steps.values() for name in step.get("after", ())}
+        merge(self._steps[last], {"after": [name for name in self._steps if name not in {*awaited, last}]})
+        task["task"] = task.pop("name", "python")
+        steps = {name: merge(merge({}, task), step) for name, step in self._steps.items()}
+        for name in steps.keys() - self._functions.keys():  # a generated step has no item
+            steps[name]["config"] = {
+                key: text for key, text in steps[name]["config"].items() if ".item" not in str(text)
+            }
+        return {**spec, "steps": steps}
+
+    def _add(self, name: str, keys: Mapping[str, Any]) -> None:
+        """Add the step that calls a function."""
+        function, others = self._functions[name], [other for other in [*self._functions][:-1] if other != name]
+        given: dict[str, Source] = {argument: {"job": jobs} for argument, jobs in self._upstreams.items()}
+        given |= {other: {"step": other} for other in others}
+        step: Spec = {"after": [self._step_named(one, "after") for one in listed(keys.get("after", []))]}
+        reads: Spec = {}
+        if "for_each" in keys:
+            step["for_each"], form, split = self._items(keys["for_each"], function, keys)
+            given.setdefault("item", {"item": form})
+            reads = {"item": split} if split else {}
+        declared = [*self._keys.get("params", ()), *(["event"] if "webhook" in self._keys.get("trigger", ()) else [])]
+        sources = self._sources[name] = sources_of(function, given, keys.get("args", {}), declared)
+        merge(step, self._task(function, sources, reads))
+        merge(step, retry_of(keys))
+        self._steps[name] = merge(step, {key: value for key, value in keys.items() if key not in _OF_STEP})
+
+    def _task(self, function: _Function, sources: Mapping[str, Source], reads: Spec, split: str = "") -> Spec:
+        """Return the keys of a step that imports a function, and reads these sources."""
+        jobs = [job for one in sources.values() for job in listed(one.get("job", one.get("ticks", [])))]
+        steps = [one["step"] for one in sources.values() if "step" in one]
+        self._inputs += jobs
+        reads = {"jobs": [*dict.fromkeys(jobs)], "steps": steps, **reads}
+        head = {"function": importable(function), **({"split": split} if split else {})}
+        lines = ",".join(f"\n{escaped(name)}: {as_template(source)}" for name, source in sources.items())
+        config = {
+            "FILE": "-m prime._task",
+            "PRIME_CALL": f'{json.dumps(head)[:-1]}, "sources": {{{lines}\n}}}}',  # a plan shows the changed lines
+            "PRIME_VALUES": json.dumps({key: value for key, value in reads.items() if value}),
+            **({"PRIME_STORE": self._keys["store"]} if "store" in self._keys else {}),
+            **{
+                SECRET + name: f"{{{{ toJson .secret.{one['secret']} }}}}"
+                for name, one in sources.items()
+                if "secret" in one
+            },
+        }
+        return {"skip_exit_code": [SKIPPED], "config": config, "after": [*steps, *filter(None, [reads.get("item")])]}
+
+    def _items(self, written: Any, function: _Function, keys: Mapping[str, Any]) -> tuple[Spec, str, str]:
+        """Return the key `for_each` of a step, the form of its items, and the name of the step that splits the list."""
+        is_block = isinstance(written, Mapping) and "values" in written
+        block = dict(written) if is_block else {"values": written}
+        values, jobs = block["values"], [job for jobs in self._upstreams.values() for job in listed(jobs)]
+        if not (callable(values) or (isinstance(values, str) and values in (*[*self._functions][:-1], *jobs))):
+            text, form = constant_items(values)
+            return {**block, "values": escaped([IDLE]) if text == "[]" else text}, form, ""
+        job = values if isinstance(values, str) else self._job_named(values)
+        is_step = any(values is one or values == name for name, one in [*self._functions.items()][:-1])
+        if job and not is_step and job not in jobs:
+            raise ValueError(f"for_each: {job} is no upstream of this job; name it in `after` or `needs` too")
+        source = {"job": job} if job and not is_step else {"step": self._step_named(values, "for_each")}
+        (producer,) = source.values()
+        split = f"each-{producer}".replace("/", "-")[:_NAME_MAX]
+        if split not in self._steps:
+            place = {key: keys[key] for key in ("executor", "config") if key in keys}  # for the same packages
+            self._steps[split] = merge(self._task(function, {"values": source}, {}, producer), place)
+        return {**block, "values": f'{{{{ toJson (index .tasks "{split}").outputs.return_value }}}}'}, "split", split
+
+    def _step_named(self, step: object, keyword: str) -> str:
+        for name, function in self._functions.items():
+            if step is function or step == name:
+                return name
+        raise ValueError(f"{keyword}: {getattr(step, '__name__', step)} is no step of this job; add it to `steps`")
+
+
+def _functions(own: _Function, steps: object, upstreams: Upstreams) -> dict[str, _Function]:
+    """Return the functions of a job by their names. Its own is the last one."""
+    if not isinstance(steps, list | tuple) or not all(callable(one) and hasattr(one, "__name__") for one in steps):
+        raise TypeError("steps: expected a list of functions; for steps with other tasks, use prime.spec")
+    functions: dict[str, _Function] = {}
+    for function in (*steps, own):
+        name = importable(function).partition(":")[2]
+        if name in functions:
+            raise ValueError(f"steps: there are two steps {name}; each function runs once, and the job's own runs last")
+        if function is not own and (name in upstreams or name in ("run", "item")):
+            raise ValueError(f"steps: the argument {name} has another meaning; rename the function")
+        functions[name] = function
+    return functions
+
+
+def _step_keys(function: _Function) -> dict[str, Any] | None:
+    """Return the keywords of `@prime.step`, None if a function does not have that decorator."""
+    return next((prime.STEPS[id(one)][1] for one in layers(function) if id(one) in prime.STEPS), None)
+
+
+def importable(function: _Function) -> str:
+    """Return `module:name`, by which a task finds a function with all of its decorators."""
+    module, name = getattr(function, "__module__", ""), getattr(function, "__name__", "")
+    found = getattr(sys.modules.get(module), name, None)
+    outer = found.function if isinstance(found, prime.Job) else found
+    if not any(one is function for one in layers(outer)) or _is_in_loop(function):
+        remedy = "define it once at the top level of a module, and pass what differs in `args`"
+        decorators = "another decorator must use functools.wraps"
+        raise ValueError(f"a task cannot import the function {name or function!r} by its name; {remedy}; {decorators}")
+    return f"{module}:{name}"
+
+
+@cache
+def _definitions() -> dict[object, set[int]]:
+    found: dict[object, set[int]] = {}
+    for job in prime.DEFINED:
+        inner = inspect.unwrap(job.function or job)
+        found.setdefault(id(getattr(inner, "__code__", job)), set()).add(id(inner))
+    return found
+
+
+def _is_in_loop(function: _Function) -> bool:
+    """Return whether the same `def` has made the functions of several jobs."""
+    return len(_definitions().get(id(getattr(inspect.unwrap(function), "__code__", None)), ())) > 1
