@@ -42,6 +42,7 @@ from executors.errors import (
 from executors.exit_waiters import Waiters, readable
 from executors.local import confinement
 from executors.local.cgroups import CgroupParent, NoCgroups, find_parent, remove_cgroup
+from executors.local.fork_servers import remove_left_folders
 from executors.local.process_records import End, Record, as_executor_errors, load, load_if_valid
 from executors.local.python_tools import PythonCache
 from executors.local.supervisor_checks import CHECK_S, connection, until_hung
@@ -92,6 +93,7 @@ class ProcessExecutor:
         environment: variables for all attempts. The usual folders of programs follow those of its PATH.
         python: the cache for Python environments. With it, attempts get the variables of `PythonCache.variables`.
         nice: by how much the CPU priority of attempts is lower than the agent's.
+        warm_starts: whether attempts may start as copies of fork servers, if their specs allow that.
     """
 
     kind = "process"
@@ -108,6 +110,8 @@ class ProcessExecutor:
         environment: Mapping[str, str] | None = None,
         python: PythonCache | None = None,
         nice: int = 0,
+        *,
+        warm_starts: bool = True,
     ) -> None:
         root = attempts_root.absolute()
         self._environment = dict(environment or {})
@@ -115,6 +119,7 @@ class ProcessExecutor:
         self._environment["PATH"] = ":".join(dict.fromkeys(filter(None, folders)))
         self._tools = python.variables(user) if python is not None else {}
         self._root, self._user, self._python, self._nice = root, user, python, nice
+        self._warm_starts = warm_starts
         self._states = root.with_name(f"{root.name}-state")
         # By the user of a namespace. A supervisor counts an orphan without marks as part of each of its attempts.
         self._supervisors: defaultdict[str, SupervisorClient] = defaultdict(SupervisorClient)
@@ -141,6 +146,7 @@ class ProcessExecutor:
             raise EngineUnreachable(f"the state of attempts cannot be stored in {self._states}: {error}") from error
         if self._python is not None:
             self._python.create(self._user)
+        await asyncio.to_thread(remove_left_folders, self._root)
         if procfs.limit_mark(0) == procfs.NO_LIMIT_MARK:
             _log.info("RLIMIT_RTTIME is too small to mark local tasks; their session and JOB_DIR identify them")
         try:
@@ -266,6 +272,7 @@ class ProcessExecutor:
             cgroups=self._cgroups,
             masked=list(spec.masked),
             nice=self._nice,
+            warm=spec.warm if self._warm_starts else None,
         )
 
     async def _request_start(self, supervisors: SupervisorClient, name: str, order: bytes) -> bytes:
@@ -575,8 +582,8 @@ def create(config: Mapping[str, str]) -> ProcessExecutor:
     """Create the executor; the entry point.
 
     config: {"attempts_root": path}, and optionally "run_as", the name of the user that attempts run as,
-    "environment", a JSON object, "nice", and "python_cache" with "python_cache_bytes". Raises ExecutorError if the
-    path is missing or that user cannot be used.
+    "environment", a JSON object, "nice", "warm_starts", and "python_cache" with "python_cache_bytes". Raises
+    ExecutorError if the path is missing or that user cannot be used.
     """
     if "attempts_root" not in config:
         raise ExecutorError("executor process: attempts_root is missing: the directory that holds the attempts")
@@ -587,4 +594,5 @@ def create(config: Mapping[str, str]) -> ProcessExecutor:
     cache = config.get("python_cache")
     python = PythonCache(Path(cache).absolute(), int(config["python_cache_bytes"])) if cache else None
     environment = json.loads(config.get("environment", "{}"))
-    return ProcessExecutor(Path(config["attempts_root"]), user, environment, python, int(config.get("nice", 0)))
+    nice, warm_starts = int(config.get("nice", 0)), config.get("warm_starts") != "false"
+    return ProcessExecutor(Path(config["attempts_root"]), user, environment, python, nice, warm_starts=warm_starts)

@@ -88,7 +88,7 @@ def note_task(state: Path, pid: int, ticks: int) -> None:
     with contextlib.suppress(OSError):  # a full disk
         fd = os.open(state / LOCK, os.O_WRONLY | os.O_CREAT, 0o600)
         try:
-            os.write(fd, f"{pid} {ticks}\n".encode())
+            os.write(fd, f"{pid} {ticks}\n".ljust(32).encode())  # a warm start writes over the numbers of its shell
         finally:
             os.close(fd)
 

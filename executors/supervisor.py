@@ -29,6 +29,7 @@ from typing import Final
 if __name__ == "__main__":  # isolated mode leaves this file's package out of the path
     sys.path.append(str(Path(__file__).resolve().parents[1]))
 
+from executors.local.fork_servers import ForkServers
 from executors.local.reaper import Reaper
 from executors.local.supervised_attempt import SupervisedAttempt
 from executors.local.supervisor_order import Order, UnknownOrder, receive_order
@@ -60,6 +61,7 @@ class Supervisor:
     def __init__(self, control: socket.socket) -> None:
         self._control = control
         self._reaper = Reaper()
+        self._servers = ForkServers()
         self._accepts = True  # orders
         self._threads = 0  # of attempts; changed in the main thread, which each thread wakes at its end
         self._undecided: set[socket.socket] = set()  # where orders came from that are not answered yet
@@ -82,10 +84,12 @@ class Supervisor:
                 elif not self._accept():
                     self._accepts = False
                     poll.unregister(self._control)
+                    self._servers.close()  # the next agent has its own
             if not self._accepts and not self._undecided and self._threads and self._control.fileno() >= 0:
                 with contextlib.suppress(OSError):  # the agent is gone
                     self._control.send(GOES_ON)
                 self._control.close()
+        self._servers.join()
 
     def _take(self, numbers: bytes) -> None:
         """Handle signals, and threads that have ended."""
@@ -141,7 +145,7 @@ class Supervisor:
                     return
                 if _is_closed(report):  # the agent has given up this start, and may have made it elsewhere since
                     return
-                attempt = SupervisedAttempt(order, self._reaper)
+                attempt = SupervisedAttempt(order, self._reaper, self._servers)
                 runs = attempt.start()
                 decided = True
                 lock.close()

@@ -6,6 +6,7 @@ image_config: IMAGE
 programs:
   - programs/__init__.py
   - programs/environment.py
+  - programs/fork_server.py
   - programs/packages.py
   - programs/uv_settings.py
   - programs/reporting.py
@@ -24,9 +25,13 @@ programs:
   - programs/airflow/task_process.py
   - programs/airflow/version2.py
   - programs/airflow/version3.py
+  - programs/airflow/warm.py
   - lib/prime/__init__.py
   - lib/prime/_client.py
+  - lib/prime/_encoding.py
+  - lib/prime/_tables.py
   - lib/prime/_task.py
+  - lib/prime/_transfer.py
   - lib/prime/_values.py
 plugin_versions:
   default:

@@ -28,8 +28,8 @@ def spawn(
 ) -> int:
     """Start a program as the leader of a new session, with plain signals, and return its pid.
 
-    Its standard input is this process's, and `output` becomes its stdout and stderr. It has no other open files: Python
-    opens files so that they close here (PEP 446). Raises OSError if the program cannot be run.
+    Its standard input is this process's, and `output` becomes its descriptors from 1 on. It has no other open files:
+    Python opens files so that they close here (PEP 446). Raises OSError if the program cannot be run.
     """
     pid = ctypes.c_int()
     signals = ctypes.create_string_buffer(_OPAQUE_BYTES)

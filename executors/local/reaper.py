@@ -35,7 +35,8 @@ class Attempt(Protocol):
 class Reaper:
     """Collects orphans and assigns them to attempts. Create it in the main thread, and call `reap` only there.
 
-    Orphans are children of the main thread. Each task is a child of the thread that has forked it.
+    Orphans are children of the main thread. Each task is a child of the thread that has forked it, except the copy of
+    a fork server, which is an adopted orphan.
     """
 
     def __init__(self) -> None:
@@ -45,6 +46,7 @@ class Reaper:
         self._lock = threading.Lock()  # while it is held, no orphan disappears from the list and no pid is used again
         self._attempts: dict[str, Attempt] = {}
         self._owners: dict[int, str] = {}  # the names of orphans' attempts, by pid; "" = no mark
+        self._adopted: dict[int, int | None] = {}  # orphans that have become tasks, with their wait status
 
     def add(self, attempt: Attempt) -> None:
         """Add an attempt before its task begins."""
@@ -56,12 +58,36 @@ class Reaper:
         with self._lock:
             self._attempts.pop(attempt.name, None)
 
+    def is_orphan_of(self, name: str, pid: int) -> bool:
+        """Return whether a process is a running child of the supervisor, with a mark of the attempt."""
+        with self._lock:
+            process = read_process(pid)
+            return process is not None and process.parent == os.getpid() and self._owner(pid) == name
+
+    def adopt(self, pid: int) -> bool:
+        """Keep the status of an orphan that becomes a task, for `status_of`. Returns False if it has ended."""
+        with self._lock:
+            if pid in self._owners:
+                self._adopted[pid] = None
+            return pid in self._adopted
+
+    def status_of(self, task: int) -> int | None:
+        """Return the wait status of a task, once; None while it runs. Call this in the thread of its attempt."""
+        with self._lock:
+            if task in self._adopted:
+                return None if self._adopted[task] is None else self._adopted.pop(task)
+        pid, status = os.waitpid(task, os.WNOHANG)
+        return status if pid else None
+
     def reap(self) -> None:
         """Collect the orphans that have ended, and wake the attempts. Call this after each SIGCHLD."""
         ended = []
         with self._lock:
             with contextlib.suppress(ChildProcessError):
-                while pid := os.waitpid(-1, os.WNOHANG | _WNOTHREAD)[0]:
+                while (found := os.waitpid(-1, os.WNOHANG | _WNOTHREAD))[0]:
+                    pid, status = found
+                    if pid in self._adopted:
+                        self._adopted[pid] = status
                     ended.append(self._owners.pop(pid, None))
             for attempt in self._attempts.values() if ended else ():
                 attempt.wake()
@@ -78,7 +104,7 @@ class Reaper:
             if not self._can_list:
                 return marked(self._attempts[name].marks) if name in self._attempts else []
             pids = map(int, read_file(os.getpid(), self._children).split())
-            return [pid for pid in pids if self._owner(pid) in (name, "")]
+            return [pid for pid in pids if pid not in self._adopted and self._owner(pid) in (name, "")]
 
     def _owner(self, pid: int) -> str | None:
         """Return the name of an orphan's attempt; "" = it has no mark, None = it has ended."""

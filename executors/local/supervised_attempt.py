@@ -7,7 +7,8 @@ The order of a start:
 1. The thread writes the record. Every process of an attempt therefore has one.
 2. It checks for the stop file. The agent writes the stop file before it looks for the record. If a stop and a start
    coincide, at least one of them therefore sees the other.
-3. It checks the not-after and starts the task at once.
+3. It checks the not-after and starts the task at once. For a warm start that is a shell, which a copy of a fork server
+   replaces later (`awaited_copy.py`).
 
 The supervisor imports this file, so it uses the standard library only.
 """
@@ -27,7 +28,9 @@ from pathlib import Path
 from typing import Final
 
 from executors.local.attempt_socket import AttemptSocket
+from executors.local.awaited_copy import AwaitedCopy
 from executors.local.cgroups import Cgroup
+from executors.local.fork_servers import Cold, ForkServers
 from executors.local.memory_limit import CgroupLimit, MemoryLimit, WatchedLimit
 from executors.local.priority import SESSION_WAIT_S, lower_session, lower_thread
 from executors.local.reaper import Reaper
@@ -62,10 +65,10 @@ def _own_start_ticks() -> int | None:
 class SupervisedAttempt:
     """One attempt. All methods except `wake` are for its own thread. Call `close` at the end in any case."""
 
-    def __init__(self, order: Order, reaper: Reaper) -> None:
+    def __init__(self, order: Order, reaper: Reaper, servers: ForkServers) -> None:
         self.name = order.name
         self.marks = Marks(order.directory, order.limit_us, supervisor=os.getpid())
-        self._order, self._reaper = order, reaper
+        self._order, self._reaper, self._servers = order, reaper, servers
         self._state = Path(order.state)
         self._task = 0  # pid; also the number of the session and the process group that it leads
         self._task_fd = -1  # a handle on that process
@@ -81,6 +84,8 @@ class SupervisedAttempt:
         self._memory_used: int | None = None  # in bytes, once that was more than the limit
         self._output: TaskOutput | None = None
         self._socket: AttemptSocket | None = None
+        self._cgroup: Cgroup | None = None  # which the task has to enter
+        self._copy: AwaitedCopy | None = None  # while the task is a shell that waits
         self._must_stop = False
         self._wake_fd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
         self._poll = select.epoll()
@@ -101,6 +106,8 @@ class SupervisedAttempt:
         self._reaper.remove(self)
         if self._socket is not None:
             self._socket.close()
+        if self._copy is not None:
+            self._copy.close()
         self._poll.close()
         for fd in (self._wake_fd, self._task_fd):
             if fd >= 0:
@@ -137,12 +144,12 @@ class SupervisedAttempt:
         self._output = TaskOutput(writer, self._poll, self._order.masked)
         self._socket = AttemptSocket(self._state, self._poll)
         self._reaper.add(self)
-        cgroup = self._limit_memory()
+        self._cgroup = self._limit_memory()
         self._write_record()
         if (self._state / STOP).exists():
             message, refused = "a stop was requested before the start", True
         else:
-            message, refused = self._start_task(self._output.task_fds, cgroup)
+            message, refused = self._start_task(self._output.task_fds)
         if not message:
             return True
         self._finish()
@@ -165,19 +172,22 @@ class SupervisedAttempt:
         self._limit = WatchedLimit(self._roots, order.memory_bytes)
         return None
 
-    def _start_task(self, output: tuple[int, int], cgroup: Cgroup | None) -> tuple[str, bool]:
+    def _start_task(self, output: tuple[int, ...]) -> tuple[str, bool]:
         """Start the task. Returns (why it does not run, refused); ("", False) if it runs."""
         order = self._order
         if order.nice:
             lower_thread(order.nice)
             self._lower_at_s = time.monotonic() + SESSION_WAIT_S  # short tasks leave the host's turns to long ones
+        if order.warm is not None and (copy := self._request_copy()) is not None:
+            order, output = copy.shell, (*output, copy.shell_fd)
         try:
             try:
-                self._task = start_task(order, output, cgroup)
+                self._task = start_task(order, output, self._cgroup)
             except NotInCgroup:
-                assert cgroup is not None
+                assert self._cgroup is not None
                 assert order.memory_bytes is not None
-                cgroup.remove()
+                self._cgroup.remove()
+                self._cgroup = None
                 self._limit = WatchedLimit(self._roots, order.memory_bytes)
                 self._write_record()
                 self._task = start_task(order, output, None)
@@ -189,21 +199,79 @@ class SupervisedAttempt:
             return why_not_run(order, error), False
         self._task_fd = open_pidfd(self._task)
         self._poll.register(self._task_fd, select.EPOLLIN | select.EPOLLET)  # it stays readable after the end
-        ticks = start_ticks_of_child(self._task)
+        self._note_task(start_ticks_of_child(self._task))
+        return "", False
+
+    def _note_task(self, ticks: int) -> None:
         self.marks = replace(self.marks, task=(self._task, ticks))
         note_task(self._state, self._task, ticks)
-        return "", False
+
+    def _request_copy(self) -> AwaitedCopy | None:
+        """Request a copy of the attempt's fork server. Returns None if it starts cold."""
+        assert self._output is not None
+        try:
+            self._copy = AwaitedCopy(self._servers.server_for(self._order), self._order)
+        except (Cold, OSError) as error:
+            self._output.say(f"cold start: {error}")
+        else:
+            self._poll.register(self._copy.line, select.EPOLLIN)
+        return self._copy
+
+    def _await_copy(self) -> float | None:
+        """End a wait for a copy that takes too long. Returns the seconds until then; None = none is awaited."""
+        if self._copy is not None and time.monotonic() >= self._copy.until_s:
+            self._begin_work(self._copy)
+        return None if self._copy is None else max(0.0, self._copy.until_s - time.monotonic())
+
+    def _begin_work(self, copy: AwaitedCopy) -> None:
+        """Replace the shell by the copy, or let it run the command. Once it is stopped, neither begins (P3)."""
+        assert self._output is not None
+        self._copy = None
+        self._poll.unregister(copy.line)
+        with contextlib.closing(copy):
+            if self._stop_at is not None or not self._task_runs():
+                return
+            try:
+                self._replace_shell(copy)
+            except Cold as error:
+                self._output.say(f"cold start: {error}")
+                copy.start_cold()
+
+    def _replace_shell(self, copy: AwaitedCopy) -> None:
+        """Make the copy the task, and let it begin. Raises Cold only while the shell is the task."""
+        assert self._output is not None
+        pid = copy.pid()
+        if not self._reaper.is_orphan_of(self.name, pid):
+            raise Cold("the copy of the fork server has ended, or lacks the mark of this attempt")
+        try:
+            if self._cgroup is not None:
+                self._cgroup.add(pid)
+        except OSError as error:
+            raise Cold(f"the copy of the fork server cannot enter the attempt's cgroup: {error}") from error
+        ticks = start_ticks(pid)
+        if ticks is None or not self._reaper.adopt(pid):
+            raise Cold("the copy of the fork server has ended before its start")
+        shell, self._task = self._task, pid
+        self._note_task(ticks)
+        _kill(shell, signal.SIGKILL)
+        if (code := os.waitstatus_to_exitcode(os.waitpid(shell, 0)[1])) != -signal.SIGKILL:
+            _kill(pid, signal.SIGTERM if code == -signal.SIGTERM else signal.SIGKILL)  # it was meant for the task
+            return
+        if self._order.nice:
+            self._lower_at_s = time.monotonic() + SESSION_WAIT_S
+        try:
+            copy.start_warm(self._output.task_fds)
+        except OSError as error:
+            self._output.say(f"the copy of the fork server has failed before its start: {error}")
+            _kill(pid, signal.SIGKILL)
 
     def run(self) -> None:
         """Copy output and stop on request until the task has ended. Then kill its descendants and record the end."""
         assert self._output is not None
         assert self._socket is not None
         while self._is_running():
-            waits_s = [
-                wait_s
-                for wait_s in (self._check_memory(), self._lower_session(), self._enforce(), self._output.settle())
-                if wait_s is not None
-            ]
+            duties = (self._await_copy, self._check_memory, self._lower_session, self._enforce, self._output.settle)
+            waits_s = [wait_s for duty in duties if (wait_s := duty()) is not None]
             for fd, _ in self._poll.poll(min(waits_s, default=None)):
                 if fd == self._wake_fd:
                     os.eventfd_read(fd)
@@ -213,6 +281,8 @@ class SupervisedAttempt:
                     grace_s = self._socket.read(fd)
                     if grace_s is not None:
                         self._begin_stop(grace_s)
+                elif self._copy is not None and fd == self._copy.line.fileno():
+                    self._begin_work(self._copy)
                 elif fd != self._task_fd:
                     self._output.read(fd)
         self._finish()
@@ -254,9 +324,9 @@ class SupervisedAttempt:
 
     def _task_runs(self) -> bool:
         if self._task and self._status is None:
-            pid, status = os.waitpid(self._task, os.WNOHANG)
-            if pid:
-                self._status, self._finished_at_ms = status, time.time_ns() // 10**6
+            self._status = self._reaper.status_of(self._task)
+            if self._status is not None:
+                self._finished_at_ms = time.time_ns() // 10**6
         return self._task > 0 and self._status is None
 
     def _roots(self) -> list[int]:

@@ -8,6 +8,7 @@ import struct
 from dataclasses import asdict, dataclass, field
 from typing import Final
 
+from executors.base import WarmStart
 from executors.local.cgroups import CgroupParent
 from executors.privileges import User
 
@@ -34,6 +35,7 @@ class Order:
         processes_max: the processes and threads that its user may have in all; None = as many as the agent's.
         masked: the values that its log must not show. No file gets them.
         nice: by how much its CPU priority is lower than the agent's.
+        warm: None = it starts cold.
     """
 
     name: str
@@ -55,6 +57,7 @@ class Order:
     processes_max: int | None = None
     masked: list[str] = field(default_factory=list, repr=False)
     nice: int = 0
+    warm: WarmStart | None = None
 
     def encode(self) -> bytes:
         """Return the length and the JSON, as sent over the socket."""
@@ -86,11 +89,12 @@ def receive_order(report: socket.socket) -> Order | None:
         fields = json.loads(body)
         if (found := fields.pop("format", 1)) != FORMAT:
             raise UnknownOrder(f"the order has the format {found}, and this supervisor reads {FORMAT}")
-        user, cgroups = fields.pop("user"), fields.pop("cgroups", None)
+        user, cgroups, warm = fields.pop("user"), fields.pop("cgroups", None), fields.pop("warm", None)
         return Order(
             **fields,
             user=User(**user) if user is not None else None,
             cgroups=CgroupParent(**cgroups) if cgroups is not None else None,
+            warm=WarmStart(**warm) if warm is not None else None,
         )
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         raise UnknownOrder(f"the order cannot be read: {error!r}") from error

@@ -116,6 +116,12 @@ class TaskOutput:
         self._poll.modify(fd, _EVENTS)  # reports the stream again if there is more in its pipe
         return True
 
+    def say(self, line: str) -> None:
+        """Add a line of the supervisor to stderr, before the task has written anything."""
+        self._time_ns = max(self._time_ns, time.time_ns())
+        data = f"{line}\n".encode(errors="replace")
+        self._write(Stream.STDERR, self._maskers[Stream.STDERR].feed(data) if self._maskers else data)
+
     def _write(self, stream: Stream, data: bytes) -> None:
         try:
             self._writer.write(stream, data, self._time_ns)

@@ -15,6 +15,7 @@ import os
 import resource
 import signal
 import threading
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -38,14 +39,14 @@ class NotInCgroup(Exception):
     """The task could not enter its cgroup and was not started."""
 
 
-def start_task(order: Order, output: tuple[int, int], cgroup: Cgroup | None) -> int:
+def start_task(order: Order, output: Sequence[int], cgroup: Cgroup | None) -> int:
     """Start the task and return its pid. Raises TooLate, NotInCgroup, or OSError if it cannot be run.
 
-    output: what become its stdout and stderr.
+    output: what become its stdout, its stderr and its further descriptors.
     """
     if order.user is None and cgroup is None and AVAILABLE:
         return _spawn(order, output)
-    return _fork(order, output, cgroup)
+    return fork_task(order, output, cgroup)
 
 
 def why_not_run(order: Order, error: OSError) -> str:
@@ -61,7 +62,7 @@ def _check_time(order: Order) -> None:
         raise TooLate
 
 
-def _spawn(order: Order, output: tuple[int, int]) -> int:
+def _spawn(order: Order, output: Sequence[int]) -> int:
     Path(order.directory).stat()  # otherwise an error would not say what is missing
     failure: OSError = FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), order.command[0])
     paths = _candidates(order)
@@ -85,7 +86,8 @@ def _candidates(order: Order) -> list[str]:
     return [path for path in paths if os.path.exists(path)]  # noqa: PTH110
 
 
-def _fork(order: Order, output: tuple[int, int], cgroup: Cgroup | None) -> int:
+def fork_task(order: Order, output: Sequence[int], cgroup: Cgroup | None) -> int:
+    """Start a task as `start_task` does, always by a fork. The kernel kills it when the calling thread ends."""
     supervisor = os.getpid()
     with _starting:
         status, status_task = os.pipe()
@@ -110,9 +112,7 @@ def _fork(order: Order, output: tuple[int, int], cgroup: Cgroup | None) -> int:
     raise OSError(*json.loads(failure))
 
 
-def _become_task(
-    order: Order, supervisor: int, output: tuple[int, int], cgroup: Cgroup | None, status: int
-) -> NoReturn:
+def _become_task(order: Order, supervisor: int, output: Sequence[int], cgroup: Cgroup | None, status: int) -> NoReturn:
     """In the forked child: become the task, or write the error to `status`."""
     try:
         os.setsid()

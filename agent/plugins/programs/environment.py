@@ -44,6 +44,10 @@ class _BuildError(Exception):
     """uv has failed."""
 
 
+class NotBuilt(Exception):
+    """The cache lacks an environment, and this process may not build it."""
+
+
 def fail(message: str, code: int = WRONG_CONFIG) -> NoReturn:
     """Print an error and end the attempt."""
     _note(f"error: {message}")
@@ -100,7 +104,7 @@ def copy_inputs(copy: Path, left_out: Collection[str] = OWN_FILES) -> None:
                 (target / name).chmod(0o755)
 
 
-def prepare(packages: Sequence[str] = (), *, script: Path | None = None) -> Path:
+def prepare(packages: Sequence[str] = (), *, script: Path | None = None, may_build: bool = True) -> Path:
     """Return the interpreter for the attempt, and put its folder first on the PATH. Changes to `in/`.
 
     The config INSTALL, PYTHON and REQUIREMENTS apply. The environment stays locked until the attempt ends.
@@ -108,6 +112,7 @@ def prepare(packages: Sequence[str] = (), *, script: Path | None = None) -> Path
     Args:
         packages: requirements to install if neither REQUIREMENTS nor the script declares any.
         script: a script whose own requirements (PEP 723) are installed if the config has no REQUIREMENTS.
+        may_build: False = raise NotBuilt instead of installing packages.
     """
     enter_inputs()
     if flag("INSTALL", default=True):
@@ -115,7 +120,7 @@ def prepare(packages: Sequence[str] = (), *, script: Path | None = None) -> Path
         try:
             request = request_of(settings, packages, script)
             warn(*unused(settings, request, script))
-            folder = _environment(request, settings)
+            folder = _environment(request, settings, may_build=may_build)
             warn(*() if settings.get("PYTHON") else unused_version(request, script, folder))
         except RequestError as error:
             fail(str(error))
@@ -165,13 +170,15 @@ def _installed_python() -> Path:
 # -- the cache ---------------------------------------------------------------------------------------------------------
 
 
-def _environment(request: Request, settings: dict[str, str]) -> Path:
+def _environment(request: Request, settings: dict[str, str], *, may_build: bool) -> Path:
     """Return the folder of an environment, which is built if no attempt has done that."""
     cache = Path(settings.get("PRIME_CACHE") or _own_cache())
     folder = cache / "environments" / request.key
     folder.parent.mkdir(parents=True, exist_ok=True)
     os.set_inheritable(_lock(folder.with_suffix(".use"), fcntl.LOCK_SH), True)
     if not _is_ready(folder):
+        if not may_build:
+            raise NotBuilt
         with _locked(folder.with_suffix(".build"), fcntl.LOCK_EX, "another attempt installs the same packages"):
             if not _is_ready(folder):
                 try:

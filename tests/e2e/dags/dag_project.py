@@ -29,7 +29,7 @@ long = pytest.mark.skipif(effort(short=True, long=False), reason="`make long` ru
 OPTIONS: Final = ("--python-cache", str(CACHE), "--task-environment", ",".join(("PATH", *DEVELOPMENT)))
 """For an agent that shares its packages with the command line."""
 AT: Final = "2026-03-02T02:00:00Z"
-PATIENCE_S: Final = 900.0  # each task imports Airflow
+PATIENCE_S: Final = 900.0  # the first test installs Airflow
 SECRETS: Final = {
     "AIRFLOW_VAR_API_KEY": "k3y-of-the-service",
     "AIRFLOW_VAR_STAGE": "production",

@@ -89,7 +89,7 @@ def interpreter(project: DagProject) -> Path:
 def with_agent(project: DagProject) -> Iterator[AgentProcess]:
     """Give the project an agent that has its secrets."""
     agent = AgentProcess(project.root.with_name("agent"), "--executors", "process", "--slots", str(SLOTS), *OPTIONS)
-    agent.prefix = ["/usr/bin/env"]  # a process of its own, as users start it
+    agent.prefix = ["/usr/bin/env", "PYTHONSAFEPATH=1"]  # a process of its own, whose data folder shadows no package
     agent.start()
     try:
         project.agent = agent
@@ -101,11 +101,16 @@ def with_agent(project: DagProject) -> Iterator[AgentProcess]:
 
 
 @contextmanager
-def with_airflow(project: DagProject, workers: int = SLOTS) -> Iterator[AirflowHome]:
-    """Run Airflow's own scheduler for the project, with the LocalExecutor and SQLite. All DAGs are paused."""
+def with_airflow(project: DagProject, workers: int = SLOTS, **more: str) -> Iterator[AirflowHome]:
+    """Run Airflow's own scheduler for the project, with the LocalExecutor and SQLite. All DAGs are paused.
+
+    more: further settings, as SECTION__KEY.
+    """
     root, home = project.root, project.root.with_name("airflow")
+    shutil.rmtree(home, ignore_errors=True)
     settings = {
         **_SETTINGS,
+        **more,
         "CORE__DAGS_FOLDER": str(root / "dags"),
         "CORE__PARALLELISM": str(workers),
         "CORE__PLUGINS_FOLDER": str(root / "plugins_of_airflow"),

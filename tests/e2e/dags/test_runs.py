@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,7 +12,7 @@ import pytest
 
 from agent.client import path
 from tests.e2e.agents import AgentProcess
-from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject, long
+from tests.e2e.dags.dag_project import AT, OPTIONS, VERSIONS, DagProject, long
 from tests.effort import effort
 from tests.waiting import until
 
@@ -39,7 +40,7 @@ def project(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     agent.start()
     try:
         files = effort(short=["basics.py"], long=["assets.py", "basics.py", "graphs.py", "limits.py", "waits.py"])
-        made = DagProject(root, agent, request.param, files)
+        made = DagProject(root, agent, request.param, [*files, "warm.py"])
         made.apply()
         yield made
         until(lambda: all(run["finished_at"] for run in agent.client().get(path("runs"))["runs"]), timeout_s=900)
@@ -69,6 +70,47 @@ def test_values_a_mapped_task_a_branch_a_retry_a_deferral_and_callbacks(project:
     failure = project.log(run, "invert.1")
     assert ("basics.py" in failure[2], failure[-1]) == (True, "ZeroDivisionError: division by zero")
     assert "airflow" not in Path(f"/proc/{project.agent.pid}/maps").read_text()
+
+
+def looks(project: DagProject, at: str, **config: str) -> tuple[list[dict], list[str]]:
+    """Run the DAG `warm`. Return what its two tasks have seen, and the log of the first."""
+    body = {"scheduled_at": at, "config": config}
+    run = project.agent.client().post(path("projects", "moved", "jobs", "warm", "runs"), body)["run"]["id"]
+    assert project.result(run)[0] == "success", project.logs(run)
+    return project.marked("warm")[-2:], project.log(run, "look")
+
+
+def comparable(facts: dict) -> dict:
+    """Return what a task has seen, without the names of its folders and the values that identify its run."""
+    own = facts["same"]["variables"]
+    text = json.dumps(facts["same"]).replace(own["AIRFLOW_HOME"], "HOME").replace(own["JOB_DIR"], "DIR")
+    same = json.loads(text)
+    of_run = r"PRIME_(API|RUN_ID)|OPTIMUS_HOST|EXECUTION_TIME|WARM_START"
+    return same | {
+        "variables": {name: value for name, value in same["variables"].items() if not re.fullmatch(of_run, name)}
+    }
+
+
+def test_a_warm_task_has_the_process_that_a_cold_one_has(project: DagProject) -> None:
+    warm, log = looks(project, AT)
+    cold, _ = looks(project, AT, WARM_START="false")
+    assert [*map(comparable, warm)] == [*map(comparable, cold)]
+    assert [len({one[name] for one in warm}) for name in ("started_in", "session", "random")] == [1, 2, 2]
+    assert ["attempts-servers" in one["started_in"] for one in (*warm, *cold)] == [True, True, False, False], log
+    later, _ = looks(project, "2026-03-03T00:00:00Z")
+    assert later[0]["started_in"] == warm[0]["started_in"]
+
+
+@long
+def test_local_settings_of_the_project_make_its_tasks_start_cold(project: DagProject) -> None:
+    (file := project.root / "include/airflow_local_settings.py").write_text("LOADED = True\n")
+    try:
+        project.prime("job", "apply")
+        _, log = looks(project, AT)
+    finally:
+        file.unlink()
+        project.prime("job", "apply")
+    assert log[0] == "cold start: the import runs the project's module airflow_local_settings"
 
 
 @long

@@ -13,10 +13,15 @@ from .task_process import Start
 
 def main() -> None:
     """Run the order in the file that the first argument names."""
-    order = json.loads(Path(sys.argv.pop()).read_bytes())
+    run(Path(sys.argv.pop()), is_warm=False)
+
+
+def run(file: Path, *, is_warm: bool) -> None:
+    """Run the order in a file."""
+    order = json.loads(file.read_bytes())
     sys.stdin = os.fdopen(order["stdin"])  # for a debugger
     home.leave_modules()
-    start = Start()
+    start = Start(freezes=not is_warm)
     try:
         (version2 if order["major"] == 2 else version3).run_task(order, start)
     finally:

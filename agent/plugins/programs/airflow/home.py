@@ -14,6 +14,7 @@ from typing import Any, Final
 from .names import CONNECTION, VARIABLE, secret_name
 
 BUNDLE: Final = "dags"
+SCRATCH_FILE: Final = ".scratch.db"  # in AIRFLOW_HOME
 _DEFAULTS: Final = {
     "AIRFLOW__CORE__DAGBAG_IMPORT_TIMEOUT": "120",
     "AIRFLOW__CORE__DAGBAG_IMPORT_ERROR_TRACEBACK_DEPTH": "100",  # with the line of the DAG file
@@ -48,7 +49,7 @@ def make_home(home: Path, inputs: Path, layout: Mapping[str, Any], variables: Ma
         "AIRFLOW__CORE__LOAD_EXAMPLES": "False",
         "AIRFLOW__CORE__EXECUTOR": "LocalExecutor",
         "_AIRFLOW__SKIP_DATABASE_EXECUTOR_COMPATIBILITY_CHECK": "1",
-        "AIRFLOW__DATABASE__SQL_ALCHEMY_CONN": f"sqlite:///{home}/.scratch.db",
+        "AIRFLOW__DATABASE__SQL_ALCHEMY_CONN": f"sqlite:///{home}/{SCRATCH_FILE}",
         "AIRFLOW__DAG_PROCESSOR__DAG_BUNDLE_CONFIG_LIST": json.dumps([{**bundle, "kwargs": {"path": dags}}]),
         "AIRFLOW__LOGGING__BASE_LOG_FOLDER": str(home / ".logs"),
         "AIRFLOW__LOGGING__REMOTE_LOGGING": "False",

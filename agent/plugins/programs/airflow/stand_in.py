@@ -14,7 +14,7 @@ import uuid
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 from ..reporting import STOPPED, WRONG_CONFIG, Failure, job_folder, warn
 from . import home
@@ -23,12 +23,31 @@ from .responses import Responder, error
 from .runs import now, time_of
 
 
+class Child(Protocol):
+    """The process of a task."""
+
+    def wait(self) -> int:
+        """Return its exit code, or the negative number of the signal that has ended it. Any thread may wait."""
+
+    def terminate(self) -> None:
+        """Send it SIGTERM, unless it has ended."""
+
+
+StartChild = Callable[[Path, Mapping[str, str], int, int], Child]
+"""A function such as `start_cold`."""
+
+
+def start_cold(order: Path, variables: Mapping[str, str], channel: int, terminal: int) -> Child:
+    """Start a new process for the order in a file. channel: becomes its descriptor 0. terminal: stays open there."""
+    return subprocess.Popen([*home.command("child"), str(order)], stdin=channel, env=variables, pass_fds=[terminal])
+
+
 class StandIn:
     """The supervisor of one attempt. variables: the environment of its children."""
 
-    def __init__(self, attempt: Attempt, variables: Mapping[str, str]) -> None:
-        self._attempt, self._variables = attempt, variables
-        self._child: subprocess.Popen[bytes] | None = None
+    def __init__(self, attempt: Attempt, variables: Mapping[str, str], start_child: StartChild) -> None:
+        self._attempt, self._variables, self._start_child = attempt, variables, start_child
+        self._child: Child | None = None
         signal.signal(signal.SIGTERM, self._stop)
         signal.signal(signal.SIGINT, lambda *_: None)  # a terminal sends it to the child too
 
@@ -102,19 +121,14 @@ class StandIn:
         ours, theirs = socket.socketpair()
         own = {**order, "major": attempt.dag["major"], "stdin": terminal, "infers_interval": infers}
         with theirs:
-            self._child = subprocess.Popen(
-                [*home.command("child"), str(self._write_order(own))],
-                stdin=theirs.fileno(),
-                env=self._variables,
-                pass_fds=[terminal],
-            )
+            self._child = self._start_child(self._write_order(own), self._variables, theirs.fileno(), terminal)
         os.close(terminal)
 
         def send(frame: list[Any], descriptors: list[int]) -> None:
             data = len(data := encode(frame)).to_bytes(4, "big") + data
             ours.sendall(data[socket.send_fds(ours, [data], descriptors) :] if descriptors else data)
 
-        self._close_with(self._child, ours)
+        closer = self._close_with(self._child, ours)
         with ours, ours.makefile("rb") as stream, suppress(ConnectionError):
             send([0, details, None], [])
             while len(head := stream.read(4)) == 4:
@@ -128,6 +142,7 @@ class StandIn:
                     send([number, responder.respond(message), None], [])
                 except Failure as failure:
                     send([number, None, error("GENERIC_ERROR", str(failure))], [])
+        closer.join()  # the next child can be a fork of this process
         return responder, self._child.wait()
 
     def _write_order(self, order: Mapping[str, object]) -> Path:
@@ -137,7 +152,7 @@ class StandIn:
         return file
 
     @staticmethod
-    def _close_with(child: subprocess.Popen[bytes], ours: socket.socket) -> None:
+    def _close_with(child: Child, ours: socket.socket) -> threading.Thread:
         """End the reading when a child ends. A process that it has left behind may keep the socket open."""
 
         def close() -> None:
@@ -145,7 +160,9 @@ class StandIn:
             with suppress(OSError):
                 ours.shutdown(socket.SHUT_RD)
 
-        threading.Thread(target=close, daemon=True).start()
+        thread = threading.Thread(target=close, daemon=True)
+        thread.start()
+        return thread
 
     def _startup_details(self) -> dict[str, Any]:
         attempt, record, dag_run = self._attempt, self._attempt.record, self._attempt.runs.own.dag_run
@@ -183,20 +200,21 @@ def _codec(major: int) -> tuple[Callable[[Any], bytes], Callable[[bytes], Any]]:
     return msgpack.encode, msgpack.decode
 
 
-def _run_in_scratch_home(attempt: Attempt) -> int:
+def run_in(folder: Path, attempt: Attempt, start_child: StartChild) -> int:
+    """Run an attempt with an empty folder as its AIRFLOW_HOME, and return its exit code. Raises Failure."""
     if not (version := home.installed_version()).startswith(f"{attempt.dag['major']}."):
         found = f"{sys.executable} has {f'Airflow {version}' if version else 'none'}"
         raise Failure(f"the DAG was applied with Airflow {attempt.dag['major']}, and {found}", WRONG_CONFIG)
-    own = os.environ["JOB_DIR"]
-    with tempfile.TemporaryDirectory(prefix="airflow-", dir=own if os.access(own, os.W_OK) else None) as folder:
-        variables = home.make_home(Path(folder), job_folder("in"), attempt.dag, attempt.variables)
-        return StandIn(attempt, {**variables, **attempt.secrets}).run()
+    variables = home.make_home(folder, job_folder("in"), attempt.dag, attempt.variables)
+    return StandIn(attempt, {**variables, **attempt.secrets}, start_child).run()
 
 
 def main() -> int:
     """Run the attempt, and return its exit code."""
+    own = os.environ["JOB_DIR"]
     try:
-        return _run_in_scratch_home(Attempt())
+        with tempfile.TemporaryDirectory(prefix="airflow-", dir=own if os.access(own, os.W_OK) else None) as folder:
+            return run_in(Path(folder), Attempt(), start_cold)
     except Failure as failure:
         return failure.report()
 

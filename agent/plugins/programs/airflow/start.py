@@ -2,37 +2,73 @@
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import shutil
-from typing import Final
+import sys
+from contextlib import redirect_stderr
+from pathlib import Path
+from typing import Final, NoReturn
 
 from .. import environment
 from ..reporting import Failure, say
 from . import rules
-from .attempt import Attempt
+from .attempt import DAG_FILE, Attempt
 from .runs import now, time_of
 
 ITEMS_MAX: Final = 1000
+WARM_HOME: Final = "airflow-home"  # in JOB_DIR, of a fork server and of its copies
 
 
 def main() -> None:
     """End this process, or replace it by the stand-in."""
+    if environment.flag("WARM_START", default=True) and "PRIME_FORK_SERVER" in os.environ:
+        _become_fork_server()
     attempt = Attempt()
     try:
-        code = _without_airflow(attempt) if attempt.runs.has_agent or attempt.role == "expand" else None
+        code = without_airflow(attempt)
     except Failure as failure:
         code = failure.report()
     if code is not None:
         raise SystemExit(code)
+    environment.execute_module(_interpreter(may_build=True), "airflow.stand_in")
+
+
+def _interpreter(*, may_build: bool) -> Path:
     if "PRIME_CACHE" not in os.environ and shutil.which("airflow"):  # the image has it
         os.environ.setdefault("INSTALL", "false")
     os.environ["UV_COMPILE_BYTECODE"] = "1"  # else every start of Airflow would compile it, or race to store that
-    environment.execute_module(environment.prepare(), "airflow.stand_in")
+    return environment.prepare(may_build=may_build)
 
 
-def _without_airflow(attempt: Attempt) -> int | None:
-    """Return the exit code of an attempt that runs no code of the DAG."""
+def _become_fork_server() -> NoReturn:
+    """Replace this process by the fork server, which starts as the process of a task does."""
+    from .. import fork_server
+    from . import home
+
+    try:
+        with redirect_stderr(warnings := io.StringIO()):
+            python = _interpreter(may_build=False)  # an attempt installs, because it has a log and can be cancelled
+    except environment.NotBuilt:
+        fork_server.end("the packages are not installed yet", fork_server.AGAIN)
+    except SystemExit:
+        sys.stderr.write(warnings.getvalue())
+        raise
+    inputs = environment.enter_inputs()
+    layout, folder = json.loads((inputs / DAG_FILE).read_bytes()), inputs.with_name(WARM_HOME)
+    folder.mkdir()
+    variables = home.make_home(folder, inputs, layout, {})
+    before = {name: os.environ.get(name) for name, value in variables.items() if os.environ.get(name) != value}
+    os.environ.update(variables)
+    os.environ[fork_server.VARIABLE] = json.dumps([layout["major"], before, warnings.getvalue()])
+    environment.execute(python, *home.command("warm")[1:])
+
+
+def without_airflow(attempt: Attempt) -> int | None:
+    """Return the exit code of an attempt that runs no code of the DAG; None for any other. Raises Failure."""
+    if not attempt.runs.has_agent and attempt.role != "expand":
+        return None
     if attempt.role == "callbacks":
         is_cancelled = attempt.runs.own.detail["run"]["cancelled_by"] is not None
         return None if attempt.result_of_run() in attempt.dag["callbacks"] and not is_cancelled else 0

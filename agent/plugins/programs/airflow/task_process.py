@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import gc
+import importlib
 import os
 import re
 import sys
 import tempfile
 import traceback
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from types import TracebackType
 from typing import Any, Final, TextIO
 
@@ -32,10 +34,13 @@ class Start:
     """The time in which Airflow and the DAG file are imported. Its output is held back, and shown if it fails.
 
     The collector of garbage pauses meanwhile: the imports create no garbage, and would take a quarter longer.
+
+    freezes: whether it ignores the objects of the imports afterwards. The exit of a warm task looks for files there.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, freezes: bool) -> None:
         gc.disable()
+        self._freezes = freezes
         self._file = tempfile.TemporaryFile(dir=os.environ["AIRFLOW_HOME"])  # noqa: SIM115  until `end`
         self._outputs = {} if sys.stdin.isatty() else {number: os.dup(number) for number in (1, 2)}
         for number in self._outputs:
@@ -53,8 +58,16 @@ class Start:
         with self._file as file:
             file.seek(0)
             sys.stderr.write(file.read().decode(errors="replace") if failed else "")
-        gc.freeze()
+        if self._freezes:
+            gc.freeze()
         gc.enable()
+
+
+def import_modules(names: str) -> None:
+    """Import modules that most tasks need, as far as this version of Airflow has them. names: with spaces between."""
+    for name in names.split():
+        with suppress(ModuleNotFoundError):
+            importlib.import_module(name)
 
 
 class _Masked:

@@ -22,12 +22,13 @@ from typing import Any, Final
 
 from . import deferral, home
 from .names import SKIP_KEY
-from .task_process import BOOKKEEPING, Start, call_back, cause_of, debug, mask_output, own_part
+from .task_process import BOOKKEEPING, Start, call_back, cause_of, debug, import_modules, mask_output, own_part
 
 SUPPORTED: Final = ("2.10", "2.11")
 _PICKLE: Final = "__pickle__"
 _MODELS: Final = ("dagrun", "dag", "dataset", "connection", "variable", "xcom", "taskfail", "taskinstancehistory")
 _MORE_MODELS: Final = ("renderedtifields", "tasklog", "taskreschedule", "taskmap", "trigger", "log", "serialized_dag")
+_empty_file: Final = bytearray()  # in a fork server: the scratch file with its tables
 
 
 def _create_tables() -> None:
@@ -50,13 +51,49 @@ def _create_tables() -> None:
     Base.metadata.create_all(settings.engine, checkfirst=False)
 
 
+def warm_up() -> None:
+    """In a fork server, do the part of a start that is the same for all tasks. It loads no plugin and no DAG file."""
+    import sqlalchemy.orm
+    from airflow import settings
+    from airflow.providers_manager import ProvidersManager
+
+    import_modules("airflow.models.dagbag")
+    _create_tables()
+    import_modules("airflow.decorators airflow.operators.bash airflow.operators.empty airflow.operators.python")
+    import_modules("airflow.sensors.base airflow.utils.dag_parsing_context airflow.operators.subdag")
+    import_modules("airflow.datasets.metadata jinja2.ext")
+    ProvidersManager().initialize_providers_list()
+    sqlalchemy.orm.configure_mappers()
+    _empty_file.extend(Path(settings.engine.url.database).read_bytes())
+
+
+def use_own_file() -> None:
+    """In a copy of a fork server, connect Airflow to the attempt's scratch file instead of the server's."""
+    import sqlalchemy
+    from airflow import settings
+
+    def connect(_dialect: object, _record: object, arguments: list[str], _named: object) -> None:
+        arguments[0] = file
+
+    file = _scratch_file()  # a task can change its variables
+    settings.engine.url = settings.engine.url.set(database=file)
+    sqlalchemy.event.listen(settings.engine, "do_connect", connect)
+
+
+def _scratch_file() -> str:
+    return str(Path(os.environ["AIRFLOW_HOME"], home.SCRATCH_FILE))
+
+
 def load_folder(path: str, note: home.Note | None = None, *, safe_mode: bool = True) -> Any:
     """Return the DagBag of a folder or a file."""
     from airflow.models.dagbag import DagBag
 
-    scratch = os.environ["AIRFLOW__DATABASE__SQL_ALCHEMY_CONN"].removeprefix("sqlite:///")
-    Path(scratch).unlink(missing_ok=True)  # a killed process leaves its file
-    _create_tables()
+    scratch = Path(_scratch_file())
+    scratch.unlink(missing_ok=True)  # a killed process leaves its file
+    if _empty_file:
+        scratch.write_bytes(_empty_file)
+    else:
+        _create_tables()
     home.find_secrets_by_name(note)
     return DagBag(path, include_examples=False, safe_mode=safe_mode)
 

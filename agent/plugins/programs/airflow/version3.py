@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import sys
 import traceback
@@ -9,9 +10,13 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from . import deferral, home
-from .task_process import BOOKKEEPING, Start, call_back, cause_of, debug, mask_output, own_part
+from .task_process import BOOKKEEPING, Start, call_back, cause_of, debug, import_modules, mask_output, own_part
 
 SUPPORTED: Final = ("3.2", "3.3", "3.4")
+_OF_A_TASK: Final = {
+    "_AIRFLOW_PROCESS_CONTEXT": "client",
+    "_AIRFLOW__REEXECUTED_PROCESS": "1",  # `run_as_user` has no effect
+}
 
 
 def load_folder(folder: str, note: home.Note) -> Any:
@@ -24,10 +29,24 @@ def load_folder(folder: str, note: home.Note) -> Any:
     return BundleDagBag(dag_folder=folder, bundle_path=Path(folder), bundle_name=home.BUNDLE)
 
 
+def warm_up() -> None:
+    """In a fork server, do the part of a start that is the same for all tasks. It loads no plugin and no DAG file."""
+    os.environ.update(_OF_A_TASK)
+    from airflow.sdk import task
+    from airflow.sdk.execution_time import comms, task_runner
+
+    import_modules("airflow.dag_processing.dagbag airflow.dag_processing.bundles.local airflow.version jinja2.ext")
+    import_modules("airflow.sdk.serde airflow.sdk.definitions.asset.metadata airflow.sdk.bases.sensor")
+    import_modules("airflow.providers.standard.operators.bash airflow.providers.standard.operators.empty")
+    task.python  # noqa: B018  finds the providers
+    comms.TypeAdapter = task_runner.TypeAdapter = functools.cache(comms.TypeAdapter)  # each takes milliseconds to build
+    comms.TypeAdapter(comms.JsonValue)
+    comms.TypeAdapter(comms.ToTask)
+
+
 def run_task(order: Mapping[str, Any], start: Start) -> None:
     """Run a task instance. Only the runner's function `run` is replaced, for triggers and callbacks."""
-    os.environ["_AIRFLOW_PROCESS_CONTEXT"] = "client"
-    os.environ["_AIRFLOW__REEXECUTED_PROCESS"] = "1"  # `run_as_user` has no effect
+    os.environ.update(_OF_A_TASK)
     from airflow.sdk.execution_time import task_runner as runner
 
     home.find_secrets_by_name()

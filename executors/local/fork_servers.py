@@ -1,0 +1,260 @@
+"""Fork servers: processes that have imported a plugin's libraries, and whose copies become the tasks of attempts.
+
+A server is the command of an attempt, started as a task is, with a socket as descriptor 3. It has a copy of the job's
+files, and only the variables that are the same for all its attempts. It can end at any time.
+docs/design/warm-starts.md has the protocol.
+
+The supervisor imports this file, so it uses the standard library only.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import math
+import os
+import select
+import signal
+import socket
+import threading
+import time
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from executors.local.priority import lower_session
+from executors.local.supervisor_order import Order
+from executors.local.task_start import fork_task
+from executors.pidfd import open_pidfd
+from executors.privileges import PASSABLE
+from executors.procfs import NO_LIMIT_MARK, start_ticks
+
+SERVERS_MAX: Final = 4  # of one supervisor
+IDLE_S: Final = 600.0  # after its last request, a server ends
+PAUSE_S: Final = 600.0  # after the failure of a server, its attempts start cold
+BUSY_S: Final = 30.0  # after its last request, a server keeps its place. Else busy servers would replace each other
+VARIABLE: Final = "PRIME_FORK_SERVER"  # this and the exit code are also in `agent/plugins/programs/fork_server.py`
+_AGAIN: Final = 75  # the exit code of a server that the next attempt may start again
+_REASON_BYTES: Final = 1000
+_numbers: Final = itertools.count(1)
+
+
+class Cold(Exception):
+    """An attempt gets no copy of a fork server. The message says why."""
+
+
+def shared_variables(order: Order) -> dict[str, str]:
+    """Return the variables that an attempt has in common with its server. HOME can be the attempt's directory."""
+    assert order.warm is not None
+    own = {*order.warm.own_variables}
+    return {name: value for name, value in order.environment.items() if name not in own and value != order.directory}
+
+
+def folder_of_servers(attempts_root: Path) -> Path:
+    """Return the folder that has a folder for each server. Its name begins with the supervisor's pid and start."""
+    return attempts_root.with_name(f"{attempts_root.name}-servers")
+
+
+def remove_left_folders(attempts_root: Path) -> None:
+    """Remove the folders of servers whose supervisors were killed. Blocks."""
+    for folder in folder_of_servers(attempts_root).glob("*-*-*"):
+        pid, ticks, *_ = folder.name.split("-")
+        if pid.isdecimal() and str(start_ticks(int(pid))) != ticks:
+            _remove(folder)
+
+
+def _remove(folder: Path) -> None:
+    import shutil  # most supervisors never need it
+
+    shutil.rmtree(folder, ignore_errors=True)
+
+
+def _copy_inputs(order: Order, folder: Path) -> None:
+    """Make the folder of a server. No task can have changed the attempt's directory, which is not its user's yet."""
+    import shutil
+
+    assert order.warm is not None
+    inputs = Path(order.directory, "in")
+    own = {inputs / path for path in order.warm.own_files}
+
+    def left_out(parent: str, names: list[str]) -> list[str]:
+        return [name for name in names if Path(parent, name) in own]
+
+    folder.parent.mkdir(mode=0o700, exist_ok=True)
+    if order.user is not None:
+        folder.parent.chmod(PASSABLE)
+    folder.mkdir(mode=0o700)
+    shutil.copytree(inputs, folder / "in", symlinks=True, ignore=left_out, copy_function=shutil.copy)
+
+
+class ForkServer:
+    """One server. It is the child of a thread of its own, so it is no orphan of any attempt.
+
+    Attributes:
+        used_s: CLOCK_MONOTONIC time of its last request.
+        why_ended: "" while it serves.
+        again_s: CLOCK_MONOTONIC time from which a new server may take its place.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._requests, self._its_end = socket.socketpair(type=socket.SOCK_SEQPACKET)
+        self._requests.setblocking(False)
+        self._thread: threading.Thread | None = None
+        self.used_s, self.why_ended, self.again_s = time.monotonic(), "", math.inf
+
+    def start(self, order: Order) -> None:
+        """Start it with the files and the command of its first attempt, before that begins. A failure ends it."""
+        name = f"{os.getpid()}-{start_ticks(os.getpid())}-{next(_numbers)}"
+        folder = folder_of_servers(Path(order.root)) / name
+        moved = {name: str(folder) for name, value in order.environment.items() if value == order.directory}
+        own = replace(
+            order,
+            root=str(folder.parent),
+            directory=str(folder),
+            environment=shared_variables(order) | moved | {VARIABLE: "1"},
+            limit_us=NO_LIMIT_MARK,
+            not_after_s=math.inf,
+        )
+        try:
+            _copy_inputs(order, folder)
+            thread = threading.Thread(target=self._keep, args=(own, Path(order.root)), daemon=True)
+            thread.start()
+            self._thread = thread
+        except (OSError, RuntimeError) as error:  # the latter: too many threads
+            self.end(f"the fork server cannot be started: {error}")
+            self._clean_up(folder)
+
+    def request(self, limit_us: int) -> socket.socket:
+        """Request a copy with the mark of an attempt, and return the socket to that copy. Raises Cold, OSError."""
+        with self._lock:
+            if self.why_ended:
+                raise Cold(self.why_ended)
+            line, theirs = socket.socketpair()
+            with theirs, contextlib.ExitStack() as on_error:
+                on_error.enter_context(line)
+                socket.send_fds(self._requests, [b"%d" % limit_us], [theirs.fileno()])
+                on_error.pop_all()
+            return line
+
+    def end(self, why: str, pause_s: float = 0.0) -> None:
+        """Let it end. Its copies continue, and attempts that wait for one start cold. The first call counts."""
+        with self._lock:
+            if not self.why_ended:
+                self.why_ended, self.again_s = why, time.monotonic() + pause_s
+                self._requests.shutdown(socket.SHUT_RDWR)
+
+    @property
+    def is_gone(self) -> bool:
+        """Whether it has ended, and its process and its folder are gone."""
+        return bool(self.why_ended) and not (self._thread is not None and self._thread.is_alive())
+
+    def join(self) -> None:
+        """Wait until it is gone, after `end`."""
+        if self._thread is not None:
+            self._thread.join()
+
+    def _keep(self, order: Order, attempts_root: Path) -> None:
+        """Run the server to its end, in its thread."""
+        try:
+            remove_left_folders(attempts_root)
+            code, output = self._run(order)
+            if code in (-signal.SIGKILL, -signal.SIGTERM):
+                self.end("the fork server was killed")
+            else:
+                last = output.decode(errors="replace").strip().rpartition("\n")[2]
+                self.end(last or f"the fork server has ended with exit code {code}", 0 if code == _AGAIN else PAUSE_S)
+        except OSError as error:
+            self.end(f"the fork server cannot be started: {error}")
+        finally:
+            self._clean_up(Path(order.directory))
+
+    def _run(self, order: Order) -> tuple[int, bytes]:
+        """Return the server's exit code, and the end of its output."""
+        with contextlib.ExitStack() as opened:
+            output, its_output = os.pipe()
+            for fd in (output, its_output):
+                opened.callback(os.close, fd)
+            pid = fork_task(order, (its_output, its_output, self._its_end.fileno()), None)
+            try:
+                if order.nice:
+                    lower_session(pid, order.nice)
+                opened.callback(os.close, process := open_pidfd(pid))
+                last = self._watch(process, output)
+            finally:
+                os.killpg(pid, signal.SIGKILL)
+                status = os.waitpid(pid, 0)[1]
+        return os.waitstatus_to_exitcode(status), last
+
+    def _watch(self, process: int, output: int) -> bytes:
+        """Return the end of the server's output when it has ended, or must end."""
+        poll, last = select.poll(), b""
+        for fd in (process, output, self._requests.fileno()):
+            poll.register(fd, select.POLLIN)
+        while (left_s := self.used_s + IDLE_S - time.monotonic()) > 0:
+            ready = dict(poll.poll(left_s * 1000))
+            if output in ready and not self.why_ended:
+                last = (last + os.read(output, 64 * 1024))[-_REASON_BYTES:]
+            elif ready:
+                return last
+        self.end("the fork server has just ended, because it was idle")
+        return last
+
+    def _clean_up(self, folder: Path) -> None:
+        """Drop the open requests. Their attempts notice that only now, when the reason is known."""
+        self.end("the fork server has failed")
+        with self._lock:
+            self._requests.close()
+            self._its_end.close()
+        _remove(folder)
+
+
+class ForkServers:
+    """The servers of one supervisor."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._servers: dict[str, ForkServer] = {}  # also those that have failed, for their pause
+        self._started: list[ForkServer] = []  # all that are not gone
+        self._is_closed = False
+
+    def server_for(self, order: Order) -> ForkServer:
+        """Return the server of an attempt, which is started if there is none. Raises Cold, OSError."""
+        assert order.warm is not None
+        if order.limit_us == NO_LIMIT_MARK:
+            raise Cold("the agent's RLIMIT_RTTIME is too small to mark the processes of an attempt")
+        limits = (order.user, order.umask, order.processes_max, order.nice)
+        key = repr((order.warm.key, limits, order.command, sorted(shared_variables(order).items())))
+        with self._lock:
+            if self._is_closed:
+                raise Cold("the agent has left this supervisor")
+            now_s = time.monotonic()
+            self._servers = {name: server for name, server in self._servers.items() if server.again_s > now_s}
+            if key in self._servers:
+                self._servers[key].used_s = now_s
+                return self._servers[key]
+            self._make_room(now_s)
+            new = self._servers[key] = ForkServer()
+            self._started = [*(server for server in self._started if not server.is_gone), new]
+        new.start(order)
+        return new
+
+    def _make_room(self, now_s: float) -> None:
+        serving = [server for server in self._servers.values() if not server.why_ended]
+        if len(serving) >= SERVERS_MAX:
+            oldest = min(serving, key=lambda server: server.used_s)
+            if now_s - oldest.used_s < BUSY_S:
+                raise Cold(f"all {SERVERS_MAX} fork servers are in use for other files, config or namespaces")
+            oldest.end("the fork server has made room for another")
+
+    def close(self) -> None:
+        """End all servers, and start no more."""
+        with self._lock:
+            self._is_closed = True
+            for server in self._started:
+                server.end("the agent has left this supervisor")
+
+    def join(self) -> None:
+        """Wait until all servers are gone, after `close` and the last attempt."""
+        for server in self._started:
+            server.join()
