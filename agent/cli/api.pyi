@@ -1192,6 +1192,7 @@ class ReplayAnswer(TypedDict, closed=True):
     meta: MetaView
     events: list[EventView]
     events_forgotten: bool
+    changed: list[str]
 
 class ReplayBody(TypedDict):
     project: str
@@ -1289,6 +1290,7 @@ class ResumeClusterBody(TypedDict):
 
 class ResumeReplayBody(TypedDict):
     failed: NotRequired[bool]
+    latest: NotRequired[bool]
     reason: NotRequired[str]
 
 class RetryBody(TypedDict):
@@ -1600,7 +1602,7 @@ class TickRangeView(TypedDict, closed=True):
     run: str | None
     data: DataDays | None
 
-TickState: TypeAlias = Literal["cancelled", "cancelled_after_task", "disabled", "dismissed", "due", "earlier", "failed", "failed_after_task", "failed_elsewhere", "failures", "followed_failed", "followed_skipped", "following", "forgotten", "invalid", "late", "lost", "marked_failed", "none", "outage", "overlap_cancelled", "overlap_skipped", "restored", "running", "skipped", "stale", "started_late", "success", "upstream_failed"]
+TickState: TypeAlias = Literal["blocked", "cancelled", "cancelled_after_task", "disabled", "dismissed", "due", "earlier", "failed", "failed_after_task", "failed_elsewhere", "failures", "followed_failed", "followed_skipped", "following", "forgotten", "input_skipped", "invalid", "late", "lost", "marked_failed", "none", "outage", "overlap_cancelled", "overlap_skipped", "restored", "running", "skipped", "stale", "started_late", "success", "upstream_failed"]
 
 class TickView(TypedDict, closed=True):
     first: str

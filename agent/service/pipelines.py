@@ -12,6 +12,7 @@ from typing import Final
 
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
+from agent.jobspec.data_windows import data_of
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS
 from agent.runtable.handlers.submission import PIPELINE_RUNS_MAX
@@ -31,7 +32,7 @@ from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import Scope as NamespaceScope
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.queries import CANDIDATES_MAX, Queries
-from agent.service.submit.gates import run_gates
+from agent.service.submit.gates import run_gates, upstreams_of
 from agent.service.submit.overrides import audited, require_user
 from agent.service.submit.runs import Prepared, Runs, check_request, request_key, this_second
 from agent.util.ids import PIPELINE
@@ -114,6 +115,8 @@ class Pipelines:
         requests = {key: _without_values(request) for key in keys} | {(project, job): request}  # `given` is for all
         prepared = [await self._prepare(key, requests[key], at, namespace_scope) for key in keys]
         _require_operator(caller, [(run.bundle.project, run.bundle.namespace) for run in prepared])  # if one has moved
+        for run in prepared if not context.replica.table.is_test(project) else ():
+            await self._check_inputs(run.bundle, keys, milliseconds(at))
         ids = {key: new_id() for key in keys}
         runs = tuple(self._run(key, run, ids, caller) for key, run in zip(keys, prepared, strict=True))
         key, keep_ms = request_key(context, request, project, caller)
@@ -195,6 +198,22 @@ class Pipelines:
         with naming_job(project, name):
             scope = namespace_scope(project, row.namespace)
             return await self._runs.prepare(project, row.namespace, blob, request, at, scope)
+
+    async def _check_inputs(self, bundle: bundles.Bundle, keys: Sequence[JobKey], at_ms: int) -> None:
+        """Raise Refusal if a job reads the values of several ticks of another one, which has only one run here."""
+        inputs = [name for name in bundle.job.inputs or () if (bundle.project, name) in keys]
+        upstreams = await upstreams_of(self._catalog, bundle, inputs=True) if inputs else None
+        for name in inputs:
+            if upstreams is not None and await asyncio.to_thread(
+                upstreams.reads_several, (bundle.project, name), at_ms
+            ):
+                data, job = data_of(upstreams.own, at_ms), bundle.job.name
+                days = f"--from {data.first} --to {data.last}" if data else "--from DAY --to DAY"
+                text = (
+                    f"{job} reads the values of several ticks of {name}, and a pipeline runs {name} only once; "
+                    f"run {job} alone, or all ticks with `prime backfill {job} --upstream {days} --again`"
+                )
+                raise Refusal("incomplete_input", text, 422)
 
     def _run(self, key: JobKey, prepared: Prepared, ids: dict[JobKey, str], caller: Caller) -> c.PipelineRun:
         gates = run_gates(self._catalog, prepared.bundle, ids)

@@ -58,14 +58,7 @@ class RunSpecs:
     async def differs(self, run: Run, rights: Rights = ALL) -> bool:
         """Return whether `compare` finds a difference, other than the assets of the run's request."""
         found = await self._bundles(run, rights)
-        if found is None:
-            return False
-        own, applied, _applied_ms = found
-        paths = {*own.assets, *applied.assets}.difference(own.own_assets)
-        if any(own.assets.get(path) != applied.assets.get(path) for path in paths):
-            return True
-        same_files = (own.files or {}) == (applied.files or {})
-        return not same_files or await asyncio.to_thread(lambda: _texts(own) != _texts(applied))
+        return found is not None and await asyncio.to_thread(differ, found[0], found[1])
 
     async def _bundles(self, run: Run, rights: Rights) -> tuple[Bundle, Bundle, int] | None:
         """Return the bundle of a run, that of the applied job, and the time of its apply. None: it is not applied."""
@@ -100,6 +93,14 @@ class RunSpecs:
             return f"{NO_TEXT} {bundle.assets[path]}"
         except BlobError:
             return f"(not available) {bundle.assets[path]}"
+
+
+def differ(own: Bundle, applied: Bundle) -> bool:
+    """Return whether an apply has changed what a bundle has, apart from the assets of its request. It blocks."""
+    paths = {*own.assets, *applied.assets}.difference(own.own_assets)
+    if any(own.assets.get(path) != applied.assets.get(path) for path in paths):
+        return True
+    return (own.files or {}) != (applied.files or {}) or _texts(own) != _texts(applied)
 
 
 def _texts(bundle: Bundle) -> dict[str, str]:

@@ -261,6 +261,21 @@ def test_a_locked_file_is_waited_for_and_a_stop_frees_it(warehouse: Warehouse) -
     assert outputs_of(warehouse.host) == {"rows": 1}
 
 
+@on("duckdb")
+def test_an_attached_file_that_is_locked_is_waited_for(warehouse: Warehouse) -> None:
+    attach = f"attach '{warehouse.host.root / 'mart.duckdb'}' as mart;\n"
+    with warehouse.start(f"{attach}{ENDLESS}") as holder:
+        try:
+            await_line(holder, "query.sql:1")
+            waiting = warehouse.start(f"{attach}create table mart.t as select 1 as a", URL="duckdb:///:memory:")
+            await_line(waiting, "waiting for")
+        finally:
+            holder.terminate()
+        finish(holder)
+    assert finish(waiting)[0] == 0
+    assert outputs_of(warehouse.host) == {"rows": 1}
+
+
 @pytest.mark.parametrize(
     ("warehouse", "number", "transaction"),
     [

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 
 import msgspec
 from aiohttp import web
@@ -165,7 +166,10 @@ async def _detail(request: web.Request, row: Replay) -> r.ReplayAnswer:
 
 
 async def _show(request: web.Request, _parameters: s.ReadQuery) -> r.ReplayAnswer:
-    return await _detail(request, _find(request))
+    row, changed = _find(request), list[str]()
+    with suppress(Refusal):  # a resume reports why the jobs cannot be compared
+        changed += await _replays(request).changed(row, reach(request))
+    return msgspec.structs.replace(await _detail(request, row), changed=changed)
 
 
 async def _wait(request: web.Request, parameters: s.WaitQuery) -> r.ReplayAnswer:
@@ -191,7 +195,7 @@ async def _cancel(request: web.Request, sent: r.CancelReplayBody) -> r.AcceptedR
 
 async def _resume(request: web.Request, sent: r.ResumeReplayBody) -> r.AcceptedReplayAnswer:
     done = await _replays(request).resume(
-        request.match_info["replay"], caller(request), failed=sent.failed, why=sent.reason
+        request.match_info["replay"], caller(request), failed=sent.failed, latest=sent.latest, why=sent.reason
     )
     return await _accepted(request, done)
 
@@ -270,6 +274,6 @@ ROUTES = (
         scope=Within.FILTERED,
         handler=_resume,
         body_optional=True,
-        refusals=(404, 409),
+        refusals=(404, 409, 410, 413, 422),
     ),
 )

@@ -51,9 +51,14 @@ class CancelReplayBody(Request, frozen=True):
 
 
 class ResumeReplayBody(Request, frozen=True):
-    """How to resume a replay, and why. With `failed`, ticks whose run failed are run again too."""
+    """How to resume a replay, and why.
+
+    - `failed`: ticks whose run failed are run again too.
+    - `latest`: use the jobs as they are applied now, and not as they were when the replay began.
+    """
 
     failed: bool = False
+    latest: bool = False
     reason: Words = ""
 
 
@@ -142,12 +147,17 @@ class ReplayView(View, frozen=True):
 
 
 class ReplayAnswer(View, frozen=True):
-    """A replay. `events` and `events_forgotten` are as in `RunDetailAnswer`, without notifications of single runs."""
+    """A replay. `events` and `events_forgotten` are as in `RunDetailAnswer`, without notifications of single runs.
+
+    - `changed`: the jobs (`project/job`) that differ from the applied ones, also in the other replays of its repair.
+      Only `showReplay` has them, and only if the replay has failed or was cancelled.
+    """
 
     replay: ReplayView
     meta: MetaView
     events: list[EventView]
     events_forgotten: bool
+    changed: list[str] = msgspec.field(default_factory=list)
 
 
 class ReplaysAnswer(View, frozen=True):

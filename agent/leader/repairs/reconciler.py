@@ -18,18 +18,21 @@ from agent.errors import Refusal
 from agent.leader.repairs.goal_ticks import InputsAt, NoStart, TickSource, judge
 from agent.leader.repairs.watermarks import MovingWork, awaits_ticks
 from agent.leader.replay_scheduler import ticks_after
+from agent.leader.schedules.timelines import previous_ms
 from agent.replication.replica import Replica
 from agent.runtable import codec
 from agent.runtable.commands import EndRepairPart, StartRepairTick
 from agent.runtable.indexes.dependencies import JobKey, in_order
 from agent.runtable.rows.model import NEVER
-from agent.runtable.rows.replay_rows import Replay
-from agent.runtable.rows.tick_rows import FOR_EVER
+from agent.runtable.rows.replay_rows import Replay, ReplayJob
+from agent.runtable.rows.tick_rows import FOR_EVER, RANGES_MAX
 from agent.runtable.runs.namespace_room import room_of_replayed
-from agent.runtable.runs.repair_ticks import free_places, terms_of
+from agent.runtable.runs.repair_ticks import UNRECORDED, free_places, terms_of
+from agent.runtable.runs.tick_waits import is_to_come
 from agent.runtable.table import Table
 from agent.runtable.ticks.claims import claimed_runs
 from agent.runtable.ticks.replay_ticks import has_had_run
+from agent.runtable.ticks.tick_record import state_of
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
 
@@ -205,7 +208,7 @@ class Reconciler:
             if next_ms <= replay.plan.jobs[part[1]].stretches[-1][1]:
                 goal.quiet_ms.pop(part, None)
             else:
-                own_ms = min(own_ms, _end_part(now, goal, part, replay))
+                own_ms = min(own_ms, await _end_part(now, goal, part, replay))
         return own_ms
 
     async def _goal(self, table: Table, key: JobKey, parts: dict[Part, Replay]) -> _Goal:
@@ -272,10 +275,22 @@ def _needs_latest(table: Table, key: JobKey, parts: dict[Part, Replay]) -> bool:
     return any(position in terms_of(replay).latest for (_id, position, _round), replay in parts.items())
 
 
-def _end_part(now: _Pass, goal: _Goal, part: Part, replay: Replay) -> int:
+async def _end_part(now: _Pass, goal: _Goal, part: Part, replay: Replay) -> int:
     """End a part in which no tick waits or can start. Return the earliest tick whose run begins at that end."""
-    blocked = sum(of == part and why is NoStart.BLOCKED for (_tick_ms, of), why in goal.judged.items())
+    job = replay.plan.jobs[part[1]]
+    blocked = sorted(tick_ms for (tick_ms, of), why in goal.judged.items() if of == part and why is NoStart.BLOCKED)
     if not blocked or now.now_ms >= goal.quiet_ms.setdefault(part, now.now_ms) + QUIET_MS:
-        now.commands.append(EndRepairPart(now.now_ms, *part, blocked))
-    released = claimed_runs(now.table, replay, replay.plan.jobs[part[1]])
+        now.commands.append(EndRepairPart(now.now_ms, *part, len(blocked), await _unrecorded(now.table, job, blocked)))
+    released = claimed_runs(now.table, replay, job)
     return min((run.scheduled_at_ms for run in released if not awaits_ticks(run)), default=FOR_EVER)
+
+
+async def _unrecorded(table: Table, job: ReplayJob, blocked: list[int]) -> tuple[tuple[int, int], ...]:
+    """Return `EndRepairPart.unrecorded` for some blocked ticks: the newest spans, as far as a record holds them."""
+    spans: list[tuple[int, int]] = []
+    async for tick_ms in in_slices(blocked):
+        tick = job.project, job.job, tick_ms
+        if state_of(table, *tick) in UNRECORDED and not is_to_come(table, *tick):
+            after_ms = previous_ms(table, *tick) or tick_ms - 1
+            spans.append((spans.pop()[0] if spans and spans[-1][1] == after_ms else after_ms, tick_ms))
+    return tuple(spans[-RANGES_MAX // 2 :])

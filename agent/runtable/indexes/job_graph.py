@@ -190,12 +190,16 @@ class JobGraph:
         writers = (writer for writer, _resource in self._writers(key, _Match, scheduled=False))
         return _first(writers, {key, *self._of(key).named})
 
-    def resource(self, key: JobKey, upstream: JobKey) -> str:
-        """Return the resource that a job reads and another one writes, as the writer calls it; "" if there is none."""
+    def resource(self, key: JobKey, upstream: JobKey, *, wildcards: bool = True) -> str:
+        """Return the resource that a job reads and another one writes, as the writer calls it; "" if there is none.
+
+        wildcards: also one that the job does not name. Its name is only for those who may read the writer (P8).
+        """
         other = self._of(upstream)
         if other.resources.destination in self._of(key).resources.sources:
             return other.resources.destination
-        found = self._writers(key, (_Match.NAME, _Match.WILDCARD), scheduled=other.group[1])
+        matches = (_Match.NAME, _Match.WILDCARD) if wildcards else (_Match.NAME,)
+        found = self._writers(key, matches, scheduled=other.group[1])
         return next((resource for writer, resource in found if writer == upstream), "")
 
     def _of(self, key: JobKey) -> _Facts:

@@ -45,6 +45,7 @@ class TickState(StrEnum):
     STARTED_LATE = "started_late"  # `start_within` ended it
     OVERLAP_SKIPPED = "overlap_skipped"
     OVERLAP_CANCELLED = "overlap_cancelled"
+    INPUT_SKIPPED = "input_skipped"  # skipped because of some ticks of a dependency, although others have data
 
     # It got no run, for the `MissedReason` of the same name.
     OUTAGE = "outage"
@@ -53,6 +54,8 @@ class TickState(StrEnum):
     RESTORED = "restored"
     INVALID = "invalid"
     FAILURES = "failures"
+
+    BLOCKED = "blocked"  # it has never had a run, and a backfill or repair could not start one
 
     # Of a job with `schedule.after`, by the tick that it follows.
     FOLLOWING = "following"  # that one is unfinished
@@ -72,7 +75,7 @@ MISSED: Final = frozenset(
     {TickState.OUTAGE, TickState.LATE, TickState.DISABLED, TickState.RESTORED, TickState.INVALID, TickState.FAILURES}
 )
 FOLLOWED: Final = frozenset({TickState.FOLLOWING, TickState.DUE, TickState.FOLLOWED_FAILED, TickState.FOLLOWED_SKIPPED})
-WITHOUT_RUN: Final = MISSED | FOLLOWED | {TickState.NONE}
+WITHOUT_RUN: Final = MISSED | FOLLOWED | {TickState.NONE, TickState.BLOCKED}
 UNDER_WAY: Final = frozenset({TickState.RUNNING, TickState.FOLLOWING, TickState.DUE})
 WROTE: Final = frozenset({TickState.SUCCESS, TickState.FAILED_AFTER_TASK, TickState.CANCELLED_AFTER_TASK})
 

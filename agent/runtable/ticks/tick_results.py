@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from agent.runtable.rows.gate_rows import GateKind, TriggerRule
 from agent.runtable.rows.model import FinishedRow, Instance, InstanceState, Origin, Past, Reason, Run, RunState
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
+from agent.runtable.ticks.awaited_ticks import awaited_tick_states
 from agent.runtable.ticks.tick_runs import counting_run
 
 _BY_PAST: Final = {
@@ -36,12 +38,22 @@ def result_of(table: Table, run: Run, row: FinishedRow) -> TickState:
     state = state_of_row(row)
     if state is TickState.FAILED and any(map(_was_lost, run.instances)):
         return TickState.LOST
+    if state is TickState.SKIPPED and _drops_data(table, run):
+        return TickState.INPUT_SKIPPED
     if row.past is not Past.IGNORED or run.state is RunState.SUCCESS:
         return state
     first = run.origin is Origin.SCHEDULE and not run.retried and not run.repeats
     if first and counting_run(table, run.project, run.job, run.scheduled_at_ms) is None:
         return state
     return TickState.CANCELLED  # somebody wanted this tick, so later ones must not pass over it
+
+
+def _drops_data(table: Table, run: Run) -> bool:
+    """Return whether skipped ticks of a dependency have skipped a run, although it has other ticks too (P13)."""
+    plan = run.shut_by.plan if run.shut_by is not None else None
+    if plan is None or plan.kind is not GateKind.TICKS or plan.rule is not TriggerRule.ALL_SUCCESS:
+        return False
+    return any(state != RunState.SKIPPED for state in awaited_tick_states(table, plan))
 
 
 def _was_lost(instance: Instance) -> bool:

@@ -19,6 +19,7 @@ ENDED_AS: Final = {
     TickState.SUCCESS: RunState.SUCCESS,
     TickState.SKIPPED: RunState.SKIPPED,
     TickState.OVERLAP_SKIPPED: RunState.SKIPPED,
+    TickState.INPUT_SKIPPED: RunState.SKIPPED,
     TickState.FAILED: RunState.FAILED,
     TickState.FAILED_AFTER_TASK: RunState.FAILED,
     TickState.FAILED_ELSEWHERE: RunState.FAILED,

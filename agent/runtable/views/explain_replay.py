@@ -78,12 +78,11 @@ def explain_repair(table: Table, parts: Sequence[Replay]) -> ReplayExplanation:
 
 
 def _rest_of_backfill(replay: Replay) -> str:
-    """Return how to load the blocked ticks of a backfill. They have never had a run, so a repair may not find them."""
+    """Return how to load the blocked ticks of a backfill. With `again`, they have succeeded before."""
     days = terms_of(replay).backfill
     if days is None:
         return ""
-    how = f"use `prime replay resume {replay.parts[0]} --failed`" if days.again else "repeat the backfill"
-    return f", remove the cause, and {how} to load the rest"
+    return f", remove the cause, and load the rest with `prime repair{' --stale' if days.again else ''}`"
 
 
 def _is_full(table: Table) -> bool:

@@ -30,6 +30,7 @@ from agent.service.problems.job_needs import BATCH
 from agent.service.problems.open_ticks import OpenKind
 from agent.service.problems.problem_views import JobTicksView, ProblemGroupView
 from agent.service.problems.problems import Problems
+from agent.service.problems.queued_ticks import is_of_backfill
 from agent.service.problems.reports import open_below
 from agent.service.problems.scopes import ALL_JOBS, JOBS_MAX
 from agent.service.problems.survey import Group, Survey
@@ -194,9 +195,14 @@ class _Index:
         return row
 
     def is_open(self, row: Announcement) -> bool:
-        """Return whether the anchor of an announcement is open. It need not be a root any more."""
-        found = self.survey.census.open.get(self._job(row), ())
+        """Return whether the anchor of an announcement is open or in a backfill. It need not be a root any more."""
+        census, key = self.survey.census, self._job(row)
+        found = (*census.open.get(key, ()), *census.finder.queued_ticks(*job_of(key)), *self._backfilled(key))
         return any(ticks.first_ms <= row.root_ms <= ticks.last_ms for ticks in found)
+
+    def _backfilled(self, key: str) -> Iterator[Ticks]:
+        finder = self.survey.census.finder
+        return (one for one in finder.going(key) if (run := finder.tick(one).run) and is_of_backfill(finder.table, run))
 
     def _with_root(self, row: Announcement) -> Group | None:
         found = self.roots.get(self._job(row), ())

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+from functools import partial
+from itertools import pairwise
 from typing import Final
 
 from agent.jobspec.errors import Problem, Severity
@@ -11,7 +14,7 @@ from agent.jobspec.jobspec import DependencySpec, JobSpec
 from agent.jobspec.render.compile import spec_file
 from agent.jobspec.yaml_document import nearest_to_few
 from agent.runtable.indexes.dependencies import JobKey, awaited_jobs, circle, edges_of
-from agent.runtable.indexes.job_graph import JobGraph
+from agent.runtable.indexes.job_graph import Circle, JobGraph
 from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job, tested_project
 from agent.runtable.runs.gates import GATES_MAX
 from agent.runtable.table import Table
@@ -23,6 +26,7 @@ from agent.service.schedules.terms import followed_key
 ENTANGLED: Final = (
     "more than 1000 dependencies form circles of jobs that read from each other, and it does not wait for them"
 )
+BY_WILDCARD: Final = "a table that matches a wildcard"
 CROWDED: Final = (
     f"it depends on more than {GATES_MAX} jobs, so its scheduled runs cannot start; "
     "put /* @ignoreupstream */ before some tables, and name the jobs that matter under `dependencies`"
@@ -106,14 +110,28 @@ def missing_jobs(
     return tuple(_problem(project, blob, key, text(blob, key), Severity.WARNING) for blob, key in missing)
 
 
-def broken_circles(table: Table, project: str, blobs: Mapping[str, JobBlob]) -> tuple[Problem, ...]:
+def seen_resource(graph: JobGraph, key: JobKey, upstream: JobKey, is_own: Callable[[JobKey], bool]) -> str:
+    """Return what one job reads and another writes, unless only a wildcard has found another team's table (P8)."""
+    return graph.resource(key, upstream, wildcards=is_own(upstream)) or BY_WILDCARD
+
+
+def circle_text(graph: JobGraph, found: Circle, project: str, is_own: Callable[[JobKey], bool]) -> str:
+    """Return the description of a circle, with the tables that the caller may see."""
+    links = zip(pairwise(found.jobs), found.resources, strict=True)
+    seen = (resource and any(map(is_own, pair)) and seen_resource(graph, *pair, is_own) for pair, resource in links)
+    return replace(found, resources=tuple(name or "" for name in seen)).text(project)
+
+
+def broken_circles(
+    table: Table, project: str, blobs: Mapping[str, JobBlob], reach: Reach = UNLIMITED
+) -> tuple[Problem, ...]:
     """Return warnings about the inferred dependencies of these jobs: circles, and too many. blobs: by name."""
     graph = table.graph
     found = []
     for cycle in graph.circles:
         names = [name for owner, name in cycle.jobs if owner == project and name in blobs]
         if names:
-            found.append(_warning(blobs[names[0]], cycle.text(project)))
+            found.append(_warning(blobs[names[0]], circle_text(graph, cycle, project, partial(reach.has_job, table))))
     found += [_warning(blobs[name], ENTANGLED) for name in sorted(blobs) if (project, name) in graph.entangled]
     found += [_warning(blobs[name], CROWDED) for name in sorted(blobs) if is_crowded(graph, (project, name))]
     return tuple(found)

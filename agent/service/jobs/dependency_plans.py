@@ -24,7 +24,16 @@ from agent.runtable.rows.catalog_rows import Job, JobResources
 from agent.runtable.rows.model import TableImage
 from agent.runtable.rows.schedule_rows import ScheduleTerms
 from agent.service.auth.reach import UNLIMITED, Reach
-from agent.service.jobs.dependencies import CROWDED, ENTANGLED, dependency_rows, is_crowded, job_key, relative_name
+from agent.service.jobs.dependencies import (
+    CROWDED,
+    ENTANGLED,
+    circle_text,
+    dependency_rows,
+    is_crowded,
+    job_key,
+    relative_name,
+    seen_resource,
+)
 from agent.service.jobs.job_validation import Scope
 from agent.service.schedules.terms import terms_of
 
@@ -183,7 +192,7 @@ def _changes(
             for upstream in graph.inferred(key):
                 if upstream not in other.upstreams(key) and (key in own or upstream in own):
                     yield PlannedDependencyView(
-                        "/".join(key), "/".join(upstream), effect, graph.resource(key, upstream)
+                        "/".join(key), "/".join(upstream), effect, seen_resource(graph, key, upstream, own.__contains__)
                     )
 
 
@@ -191,7 +200,9 @@ def _warnings(
     before: JobGraph, after: JobGraph, keys: Sequence[JobKey], own: AbstractSet[JobKey], project: str
 ) -> Iterator[str]:
     new = (circle for circle in after.circles if circle not in before.circles)
-    yield from (circle.text(project) for circle in new if not own.isdisjoint(circle.jobs))
+    yield from (
+        circle_text(after, circle, project, own.__contains__) for circle in new if not own.isdisjoint(circle.jobs)
+    )
     for key in filter(own.__contains__, keys):
         if key in after.entangled and key not in before.entangled:
             yield f"{relative_name(project, key)}: {ENTANGLED}"

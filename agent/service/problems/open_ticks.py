@@ -5,8 +5,9 @@ The rules are in docs/design/problems.md. Nothing here reads the history, a log 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
+from functools import cached_property
 from itertools import takewhile
 from typing import Final
 
@@ -36,6 +37,7 @@ from agent.runtable.ticks.awaited_ticks import missed_range
 from agent.runtable.ticks.job_names import followed_jobs
 from agent.runtable.ticks.replay_ticks import has_had_run, is_ahead, key_of
 from agent.service.problems.job_needs import ON_PURPOSE, Needs
+from agent.service.problems.queued_ticks import Backfills, is_of_backfill
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, Timelines, job_of, one_tick
 from agent.service.problems.waits import holders_of, is_stuck
 from agent.service.schedules.undecided_ticks import UNINTENDED, reasons, stopped
@@ -74,6 +76,8 @@ KINDS: Final = {
     TickState.INVALID: OpenKind.MISSED,
     TickState.DISABLED: OpenKind.MISSED,
     TickState.OVERLAP_SKIPPED: OpenKind.MISSED,
+    TickState.INPUT_SKIPPED: OpenKind.MISSED,
+    TickState.BLOCKED: OpenKind.BLOCKED,
 }
 """The states of ticks that have ended without their data."""
 _CANDIDATES: Final = UNFINISHED | KINDS.keys()
@@ -137,6 +141,7 @@ class OpenTickFinder:
         self._upcoming = Upcoming()
         self._succeeded: dict[str, int] = {}
         self._own: dict[str, _Own] = {}
+        self._queued: dict[str, list[Ticks]] = {}
         self._claims: dict[str, list[tuple[Replay, int, int]]] = {}  # by job: a replay, its position, the log index
         self._unfinished: dict[tuple[str, int], Unfinished] = {}
 
@@ -157,6 +162,24 @@ class OpenTickFinder:
                 older = tick_ms < self.succeeded_ms(key)
                 found.append(OpenTicks(key, tick_ms, tick_ms, 1, tick.ticks.state, tick.kind, run_id, older))
         return sorted(found, key=lambda ticks: ticks.first_ms)
+
+    def queued_ticks(self, project: str, job: str) -> Sequence[Ticks]:
+        """Return the ticks of a job that would be open, but wait for their turn in a backfill. Oldest first."""
+        self._look(f"{project}/{job}")
+        return self._queued.get(f"{project}/{job}", ())
+
+    def lacking_ticks(self, project: str, job: str) -> list[Ticks]:
+        """Return all ticks of a job that lack fresh data: the open, the queued and the stale ones."""
+        return [*self.open_ticks(project, job), *self.queued_ticks(project, job), *self.stale_ticks(project, job)]
+
+    def without_queued(self, ticks: Ticks) -> list[Ticks]:
+        """Return those of some ticks that do not wait for their turn in a backfill."""
+        queued, first_ms = self.queued_ticks(*job_of(ticks.key)), ticks.first_ms
+        parts = []
+        for each in queued:
+            parts.append(self.timelines.cut(ticks, first_ms, each.first_ms - 1))
+            first_ms = max(first_ms, each.last_ms + 1)
+        return list(filter(None, (*parts, self.timelines.cut(ticks, first_ms, ticks.last_ms))))
 
     def stale_ticks(self, project: str, job: str, ranges: Ranges | None = None) -> list[Ticks]:
         """Return the successful ticks of a job that are stale, oldest first. ranges: only those of one cause."""
@@ -234,7 +257,33 @@ class OpenTickFinder:
                     ended.append(OpenTicks(key, ticks.first_ms, ticks.last_ms, ticks.count, now, KINDS[now], "", older))
         if undecided := self._undecided(key, record):
             ended = sorted([*ended, *undecided], key=lambda ticks: ticks.first_ms)
-        return tuple(ended), tuple(going)
+        return tuple(self._set_queued_aside(key, ended) if ended else ()), tuple(going)
+
+    def _set_queued_aside(self, key: str, ended: list[OpenTicks]) -> list[OpenTicks]:
+        """Return the ticks that no backfill is about to run or to close, and remember the others."""
+        if not self._has_backfills:
+            return ended
+        backfills, left = Backfills(self.table, self.timelines, key), []
+        before_ms = NEVER if self._needs.get(key, _ALL).all else backfills.latest_ms()
+        for ticks in ended:
+            for part, is_queued in backfills.split(ticks, before_ms):
+                if is_queued:
+                    self._queued.setdefault(key, []).append(part)
+                else:
+                    left.append(replace(ticks, first_ms=part.first_ms, last_ms=part.last_ms, count=part.count))
+        return left
+
+    @cached_property
+    def _has_backfills(self) -> bool:
+        return any(replay.kind == "backfill" and not replay.final for replay in self.table.rows.replays.values())
+
+    def _is_queued(self, ticks: Ticks, run: Run | None) -> bool:
+        """Return whether an unfinished tick has its run from a backfill, or is about to get it."""
+        if run is not None or not self._has_backfills:
+            return run is not None and is_of_backfill(self.table, run)
+        backfills = Backfills(self.table, self.timelines, ticks.key)
+        before_ms = NEVER if self._needs.get(ticks.key, _ALL).all else backfills.latest_ms()
+        return all(is_queued for _part, is_queued in backfills.split(ticks, before_ms))
 
     def _counts_as(self, key: str, state: TickState) -> TickState:
         """Return a recorded state, or why a due tick gets no run if no operator has stopped its schedule."""
@@ -358,7 +407,11 @@ class OpenTickFinder:
 
     def holds(self, run: Run | None, ticks: Ticks) -> bool:
         """Return whether awaited ticks without an unfinished run are open, or will never let a run start."""
-        if is_stuck(ticks) and not (run is not None and run.replay and self.replay_of(ticks)):
+        if (
+            is_stuck(ticks)
+            and self.without_queued(ticks)
+            and not (run is not None and run.replay and self.replay_of(ticks))
+        ):
             return True
         if (before := self.stopped_before(ticks)) is not None and self.unfinished(before).held:
             return True
@@ -397,8 +450,9 @@ class OpenTickFinder:
             ]
             due_ms = self._due_ms(key, tick_ms, run)
             kind = OpenKind.OVERDUE if due_ms is not None and due_ms <= self.now_ms else None
-            if run is not None and _had_no_success(self.table, run):
+            if run is not None and had_no_success(self.table, run):
                 kind = OpenKind.REPAIRING
+            kind = None if kind is None or self._is_queued(ticks, run) else kind
             if run is not None and run.begun and run.cancelled_by is None and has_failed(run):
                 kind = OpenKind.FAILED
             kind = None if kind is None or self._is_closed(ticks) else kind
@@ -459,7 +513,7 @@ def _undismissed(record: TickRecord, after_ms: int, through_ms: int) -> list[tup
     return [(span.after_ms, span.through_ms) for span in spans if span.state is TickState.NONE]
 
 
-def _had_no_success(table: Table, run: Run) -> bool:
+def had_no_success(table: Table, run: Run) -> bool:
     """Return whether the tick of an unfinished run had failed, was cancelled or was missed before this run."""
     if run.retried:
         return not all(_had_worked(one) for one in run.instances if one.plan.kind not in SIDE_KINDS and not one.dropped)

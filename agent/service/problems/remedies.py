@@ -19,7 +19,7 @@ from agent.runtable.ticks.replay_ticks import key_of
 from agent.runtable.ticks.tick_data import has_newer_data, last_run
 from agent.runtable.views.explain_gates import replay_command
 from agent.service.data_days import JobWindows
-from agent.service.problems.open_ticks import OpenKind, OpenTickFinder
+from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.scopes import ALL_JOBS, Scope, selection
 from agent.service.problems.survey import Census, Group, Survey
 from agent.service.problems.tick_ranges import Ticks, job_of, one_tick
@@ -47,6 +47,10 @@ _NAMED: Final = frozenset(
 _NO_RUN: Final = WITHOUT_RUN | {TickState.FAILED_ELSEWHERE}
 CHANGED_TASK: Final = "only a hook has failed; if the task has changed too, the repair needs --stale and runs it again"
 _NO_FILES: Final = "the workspace of a successful task is gone, so the repair needs --stale and runs that task again"
+_PARTLY: Final = (
+    "first give its dependency `trigger_rule: none_failed_min_one_success` and apply the job, or it is skipped again; "
+    "if it needs all its input, dismiss the tick"
+)
 _MAY_RUN: Final = "lost work may still run on its agent; make sure that it has ended, because --tick confirms that"
 _RISKS: Final = {
     "older": "--older runs ticks after a later one; leave it out if each run replaces all data; "
@@ -95,7 +99,7 @@ def remedy_of(
     for place, number in enumerate((*roots, *below)):
         node = graph.nodes[number]
         ticks, is_root = node.ticks, place < len(roots)
-        replay = finder.replay_of(ticks) if is_root or node.kind is OpenKind.UPSTREAM_FAILED else None
+        replay = finder.replay_of(ticks) if is_root or is_stuck(ticks) else None
         remedy.replay = remedy.replay or replay
         needs_run = is_stuck(ticks) or (ticks.state is TickState.RUNNING and finder.tick(ticks).no_tick is not None)
         if node.kind is not None and needs_run and replay is None and (is_root or remedy.replay is None):
@@ -116,6 +120,7 @@ def remedy_of(
         begin = selection(finder.table, group.id, scope, list(starts.values()), windows, whole=whole)
         _complete(remedy, begin, finder, named, list(stopped))
         remedy.advice += [_NO_FILES] if lacks_files and "stale" not in options else []
+        remedy.advice += [_PARTLY] if any(ticks.state is TickState.INPUT_SKIPPED for ticks in starts.values()) else []
         yield from _add_resume(remedy, finder.table, named)
         yield from _add_lost_inputs(remedy, graph, roots, {graph.nodes[number].ticks.key for number in starts})
     elif remedy.replay is not None:

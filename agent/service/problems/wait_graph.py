@@ -45,6 +45,8 @@ _WITHOUT_RECORD: Final = {
     TickState.LATE: "could not start within behavior.start_within",
     TickState.OVERLAP_SKIPPED: "skipped by behavior.overlap",
     TickState.OVERLAP_CANCELLED: "cancelled by behavior.overlap",
+    TickState.INPUT_SKIPPED: "skipped, because a part of its input was skipped",
+    TickState.BLOCKED: "no run: a backfill could not start it",
     TickState.OUTAGE: "the cluster could not create the run in time",
     TickState.DISABLED: "no run: the schedule was disabled at that time",
     TickState.FAILURES: "the schedule had disabled itself after failures",
@@ -52,6 +54,7 @@ _WITHOUT_RECORD: Final = {
     TickState.INVALID: "no run can be made of the job",
 }
 _WITH_RUN: Final = KINDS.keys() - _WITHOUT_RECORD.keys() - {TickState.FOLLOWED_FAILED}
+_HELD_UP: Final = frozenset({TickState.FOLLOWED_FAILED, TickState.BLOCKED})  # without a run, because of other ticks
 
 
 class Node(msgspec.Struct, gc=False):
@@ -108,7 +111,7 @@ class WaitGraph:
         for ticks in self.finder.open_ticks(*job_of(key)) if open_ticks is None else open_ticks:
             if ticks.state in UNFINISHED:
                 going += self.of_ticks(one_tick(key, ticks.last_ms, ticks.state))
-            elif ticks.kind is OpenKind.BLOCKED:  # the backlog of its schedule
+            elif ticks.kind is OpenKind.BLOCKED and ticks.state is not TickState.BLOCKED:  # the backlog of its schedule
                 going.append(self._add(Node(ticks, ticks.kind)))
         ended = self._open_ended(key)
         return self._open.setdefault(key, tuple(sorted([*ended, *going], key=self._last_ms) if ended else going))
@@ -266,13 +269,15 @@ class WaitGraph:
         part = ticks if whole else self.finder.timelines.within(ticks.key, after_ms, through_ms, ticks.state)
         if part is None:
             return ()
+        if (left := self.finder.without_queued(part)) != [part]:
+            return [number for each in left for number in self.of_ticks(each)]
         older = part.last_ms < self.finder.succeeded_ms(part.key)
         return self._split(part, None, older=older) if whole else self.of_ticks(part)
 
     def _split(self, ticks: Ticks, kind: OpenKind | None, *, older: bool) -> list[int]:
         """Add nodes for a range, oldest first: one for each of its newest ticks, if these can differ in their cause."""
         key, state, timelines = ticks.key, ticks.state, self.finder.timelines
-        if (state not in _WITH_RUN and state is not TickState.FOLLOWED_FAILED) or self.is_foreign(key):
+        if (state not in _WITH_RUN and state not in _HELD_UP) or self.is_foreign(key):
             return [self._add(Node(ticks, kind, older=older))]
         times = timelines.newest(ticks, self._apart + 1) or (ticks.last_ms,)
         numbers, ending = [], None
@@ -314,10 +319,29 @@ class WaitGraph:
             return tuple(dict.fromkeys((*awaited, *ahead))), tuple(dict.fromkeys((*faulty, *ahead)))
         if state is TickState.FOLLOWED_FAILED:
             return self.of_waits(self.finder.followed(node.ticks), None)
+        if state is TickState.BLOCKED:
+            above = self._blockers(node.ticks)
+            return above, above
         if state is not TickState.UPSTREAM_FAILED or node.ending is None:
             return (), ()
         awaited, _above = self.of_waits(self._ended_for(node, node.ending), None)
         return awaited, tuple(number for number in awaited if self._is_faulty(self.nodes[number]))
+
+    def _blockers(self, ticks: Ticks) -> tuple[int, ...]:
+        """Return the open nodes for which a backfill could not start some ticks. These have no run with gates.
+
+        They are those of upstream jobs since the tick before. Without any it is the newest earlier one, as for a long
+        window, or in the job's own past.
+        """
+        table, after_ms = self.finder.table, self.finder.timelines.before_ms(ticks.key, ticks.first_ms)
+        earlier: list[int] = []
+        for key in map("/".join, job_links.upstreams(table, job_of(ticks.key))):
+            earlier += _last_up_to(self.nodes, self.of_job(key), ticks.last_ms)
+        if near := tuple(number for number in earlier if self._last_ms(number) > after_ms):
+            return near
+        if is_needed(table, ticks.key):
+            earlier += _last_up_to(self.nodes, self.of_job(ticks.key), ticks.first_ms - 1)
+        return tuple(sorted(earlier, key=self._last_ms)[-1:])
 
     def _ahead(self, ticks: Ticks, before: Ticks) -> Iterator[int]:
         """Yield the open nodes for which ticks behind a stopped catch-up will wait. before: where it has stopped."""
@@ -332,8 +356,7 @@ class WaitGraph:
     def _awaited_later(self, ticks: Ticks, key: str, back_ms: int) -> Iterator[int]:
         """Yield the open nodes of a job that some ticks will await. back_ms: how far their window reaches back."""
         numbers = () if self.is_foreign(key) else self.of_job(key)
-        end = bisect_right(numbers, ticks.last_ms, key=lambda number: self.nodes[number].ticks.first_ms)
-        for number in numbers[max(0, end - AHEAD_MAX) : end]:
+        for number in _last_up_to(self.nodes, numbers, ticks.last_ms):
             at_ms, timelines = min(self._last_ms(number), ticks.last_ms), self.finder.timelines
             reader_ms = max(ticks.first_ms, timelines.next_ms(ticks.key, at_ms - 1))
             if reader_ms < timelines.next_ms(key, at_ms + back_ms):
@@ -352,6 +375,12 @@ class WaitGraph:
                 yield one_tick(key, before.tick_ms, before.state)
         for upstream, first_ms, last_ms in ending.awaited:
             yield from self.finder.unsuccessful(job_names.meant(table, upstream), first_ms, last_ms)
+
+
+def _last_up_to(nodes: Sequence[Node], numbers: Sequence[int], at_ms: int) -> Sequence[int]:
+    """Return the last AHEAD_MAX of a job's nodes that begin at or before a time."""
+    end = bisect_right(numbers, at_ms, key=lambda number: nodes[number].ticks.first_ms)
+    return numbers[max(0, end - AHEAD_MAX) : end]
 
 
 def reach(starts: Iterable[int], edges: Callable[[int], Iterable[int]]) -> Steps[list[int]]:

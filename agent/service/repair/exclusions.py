@@ -20,6 +20,7 @@ from agent.runtable.runs import past
 from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.tick_waits import is_to_come, missing_past
 from agent.runtable.runs.trigger_rules import Decision, decide
+from agent.runtable.ticks import job_names
 from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states, is_under_way, no_run
 from agent.runtable.ticks.replay_ticks import claimants, is_ahead
 from agent.runtable.ticks.tick_data import awaited, has_newer_data, is_stale
@@ -223,7 +224,9 @@ class Exclusions:
     def _follows_retry(self, case: Candidate) -> bool:
         if case.unfinished is not None:
             return not case.tick.changed or self._is_older(case.job, case.tick)
-        return self._table.rows.schedules["/".join(case.tick.key)].runs and self.follows(case.tick)
+        row = self._table.rows.schedules["/".join(case.tick.key)]
+        followed = self._plan.find(*job_of(job_names.meant(self._table, row.terms.after)), case.tick.tick_ms)
+        return row.runs and self.follows(case.tick) and not (followed is not None and followed.runs)
 
     def _is_left_to_schedule(self, tick: PlannedTick) -> bool:
         """Return whether a tick has had no run, and its schedule has not left it behind with a former timetable."""
@@ -405,7 +408,7 @@ class Exclusions:
         if self._rules.backfill is not None:
             more = "choose more days" if (project, job) in self._selection.times else "add --upstream"
             return f"{what} is not loaded, and is outside the backfill; {more}"
-        if state_of(self._table, *missing) in {*UNDER_WAY, TickState.UPSTREAM_FAILED}:
+        if state_of(self._table, *missing) in {*UNDER_WAY, TickState.UPSTREAM_FAILED, TickState.BLOCKED}:
             return f"{what} is not selected; `prime problems --job {key}` shows what holds it up"
         if self._finder.is_dismissed(key, tick_ms):
             return f"{what} was dismissed; add {_option(*missing)}, or mark it as a success"

@@ -12,20 +12,21 @@ from msgspec.structs import replace
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.leader.replay_scheduler import ReplayPlanner
-from agent.runtable import codec
+from agent.runtable import codec, levels
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.gate_rows import GatePlan
 from agent.runtable.rows.model import Origin
-from agent.runtable.rows.replay_rows import JOBS_BYTES_MAX, Replay, ReplayPlan, ReplayState
+from agent.runtable.rows.replay_rows import JOBS_BYTES_MAX, Replay, ReplayJob, ReplayPlan, ReplayState
 from agent.runtable.runs.replays import find_conflict, parts_of
 from agent.service.auth.caller import Caller
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.auth.rights import ALL, Rights
-from agent.service.context import STATUS, Context, new_id, one_line
+from agent.service.context import STATUS, Context, new_id, one_line, refuse_large
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.name_owners import refuse_foreign_names
+from agent.service.replays.latest import LatestJobs
 from agent.service.replays.parts import ReplayParts
 from agent.service.replays.plans import DryRun, ReplayDraft, ReplayPlans, in_replay
 from agent.service.replays.request import ReplayRequest
@@ -35,6 +36,7 @@ from agent.service.submit.overrides import audited, require_user
 from agent.service.submit.runs import Prepared, Runs, request_key
 from agent.store.errors import BlobError
 from agent.util import ids
+from agent.util.text import listed
 from agent.util.timestamps import moment
 
 PREFIX_MIN: Final = 6  # shortest beginning of an id that is accepted, `r-` included
@@ -61,6 +63,7 @@ class Replays:
         self._context = context
         self._catalog = catalog
         self._plans = ReplayPlans(context, catalog, runs)
+        self._latest = LatestJobs(context, catalog, runs)
         self.parts = ReplayParts(context)
 
     async def create(self, request: ReplayRequest, caller: Caller) -> AcceptedReplay:
@@ -229,19 +232,45 @@ class Replays:
         applied = await context.propose(command)
         return AcceptedReplay(applied.index, self._row(replay.id))
 
-    async def resume(self, replay_id: str, caller: Caller, *, failed: bool = False, why: str = "") -> AcceptedReplay:
-        """Resume a finished replay with its remaining and cancelled ticks, and with `failed` also the failed ones."""
+    async def changed(self, replay: Replay, reach: Reach) -> Sequence[str]:
+        """Return the jobs of an ended replay, and of its repair, that differ from the applied ones. Raises Refusal."""
+        parts = parts_of(self._context.replica.table, replay)
+        is_over = all(part.final for part in parts) and any(part.state is not ReplayState.SUCCESS for part in parts)
+        return [job.key for job in await self._latest.changed(parts, reach)] if is_over else []
+
+    async def resume(
+        self, replay_id: str, caller: Caller, *, failed: bool = False, latest: bool = False, why: str = ""
+    ) -> AcceptedReplay:
+        """Resume a finished replay with its remaining and cancelled ticks, and with `failed` also the failed ones.
+
+        latest: with the jobs as they are applied now. Without it, a note names those that have changed.
+        """
         replay, context = self._to_change(replay_id, caller), self._context
         table = context.replica.table
         for job in (job for part in parts_of(table, replay) for job in part.plan.jobs):  # one may have moved since
             refuse_foreign_names(table, job.project, [job.job], caller.rights, Role.OPERATOR)
         if replay.final and replay.plan.repair is None:
             self._refuse_obstacle(replay.plan, replay.id)
+        jobs, notes = (await self._renewed(replay, caller), ()) if latest else ((), await self._notes(replay, caller))
         command = c.ResumeReplay(
-            context.now_ms(), replay.id, caller.name, context.agent, failed, caller.address, one_line(why)
+            context.now_ms(), replay.id, caller.name, context.agent, failed, caller.address, one_line(why), jobs
         )
+        refuse_large(command, f"start a new {replay.kind} instead")
         applied = await context.propose(command)
-        return AcceptedReplay(applied.index, self._row(replay.id))
+        return AcceptedReplay(applied.index, self._row(replay.id), notes=notes)
+
+    async def _renewed(self, replay: Replay, caller: Caller) -> tuple[ReplayJob, ...]:
+        self._context.replica.refuse_newer(levels.NEWEST, "resuming with --latest")
+        parts = parts_of(self._context.replica.table, replay)
+        return await self._latest.renewed(await self._latest.changed(parts, UNLIMITED), caller)
+
+    async def _notes(self, replay: Replay, caller: Caller) -> tuple[str, ...]:
+        cure = f"to use the applied ones, cancel it and run `prime replay resume {replay.id} --latest`"
+        try:
+            names = await self.changed(replay, Reach.of(caller.rights))
+        except Refusal as refusal:
+            return (f"its jobs run as they were when it began, and may have changed since: {refusal.message}",)
+        return (f"these jobs have changed since, and run as they were: {listed(names)}; {cure}",) if names else ()
 
 
 def _conflict_text(code: str, name: str) -> str:

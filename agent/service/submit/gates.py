@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from agent.errors import Refusal
 from agent.jobspec.awaited import affected_ticks, awaited_ticks, with_read_ticks
 from agent.jobspec.bundle import Bundle, timing_bundle
-from agent.jobspec.data_windows import Bounds, DataWindows, reading_ticks
+from agent.jobspec.data_windows import Bounds, DataWindows, read_ticks, reading_ticks
 from agent.jobspec.files.project import POKE_INTERVAL, seconds_of
 from agent.jobspec.given import HTTP
 from agent.jobspec.jobspec import DependencySpec
@@ -92,6 +92,16 @@ class Upstreams:
         with suppress(ValueError):
             return awaited_ticks(self.bundle, self.timelines[upstream], tick_ms, TICKS_MAX)
         return (tick_ms,)
+
+    def reads_several(self, upstream: JobKey, at_ms: int) -> bool:
+        """Return whether a run gets the values of more than one tick of an upstream job (`worker/inputs.py`)."""
+        windows = self.windows.get(upstream) if self.bundle.job.behavior.wait_for_window else None
+        try:
+            read = windows and read_ticks(self.own, windows, at_ms)
+            ticks = read or awaited_ticks(self.bundle, self.timelines[upstream], at_ms, 1)
+        except ValueError:  # more than one; or it has no window, and fails with that reason
+            return True
+        return len(set(ticks)) > 1
 
     def below(self, upstream: JobKey, after_ms: int, through_ms: int, until_ms: int) -> list[Bounds]:
         """Return the ticks up to a time that await a span of an upstream job, and those that read it."""

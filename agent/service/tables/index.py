@@ -12,22 +12,26 @@ from agent.service.auth.reach import Reach
 from agent.service.jobs.job_links import written_by
 from agent.service.problems.tick_ranges import job_of
 from agent.util.pacing import Steps
-from agent.util.table_names import SQL
+from agent.util.table_names import SQL, WILDCARD
 
 MATCHES_MAX: Final = 500  # P12: tables that one name with a wildcard stands for
 
 
 @dataclass(slots=True, eq=False)
 class Entry:
-    """A table, in the spelling of its first writer or else its first reader. The jobs are `project/job`, sorted."""
+    """A table, in the spelling of its first writer or else its first reader. The jobs are `project/job`, sorted.
+
+    named_by: the readers that name it. For the others it only matches a wildcard.
+    """
 
     name: str
     writers: tuple[str, ...] = ()
     readers: tuple[str, ...] = ()
+    named_by: dict[str, None] = field(default_factory=dict)
 
     def is_visible(self, table: Table, reach: Reach) -> bool:
-        """Return whether a job within a reach writes or reads it."""
-        return any(reach.has_job(table, key) for key in (*self.writers, *self.readers))
+        """Return whether a job within a reach writes it, or reads it by its name (P8)."""
+        return any(reach.has_job(table, key) for key in (*self.writers, *self.named_by))
 
 
 @dataclass(slots=True)
@@ -85,8 +89,11 @@ def build_index(table: Table) -> Steps[TableIndex]:
     for key, row in rows.items():
         entries = {}
         for read in _reads(row):
-            for entry in map(index.add, spellings.of(read).values() or (read.name,)):
+            matches = spellings.of(read).values()
+            for entry in map(index.add, matches or (read.name,)):
                 entries[entry] = readers.setdefault(entry, {})[key] = None
+                if WILDCARD not in read.name or not matches:
+                    entry.named_by[key] = None
             yield
         index.read[key] = tuple(entries)
     for entry in index.by_identity.values():

@@ -44,6 +44,7 @@ class LastTicks:
             run, end = runs.get((key, tick_ms)), windows and end_of(windows, tick_ms)
             ending = self._ending(run, reach) if run is not None and run.id in failed else Ending()
             cell = _cell(recorded.state, is_open=_has(open_ticks, tick_ms), is_stale=_has(stale, tick_ms))
+            cell = "running" if _has(finder.queued_ticks(*job_of(key)), tick_ms) else cell
             view = TableTickView(
                 job=key,
                 scheduled_at=moment(tick_ms),

@@ -13,7 +13,8 @@ from agent.jobspec.data_windows import DataDays, DataWindows, data_of
 from agent.runtable.rows.model import NEVER, Origin
 from agent.runtable.rows.tick_rows import FOR_EVER, TickState
 from agent.service.jobs.catalog import Catalog
-from agent.service.problems.open_ticks import OpenTickFinder
+from agent.service.problems.open_ticks import OpenTickFinder, had_no_success
+from agent.service.problems.queued_ticks import is_of_backfill
 from agent.service.problems.tick_ranges import Ticks, job_of
 from agent.service.submit.gates import timing_of
 from agent.store.errors import BlobError
@@ -57,7 +58,10 @@ def progress_of(finder: OpenTickFinder, key: str) -> Progress:
     open_ticks, going = finder.open_ticks(project, name), finder.going(key)
     stale = [*finder.stale_ticks(project, name), *(one for one in going if _is_stale(finder, one))]
     first_runs = (one for one in going if _has_first_run(finder, one))
-    lacking_ms = min((ticks.first_ms for ticks in (*open_ticks, *stale, *first_runs)), default=FOR_EVER)
+    lacking_ms = min(
+        (ticks.first_ms for ticks in (*open_ticks, *stale, *first_runs, *finder.queued_ticks(project, name))),
+        default=FOR_EVER,
+    )
     through_ms = next(_fresh_before(finder, key, lacking_ms), None)
     if open_ticks or stale:
         return Progress(TableState.OPEN if open_ticks else TableState.STALE, through_ms)
@@ -85,6 +89,8 @@ def _is_stale(finder: OpenTickFinder, tick: Ticks) -> bool:
 def _has_first_run(finder: OpenTickFinder, tick: Ticks) -> bool:
     """Return whether an unfinished tick has never had data. A later one can overtake it, as in a catch-up."""
     run = finder.tick(tick).run
+    if run is not None and is_of_backfill(finder.table, run):
+        return had_no_success(finder.table, run)
     return run is None or (run.origin is Origin.SCHEDULE and not (run.retried or run.repeats))
 
 

@@ -118,7 +118,12 @@ class Tables:
         look = await self._look(reach)
         entry = await _find(look, name, project)
         (view,), writers = await self._views(look, [entry]), look.own(entry.writers)
-        above = [(key, one) for key in writers for one in await self._lineage.inputs(look.index, key, entry)]
+        above = [
+            (key, one)
+            for key in writers
+            for one in await self._lineage.inputs(look.index, key, entry)
+            if one.is_visible(look.finder.table, reach)
+        ]
         below = [
             (key, one)
             async for key in in_slices(dict.fromkeys((*writers, *view.readers)))
@@ -211,7 +216,8 @@ def _is_wanted(look: _Look, entry: Entry, wanted: TableFilter) -> bool:
     of_project = (job for job in jobs if wanted.project in {None, job[0]})
     if not any(wanted.namespace in {None, namespace_of(look.finder.table, job)} for job in of_project):
         return False
-    return not wanted.only_problems or look.state(entry) in _TROUBLED
+    is_visible = entry.is_visible(look.finder.table, look.reach)
+    return is_visible and (not wanted.only_problems or look.state(entry) in _TROUBLED)
 
 
 async def _find(look: _Look, name: str, project: str | None) -> Entry:

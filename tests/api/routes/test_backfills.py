@@ -46,7 +46,7 @@ async def test_a_failed_day_blocks_those_below_it_and_the_latest_job_runs_only_f
         house.down.add("load 2")
         ended = await house.repair(**days(2, 2))
         assert (ended["state"], ended["blocked"], taken(house)) == ("failed", 1, [])
-        assert "repeat the backfill" in ended["why"]
+        assert "`prime repair`" in ended["why"]
         house.down.clear()
         await house.agent.ok("POST", f"{REPLAYS}/{ended['id']}/resume", {"failed": True})
         await house.rest()
@@ -195,15 +195,16 @@ async def test_the_plan_has_the_jobs_that_run_after_a_chosen_one_and_except_hold
 
 
 @in_loop
-async def test_a_failed_backfill_with_again_names_the_resume_that_repeats_no_success(tmp_path: Path) -> None:
+async def test_a_failed_backfill_with_again_names_the_repair_that_repeats_no_success(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
         await house.apply(daily("load"), daily("sum", "load"))
+        await house.repair(**days(1, 2))
+        house.written.clear()
         house.down.add("load 2")
         ended = await house.repair(**days(1, 2, again=True))
-        assert f"`prime replay resume {ended['id']} --failed`" in ended["why"]
+        assert "`prime repair --stale`" in ended["why"]
         house.down.clear()
-        await house.agent.ok("POST", f"{REPLAYS}/{ended['id']}/resume", {"failed": True})
-        await house.rest()
+        await house.repair(stale=True)
         assert sorted(taken(house)) == ["load 1", "load 2", "sum 1", "sum 2"]
 
 

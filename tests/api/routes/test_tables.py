@@ -233,6 +233,23 @@ async def test_p8_of_another_teams_table_a_reader_sees_only_how_complete_it_is(t
         assert list(await listed(agent, "namespace=pay")) == ["clicks", "refunds"]
 
 
+@in_loop
+async def test_p8_a_wildcard_reveals_no_table_of_another_team(tmp_path: Path) -> None:
+    async with teams(tmp_path) as world:
+        agent = world.agent
+        await world.apply("ads", spec("clicks", reads=["pay.out"], writes=[f"ads.{MARKER}"]))
+        config = {"IMAGE": "none", "URL": "sqlite://", "DIALECT": "bigquery"}
+        wild = spec("wild", task={"name": "sql", "executor": "mock", "config": config}, writes=["pay.out"])
+        wild["assets"] = {"query.sql": base64.b64encode(b"select * from `ads.*`").decode()}
+        pay = await world.token("user@shop/pay")
+        seen = [await agent.ok("POST", f"{SHOP}/namespaces/pay/jobs", {"specs": [wild]}, headers=pay)]
+        assert any("circle" in warning["message"] for warning in seen[0]["warnings"])
+        seen += [await agent.ok("GET", path, headers=pay) for path in (TABLES, f"{TABLE}?name=pay.out")]
+        assert MARKER not in json.dumps(seen)
+        assert await agent.refused("GET", f"{TABLE}?name=ads.{MARKER}", headers=pay) == (404, "unknown_table")
+        assert (await listed(agent))[f"ads.{MARKER}"]["readers"] == ["shop/wild"]
+
+
 def dbt_job(*models: Model, **task: Any) -> dict[str, Any]:
     """The file of the job `models`, as the command line sends it after it has listed these."""
     config = {"IMAGE": "none", "MODELS": "true", "INSTALL": "false", "MOCK_DURATION_MS": "gate"}

@@ -17,7 +17,7 @@ RULE: Final = "a repair is safe and ends"
 ROUNDS_MAX: Final = 4  # repairs of everything, one after the other
 HOURS_MAX: Final = 200  # for the work that runs, and then for the repair
 EVERYTHING: Final = {"stale": True, "older": True, "parallel": 20}
-FAILED: Final = ("failed", "upstream_failed", "marked_failed", "outage", "failures")
+FAILED: Final = ("failed", "upstream_failed", "blocked", "input_skipped", "marked_failed", "outage", "failures")
 
 
 async def until_idle(model: Model, api: Api | None = None) -> None:

@@ -160,6 +160,24 @@ class Start:
         if is_early and _is_scheduled(await self._run()):
             raise self._wrong(INPUTS, f"starts before the tick of {after} that it follows", after)
 
+    async def planned(self) -> None:
+        """A backfill or repair runs its plan and no more, so the success of its run starts no job after it."""
+        model, load = self._model, self._load
+        after = self._job.spec_at(load.tick).after
+        if (
+            not after
+            or not any(one["repair"] for one in model.replays.values())
+            or not _is_scheduled(await self._run())
+        ):
+            return
+        by_repair = []
+        for run in await runs_of(model, self._api, after, load.tick):
+            replay, by_user = await replay_of(model, self._api, run), any(map(_is_by_user, run["audit"]))
+            if run["state"] == "success" or by_user:
+                by_repair.append(bool(replay and replay["repair"]) and not by_user)
+        if by_repair and all(by_repair):
+            raise self._wrong(PLAN, f"is scheduled because a repair has run {after}", after)
+
     async def inputs(self) -> None:
         """A task starts after its inputs, unless its job or its replay allows otherwise."""
         model, load, spec = self._model, self._load, self._spec
@@ -216,6 +234,11 @@ def _is_scheduled(run: Any) -> bool:
     return run["origin"] == "schedule" and not run["repeats"]
 
 
+def _is_by_user(entry: Any) -> bool:
+    """Return whether an entry in the audit log of a run can have given it a success."""
+    return any(word in entry["what"] for word in ("retry", "clear", "mark"))
+
+
 def check_limit(model: Model, load: Load) -> None:
     """Raise Wrong if more runs of a job work than their versions allow."""
     limits = [one.spec.at_once for one in model.loads.values() if one.table == load.table and one.working and one.spec]
@@ -223,6 +246,7 @@ def check_limit(model: Model, load: Load) -> None:
         raise Wrong("a job keeps its limit", f"{load} is one of {len(limits)} runs at work", load.table)
 
 
+PLAN: Final = "the plan is what runs"
 INPUTS: Final = "no task runs before its inputs"
 OF_TICKS: Final[list[Callable[[Start], Awaitable[None]]]] = [
     Start.tick,
@@ -230,4 +254,5 @@ OF_TICKS: Final[list[Callable[[Start], Awaitable[None]]]] = [
     Start.window,
     Start.past,
     Start.followed,
+    Start.planned,
 ]

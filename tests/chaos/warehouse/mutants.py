@@ -17,7 +17,7 @@ from agent.runtable.rows.tick_rows import Ranges, TickRecord, TickState
 from agent.runtable.runs import items, past
 from agent.runtable.runs.places import Places
 from agent.runtable.table import Table
-from agent.runtable.ticks import awaited_ticks
+from agent.runtable.ticks import awaited_ticks, followers
 from agent.runtable.ticks.tick_runs import tick_run
 from agent.service.actions import retry_selection
 from agent.service.jobs.catalog import Catalog
@@ -90,6 +90,9 @@ MUTANTS: Final = {
     "a clear keeps the old list": Mutant(lambda: [(items, "cleared", _nothing)], "is a success", 22),
     "a command keeps the place of its run": Mutant(
         lambda: [(Places, "is_lent", _nothing), (Places, "is_lent_to", _nothing)], "waits for the place", 182
+    ),
+    "a backfill starts the jobs after it": Mutant(
+        lambda: [(followers, "is_as_planned", _nothing)], "the plan is what runs", 0
     ),
     "a clear passes over items": Mutant(_downstream_without_items, "is a success", 69),
 }

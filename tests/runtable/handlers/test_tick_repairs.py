@@ -143,7 +143,7 @@ def test_a_tick_waits_for_work_above_it_although_a_skipped_tick_has_decided_its_
     assert (driver.lead(), driver.replay().passed) == (["a1"], 0)
     driver.finish("a1")
     make_stale(driver, "b", hour=1)
-    assert (driver.lead(), driver.state("b", 1)) == ([], TickState.SKIPPED)
+    assert (driver.lead(), driver.state("b", 1)) == ([], TickState.INPUT_SKIPPED)
 
 
 def test_a_tick_waits_for_a_waiting_run_above_it_although_its_gate_is_decided() -> None:

@@ -218,6 +218,11 @@ class DuckDB(Database):
         self._connection = when_unlocked(lambda: duckdb.connect(path, config=options), path, self._stop)
 
     def execute(self, statement: Statement) -> Count | None:
+        if statement.verb == "ATTACH":
+            named = re.search(r"'((?:[^']|'')*)'", statement.text)
+            path = masked(named[1], self._url.secrets()) if named else "the attached database"
+            when_unlocked(lambda: self._connection.execute(statement.text), path, self._stop)
+            return None
         cursor = self._connection.execute(statement.text)
         columns = [column[0] for column in cursor.description or ()]
         if columns == ["Count"] and not self._is_query(statement):

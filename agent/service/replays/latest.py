@@ -1,0 +1,121 @@
+"""The jobs of a replay or repair that have changed since, and what its runs need to use them as they are applied."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from functools import cache
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from agent.errors import Refusal
+from agent.jobspec import bundle as bundles
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.needed_ticks import needed_ticks
+from agent.runtable import codec
+from agent.runtable.rows.model import Origin
+from agent.runtable.rows.replay_rows import Replay, ReplayJob
+from agent.service.auth.caller import Caller
+from agent.service.auth.reach import Reach
+from agent.service.context import Context, RunRequest, naming_job
+from agent.service.jobs.catalog import Catalog
+from agent.service.jobs.job_validation import Scope, with_config
+from agent.service.run_specs import differ
+from agent.service.submit.instance_plans import without_sensors
+from agent.service.submit.overrides import require_user
+from agent.service.submit.runs import Prepared, Runs
+from agent.store.errors import BlobError
+from agent.util.pacing import in_slices
+from agent.util.timestamps import moment
+
+
+class ChangedJob(NamedTuple):
+    """A job of a replay, with the bundle that the replay has of it."""
+
+    replay: Replay
+    position: int
+    bundle: Bundle
+
+    @property
+    def key(self) -> str:
+        """The job, as `project/job`."""
+        return f"{self.bundle.project}/{self.bundle.job.name}"
+
+
+class LatestJobs:
+    """The comparison of replays with the applied jobs."""
+
+    def __init__(self, context: Context, catalog: Catalog, runs: Runs) -> None:
+        self._context, self._catalog, self._runs = context, catalog, runs
+
+    async def changed(self, parts: Sequence[Replay], reach: Reach) -> list[ChangedJob]:
+        """Return the applied jobs within a reach that differ from those of some replays. Raises Refusal("gone")."""
+        scope, found = cache(self._runs.scope), []
+        async for replay, position in in_slices((one, at) for one in parts for at in range(len(one.plan.jobs))):
+            job = replay.plan.jobs[position]
+            row = self._catalog.applied(job.project, job.job)
+            if row is None or not reach.has(job.project, row.namespace):
+                continue
+            try:
+                own = bundles.decode(await self._context.load(job.bundle))
+                blob = await self._catalog.with_ticks(job.project, await self._catalog.job_blob(row))
+            except BlobError as error:
+                raise Refusal("gone", f"{job.job} cannot be compared with the applied job: {error}", 410) from error
+            with naming_job(job.project, job.job):
+                applied = scope(job.project, row.namespace).bundle(with_config(blob, own.overrides))
+            if await asyncio.to_thread(differ, own, applied):
+                found.append(ChangedJob(replay, position, own))
+        return found
+
+    async def renewed(self, changed: Sequence[ChangedJob], caller: Caller) -> tuple[ReplayJob, ...]:
+        """Return `ResumeReplay.latest`, and store what its runs need. Raises Refusal."""
+        context, scope, jobs, contents = self._context, cache(self._runs.scope), [], []
+        for each in changed:
+            plan, job = each.replay.plan, each.replay.plan.jobs[each.position]
+            with naming_job(job.project, job.job):
+                prepared = await self._prepared(each, scope, caller)
+                _check_same_plan(each, prepared.bundle)
+            plans = prepared.plans if plan.gated else without_sensors(prepared.plans)
+            run = prepared.command(
+                context, caller, Origin.REPLAY, instances=plans, overlap=prepared.overlap_of_operator
+            )
+            in_order = run.depends_on_past or (plan.repair is not None and each.position in plan.repair.ordered)
+            at_once = 1 if in_order else prepared.max_active
+            jobs.append(replace(job, run=codec.encode(run), bundle=prepared.digest, at_once=at_once, stretches=()))
+            contents.append(prepared.bundle)
+        assets = {digest for bundle in contents for digest in bundle.blobs}
+        await context.store([bundles.encode(bundle) async for bundle in in_slices(contents)], also=assets)
+        return tuple(jobs)
+
+    async def _prepared(self, changed: ChangedJob, scope: Callable[[str, str], Scope], caller: Caller) -> Prepared:
+        """Prepare the applied job. A plain replay keeps the config and the params of its request."""
+        own, job = changed.bundle, changed.replay.plan.jobs[changed.position]
+        row = self._catalog.job(job.project, job.job)
+        blob, within = await self._catalog.job_blob(row), scope(job.project, row.namespace)
+        if changed.replay.plan.repair is not None:
+            return await self._runs.prepare_scheduled(within, blob)
+        set_params = {name: value for name, value in own.params.items() if value != own.job.params[name].default}
+        request = RunRequest(config=own.overrides, params=set_params, origin=Origin.REPLAY)
+        require_user(caller, job.project, row.namespace, blob.job, request)
+        return await self._runs.prepare(job.project, row.namespace, blob, request, moment(job.first_ms), within)
+
+
+def _check_same_plan(changed: ChangedJob, applied: Bundle) -> None:
+    """Raise Refusal if a new request would have other ticks, or another order. The plan is what runs."""
+    plain = changed.replay.plan.repair is None
+    old, new = (_planned_by(bundle, plain=plain) for bundle in (changed.bundle, applied))
+    if differing := [what for what in old if old[what] != new[what]]:
+        text = f"its {differing[0]} has changed, and with it the plan; start a new {changed.replay.kind} instead"
+        raise Refusal("plan_changed", text, 409)
+
+
+def _planned_by(bundle: Bundle, *, plain: bool) -> dict[str, object]:
+    job = bundle.job
+    return {
+        "schedule": job.schedule,
+        "window": bundle.preset or job.task.window,
+        "needs_ticks": needed_ticks(job, bundle.preset).latest,
+        "depends_on_past": job.behavior.depends_on_past,
+        "list of dependencies": [(one.job, one.http, one.command) for one in bundle.dependencies] if plain else None,
+    }
