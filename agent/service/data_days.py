@@ -72,6 +72,19 @@ class JobWindows:
         """Return whether one of the ticks from one to another has data of some days. False if that is unknown."""
         return key in self.known and _has_data(self.known[key], first_ms, last_ms, days)
 
+    def span(self, keys: Collection[str], first_ms: int, last_ms: int) -> DaySpan | None:
+        """Return the days that select exactly the ticks of some jobs from one time to another, or None."""
+        found = [self.of_period(key, first_ms, last_ms) for key in keys]
+        if not found or None in found:
+            return None
+        days = DaySpan(min(data.first for data in found if data), max(data.last for data in found if data))
+        for key in keys:
+            timeline = self.known[key].timeline
+            neighbours = filter(None, (timeline.latest_ms(first_ms - 1), timeline.next_ms(last_ms)))
+            if any(self.has(key, tick_ms, tick_ms, days) for tick_ms in neighbours):
+                return None
+        return days
+
     def ticks(self, key: str, days: DaySpan, until_ms: int) -> Bounds | None:
         """Return the first and the last tick up to a time with data of some days. Raises Refusal("invalid")."""
         with self._selecting(key) as windows:

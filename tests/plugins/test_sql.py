@@ -267,7 +267,9 @@ def test_an_attached_file_that_is_locked_is_waited_for(warehouse: Warehouse) -> 
     with warehouse.start(f"{attach}{ENDLESS}") as holder:
         try:
             await_line(holder, "query.sql:1")
-            waiting = warehouse.start(f"{attach}create table mart.t as select 1 as a", URL="duckdb:///:memory:")
+            waiting = warehouse.start(
+                f"select 1;\n-- a comment\n{attach}create table mart.t as select 1 as a", URL="duckdb:///:memory:"
+            )
             await_line(waiting, "waiting for")
         finally:
             holder.terminate()

@@ -246,7 +246,9 @@ def _key(endpoint: str, problem: str, root: Ticks) -> str:
 def _facts(view: ProblemGroupView, key: str) -> ProblemFacts:
     since_ms, command = milliseconds(view.since), view.command
     if view.root_jobs <= JOBS_MAX:  # a message is read later, when the problem may have another id
-        by_name = shlex.join((*_names(view.roots), "--since", timestamp(since_ms)))
+        days = [root.data.first for root in view.roots if root.data]
+        since = ("--from", str(min(days))) if len(days) == len(view.roots) else ("--since", timestamp(since_ms))
+        by_name = shlex.join((*_names(view.roots), *since))
         command = command.replace(f"--problem {view.id}", by_name)
     return ProblemFacts(
         key=key,

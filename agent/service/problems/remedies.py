@@ -90,7 +90,7 @@ def remedy_of(
     roots, below = ([each for each in some if only is None or each in only] for some in (group.roots, below))
     graph, finder, remedy = survey.graph, survey.census.finder, Remedy()
     if group.closed:
-        return (yield from _for_closed_roots(graph, [graph.nodes[number] for number in roots], below))
+        return (yield from _for_closed_roots(graph, [graph.nodes[number] for number in roots], below, windows))
     if graph.is_foreign(graph.nodes[roots[0]].ticks.key):
         return remedy
     named, stopped, options = list[Ticks](), dict[str, None](), set[str]()
@@ -118,7 +118,7 @@ def remedy_of(
             starts = {number: starts[number] for number in roots}
         whole = len(roots) == len(group.roots)
         begin = selection(finder.table, group.id, scope, list(starts.values()), windows, whole=whole)
-        _complete(remedy, begin, finder, named, list(stopped))
+        _complete(remedy, begin, finder, named, list(stopped), windows)
         remedy.advice += [_NO_FILES] if lacks_files and "stale" not in options else []
         remedy.advice += [_PARTLY] if any(ticks.state is TickState.INPUT_SKIPPED for ticks in starts.values()) else []
         yield from _add_resume(remedy, finder.table, named)
@@ -164,7 +164,9 @@ def _lacks_files(finder: OpenTickFinder, node: Node) -> bool:
     return ending is not None and is_unusable(finder.table, ending.workspace, ending.ended_ms, finder.now_ms)
 
 
-def _complete(remedy: Remedy, begin: str, finder: OpenTickFinder, named: list[Ticks], stopped: list[str]) -> None:
+def _complete(
+    remedy: Remedy, begin: str, finder: OpenTickFinder, named: list[Ticks], stopped: list[str], windows: JobWindows
+) -> None:
     options = [f"--{option}" for option in remedy.options]
     remedy.advice += map(_RISKS.__getitem__, remedy.options)
     if any(ticks.state is TickState.LOST for ticks in named):
@@ -179,7 +181,7 @@ def _complete(remedy: Remedy, begin: str, finder: OpenTickFinder, named: list[Ti
         times = ((ticks.key, at_ms) for ticks in named for at_ms in finder.timelines.newest(ticks, NAMED_MAX)[::-1])
         options += starmap(_tick_option, times)
         risk, first = "--tick runs work that may have been done or stopped on purpose", named[0]
-        instead = f"use `{_import(first.key, first.first_ms)}`" if first.state in _NO_RUN else "mark it"
+        instead = f"use `{_import(first.key, first.first_ms, windows)}`" if first.state in _NO_RUN else "mark it"
         remedy.advice.append(f"{risk}; if its data is there, {instead} instead")
     if stopped:
         project, job = job_of(stopped[0])
@@ -232,14 +234,16 @@ def _stopped_jobs(finder: OpenTickFinder, ticks: Ticks) -> list[str]:
     ]
 
 
-def _for_closed_roots(graph: WaitGraph, roots: Sequence[Node], below: Sequence[int]) -> Steps[Remedy]:
+def _for_closed_roots(
+    graph: WaitGraph, roots: Sequence[Node], below: Sequence[int], windows: JobWindows
+) -> Steps[Remedy]:
     """Return what lets runs go on that wait for closed ticks. The owner of foreign ones sees no problem of its own."""
     if graph.is_foreign(roots[0].ticks.key):
         remedy = Remedy(advice=_choice_of_needs(graph.finder, roots))
     elif dismissed := (yield from _dismissed(graph.finder, roots)):
-        remedy = _for_dismissed(graph.finder, dismissed)
+        remedy = _for_dismissed(graph.finder, dismissed, windows)
     else:
-        remedy = _for_closed(graph.finder, roots)
+        remedy = _for_closed(graph.finder, roots, windows)
     yield from _warn_of_old_runs(remedy, graph, roots, below)
     return remedy
 
@@ -256,12 +260,12 @@ def _dismissed(finder: OpenTickFinder, roots: Sequence[Node]) -> Steps[list[Node
     return found
 
 
-def _for_dismissed(finder: OpenTickFinder, nodes: Sequence[Node]) -> Remedy:
+def _for_dismissed(finder: OpenTickFinder, nodes: Sequence[Node], windows: JobWindows) -> Remedy:
     """Return what lets runs go on that wait for dismissed ticks."""
     what, count = "the tick was dismissed; to go on without its data", sum(node.ticks.count for node in nodes)
     if count > 1:
         what = f"{count} ticks were dismissed; to go on without the data of the last"
-    remedy = Remedy("prime repair", advice=[f"{what}: `{_give_up(max(nodes, key=_age))}`"])
+    remedy = Remedy("prime repair", advice=[f"{what}: `{_give_up(max(nodes, key=_age), windows)}`"])
     _add_dismissed(remedy, finder, nodes)
     return remedy
 
@@ -286,23 +290,24 @@ def _age(node: Node) -> tuple[int, str]:
     return node.ticks.first_ms, node.ticks.key
 
 
-def _give_up(node: Node) -> str:
+def _give_up(node: Node, windows: JobWindows) -> str:
     """Return the command that lets runs go on without the data of a node's last tick."""
     if node.run_id:
         return f"prime run mark {node.run_id} success --reason 'its data is not needed'"
-    return _import(node.ticks.key, node.ticks.last_ms)
+    return _import(node.ticks.key, node.ticks.last_ms, windows)
 
 
-def _import(key: str, tick_ms: int) -> str:
+def _import(key: str, tick_ms: int, windows: JobWindows) -> str:
     """Return the command that gives a success to a tick without a run."""
-    project, job = job_of(key)
-    return f"prime run import {job} --project {project} --at {timestamp(tick_ms)} --state success"
+    (project, job), days = job_of(key), windows.span([key], tick_ms, tick_ms)
+    when = f"--day {days.first}" if days else f"--at {timestamp(tick_ms)}"
+    return f"prime run import {job} --project {project} {when} --state success"
 
 
-def _for_closed(finder: OpenTickFinder, nodes: Sequence[Node]) -> Remedy:
+def _for_closed(finder: OpenTickFinder, nodes: Sequence[Node], windows: JobWindows) -> Remedy:
     """Return what lets runs go on that wait for other closed ticks."""
     node = nodes[-1]
-    ticks, (project, job), give_up = node.ticks, job_of(node.ticks.key), _give_up(node)
+    ticks, (project, job), give_up = node.ticks, job_of(node.ticks.key), _give_up(node, windows)
     if job not in finder.table.rows.jobs.get(project, ()):
         return Remedy(advice=[f"{job} is not applied: apply it again, or cancel the runs that wait for it"])
     if finder.is_superseded(ticks.key, ticks.last_ms):

@@ -57,12 +57,14 @@ def selection(
         return " ".join((_of_group(group_id, ALL_JOBS), *asked))
     if len(keys) > JOBS_MAX:
         return " ".join((_of_group(group_id, _around(table, keys)), *asked))
-    return shlex.join((*sorted(keys), *(asked or _period(starts))))
+    return shlex.join((*sorted(keys), *(asked or _period(starts, windows))))
 
 
-def _period(starts: Sequence[Ticks]) -> Sequence[str]:
+def _period(starts: Sequence[Ticks], windows: JobWindows) -> Sequence[str]:
+    """Return the options for the time of some ticks: their days, unless these have other ticks too."""
     first_ms, last_ms = min(ticks.first_ms for ticks in starts), max(ticks.last_ms for ticks in starts)
-    return "--since", timestamp(first_ms), "--until", timestamp(last_ms)
+    days = windows.span({ticks.key for ticks in starts}, first_ms, last_ms)
+    return _options(days) if days else ("--since", timestamp(first_ms), "--until", timestamp(last_ms))
 
 
 def _options(days: DaySpan) -> Sequence[str]:

@@ -433,7 +433,7 @@ async def advice_for(house: Warehouse, state: TickState, days: int) -> str:
         (TickState.LOST, 5, "may still run", "replay create"),
         (TickState.CANCELLED, 1, "mark it", "may still run"),
         (TickState.CANCELLED_AFTER_TASK, 5, "only if you name them", "replay create"),
-        (TickState.RESTORED, 1, f"prime run import load --project p --at {day(1)} --state success", "mark it"),
+        (TickState.RESTORED, 1, "prime run import load --project p --day 2024-01-01 --state success", "mark it"),
         (TickState.RESTORED, 5, f"prime replay create --project p load {day(1)} {day(5)}", "may still run"),
     ],
 )

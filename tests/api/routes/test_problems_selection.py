@@ -197,5 +197,5 @@ async def test_the_command_for_stale_ticks_has_those_of_the_filter_and_those_abo
         ]
         assert (root["command"], root["narrowed"]) == (f"prime repair --problem {root['id']} --stale", False)
         assert chart["command"] == f"prime repair --problem {root['id']} --project q --stale"
-        assert day(1) in report["command"]
+        assert "--from 2024-01-01 --to 2024-01-01" in report["command"]
         assert await typed(house, report["command"]) == {"facts", "report"}

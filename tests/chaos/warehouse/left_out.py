@@ -23,6 +23,8 @@ KEYS: Final = {  # a key that ends with a dot stands for all keys below it
         for key in ("retry", "success", "failure", "disable_anomaly_detection")
     },
     "params.NAME.pattern": "it only decides which values a request may send, and with which role",
+    "params.NAME.required": "as params.NAME.pattern",
+    "requires_prime": "it only decides whether an agent accepts the job",
     "params.NAME.choices": "as params.NAME.pattern",
     "task.version": _PLUGINS,
     "hooks[].version": _PLUGINS,

@@ -210,18 +210,24 @@ class PostgreSQL(Database):
 class DuckDB(Database):
     """DuckDB. Only one process at a time can open a file for writing."""
 
+    _ATTACH_FILE: Final = re.compile(  # another kind of database can need a secret that the transaction has created
+        r"ATTACH\s[\w\s]*'(?!\w+:|:)((?:[^']|'')+)'(?!.*\b(?:TYPE|SECRET)\b(?!\s+'?duckdb))", re.IGNORECASE | re.DOTALL
+    )
+    _can_wait = False
+
     def connect(self) -> None:
         import duckdb
 
         path = self._url.path()
         options = self._url.options | self._url.arguments
         self._connection = when_unlocked(lambda: duckdb.connect(path, config=options), path, self._stop)
+        release = tuple(map(int, re.findall(r"\d+", duckdb.__version__)[:2]))
+        self._can_wait = release >= (1, 4) or not self._transaction  # before, a transaction saw only its own ATTACH
 
     def execute(self, statement: Statement) -> Count | None:
-        if statement.verb == "ATTACH":
-            named = re.search(r"'((?:[^']|'')*)'", statement.text)
-            path = masked(named[1], self._url.secrets()) if named else "the attached database"
-            when_unlocked(lambda: self._connection.execute(statement.text), path, self._stop)
+        if self._can_wait and (file := self._ATTACH_FILE.match(statement.text)):
+            with closing(self._connection.cursor()) as beside:  # an error would abort the script's transaction
+                when_unlocked(lambda: beside.execute(statement.text), masked(file[1], self._url.secrets()), self._stop)
             return None
         cursor = self._connection.execute(statement.text)
         columns = [column[0] for column in cursor.description or ()]
