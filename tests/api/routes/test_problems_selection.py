@@ -15,7 +15,7 @@ from agent.cli.commands import repair
 from agent.service.problems import scopes
 from tests.api.harness import in_loop
 from tests.api.incidents import problems
-from tests.api.repairing import PLANS, REPAIRS, REPLAYS, Warehouse, day, job, warehouse
+from tests.api.repairing import PLANS, REPAIRS, REPLAYS, Warehouse, job, warehouse
 
 DISMISS = "/api/v1/problems/dismiss"
 
