@@ -126,6 +126,8 @@ class Client:
             raise RunFailed(f"the run {run_id} of {run['job']} is {run['state']}; see `prime run show {run_id}`", run)
         if (task := _last_task(run)) is None:
             return _values.decode({})
+        if task["state"] != "success":  # a skipped last step
+            return None
         query = f"consistent=true&instance={quote(task['name'], safe='')}{'&brief=true' if exact else ''}"
         found = {one["instance"]: one for one in self.request(f"{path}/outputs?{query}")["outputs"]}
         items = [one for one in run["instances"] if one["item_of"] == task["name"] and not one["dropped"]]

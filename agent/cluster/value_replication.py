@@ -20,10 +20,10 @@ from agent.cluster.blob_replication import PIECE_BYTES as PART_BYTES
 from agent.cluster.blob_replication import PIECES_AT_ONCE as PARTS_AT_ONCE
 from agent.cluster.blob_replication import SPREAD_S, is_majority
 from agent.cluster.rpc import Calls, Request, Response, Sender
-from agent.errors import PrimeError, Refusal
+from agent.errors import Refusal
 from agent.jobspec.timing import duration
 from agent.replication.replica import Replica
-from agent.store.errors import BlobMissing
+from agent.store.errors import BlobMissing, ValueGone
 from agent.store.value_eviction import Needs, evicted
 from agent.store.values import ValueStore
 from agent.util.notify import Notify
@@ -42,11 +42,7 @@ CATCH_UP_S: Final = 60.0  # between two searches for missing values
 RESERVE_BYTES: Final = (64 * MIB, 1024 * MIB)  # the bounds of the free space that values leave: a 20th of the disk
 LISTED_MAX: Final = 100
 CAUSES_MAX: Final = 10_000  # deleted values whose cause is remembered
-UNKNOWN_CAUSE: Final = "no agent has it: it was deleted to make room (values-max), or the cluster was restored"
-
-
-class ValueGone(PrimeError):
-    """A value is not kept, or no longer. The message is the cause."""
+UNKNOWN_CAUSE: Final = "the agents have deleted it by values-keep or values-max, or were restored from a snapshot"
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@
     │   ├── BlobTooLarge      the caller's error: more bytes than a blob may have
     │   ├── BlobMissing       no blob of that name here: swept, or lost
     │   └── BlobDamaged       the file exists, but its bytes do not match its name (P9)
+    ├── ValueGone             the value of a function is not kept, or no longer; the message is the cause
     ├── JournalError
     │   ├── JournalDamaged    the worker's journal cannot be trusted; work must not start (P9)
     │   ├── JournalFull       no space: nothing was journaled; the same call may succeed later
@@ -46,6 +47,10 @@ class BlobMissing(BlobError):
 
 class BlobDamaged(BlobError):
     """A blob's bytes do not match its name."""
+
+
+class ValueGone(StoreError):
+    """The value of a function is not kept, or no longer. The message is the cause."""
 
 
 class JournalError(StoreError):

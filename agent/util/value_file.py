@@ -110,6 +110,11 @@ def gone_blob(cause: str, header: Header | None = None) -> bytes:
     return blob_of(Header(about=header.about if header else About(), gone=cause))
 
 
+def gone_value(cause: str, run_id: str) -> bytes:
+    """Return the file that a reader gets for a gone value of a run."""
+    return gone_blob(f"it is gone from the run {run_id}: {cause}; `prime repair --stale` runs its producer again")
+
+
 def size_of(header: Header, blob: bytes) -> int:
     """Return the size of a value's file; 0 if none was kept."""
     return 0 if header.gone else header.held.size if header.held else header.size or len(blob)

@@ -17,7 +17,6 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from agent.cluster.value_replication import ValueGone
 from agent.executor_registry import fetch
 from agent.jobspec.errors import PluginError, SpecError
 from agent.leases.interface import FOREVER, LeaseGuard
@@ -25,7 +24,7 @@ from agent.rendering.task_outputs import outputs_of_run
 from agent.replication.replica import Replica
 from agent.runtable.rows.model import Reason, Run, policy_of
 from agent.security.keyring import SecretError
-from agent.store.errors import BlobDamaged, BlobMissing, StoreError, is_full
+from agent.store.errors import BlobDamaged, BlobMissing, StoreError, ValueGone, is_full
 from agent.store.journal import JournalEntry
 from agent.store.logs import LogStore
 from agent.util.clock import loop_time

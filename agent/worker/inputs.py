@@ -22,10 +22,7 @@ from agent.jobspec.bundle import Bundle, timing_bundle
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.file_archive import INPUTS_FILE
 from agent.jobspec.given import INPUT, GivenResult
-from agent.jobspec.instances import task_called
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.jobspec import JobSpec
-from agent.jobspec.python_calls import VALUES
 from agent.jobspec.task_outputs import RETURN_KEY, decode_outputs, explained_outputs, is_own_outputs
 from agent.jobspec.timeline import Timeline
 from agent.leader.schedules.timelines import timeline_of
@@ -41,21 +38,13 @@ from agent.store.blobs import BlobStore
 from agent.store.errors import BlobDamaged, BlobMissing, HistoryError
 from agent.store.run_records import run_of
 from agent.util.timestamps import timestamp
-from agent.util.value_file import VALUES_FOLDER, Header, body_of, header_of, items_in, size_of, span_of
+from agent.util.value_file import Header, body_of, header_of, items_in, size_of, span_of
 from agent.worker.reporter import Network
+from agent.worker.wanted import RUN_FILE, NoInput, Wanted, jobs_read, wanted_by
 
 BYTES_MAX: Final = 4 * 1024 * 1024  # P12
 VALUES_BYTES_MAX: Final = 2 * 1024**3  # of the files of an attempt's values
-RUN_FILE: Final = f"{VALUES_FOLDER}/run.json"
 _Result = dict[str, Any]
-
-
-class Wanted(msgspec.Struct, frozen=True):
-    """The config `PRIME_VALUES`: the jobs and steps whose values a function reads, and the step with its item."""
-
-    jobs: tuple[str, ...] = ()
-    steps: tuple[str, ...] = ()
-    item: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,39 +66,12 @@ class InputFiles:
     sources: Sequence[Source]
 
 
-class NoInput(ValueError):
-    """An input has no value. The message says why, and what to do."""
-
-
 class _Marked(NoInput):
     """An operator has set the result, so there are no outputs."""
 
 
 class HistoryBehind(PrimeError):
     """This agent cannot read an upstream run yet."""
-
-
-def has_inputs(job: JobSpec) -> bool:
-    """Return whether an instance of a job can have inputs."""
-    return bool(job.inputs) or any(VALUES in step.config for step in job.steps or ())
-
-
-def wanted_by(job: JobSpec, name: str) -> Wanted | None:
-    """Return the values that an instance reads; None if it is no function. Raises NoInput."""
-    task = task_called(job, name)
-    try:
-        return msgspec.json.decode(task.config[VALUES], type=Wanted) if task and VALUES in task.config else None
-    except msgspec.DecodeError as error:
-        raise NoInput(f"the config {VALUES} is invalid: {error}; apply the job again") from error
-
-
-def jobs_read(job: JobSpec, wanted: Wanted | None) -> list[str]:
-    """Return the `inputs` of a job that an instance gets. A function does without those that only others read."""
-    if wanted is None:
-        return [*(job.inputs or ())]
-    of_steps = (wanted_by(job, step.instance) for step in job.steps or ())
-    of_others = {name for other in of_steps if other is not None for name in other.jobs} - {*wanted.jobs}
-    return [name for name in job.inputs or () if name not in of_others]
 
 
 async def tick_run_id(replica: Replica, project: str, job: str, tick_ms: int) -> str | None:
@@ -263,10 +225,10 @@ class Inputs:
             return entry | await self._of_task(run, steps[0], what)
         last = {step.plan.name for step in steps} - {name for step in steps for name in step.plan.after}
         if self._exact and len(last) == 1 and await self._is_function(run, *last):  # its steps may have gigabytes
-            return {**await self._of_step(run, next(one for one in steps if one.plan.name in last), what), **entry}
+            return entry | await self._of_step(run, next(one for one in steps if one.plan.name in last), what)
         results = {step.plan.name: await self._of_step(run, step, what) for step in steps}
         value = results[last.pop()] if len(last) == 1 else {"outputs": {}}
-        return {**value, **entry, "steps": results}
+        return {**value, **entry, **(value if self._exact else {}), "steps": results}  # a skipped step gives None
 
     async def _is_function(self, run: Run, name: str) -> bool:
         bundle = await asyncio.to_thread(bundles.decode, await self._blob("bundle", run.bundle))

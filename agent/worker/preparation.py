@@ -41,10 +41,11 @@ from agent.store.logs import LogStore
 from agent.util.timestamps import moment
 from agent.worker.attempt import LocalAttempt
 from agent.worker.attempt_folder import AttemptFolder
-from agent.worker.inputs import InputFiles, Inputs, NoInput, has_inputs, wanted_by
+from agent.worker.inputs import InputFiles, Inputs
 from agent.worker.masked_secrets import note_of, values_in
 from agent.worker.output_collector import CollectedOutputs, Fetched, collect
 from agent.worker.reporter import Network
+from agent.worker.wanted import NoInput, has_inputs, wanted_by
 from agent.worker.warm_starts import warm_start
 from executors.base import AttemptSpec, Confinement, PodOptions, Resources
 from executors.container_paths import WORKSPACE_DIRECTORY

@@ -12,12 +12,12 @@ from typing import Final, Protocol
 
 import msgspec
 
-from agent.cluster.value_replication import ValueGone, Values
+from agent.cluster.value_replication import Values
 from agent.errors import Refusal
 from agent.replication.replica import Replica
 from agent.runtable import commands as c
 from agent.store.blobs import BlobStore, name_of
-from agent.store.errors import BlobError, is_full
+from agent.store.errors import BlobError, ValueGone, is_full
 from agent.util.clock import loop_time
 from agent.util.value_file import gone_blob, header_of
 from agent.worker.attempt import LocalAttempt

@@ -7,14 +7,13 @@ import json
 import secrets as randomness
 from collections.abc import AsyncIterator, Callable, Collection
 from dataclasses import dataclass
-from typing import IO, Final
+from typing import IO, TYPE_CHECKING, Final
 
 import msgspec
 from msgspec.structs import replace
 
-from agent.cluster.value_replication import ValueGone, Values
 from agent.jobspec.task_outputs import SHORT_SECRET, OutputsRefused, contains_secret, shown_value, sought_secrets
-from agent.runtable.rows.model import Run
+from agent.store.errors import ValueGone
 from agent.util.value_file import (
     BYTES_MAX,
     HEADER_BYTES_MAX,
@@ -26,6 +25,10 @@ from agent.util.value_file import (
     body_of,
     header_of,
 )
+
+if TYPE_CHECKING:  # `prime job exec` imports this module on systems on which no agent runs
+    from agent.cluster.value_replication import Values
+    from agent.runtable.rows.model import Run
 
 HEAD_BYTES: Final = HEADER_BYTES_MAX + BYTES_MAX  # has the header, and the tree if that is small
 SECRET: Final = "it contains a secret; let its reader take the secret itself"  # noqa: S105  a message

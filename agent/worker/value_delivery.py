@@ -7,16 +7,15 @@ import errno
 import os
 import shutil
 from collections.abc import AsyncIterable, Sequence
-from typing import IO, Final
+from typing import IO
 
-from agent.cluster.value_replication import RESERVE_BYTES, ValueGone, Values
+from agent.cluster.value_replication import RESERVE_BYTES, Values
 from agent.store.blobs import BlobStore
-from agent.util.value_file import BYTES_MAX, gone_blob
+from agent.store.errors import ValueGone
+from agent.util.value_file import BYTES_MAX, gone_value
 from agent.worker.attempt_folder import AttemptFolder
 from agent.worker.inputs import Source
 from agent.worker.output_collector import VALUE
-
-CURE: Final = "`prime repair --stale` runs its producer again"
 
 
 async def deliver(sources: Sequence[Source], folder: AttemptFolder, blobs: BlobStore, values: Values) -> None:
@@ -34,11 +33,6 @@ async def deliver(sources: Sequence[Source], folder: AttemptFolder, blobs: BlobS
                 file.seek(0)
                 file.truncate()
                 file.write(gone_value(str(error), source.run))
-
-
-def gone_value(cause: str, run_id: str) -> bytes:
-    """Return the file that a reader gets for a gone value."""
-    return gone_blob(f"it is gone from the run {run_id}: {cause}; {CURE}")
 
 
 async def receive_value(pieces: AsyncIterable[bytes], size: int, folder: AttemptFolder, values: Values) -> None:

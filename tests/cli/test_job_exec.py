@@ -56,9 +56,16 @@ def test_a_task_has_its_window_params_and_files_and_its_code_is_the_result(proje
     """
     project.job(script, files=["./data.txt"], params={"n": {"type": "integer"}}, behavior={"workspace": True})
     done = project.exec("--at", "2026-01-05", "--param", "n=4", PRIME_TOKEN="mine", ARGS="mine")
-    assert (done.code, done.out) == (7, '2026-01-04 4 sales data []\noutputs: {"rows": 3}\n')
-    assert "real data" in done.err
+    assert (done.code, done.out) == (7, '2026-01-04 4 dev data []\noutputs: {"rows": 3}\n')
+    assert ("real data" in done.err, "environment dev" in done.err) == (True, True)
     assert not Path(done.err.splitlines()[-1]).parent.exists()
+
+
+def test_a_day_chooses_the_tick_with_its_data(project: Project) -> None:
+    project.job("echo $START_DATE {{ .proj.who }}", schedule={"start_date": "2026-01-01", "interval": "0 2 * * *"})
+    done = project.exec("--day", "2026-01-04", "--environment", "")
+    assert (done.code, done.out, "for 2026-01-04 (" in done.err) == (0, "2026-01-04 sales\n", True)
+    assert project.exec("--day", "2026-01-04", "--from-run", "abcd").code == 2
 
 
 def test_secrets_come_from_the_environment_and_a_missing_one_is_named(project: Project) -> None:

@@ -8,11 +8,11 @@ from types import SimpleNamespace as Row
 import msgspec
 import pytest
 
-from agent.cluster.value_replication import MIB, UNKNOWN_CAUSE, ValueGone, ValueLimits, Values
+from agent.cluster.value_replication import MIB, UNKNOWN_CAUSE, ValueLimits, Values
 from agent.errors import Refusal
 from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan
 from agent.runtable.rows.model import Kept
-from agent.store.errors import BlobMissing
+from agent.store.errors import BlobMissing, ValueGone
 from agent.store.value_eviction import Needs, evicted
 from agent.store.values import ValueStore
 from agent.util.value_file import PIECE_BYTES, Header, Held, blob_of

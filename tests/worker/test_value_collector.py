@@ -10,8 +10,8 @@ import msgspec
 import pytest
 
 import prime
-from agent.cluster.value_replication import ValueGone
 from agent.jobspec.task_outputs import explained_outputs
+from agent.store.errors import ValueGone
 from agent.util.value_file import PIECE_BYTES, Held, header_of
 from agent.worker.output_collector import collect
 from prime import _values

@@ -13,17 +13,29 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from agent.cli.commands.days import day_option, local_data, local_time
+from agent.cli.commands.exec_inputs import SourceRun, as_file
 from agent.cli.commands.local_job import checked, instance_of, local_run
+from agent.cli.commands.named_run import stripped
 from agent.cli.commands.submission import config_option, data_options, interval_of, param_option
-from agent.cli.common import RUN_FAILED, USAGE, environment_of, fail, listed, python_option, read_moment
+from agent.cli.common import (
+    RUN_FAILED,
+    USAGE,
+    agent_options,
+    client_errors,
+    environment_of,
+    fail,
+    listed,
+    python_option,
+)
 from agent.cli.completion import folder_jobs
 from agent.cli.lazy import Command
-from agent.cli.project.environment import environment_option
+from agent.cli.project.environment import environment_option, take_dev_environment
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
 
 if TYPE_CHECKING:
-    from datetime import datetime
+    from datetime import date, datetime
 
     from agent.jobspec.bundle import Bundle
     from agent.jobspec.errors import Problem
@@ -33,13 +45,22 @@ if TYPE_CHECKING:
     from agent.project.folder import Folder, FolderJob
 
 TICK_KEYS: Final = ("results", "note")  # that only some ticks in `.inputs.json` have
-NOT_GIVEN: Final = "`job exec` runs one instance; give the outputs of earlier ones with --outputs FILE"
+NOT_GIVEN: Final = (
+    "`job exec` runs one instance; give the outputs of earlier ones with --outputs FILE or --from-run RUN"
+)
 
 
 @click.command("exec", cls=Command)
 @click.argument("name", shell_complete=folder_jobs)
 @click.argument("command", nargs=-1, metavar="[-- COMMAND]")
 @click.option("--at", help="Scheduled time (RFC 3339). Default: now.", metavar="TIME")
+@day_option
+@click.option(
+    "--from-run",
+    callback=stripped,
+    help="Take the time, the window, the params and the input values of this run from the cluster, but no secrets.",
+    metavar="RUN",
+)
 @click.option("--instance", help="Name of a step, a hook, or a command that the job waits for. Default: the task.")
 @click.option("--item", help="The value of the task's for_each to run.", metavar="VALUE")
 @click.option(
@@ -52,11 +73,16 @@ NOT_GIVEN: Final = "`job exec` runs one instance; give the outputs of earlier on
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     help='Outputs of upstream jobs, as JSON: {"JOB": {"KEY": VALUE}}, or the content of an .inputs.json.',
 )
-@click.option("--debug", is_flag=True, help="Stop in pdb at the first line of the Python function, or of a DAG's task.")
+@click.option(
+    "--debug",
+    is_flag=True,
+    help="Stop in pdb at the first line of a DAG's task or a Python function, and at a function's uncaught exception.",
+)
 @data_options
 @config_option
 @param_option
 @environment_option
+@agent_options
 @click.option("--yes", is_flag=True, help="Do not ask before using the values of an environment with a host.")
 @python_option
 def exec_(
@@ -64,6 +90,8 @@ def exec_(
     command: tuple[str, ...],
     *,
     at: str | None,
+    day: date | None,
+    from_run: str | None,
     instance: str | None,
     item: str | None,
     outputs: Path | None,
@@ -76,10 +104,10 @@ def exec_(
     param: tuple[str, ...],
     yes: bool,
 ) -> None:
-    """Run a job's task here in the foreground, so that a debugger works. It writes real data. Needs no agent.
+    """Run a job's task here in the foreground, so that a debugger works. It writes real data.
 
     The task has its window, config, files and packages. Nothing is recorded, and no alert is sent. COMMAND, such as a
-    shell, runs in the task's place. The exit code is that of the task.
+    shell, runs in the task's place. The exit code is that of the task. Only --from-run needs an agent.
     """
     from agent.cli.project.foreground import Execution, execute
     from agent.jobspec.bundle import spec_of
@@ -88,19 +116,34 @@ def exec_(
     from agent.project.airflow.jobs import EARLIER_FILE
     from agent.project.checks.offline_checks import packed_files
 
-    moment = read_moment(at or "0s", "--at").replace(microsecond=0)
-    folder, job, bundle = local_run(name, interval_of(since, until), asset, config, param)
+    if from_run and (at or day or outputs or inputs):
+        fail("--from-run gives the time and the inputs; use it without --at, --day, --inputs and --outputs", USAGE)
+    source = None if from_run is None else SourceRun.find(from_run, name)
+    take_dev_environment()
+    interval = interval_of(since, until)
+    if source is not None:
+        interval, param = interval or source.interval, (*source.params(but=param), *param)
+    folder, job, bundle = local_run(name, interval, asset, config, param)
+    moment = source.at if source is not None else local_time(bundle, at, day).replace(microsecond=0)
     instance, environment = instance_of(folder, bundle, instance), environment_of(folder)
     is_dag = DAG_ROLE in spec_of(bundle.job, instance).config
     earlier = _earlier_outputs(folder, bundle, outputs)
-    label, value = _item(folder, job, bundle, instance, item, moment, earlier if outputs and not is_dag else None)
+    if source is None:
+        label, value = _item(folder, job, bundle, instance, item, moment, earlier if outputs and not is_dag else None)
+    else:
+        earlier |= source.outputs(bundle, instance)
+        label, value = source.item(bundle, instance, item)
     compiled = checked(folder, lambda: _render(folder, job, bundle, instance, moment, environment, earlier, value))
-    compiled = _with_steps(bundle, _with_inputs(bundle, compiled, inputs, moment), earlier)
-    if is_dag and outputs:  # its task has no agent from which it could read them
-        compiled = replace(compiled, files={**compiled.files, EARLIER_FILE: outputs.read_bytes()})
+    if source is None:
+        compiled = _with_steps(bundle, _with_inputs(bundle, compiled, inputs, moment), earlier)
+    files, sent = source.inputs(bundle, instance, label) if source is not None else ({}, [])
+    if is_dag and (outputs or source):  # its task has no agent from which it could read them
+        files[EARLIER_FILE] = outputs.read_bytes() if outputs else as_file(earlier)
+    compiled = replace(compiled, files={**compiled.files, **files})
     compiled = _with_debugger(bundle, compiled) if debug else compiled
     archives = {entry: one.data for entry, one in checked(folder, lambda: packed_files(folder, job)).items()}
     window = f"{rfc3339(compiled.window.start)} to {rfc3339(compiled.window.end)}"
+    window = f"{data['label']} ({window})" if (data := local_data(bundle, moment)) else window
     values = f"the environment {environment.name}" if environment else "optimus.yaml"
     formatting.note(plain(f"{name}/{label} runs here for {window}, with the values of {values}; it writes real data"))
     in_container = _in_container(bundle, instance, environment)
@@ -114,9 +157,11 @@ def exec_(
         scheduled_at=moment,
         archives=archives,
         in_container=in_container,
+        values=sent,
         command=command,
     )
-    code, written = checked(folder, lambda: execute(execution))
+    with client_errors():
+        code, written = checked(folder, lambda: execute(execution))
     if written.note:
         formatting.note(plain(f"note: {written.note}"))
     if written.data is not None:
@@ -193,7 +238,7 @@ def _with_inputs(bundle: Bundle, compiled: Compiled, file: Path | None, at: date
     from agent.jobspec.file_archive import INPUTS_FILE
     from agent.jobspec.instances import tasks_of
     from agent.util.timestamps import milliseconds, timestamp
-    from agent.worker.inputs import jobs_read, wanted_by
+    from agent.worker.wanted import jobs_read, wanted_by
 
     known, wanted = bundle.job.inputs or (), jobs_read(bundle.job, wanted_by(bundle.job, compiled.instance))
     if file is None and not (wanted and compiled.instance in tasks_of(bundle.job)):
@@ -204,7 +249,11 @@ def _with_inputs(bundle: Bundle, compiled: Compiled, file: Path | None, at: date
     except (ValueError, RecursionError) as error:
         fail(f'--inputs {file}: expected JSON such as {{"JOB": {{"KEY": 1}}}}: {error}', USAGE)
     if not {*wanted} <= given.keys() <= {*known}:
-        expected = f"--inputs FILE with the outputs of {listed(known)}" if known else "no --inputs for this job"
+        expected = (
+            f"--from-run RUN, or --inputs FILE with the outputs of {listed(known)}"
+            if known
+            else "no --inputs for this job"
+        )
         fail(plain(f"expected {expected}, got {listed(list(given)) or 'none'}"), USAGE)
     usual = {"scheduled_at": timestamp(milliseconds(at)), "run": "", "state": "success", "outputs": {}}
     ticks = {name: [{"outputs": one}] if isinstance(one, dict) else one for name, one in given.items()}
@@ -218,7 +267,7 @@ def _with_steps(bundle: Bundle, compiled: Compiled, earlier: Mapping[str, TaskOu
     """Return a function with the values of the steps that it reads, from --outputs."""
     import msgspec
 
-    from agent.worker.inputs import RUN_FILE, wanted_by
+    from agent.worker.wanted import RUN_FILE, wanted_by
 
     wanted = wanted_by(bundle.job, compiled.instance)
     if wanted is None or not wanted.steps:
@@ -269,7 +318,10 @@ def _item(
     items = checked(folder, values)
     if items is None:
         if text is None:
-            fail("the values of for_each come from an earlier instance; give one with --item", USAGE)
+            fail(
+                "the values of for_each come from an earlier instance; give one with --item, or add --from-run RUN",
+                USAGE,
+            )
         return f"{instance}.0", json.dumps(_parsed(text))
     known = [json.loads(item) for item in items]
     wanted = known if text is None else [value for value in known if value in (text, _parsed(text))][:1]

@@ -1,0 +1,165 @@
+"""`prime job exec --from-run`: what an instance takes from a run in the cluster, with the caller's rights."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import TYPE_CHECKING
+
+from agent.cli.commands import local_job, named_run
+from agent.cli.commands.submission import params_of
+from agent.cli.common import REFUSED, USAGE, client_errors, fail, listed, make_client
+from agent.cli.terminal.streams import plain
+from agent.client_errors import Refused
+
+if TYPE_CHECKING:
+    from agent.cli import api
+    from agent.jobspec.bundle import Bundle
+    from agent.jobspec.template_lookups import TaskOutputs
+    from agent.jobspec.timing.window import Interval
+
+
+@dataclass(frozen=True, slots=True)
+class SourceRun:
+    """A run of the job. Its methods exit with an error where it lacks what they need."""
+
+    client: api.Client
+    detail: api.RunDetailAnswer
+
+    @classmethod
+    def find(cls, text: str, job: str) -> SourceRun:
+        """Return the run that an id, or the name of a job, stands for."""
+        with client_errors():
+            client = make_client()
+            detail = client.get(("runs", named_run.find(client, text)))
+        if (run := detail["run"])["job"] != job:
+            fail(plain(f"--from-run: expected a run of {job}, but {run['id']} is of the job {run['job']}"), USAGE)
+        return cls(client, detail)
+
+    @property
+    def id(self) -> str:
+        """Its whole id."""
+        return self.detail["run"]["id"]
+
+    @property
+    def at(self) -> datetime:
+        """Its scheduled time."""
+        return datetime.fromisoformat(self.detail["run"]["scheduled_at"])
+
+    @property
+    def interval(self) -> Interval | None:
+        """Its window, if that has a length."""
+        from agent.jobspec.timing.window import Interval
+
+        window = self.detail.get("window")
+        found = window and Interval(datetime.fromisoformat(window["start"]), datetime.fromisoformat(window["end"]))
+        return found if found and found.start < found.end else None
+
+    def params(self, *, but: tuple[str, ...]) -> list[str]:
+        """Return its params as texts of --param: those that the job still has, and that the user has not given."""
+        from agent.jobspec.files.params import as_given
+
+        declared, values, own = (
+            local_job.find(self.detail["run"]["job"])[2].params,
+            self.detail["params"],
+            params_of(but),
+        )
+        if values is None and declared.keys() - own.keys():
+            fail(f"the params of the run {self.id} are not available; give each with --param", REFUSED)
+        given = {name: as_given(declared[name], one) for name, one in (values or {}).items() if name in declared}
+        texts = {name: one if isinstance(one, str) else json.dumps(one) for name, one in given.items()}
+        return [f"{name}={text}" for name, text in texts.items() if name not in own]
+
+    def _items(self, instance: str) -> list[api.InstanceView]:
+        return [one for one in self.detail["run"]["instances"] if one["item_of"] == instance and not one["dropped"]]
+
+    def item(self, bundle: Bundle, instance: str, text: str | None) -> tuple[str, str | None]:
+        """Return the name of the item that --item chooses, and its value as JSON. Default: the only one that failed."""
+        from agent.jobspec.instances import has_items
+
+        if not has_items(bundle.job, instance):
+            if text is not None:
+                fail(f"--item is for a task with for_each, and {instance} has none", USAGE)
+            return instance, None
+        items = self._items(instance)
+        if text is None:
+            found = items if len(items) == 1 else [one for one in items if one["state"] == "failed"]
+        else:
+            found = [one for one in items if text in (one["name"], _label(one["item"]))]
+            found = found or [one for one in items if one["name"] == f"{instance}.{text}"]
+        if len(found) != 1:
+            shown = listed([f"{one['name']} ({_label(one['item'])})" for one in found or items]) or "it has none"
+            fail(plain(f"expected --item with the name or the value of an item of the run {self.id}: {shown}"), USAGE)
+        return found[0]["name"], json.dumps(found[0]["item"])
+
+    def outputs(self, bundle: Bundle, instance: str) -> dict[str, TaskOutputs]:
+        """Return the outputs of the instances before one, for its templates. A function gets their values instead."""
+        from agent.jobspec.bundle import before, plan, spec_of
+        from agent.jobspec.python_calls import VALUES
+        from agent.jobspec.template_lookups import TaskOutputs
+
+        config, known = (
+            spec_of(bundle.job, instance).config,
+            {one["name"]: one for one in self.detail["run"]["instances"]},
+        )
+        if VALUES in config and not any(".tasks" in text for text in config.values()):
+            return {}
+        found = {}
+        for name in before(plan(bundle), instance) & known.keys():
+            with client_errors():
+                views = self.client.get(("runs", self.id, "outputs"), instance=name)["outputs"]
+            kept = {one["instance"]: one["outputs"] for one in views}
+            results = tuple(
+                {"item": one["item"], "state": one["state"], "outputs": kept.get(one["name"], {}), "left": {}}
+                for one in self._items(name)
+            )
+            note = f"it is {known[name]['state']} in the run {self.id}"
+            found[name] = TaskOutputs(kept.get(name, {}), note, results if known[name]["for_each"] else None)
+        return found
+
+    def inputs(self, bundle: Bundle, instance: str, name: str) -> tuple[dict[str, bytes], list[Iterator[bytes]]]:
+        """Return the files with the inputs of an instance, and those of its values. name: that of its item."""
+        from agent.jobspec.instances import tasks_of
+        from agent.jobspec.python_calls import VALUES
+        from agent.worker.wanted import jobs_read, wanted_by
+
+        wanted, task = wanted_by(bundle.job, instance), tasks_of(bundle.job).get(instance)
+        steps = () if wanted is None else (*wanted.steps, *filter(None, [wanted.item]))
+        if not steps and not jobs_read(bundle.job, wanted):
+            return {}, []
+        states = {one["name"]: one["state"] for one in self.detail["run"]["instances"]}
+        if lacking := [step for step in steps if states.get(step) not in ("success", "skipped", "failed")]:
+            fail(plain(f"the run {self.id} has no values of {listed(lacking)}; choose a run that has"), REFUSED)
+        with client_errors():
+            values = task.config.get(VALUES) if task is not None else None
+            found = self.client.get(("runs", self.id, "inputs"), instance=name, values=values)
+        files = {path: text.encode() for path, text in found["files"].items()}
+        if lacking := [*{*jobs_read(bundle.job, wanted)} - json.loads(files.get(".inputs.json", b"{}")).keys()]:
+            fail(plain(f"the run {self.id} has not read {listed(lacking)}; apply the job, and run it first"), REFUSED)
+        return files, [self._value(one) for one in found["values"]]
+
+    def _value(self, source: api.SourceView) -> Iterator[bytes]:
+        from agent.util.value_file import gone_value
+
+        query: api.RunValueQuery = {"instance": source["instance"], "position": source["position"]}
+        try:
+            yield from self.client.text(("runs", source["run"], "value"), **query)
+        except Refused as refused:
+            if refused.code != "gone":
+                raise
+            yield gone_value(refused.detail, source["run"])
+
+
+def _label(item: object) -> str:
+    from agent.jobspec.python_calls import IDLE
+
+    item = item["label"] if isinstance(item, dict) and item.keys() == IDLE.keys() else item
+    return item if isinstance(item, str) else json.dumps(item)
+
+
+def as_file(outputs: Mapping[str, TaskOutputs]) -> bytes:
+    """Return the outputs of instances in the form of --outputs."""
+    known = {name: one for name, one in outputs.items() if one.values or one.results}
+    return json.dumps({name: one.results or one.values for name, one in known.items()}).encode()

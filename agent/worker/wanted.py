@@ -1,0 +1,49 @@
+"""Which outputs and values of earlier work an instance reads. `prime job exec` uses this on any system."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from agent.jobspec.instances import task_called
+from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.python_calls import VALUES
+from agent.util.value_file import VALUES_FOLDER
+
+RUN_FILE: Final = f"{VALUES_FOLDER}/run.json"
+
+
+class NoInput(ValueError):
+    """An input has no value. The message says why, and what to do."""
+
+
+class Wanted(msgspec.Struct, frozen=True):
+    """The config `PRIME_VALUES`: the jobs and steps whose values a function reads, and the step with its item."""
+
+    jobs: tuple[str, ...] = ()
+    steps: tuple[str, ...] = ()
+    item: str = ""
+
+
+def has_inputs(job: JobSpec) -> bool:
+    """Return whether an instance of a job can have inputs."""
+    return bool(job.inputs) or any(VALUES in step.config for step in job.steps or ())
+
+
+def wanted_by(job: JobSpec, name: str) -> Wanted | None:
+    """Return the values that an instance reads; None if it is no function. Raises NoInput."""
+    task = task_called(job, name)
+    try:
+        return msgspec.json.decode(task.config[VALUES], type=Wanted) if task and VALUES in task.config else None
+    except msgspec.DecodeError as error:
+        raise NoInput(f"the config {VALUES} is invalid: {error}; apply the job again") from error
+
+
+def jobs_read(job: JobSpec, wanted: Wanted | None) -> list[str]:
+    """Return the `inputs` of a job that an instance gets. A function does without those that only others read."""
+    if wanted is None:
+        return [*(job.inputs or ())]
+    of_steps = (wanted_by(job, step.instance) for step in job.steps or ())
+    of_others = {name for other in of_steps if other is not None for name in other.jobs} - {*wanted.jobs}
+    return [name for name in job.inputs or () if name not in of_others]
