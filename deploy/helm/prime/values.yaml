@@ -14,6 +14,7 @@ taskNamespaces: [jobs]
 settings: |
   executors = ["kubernetes", "process"]
   log-max = "10Gi"
+  values-max = "2Gi"  # with the history's 6Gi, this leaves 2Gi of `agents.storage`
 
 env: []  # further variables of all agents, as in a pod; for settings that come from a Secret
 serviceAccountAnnotations: {}
