@@ -7,6 +7,7 @@ import io
 import json
 import platform
 import re
+import shutil
 import subprocess
 import sys
 import sysconfig
@@ -14,6 +15,7 @@ import tarfile
 from pathlib import Path
 from typing import Final
 
+from prime import Client
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
 from tests.plugins.attempts import wheel, write
@@ -67,6 +69,28 @@ def first():
 def second(first):
     print("got", first)
 """
+FRAME_IMAGE: Final = "prime-test-pandas:1"
+FRAMES: Final = """\
+import prime
+
+TASK = {{"executor": "{executor}", "config": {{"IMAGE": "{image}", "INSTALL": "false"}}}}
+
+
+def sizes():
+    return [2, 200_000]
+
+
+@prime.step(for_each=sizes)
+def frames(item):
+    import pandas
+
+    return pandas.DataFrame({{"id": range(item)}})
+
+
+@prime.job(steps=[sizes, frames], task=TASK, metadata={{"kubernetes": {{"run_as_user": 1000}}}})
+def total(frames):
+    return tuple(int(frame["id"].sum()) for frame in frames)
+"""
 FUNCTION_RUN: Final = ("job", "run", "second", "--upstream", "--follow")
 FUNCTION_PRINTED: Final = "got ['{{ unchanged }}']"
 PRINTED: Final = {"{{ unchanged }} []", "reported 1.0"}
@@ -103,6 +127,27 @@ def check_run(agent: AgentProcess, root: Path, executor: str) -> None:
         ran = prime("--host", agent.url, *words, folder=root, env={"PRIME_TOKEN": agent.token or None})
         assert ran.code == 0, ran
     assert FUNCTION_PRINTED in ran.out
+
+
+def check_frames(agent: AgentProcess, root: Path, executor: str) -> None:
+    """Pass a small and a large frame between functions in `FRAME_IMAGE`."""
+    settings = "project: {name: p}\nnamespaces: [{name: n, job: {path: jobs}}]\n"
+    write(root, {"optimus.yaml": settings, "jobs/jobs.py": FRAMES.format(executor=executor, image=FRAME_IMAGE)})
+    for words in (("job", "apply"), ("job", "run", "total", "--follow")):
+        ran = prime("--host", agent.url, *words, folder=root, env={"PRIME_TOKEN": agent.token or None})
+        assert ran.code == 0, ran
+    client = Client("p", agent.url, token=agent.token)
+    assert client.value(client.request("runs")["runs"][0]["id"]) == (1, sum(range(200_000)))
+
+
+def save_frame_image(folder: Path) -> Path:
+    """Write `FRAME_IMAGE`, which has pandas, and return its file."""
+    installed = Path(sysconfig.get_path("purelib"))
+    packages = folder / "env" / installed.relative_to(sys.prefix)
+    for name in ("pandas", "numpy", "numpy.libs", "dateutil"):
+        shutil.copytree(installed / name, packages / name, ignore=shutil.ignore_patterns("tests"))
+    shutil.copy(installed / "six.py", packages)
+    return save_image(folder / "image.tar", FRAME_IMAGE, folder / "env")
 
 
 def save_image(path: Path, name: str = IMAGE, packages: Path | None = None, user: str = "") -> Path:

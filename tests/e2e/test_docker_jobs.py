@@ -226,6 +226,16 @@ def test_python_runs_with_its_files_and_packages(agent: AgentProcess, tmp_path: 
         subprocess.run([*docker, "rm", "--force", python_jobs.IMAGE], check=False)
 
 
+@pytest.mark.system
+def test_frames_pass_between_functions_in_containers(agent: AgentProcess, tmp_path: Path, docker_host: str) -> None:
+    docker = ["docker", "--host", docker_host, "image"]
+    subprocess.run([*docker, "load", "--input", python_jobs.save_frame_image(tmp_path)], check=True)
+    try:
+        python_jobs.check_frames(agent, tmp_path / "project", "docker")
+    finally:
+        subprocess.run([*docker, "rm", "--force", python_jobs.FRAME_IMAGE], check=False)
+
+
 def test_an_image_of_the_older_generation_calls_back_for_its_input(agent: AgentProcess) -> None:
     """A stand-in for an old entrypoint: it asks by HTTP for its environment, from inside a container."""
     text = """

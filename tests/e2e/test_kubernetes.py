@@ -481,6 +481,19 @@ def test_python_runs_with_its_files_and_packages_as_a_restricted_pod(
     python_jobs.check_run(agent, tmp_path / "project", "kubernetes")
 
 
+@pytest.mark.system
+@pytest.mark.skipif("PRIME_TEST_KUBECONFIG" in os.environ, reason="the image can be loaded into an own cluster only")
+def test_frames_pass_between_functions_in_pods(
+    start_agent: Start, cluster: RunningCluster, restricted: str, tmp_path: Path
+) -> None:
+    with python_jobs.save_frame_image(tmp_path).open("rb") as image:
+        load(cluster.kubeconfig.parent, image)
+    where = ("--kubernetes-namespace", restricted, "--kubernetes-callback-host", cluster.callback_host)
+    options = ("--executors", "kubernetes", "--pull", "never", "--kubernetes-pod-template", str(TEMPLATE), *where)
+    agent = start_agent("a", *options, KUBECONFIG=str(cluster.kubeconfig))
+    python_jobs.check_frames(agent, tmp_path / "project", "kubernetes")
+
+
 def fetched(url: str) -> tuple[int, bytes]:
     """Status and body of the response, as a pod or a probe gets them."""
     response = urllib3.request("GET", url, retries=False)
