@@ -24,6 +24,7 @@ from tests.waiting import pauses, until
 READY_S = 90.0  # an agent is there in a second where the machine has nothing else to do
 PROGRAM = [sys.executable, "-m", "agent.cli.main"]
 EQUAL_TASKS = {"PRIME_TASK_NICE": "0"}  # so that the other tests do not starve the tasks of this one
+SLOW_ELECTIONS = {"PRIME_ELECTION_TIME": "3s"}  # so that a stall of two seconds elects no other leader
 JOB = """
 version: 2
 name: {name}
@@ -76,6 +77,10 @@ class AgentProcess:
         Call it before the first start. On a busy machine a restart can take longer, and then costs the agent's tasks.
         """
         self._environment["PRIME_LEASE_TTL"] = "10s"
+
+    def use_slow_elections(self) -> None:
+        """Keep its cluster's leader through a stall. Call it before the first start. It needs leases of 30 s."""
+        self._environment |= SLOW_ELECTIONS
 
     def wait_ready(self) -> None:
         """Return when it takes work. Fails with its log where it ends or takes too long."""
@@ -154,6 +159,7 @@ class AgentProcess:
         assets: Mapping[str, str] | None = None,
         behavior: str = "retry: {count: 0}",
         files: Mapping[str, str] | None = None,
+        project: str = "p",
     ) -> None:
         """Apply a job that runs a shell script as a local process. files: the content of its entry `lib`."""
         lines = "".join(f"      {line}\n" for line in script.splitlines())
@@ -161,7 +167,7 @@ class AgentProcess:
         spec = {"path": f"{name}/job.yaml", "yaml": text, "assets": dict(assets or {})}
         spec |= {"yaml": f"{text}files: [lib]\n", **lib(files)} if files else {}
         # With a key the client sends the request again if an election has left its outcome unknown.
-        self.client().post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [spec]}, key="apply")
+        self.client().post(path("projects", project, "namespaces", "n", "jobs"), {"specs": [spec]}, key="apply")
 
     def submit(self, name: str, key: str = "") -> str:
         """Ask for a run; returns its id."""

@@ -7,19 +7,22 @@ import signal
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final
 
 import urllib3
 
-from agent.client import Client, path
+from agent.client import Client, Refused, path
 from agent.security.cluster_keys import Keys, create, new_key
+from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
 from tests.e2e.ports import free_ports
 from tests.freezing import freeze
 from tests.waiting import WAIT_S, until
 
 ASK_S: Final = 15.0
+TRIES: Final = 5
 # For a cluster with `short_leases`. Still shorter terms would save no time, because those of its founding apply for
 # 15 s after a change. They would only let a stall of the machine end a lease.
 SHORTER_TERMS: Final = {"ttl": 8, "stop": 1, "kill": 2, "rho": 0.01}
@@ -115,12 +118,22 @@ class Member(AgentProcess):
 class Cluster:
     """Agents with one key and one list."""
 
-    def __init__(self, root: Path, founders: int = 3, *, key: Path | None = None, short_leases: bool = False) -> None:
+    def __init__(
+        self,
+        root: Path,
+        founders: int = 3,
+        *,
+        key: Path | None = None,
+        short_leases: bool = False,
+        failover: bool = False,
+    ) -> None:
         """Create the agents without starting them.
 
         key: the file of the cluster's key; None = a new one.
-        short_leases: as in `AgentProcess.use_short_leases`.
+        short_leases: as in `AgentProcess.use_short_leases`. It implies `failover`.
+        failover: keep the default election time, with which a stall elects a leader. The test needs that marker.
         """
+        self._failover = failover or short_leases
         self.root = root
         self.key = key or root / "cluster.key"
         if key is None:
@@ -134,7 +147,10 @@ class Cluster:
 
     def _member(self, name: str, ports: tuple[int, int], *options: str) -> Member:
         common = ("--join", self.join, "--cluster-key", str(self.key))
-        return Member(self.root, name, ports, *common, *options)
+        member = Member(self.root, name, ports, *common, *options)
+        if not self._failover:
+            member.use_slow_elections()
+        return member
 
     def newcomer(self, name: str) -> Member:
         """One that only joins, not started yet."""
@@ -203,6 +219,22 @@ class Cluster:
 
         return until(agreed, "one leader")
 
+    def replace_leader(self) -> None:
+        """Kill the leader, and start it again when another one leads. Return when it takes work."""
+        killed = self.leader()
+        killed.kill()
+        self.leader(but=killed.id)
+        killed.start()
+
+    def transfer(self, to: Member, *, through: Member) -> None:
+        """Return when this agent leads. A transfer is given up after one election time, so it is repeated."""
+
+        def leads() -> bool:
+            asked = prime("cluster", "transfer", to.id, "--host", through.url)
+            return asked.code == 0 and self.leader() is to
+
+        until(leads, f"{to.name} takes the lead")
+
     def others(self, *members: Member) -> list[Member]:
         """Those that run, without these."""
         return [one for one in self.up if one not in members]
@@ -240,6 +272,20 @@ def submit(client: Client, job: str, key: str) -> str:
     return run_id
 
 
+def carry_out(client: Client, at: str, body: object = None) -> None:
+    """POST a request that takes no key, and repeat it while an election leaves its outcome unknown."""
+    for tries in range(TRIES):
+        try:
+            client.post(at, body or {})
+        except Refused as refusal:
+            if tries and refusal.status == HTTPStatus.CONFLICT:  # with what an earlier try has done
+                return
+            if refusal.code != "outcome_unknown" or tries == TRIES - 1:
+                raise
+        else:
+            return
+
+
 def wait_final(client: Client, run_id: str, timeout_s: float = WAIT_S) -> dict[str, Any]:
     """A run, once any of the client's hosts shows that it has ended."""
 
@@ -263,9 +309,9 @@ def run_list(member: Member) -> dict[str, tuple[str, str | None]]:
 
 
 @contextmanager
-def cluster(root: Path, founders: int = 3, *, short_leases: bool = False) -> Iterator[Cluster]:
+def cluster(root: Path, founders: int = 3, *, short_leases: bool = False, failover: bool = False) -> Iterator[Cluster]:
     """A cluster that takes work; all of it is ended after."""
-    one = Cluster(root, founders, short_leases=short_leases)
+    one = Cluster(root, founders, short_leases=short_leases, failover=failover)
     try:
         one.start()
         yield one

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import socket
+import subprocess
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import cache
 from itertools import cycle, islice
+from pathlib import Path
 from typing import Final
 
 PORTS: Final = range(12_000, 32_000)  # below those that Linux gives to connections, which could take one in a pause
@@ -27,6 +29,13 @@ def free_range(count: int) -> range:
         ports = free_ports(count)
         if ports == list(found := range(ports[0], ports[0] + count)):
             return found
+
+
+def moved_port(folder: Path) -> Path:
+    """Compile the library that redirects a port which an agent's stored data names, and return its path."""
+    library = folder / "moved_port.so"
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("moved_port.c")], check=True)
+    return library
 
 
 @cache

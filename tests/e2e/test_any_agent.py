@@ -32,7 +32,7 @@ class Guarded(Cluster):
     """Three agents that want a token of everyone."""
 
     def __init__(self, root: Path) -> None:
-        super().__init__(root)
+        super().__init__(root, failover=True)
         self.file = root / "bootstrap"
         token_file.create(self.file, new_token())
         for one in self.members:
@@ -61,7 +61,7 @@ class Guarded(Cluster):
         """A job that runs a shell script."""
         text = JOB.format(name=name, script="".join(f"      {line}\n" for line in script.splitlines()))
         body = {"specs": [{"path": f"{name}/job.yaml", "yaml": text}]}
-        self.of(self.members).post(path("projects", "p", "namespaces", "n", "jobs"), body)
+        self.of(self.members).post(path("projects", "p", "namespaces", "n", "jobs"), body, key="apply")
 
     def running_off(self, job: str, member: Member, keys: str) -> str:
         """The id of a run of a gated job whose work runs on another agent than this one."""

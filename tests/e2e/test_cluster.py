@@ -35,7 +35,7 @@ echo "end $PRIME_RUN_ID $PRIME_ATTEMPT" >> {evidence}
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with cluster(tmp_path_factory.mktemp("three")) as three:
+    with cluster(tmp_path_factory.mktemp("three"), failover=True) as three:
         yield three
 
 

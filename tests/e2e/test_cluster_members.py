@@ -99,10 +99,8 @@ def test_an_agent_is_drained_leaves_by_itself_and_never_returns_p7(tmp_path: Pat
         leader = three.leader()
         going, staying = three.others(leader)
         gone = going.id
-        prime(staying, "cluster", "transfer", staying.id)
-        assert three.leader() is staying
-        prime(leader, "cluster", "transfer", going.id)
-        assert three.leader() is going  # it leads when it is taken out
+        three.transfer(staying, through=staying)
+        three.transfer(going, through=leader)  # it leads when it is taken out
         prime(leader, "cluster", "drain", gone)
         until(lambda: three.agent(gone)["state"] == "draining", "it drains")
         works(three, going, "drained")
@@ -185,7 +183,7 @@ def test_a_leader_whose_disk_is_full_lets_another_lead_and_is_given_no_work_unti
 ) -> None:
     with small_disk(tmp_path / "m0", 96) as disk, cluster(tmp_path, short_leases=True) as three:
         full, asked, _third = three.members
-        prime(asked, "cluster", "transfer", full.id)
+        three.transfer(full, through=asked)
         ballast = fill(disk)
         os.truncate(ballast, ballast.stat().st_size - left_mib * 1024 * 1024)
         rest = three.others(full)
@@ -215,7 +213,7 @@ def test_an_agent_with_another_key_stays_outside_and_says_so_p8(tmp_path: Path) 
 def test_an_agent_whose_list_leads_into_two_clusters_refuses_with_a_sentence(tmp_path: Path) -> None:
     first = Cluster(tmp_path, 1, short_leases=True)
     (tmp_path / "second").mkdir()
-    second = Cluster(tmp_path / "second", 1, key=first.key)
+    second = Cluster(tmp_path / "second", 1, key=first.key, short_leases=True)
     try:
         first.start()
         second.start()

@@ -281,7 +281,7 @@ def test_a_watchdog_that_hangs_is_replaced_and_work_goes_on(start_agent: Start) 
 
 
 def test_with_default_leases_work_outlasts_a_lost_majority_and_moves_when_an_operator_says_so(tmp_path: Path) -> None:
-    one, work = Cluster(tmp_path), Work(tmp_path)
+    one, work = Cluster(tmp_path, failover=True), Work(tmp_path)
     try:
         one.start()
         run_id, victim = start_work(one, work)

@@ -15,13 +15,12 @@ import pytest
 
 from agent.client import path
 from tests.docker_engine import IMAGE, OwnEngine
-from tests.e2e.cluster import Cluster, submit, wait_final
+from tests.e2e.cluster import SHORTER_TERMS, Cluster, carry_out, submit, wait_final
 from tests.waiting import until
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
-TERMS = {"ttl": 3, "stop": 1, "kill": 1, "rho": 0.01}
-HUNG_S = 8.0  # past ttl + margin
+HUNG_S = 12.0  # past ttl + margin of SHORTER_TERMS
 JOB = f"""
 version: 2
 name: short
@@ -43,7 +42,7 @@ def three(docker_engine: OwnEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPa
         member.options += ("--executors", "docker")
     try:
         one.start()
-        one.client().put("/api/v1/cluster/leases", TERMS)
+        one.client().put("/api/v1/cluster/leases", SHORTER_TERMS)
         yield one
     finally:
         docker_engine.thaw()
@@ -86,7 +85,7 @@ def test_while_the_engine_hangs_no_agent_is_lost_and_nothing_starts_twice(
     hung_s = time.monotonic()
     during = [submit(client, "short", f"during {number}") for number in range(3)]
     cancelled = submit(client, "short", "cancelled")
-    client.post(path("runs", cancelled, "cancel"))
+    carry_out(client, path("runs", cancelled, "cancel"))
     until(lambda: time.monotonic() - hung_s > HUNG_S, "it hangs for longer than a lease and its margin")
 
     def states() -> list[tuple[str, int]]:

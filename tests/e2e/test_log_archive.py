@@ -45,7 +45,7 @@ def _killed_and_left(cluster: Cluster) -> None:
     script = "      for number in 1 2 3; do echo out $number; echo err $number >&2; done"
     jobs = path("projects", "p", "namespaces", "n", "jobs")
     client.post(jobs, {"specs": [{"path": "say/job.yaml", "yaml": JOB.format(name="say", script=script)}]}, key="apply")
-    run_id = client.post(path("projects", "p", "jobs", "say", "runs"), {})["run"]["id"]
+    run_id = client.post(path("projects", "p", "jobs", "say", "runs"), {}, key="say")["run"]["id"]
     attempt = wait_final(client, run_id)["instances"][0]["attempts"][0]
     holder = next(one for one in cluster.members if one.id == attempt["agent"])
     other = cluster.others(holder)[0]

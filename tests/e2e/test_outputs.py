@@ -8,7 +8,7 @@ import pytest
 
 from agent.client import path
 from tests.e2e.agents import AgentProcess, submit_file
-from tests.e2e.cluster import cluster, submit, wait_final
+from tests.e2e.cluster import carry_out, cluster, submit, wait_final
 from tests.e2e.conftest import Start
 from tests.e2e.large_outputs import check_api_and_outputs
 
@@ -61,12 +61,12 @@ def test_outputs_outlive_the_agent_of_their_task_p1(tmp_path: Path) -> None:
         task, hook = failed["instances"]
         assert (task["state"], hook["state"]) == ("success", "failed")
         maker = next(one for one in three.members if one.id == task["attempts"][0]["agent"])
-        three.client().post(path("cluster", "agents", maker.id, "drain"), {})
+        carry_out(three.client(), path("cluster", "agents", maker.id, "drain"))
         gate.touch()
         maker.kill()
-        three.leader()  # a retry that is forwarded to a dead leader has an unknown outcome
+        three.leader()
         left = three.client(three.others(maker))
-        left.post(path("runs", failed["id"], "retry"), {})
+        carry_out(left, path("runs", failed["id"], "retry"))
         run = wait_final(left, failed["id"])
         assert run["state"] == "success"
         task, hook = run["instances"]

@@ -15,7 +15,7 @@ import pytest
 
 from agent.client import path
 from agent.cluster.autopilot import READY_S, SILENT_S
-from tests.e2e.cluster import Cluster, Member, ask, roles, wait_final
+from tests.e2e.cluster import Cluster, Member, ask, carry_out, roles, wait_final
 from tests.waiting import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
@@ -57,7 +57,7 @@ class Load:
 
 
 def test_from_three_agents_to_nine_and_back_no_task_begins_twice_and_every_log_is_read_p3_p7(tmp_path: Path) -> None:
-    cluster, starts = Cluster(tmp_path), tmp_path / "starts"
+    cluster, starts = Cluster(tmp_path, failover=True), tmp_path / "starts"
     first, second, away = founders = list(cluster.members)
     for founder in founders:
         founder.options += ("--slots", "1")
@@ -182,7 +182,7 @@ def test_an_agent_without_history_responds_as_a_durable_one_and_ends_without_a_m
     for at in ("overview", "problems", "cluster/snapshot?history=true"):
         assert ask(member, "GET", f"/api/v1/{at}").status == 200, at
     assert member.output(old) == durable.output(old) != b""
-    member.client().post(path("runs", old, "retry"), {})
+    carry_out(member.client(), path("runs", old, "retry"))
     assert [one["exit_code"] for one in attempts(member.wait_final(old))] == [3, 3]
     assert member.wait_final(member.submit("old"))["reason"] == "exit_code"
 

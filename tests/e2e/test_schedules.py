@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from agent.client import path
-from tests.e2e.cluster import Cluster, cluster
+from tests.e2e.cluster import Cluster, carry_out, cluster
 from tests.effort import effort
 from tests.waiting import until
 
@@ -53,7 +53,7 @@ def test_every_tick_has_one_run_whoever_leads_s1(tmp_path: Path) -> None:
         elections = _kill_leaders(three)
         ended_s = time.time()
         body = {"jobs": list(every), "reason": "the end"}
-        three.client().post(path("projects", "p", "schedules", "disable"), body)
+        carry_out(three.client(), path("projects", "p", "schedules", "disable"), body)
         runs = until(lambda: _ended(three), "all runs have ended")
     ticks: defaultdict[str, list[float]] = defaultdict(list)
     late = []

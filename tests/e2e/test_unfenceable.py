@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from agent.client import Refused, path
-from tests.e2e.cluster import SHORTER_TERMS, ask, cluster, submit, wait_final
+from tests.e2e.cluster import SHORTER_TERMS, ask, carry_out, cluster, submit, wait_final
 from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(240)
@@ -153,7 +153,7 @@ def test_lost_work_is_taken_over_where_it_is_on_no_host_and_unknown_where_it_can
         with pytest.raises(Refused) as refusal:
             three.client(left).post(path("runs", run_id, "cancel"), {})
         assert refusal.value.code == "not_proven_stopped"
-        three.client(left).post(path("runs", run_id, "cancel"), {"assume_stopped": True})
+        carry_out(three.client(left), path("runs", run_id, "cancel"), {"assume_stopped": True})
         ended = wait_final(three.client(left), run_id)
         assert ended["state"] == "cancelled"
         assert len(ended["instances"][0]["attempts"]) == 1, "it was not given to another"

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.cli.terminal import prime
-from tests.e2e.cluster import cluster, submit, wait_final
+from tests.e2e.cluster import carry_out, cluster, submit, wait_final
 from tests.e2e.conftest import Start
 from tests.waiting import until
 
@@ -53,7 +53,7 @@ def test_runs_of_a_killed_agent_fail_and_a_retry_keeps_their_files_only_if_it_ha
         until(lambda: three.agent(victim.id, others[0])["state"] == "alive", "it has returned")
         assert prime("cluster", "drain", victim.id, *host).code == 0
         for one in there[1:]:
-            client.post(f"/api/v1/runs/{one}/retry", {})
+            carry_out(client, f"/api/v1/runs/{one}/retry")
         assert prime("cluster", "drain", victim.id, "--wait", *host).code == 0
         kept = client.get(f"/api/v1/runs/{there[1]}", consistent=True)["run"]
         assert (kept["state"], agents_of(kept)[:3]) == ("success", [[victim.id], [victim.id], [victim.id] * 2])

@@ -28,14 +28,14 @@ import pytest
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
 from tests.e2e.chaos.site import wall_clock
+from tests.e2e.ports import free_ports, moved_port
 from tests.times import time_at
 from tests.waiting import until
 
 FIRST: Final = "0.1.0"
 RELEASES: Final = sorted(path.parent.name for path in Path(__file__).parent.glob("*/data.tar.gz"))
 FIRST_OPENED_AT: Final = "2026-12-23T22:30:00+00:00"
-GATE: Final = ("127.0.0.1", 58899)  # where the run that still waits asks
-GATE_WAIT_S: Final = 180.0  # another test may have the port, and a closed connection keeps it for a minute more
+GATE_PORT: Final = 58899  # where the stored run that still waits asks. Any program can have it, so the tests move it
 
 # What differs from one moment to the next, and sentences, which are no promise.
 VARYING: Final = frozenset(
@@ -103,20 +103,27 @@ def root(tmp_path: Path, request: pytest.FixtureRequest) -> Path:
 
 
 @pytest.fixture(scope="module")
-def library(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """One for all agents, so that they are forked from one process."""
-    made = wall_clock(tmp_path_factory.mktemp("clock"))
-    assert made is not None, "a C compiler is needed: install gcc"
-    return made
+def libraries(tmp_path_factory: pytest.TempPathFactory) -> str:
+    """LD_PRELOAD, the same for all agents, so that they are forked from one process."""
+    folder = tmp_path_factory.mktemp("libraries")
+    clock = wall_clock(folder)
+    assert clock is not None, "a C compiler is needed: install gcc"
+    return f"{clock}:{moved_port(folder)}"
 
 
 @pytest.fixture
-def clock(root: Path, library: Path) -> dict[str, str]:
+def gate_port() -> int:
+    """The port that takes the place of GATE_PORT."""
+    return free_ports(1)[0]
+
+
+@pytest.fixture
+def clock(root: Path, libraries: str, gate_port: int) -> dict[str, str]:
     """The environment of an agent whose wall clock is the release's."""
     opened_at = datetime.fromisoformat(manifest(root).get("opened_at", FIRST_OPENED_AT))
     off_s = int(opened_at.timestamp() - time.time())
     (root / "clock").write_bytes(off_s.to_bytes(8, "little", signed=True))
-    return {"LD_PRELOAD": str(library), "CHAOS_CLOCK": str(root / "clock")}
+    return {"LD_PRELOAD": libraries, "CHAOS_CLOCK": str(root / "clock"), "MOVED_PORT": f"{GATE_PORT}:{gate_port}"}
 
 
 class _Open(http.server.BaseHTTPRequestHandler):
@@ -129,16 +136,9 @@ class _Open(http.server.BaseHTTPRequestHandler):
 
 
 @pytest.fixture
-def gate() -> Iterator[None]:
-    """Answer the waiting run. Another program may have the port for a moment, as the end of its own connection."""
-    until_s = time.monotonic() + GATE_WAIT_S
-    while True:
-        try:
-            server = http.server.ThreadingHTTPServer(GATE, _Open)
-            break
-        except OSError:
-            assert time.monotonic() < until_s, f"port {GATE[1]} is in use"
-            time.sleep(0.1)
+def gate(gate_port: int) -> Iterator[None]:
+    """Answer the waiting run."""
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", gate_port), _Open)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     try:
         yield

@@ -110,7 +110,7 @@ class Chaos:
         if wanted.short_leases:
             client.put("/api/v1/cluster/leases", LEASES)
         specs = loads.specs(self._evidence)
-        client.post(f"/api/v1/projects/{loads.PROJECT}/namespaces/n/jobs", {"specs": specs})
+        client.post(f"/api/v1/projects/{loads.PROJECT}/namespaces/n/jobs", {"specs": specs}, key="apply")
         planned = make if wanted.short_leases else with_outages
         self.plan = planned(wanted.seed, wanted.seconds, wanted.agents, SHORT - self.left_out.keys())
         load = Load(sites, wanted.seed, lasting=not wanted.short_leases)

@@ -17,7 +17,7 @@ from typing import Final
 import pytest
 
 from agent.client import Client
-from tests.e2e.agents import PROGRAM
+from tests.e2e.agents import PROGRAM, SLOW_ELECTIONS
 from tests.e2e.documents.machine import Machine, impossible, without_machines
 from tests.e2e.documents.reader import Shell
 from tests.e2e.ports import free_range
@@ -72,7 +72,7 @@ def agents(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Agents]:
     said = folder.parent / "dev.txt"
     with said.open("wb") as out:
         command = [*PROGRAM, "dev", "--http", f"127.0.0.1:{port}"]
-        dev = subprocess.Popen(command, cwd=folder, env=cached, stdout=out, stderr=out)
+        dev = subprocess.Popen(command, cwd=folder, env=cached | SLOW_ELECTIONS, stdout=out, stderr=out)
     try:
         until(lambda: _is_applied(dev, said), "the project is applied", timeout_s=STARTED_S)
         for url in urls:

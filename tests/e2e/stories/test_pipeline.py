@@ -7,15 +7,17 @@ from __future__ import annotations
 from collections import Counter
 from pathlib import Path
 
-from tests.e2e.cluster import cluster
-from tests.e2e.pipeline import Asked, copied, serving
+from tests.e2e.cluster import Cluster
+from tests.e2e.stories.pipeline import Asked, copied, serving
 from tests.waiting import until
 
 AT = "2026-03-02T02:00:00Z"
 
 
-def test_a_pipeline_over_two_projects_outlives_its_leader_and_is_picked_up_where_it_failed(tmp_path: Path) -> None:
-    with serving() as rates, cluster(tmp_path, short_leases=True) as three:
+def test_a_pipeline_over_two_projects_outlives_its_leader_and_is_picked_up_where_it_failed(
+    three: Cluster, tmp_path: Path
+) -> None:
+    with serving() as rates:
         shop = Asked(three, copied(tmp_path, rates.url))
         for name, jobs in (("shop", 5), ("reports", 3)):
             shop.ok("project", "apply", at=name)
@@ -41,8 +43,7 @@ def test_a_pipeline_over_two_projects_outlives_its_leader_and_is_picked_up_where
         explain = ("run", "explain", ids["rates"], "-o", "json")
         until(lambda: "503" in shop.json(*explain)["gates"][0]["why"], "the current leader has asked")
 
-        three.leader().kill()
-        three.leader(among=three.up)
+        three.replace_leader()
         asked = len(rates.asked)
         until(lambda: len(rates.asked) > asked, "the next leader asks")
         rates.ready.set()

@@ -8,20 +8,18 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from agent.client import path
-from tests.e2e.cluster import cluster
-from tests.e2e.pipeline import Asked, copied, serving
+from tests.e2e.cluster import Cluster
+from tests.e2e.stories.pipeline import Asked, copied, serving
 from tests.waiting import until
-
-pytestmark = [pytest.mark.timeout(300)]
 
 BELOW = ("order-items", "refunds", "revenue", "forecast", "daily", "digest")  # orders, in two projects
 DAYS = ("2025-12-31", "2026-01-01", "2026-01-02", "2026-01-03")  # whose data the first four ticks of January stand for
 
 
-def test_what_depends_on_a_job_runs_again_with_it_whatever_becomes_of_the_leader(tmp_path: Path) -> None:
+def test_what_depends_on_a_job_runs_again_with_it_whatever_becomes_of_the_leader(
+    three: Cluster, tmp_path: Path
+) -> None:
     out = tmp_path / "out"
 
     def done(day: str) -> list[str]:
@@ -29,9 +27,9 @@ def test_what_depends_on_a_job_runs_again_with_it_whatever_becomes_of_the_leader
         file = out / day / "done"
         return [line.split()[0] for line in file.read_text().splitlines()] if file.exists() else []
 
-    with serving() as rates, cluster(tmp_path) as three:
+    with serving() as rates:
         rates.ready.set()
-        shop = Asked(three, copied(tmp_path, rates.url))
+        shop = Asked(three, copied(tmp_path, rates.url, "replay"))
         for name in ("shop", "reports"):
             shop.ok("project", "apply", at=name)
             shop.ok("job", "apply", at=name)
@@ -56,10 +54,7 @@ def test_what_depends_on_a_job_runs_again_with_it_whatever_becomes_of_the_leader
         ]
         replay_id = shop.json(*asked)["replay"]["id"]
         until(lambda: "revenue" in done(DAYS[2]), "the third day comes to its revenue")
-        leader = three.leader()
-        leader.kill()
-        three.leader(but=leader.id)
-        leader.start(wait=False)
+        three.replace_leader()
         until(lambda: "refunds" in done(DAYS[3]), "the fourth day comes as far as it can")
         shop.ok("replay", "create", "rates", "2026-01-04", "--wait")
 
@@ -83,7 +78,6 @@ def test_what_depends_on_a_job_runs_again_with_it_whatever_becomes_of_the_leader
             assert Counter(order) == Counter(("rates", "orders", *BELOW))  # each once, whatever happened
             for job, before in (("revenue", "order-items"), ("revenue", "refunds"), ("refunds", "orders")):
                 assert order.index(before) < order.index(job), (day, order)
-        three.wait_ready()
         for member in three.members:  # any agent tells the same of it (P6)
             runs = member.client().get("/api/v1/runs", replay=replay_id, limit=100, consistent=True)["runs"]
             assert Counter(run["state"] for run in runs) == {"success": 28, "failed": 4, "upstream_failed": 4}

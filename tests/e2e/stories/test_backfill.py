@@ -6,14 +6,10 @@ import json
 from collections import Counter
 from pathlib import Path
 
-import pytest
-
 from agent.client import path
 from tests.cli.terminal import prime
-from tests.e2e.cluster import cluster
+from tests.e2e.cluster import Cluster
 from tests.waiting import until
-
-pytestmark = [pytest.mark.e2e, pytest.mark.timeout(240)]
 
 SOURCES = ("ingest.a", "ingest.b", "ingest.c")
 DAY = "{{ .START_DATE }}"
@@ -41,32 +37,30 @@ def job(name: str, root: Path, *above: str, interval: str = "0 2 * * *", **windo
     return {"path": f"{name}/job.yaml", "yaml": json.dumps(file)}
 
 
-def test_a_month_is_loaded_once_although_the_leader_is_killed(tmp_path: Path) -> None:
+def test_a_month_is_loaded_once_although_the_leader_is_killed(three: Cluster, tmp_path: Path) -> None:
     data = tmp_path / "warehouse"
     data.mkdir()
     written = data / "written"
     written.touch()
     specs = [job(name, data, size="1d") for name in SOURCES] + [job("join", data, *SOURCES, size="1d")]
     specs += [job("weekly", data, "join", interval="0 3 * * 3", size="1w"), job("site", data, "join")]
-    with cluster(tmp_path) as three:
-        three.client().post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": specs}, key="apply")
-        hosts = ",".join(one.url for one in three.members)
-        words = ("backfill", "-p", "p", "--from", "2024-04-01", "--to", "2024-04-30", "--host", hosts)
-        planned = prime(*words, "--dry-run").out
-        assert [line.split()[1:4] for line in planned.splitlines() if "p/weekly" in line] == [
-            ["4", "2024-04-01", "2024-04-28"],
-            ["1", "2024-04-29", "2024-05-05"],  # left out: it needs days of May
-        ]
-        assert prime(*words, "--yes").code == 0
+    three.client().post(path("projects", "backfill", "namespaces", "n", "jobs"), {"specs": specs}, key="apply")
+    hosts = ",".join(one.url for one in three.members)
+    words = ("backfill", "-p", "backfill", "--from", "2024-04-01", "--to", "2024-04-30", "--host", hosts)
+    planned = prime(*words, "--dry-run").out
+    assert [line.split()[1:4] for line in planned.splitlines() if "backfill/weekly" in line] == [
+        ["4", "2024-04-01", "2024-04-28"],
+        ["1", "2024-04-29", "2024-05-05"],  # left out: it needs days of May
+    ]
+    assert prime(*words, "--yes").code == 0
 
-        until(lambda: len(written.read_text().splitlines()) > 20, "some days are loaded")
-        leader = three.leader()
-        leader.kill()
-        three.leader(but=leader.id)
-        leader.start()  # it may have running tasks
-        again = prime(*words, "--yes", "--wait")
-        assert again.code == 0, again.err
-        until(lambda: not three.client().get(["replays"], state="running")["replays"], "the backfill ends")
+    until(lambda: len(written.read_text().splitlines()) > 20, "some days are loaded")
+    three.replace_leader()
+    again = prime(*words, "--yes", "--wait")
+    assert again.code == 0, again.err
+    until(
+        lambda: not three.client().get(["replays"], project="backfill", state="running")["replays"], "the backfill ends"
+    )
 
     lines = Counter(written.read_text().splitlines())
     assert set(lines.values()) == {1}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import threading
 from collections.abc import Iterator
@@ -59,9 +60,11 @@ def serving() -> Iterator[Rates]:
         server.server_close()
 
 
-def copied(root: Path, url: str) -> Path:
-    """The examples, with a place and a server of the test's own."""
+def copied(root: Path, url: str, story: str = "pipeline") -> Path:
+    """The examples, with a place and a server of the test's own. The projects are shop-STORY and reports-STORY."""
     folder = shutil.copytree(EXAMPLES / "pipeline", root / "pipeline")
+    for file in folder.rglob("*.yaml"):
+        file.write_text(re.sub(r"\b(shop|reports)-pipeline\b", rf"\1-{story}", file.read_text()))
     for name in ("shop", "reports"):
         file = folder / name / "optimus.yaml"
         text = file.read_text()

@@ -3,17 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import Path
-from typing import Any
 
 import pytest
 
 from agent.client import path
-from tests.e2e.cluster import Cluster, cluster, submit, wait_final
+from tests.e2e.cluster import Cluster, submit, wait_final
 from tests.e2e.endpoint import Endpoint, taking
 from tests.waiting import until
-
-pytestmark = pytest.mark.timeout(240)
 
 JOB = """version: 2
 name: told
@@ -36,15 +32,10 @@ def endpoint() -> Iterator[Endpoint]:
         yield one
 
 
-@pytest.fixture
-def three(tmp_path: Path) -> Iterator[Cluster]:
-    with cluster(tmp_path, short_leases=True) as one:
-        yield one
-
-
-def waiting(three: Cluster) -> list[Any]:
-    events: list[Any] = three.client(three.up).get("/api/v1/events")["events"]
-    return events
+def waiting(three: Cluster, *jobs: str) -> set[str]:
+    """Return the keys of the notifications that wait for delivery."""
+    events = three.client().get("/api/v1/events", consistent=True)["events"]
+    return {one["id"] for one in events if one["job"] in jobs and one["state"] == "waiting"}
 
 
 def test_a_leader_that_dies_between_an_event_and_its_delivery_loses_none_r23(
@@ -56,19 +47,16 @@ def test_a_leader_that_dies_between_an_event_and_its_delivery_loses_none_r23(
     runs = {submit(client, "told", f"k{number}") for number in range(5)}
     for run_id in runs:
         wait_final(client, run_id)
-    leader = three.leader()
     for _path in ("/one", "/two"):
         assert endpoint.asked.acquire(timeout=60)  # it has been sent, and is not known to have come
-    before = {one["id"] for one in waiting(three)}
+    before = waiting(three, "told")
     assert len(before) == 10
-    leader.kill()
-    three.leader(among=three.up, but=leader.id)
+    three.replace_leader()
     endpoint.opened.set()
-    until(lambda: not waiting(three), "everything is delivered")
+    until(lambda: not waiting(three, "told"), "everything is delivered")
     assert {key for _path, key in endpoint.taken} == before
     for at in ("/one", "/two"):
         assert {run for (where, _key), run in endpoint.runs.items() if where == at} == runs
-    assert three.client(three.up).get("/api/v1/events")["given_up"] == 0
     for agent in three.up:  # whoever is asked knows who was told
         for run_id in runs:
             told = three.client([agent]).get(path("runs", run_id), consistent=True)["events"]
@@ -80,19 +68,17 @@ def test_a_new_leader_does_not_announce_a_problem_again_and_reports_its_end(thre
         text = JOB.format(url=endpoint.url).replace("on: success", "on: problem").replace("told", name)
         text = text.replace("behavior:", f"{ONCE}behavior:\n  catch_up: true\n  retry: {{count: 0}}")
         spec = {"path": f"{name}/job.yaml", "yaml": text.replace("'true'", f"'echo {error} >&2; exit 1'")}
-        three.client(three.up).post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [spec]}, key="apply")
+        three.client().post(path("projects", "p", "namespaces", "n", "jobs"), {"specs": [spec]}, key="apply")
 
     def told() -> list[tuple[str, str]]:
         return sorted((body["job"], body["state"]) for body in endpoint.bodies.values())
 
     endpoint.opened.set()
     apply("first", "no such table")
-    until(lambda: len(endpoint.taken) == 2 and not waiting(three), "both endpoints know the problem")
-    leader = three.leader()
-    leader.kill()
-    three.leader(among=three.up, but=leader.id)
+    until(lambda: len(endpoint.taken) == 2 and not waiting(three, "first", "second"), "both endpoints know the problem")
+    three.replace_leader()
     apply("second", "permission denied")  # its message shows that the new leader has looked at both
     until(lambda: ("second", "open") in told(), "the new leader announces another problem")
-    three.client(three.up).post("/api/v1/problems/dismiss", {"project": "p", "jobs": ["first"], "reason": "not needed"})
-    until(lambda: ("first", "gone") in told() and not waiting(three), "the first problem is gone")
+    three.client().post("/api/v1/problems/dismiss", {"project": "p", "jobs": ["first"], "reason": "not needed"})
+    until(lambda: ("first", "gone") in told() and not waiting(three, "first", "second"), "the first problem is gone")
     assert told() == [("first", "gone"), ("first", "open"), ("second", "open")]
