@@ -1,15 +1,17 @@
 # Each target is one command that can be typed without make.
 MAKEFLAGS += --no-print-directory # else `make pages` finds other output of make than the pages show
 INSTALL = .venv/bin/python scripts/install --editable --no-compile --extras
-.PHONY: lock release check setup quick search long future style types imports test cover demo bench bench-runs bench-records bench-problems bench-tables bench-backfill bench-shop bench-python bench-airflow bench-masking bench-consensus kill soak chaos simulate chaos-sim warehouse warehouse-mutants mutants gossip scenarios reference interface binary binary-check audit airflow airflow-examples helm format docs pages release-data pictures
+.PHONY: lock release check check-all stalls setup search long future style types imports test cover demo bench bench-runs bench-records bench-problems bench-tables bench-backfill bench-shop bench-python bench-values bench-airflow bench-masking bench-consensus kill soak chaos simulate chaos-sim warehouse warehouse-mutants mutants gossip scenarios reference interface binary binary-check audit airflow airflow-examples helm format docs pages release-data pictures
 
-check:   ## everything CI runs
+check:   ## the static checks and most tests
 	scripts/check
-quick:   ## the same without containers, real agents and long searches
-	scripts/check quick
-search:  ## the quick checks again and again, each time with another order of tests and other examples: ROUNDS=10
-	for round in $$(seq $${ROUNDS:-10}); do seed=$$(od -An -N3 -tu4 /dev/urandom | tr -d ' '); \
-	  echo "LONG=1 SEED=$$seed scripts/check quick"; LONG=1 SEED=$$seed scripts/check quick || exit; done
+check-all: ## everything CI runs
+	scripts/check all
+stalls: setup ## the checks, while a test process or an agent is paused for two seconds about once a minute: SIZE=all EVERY=60
+	.venv/bin/python -m tests.stalls --every $${EVERY:-60} scripts/check $(SIZE)
+search:  ## the tests without containers and real agents, under load, each time with another order and other examples: ROUNDS=10
+	for round in $$(seq $${ROUNDS:-10}); do seed=$$(od -An -N3 -tu4 /dev/urandom | tr -d ' '); echo "SEED=$$seed"; \
+	  LONG=1 SEED=$$seed LANES=5 MARKERS="not docker and not e2e and not slow" scripts/check || exit; done
 long: setup ## the tests of which CI runs a short form, with more seeds, examples and data
 	LONG=1 .venv/bin/pytest -q $$(grep -rl --include='test_*.py' -e tests.effort -e tests.e2e.dags -e 'from hypothesis' tests)
 future:  ## the tests, examples and pages with the clock 2, 40 and 800 days ahead; as root: DAYS="2 40"
@@ -48,6 +50,8 @@ bench-shop: setup ## stalls, applies, disk and costs with 5,000 jobs, beside an 
 	.venv/bin/python -m tests.bench_shop $(ARGS)
 bench-python: setup ## the CPU time that the task `python` adds to a script; asks PyPI: ARGS="--package pandas"
 	.venv/bin/python -m tests.bench_python $(ARGS)
+bench-values: setup ## what the values of functions cost an agent and a task, beside the previous release
+	.venv/bin/python -m tests.bench_values $(ARGS)
 bench-airflow: setup ## a short task of a DAG on prime and with Airflow's LocalExecutor; asks PyPI: ARGS="--versions 3.3.2"
 	.venv/bin/python -m tests.bench_airflow $(ARGS)
 bench-masking: setup ## the CPU time that masking secrets adds to storing output: ARGS="--lines 20000"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+import signal
 from collections.abc import Iterator
 from contextlib import ExitStack
 
@@ -13,6 +14,8 @@ from hypothesis import HealthCheck, settings
 from tests.docker_engine import NoEngine, OwnEngine, any_engine, own_engine, without_engine
 from tests.effort import examples
 from tests.postgresql import NoDatabase, postgresql, without_database
+
+pytest_plugins = ["tests.selection", "tests.stalls"]
 
 # Failed asserts of the shared contract say what they compared, as those of test modules do.
 pytest.register_assert_rewrite("tests.executors.contract")
@@ -28,6 +31,10 @@ settings.register_profile(
 )
 settings.load_profile("any machine")
 
+# A background job ignores some signals, and its children would inherit that. They do not inherit a handler.
+for number in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
+    if signal.getsignal(number) == signal.SIG_IGN:
+        signal.signal(number, signal.default_int_handler if number == signal.SIGINT else lambda *_: None)
 
 gc.set_threshold(10_000, 10, 10)  # with the default of 700, the collector takes a twentieth of the time
 
@@ -35,9 +42,6 @@ gc.set_threshold(10_000, 10, 10)  # with the default of 700, the collector takes
 def pytest_configure(config: pytest.Config) -> None:
     """Hypothesis asks the collector what refers to its generator, and the collector does not see frozen objects."""
     config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed an object")
-    config.addinivalue_line(
-        "markers", "system: costly, and not the main proof of a feature; `scripts/check all` runs it"
-    )
 
 
 def pytest_collection_finish() -> None:
