@@ -36,6 +36,7 @@ class SimulatedDriver:
         self._floors: dict[bytes, int] = {}  # of each round of reads: what somebody had been told when it began
         self._scheduled = False
         self.failure = None
+        self.contacts = SimpleNamespace(quiet=frozenset)  # silent agents get work too, so that more goes wrong
         self.applied_term = host.disk.storage.snapshot().meta.term if host.disk.snapshot_index else 0
 
     @property
