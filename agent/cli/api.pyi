@@ -77,6 +77,7 @@ class ActiveRunView(TypedDict, closed=True):
     instance: str | None
     attempt: int | None
     agent: str | None
+    data: DataDays | None
 
 class AffectedJobView(TypedDict, closed=True):
     project: str
@@ -247,6 +248,18 @@ class CodeBody(TypedDict):
     code: str
     verifier: str
     iss: NotRequired[str]
+
+class CodeEntry(TypedDict, closed=True):
+    instance: str
+    path: str
+    name: str
+
+class CodeFile(TypedDict, closed=True):
+    path: str
+    language: str
+    template: bool
+    size: int
+    text: str | None
 
 class ColumnView(TypedDict, closed=True):
     name: str
@@ -439,6 +452,7 @@ class FailedJobView(TypedDict, closed=True):
     output: str
     recovered: bool
     dismissed: bool
+    data: DataDays | None
 
 class FileRunBody(TypedDict):
     spec: JobSpecFile
@@ -506,6 +520,7 @@ class GridRunView(TypedDict, closed=True):
     why: str
     cells: list[str | None]
     attempts: list[int]
+    data: DataDays | None
 
 class HandshakeView(TypedDict, closed=True):
     challenge: str
@@ -540,6 +555,12 @@ class IssuerView(TypedDict, closed=True):
 
 class IssuersAnswer(TypedDict, closed=True):
     issuers: list[IssuerView]
+
+class JobCode(TypedDict, closed=True):
+    entries: list[CodeEntry]
+    paths: list[str]
+    path_count: int
+    file: CodeFile | None
 
 class JobDays(TypedDict, closed=True):
     project: str
@@ -578,7 +599,7 @@ class JobSpecFile(TypedDict):
     archives: NotRequired[Mapping[str, str]]
     matches: NotRequired[Sequence[str]]
 
-JobState: TypeAlias = Literal["cancelled", "disabled", "failed", "late", "none", "queued", "running", "skipped", "success", "upstream_failed", "waiting"]
+JobState: TypeAlias = Literal["cancelled", "disabled", "failed", "late", "none", "queued", "running", "skipped", "stale", "success", "upstream_failed", "waiting"]
 
 class JobStateView(TypedDict, closed=True):
     project: str
@@ -594,6 +615,9 @@ class JobStateView(TypedDict, closed=True):
     open_ticks: int
     median_seconds: float | None
     runs: list[RecentRunView]
+    stale_ticks: int
+    first_lacking: LackingTickView | None
+    on_event: bool
 
 class JobStatesAnswer(TypedDict, closed=True):
     jobs: list[JobStateView]
@@ -648,6 +672,10 @@ class JobsView(TypedDict, closed=True):
 
 class JwtBody(TypedDict):
     jwt: str
+
+class LackingTickView(TypedDict, closed=True):
+    scheduled_at: str
+    data: DataDays | None
 
 class LeaseTermsView(TypedDict, closed=True):
     ttl: float
@@ -754,6 +782,7 @@ class MetaView(TypedDict, closed=True):
     leader: str | None
     applied_index: int
     age_ms: int | None
+    outdated: bool
 
 class MirrorView(TypedDict, closed=True):
     behind: int | None
@@ -813,6 +842,7 @@ class NextTickView(TypedDict, closed=True):
     namespace: str
     job: str
     at: str
+    data: DataDays | None
 
 class NodeView(TypedDict, closed=True):
     id: str
@@ -1087,6 +1117,7 @@ class RecentRunView(TypedDict, closed=True):
     scheduled_at: str
     state: str
     seconds: float | None
+    data: DataDays | None
 
 class RecordAnswer(TypedDict, closed=True):
     ranges: list[TickRangeView]
@@ -1673,6 +1704,7 @@ class TroubleView(TypedDict, closed=True):
     failures: int
     blocks: list[str]
     open_ticks: int
+    data: DataDays | None
 
 class UnchangedBody(TypedDict):
     digests: Sequence[str]
@@ -1722,6 +1754,7 @@ class ListJobStatesQuery(TypedDict):
     project: NotRequired[str | None]
     namespace: NotRequired[str | None]
     job: NotRequired[str | None]
+    names: NotRequired[str | None]
     q: NotRequired[str | None]
     label: NotRequired[str | None]
     state: NotRequired[JobState | None]
@@ -1737,6 +1770,16 @@ class JobGridQuery(TypedDict):
     around: NotRequired[str | None]
     replays: NotRequired[bool | None]
     items: NotRequired[bool | None]
+
+class JobCodeQuery(TypedDict):
+    min_index: NotRequired[int | None]
+    consistent: NotRequired[bool | None]
+    file: NotRequired[str | None]
+
+class RunCodeQuery(TypedDict):
+    min_index: NotRequired[int | None]
+    consistent: NotRequired[bool | None]
+    file: NotRequired[str | None]
 
 class ListProjectsQuery(TypedDict):
     min_index: NotRequired[int | None]
@@ -1813,6 +1856,7 @@ class ListDaysQuery(TypedDict):
     project: NotRequired[str | None]
     namespace: NotRequired[str | None]
     search: NotRequired[str | None]
+    names: NotRequired[str | None]
     only_problems: NotRequired[bool | None]
     until: NotRequired[str | None]
     days: NotRequired[int | None]
@@ -2078,6 +2122,10 @@ class Client(client.Client):
     def get(self, path: tuple[Literal["jobs"]], **query: Unpack[ListJobStatesQuery]) -> JobStatesAnswer: ...
     @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["grid"]], **query: Unpack[JobGridQuery]) -> GridAnswer: ...
+    @overload
+    def get(self, path: tuple[Literal["projects"], str, Literal["jobs"], str, Literal["code"]], **query: Unpack[JobCodeQuery]) -> JobCode: ...
+    @overload
+    def get(self, path: tuple[Literal["runs"], str, Literal["code"]], **query: Unpack[RunCodeQuery]) -> JobCode: ...
     @overload
     def get(self, path: tuple[Literal["projects"]], **query: Unpack[ListProjectsQuery]) -> ProjectsView: ...
     @overload

@@ -113,7 +113,7 @@ class Tour:
         self.call("listProblems", limit=200, consistent="true")
         self.call("listProjectJobs")
         self.call("listJobs", namespace="mart")
-        for route in ("showJob", "jobGrid", "listTicks", "getTickRecord"):
+        for route in ("showJob", "jobGrid", "jobCode", "listTicks", "getTickRecord"):
             self.call(route, job=HUB)
         for route in ("listProjects", "showProject", "listPlugins", "listPools", "listEvents", "listReplays"):
             self.call(route)
@@ -180,7 +180,7 @@ class Tour:
             until(succeeded, "a run to succeed", pause_s=1)
         self.call("drainAgent", {"on": True})
         run = succeeded()[0]["id"]
-        for route in ("showRun", "runAssets", "runOutputs", "compareRunSpec", "waitForRun"):
+        for route in ("showRun", "runAssets", "runOutputs", "runCode", "compareRunSpec", "waitForRun"):
             self.call(route, run=run)
         self.follow("followRun", run=run)
         self.call("instanceLogs", run=run, instance="sql")

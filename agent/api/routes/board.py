@@ -1,33 +1,40 @@
-"""Routes for the states of jobs, the overview, and the runs of a job as a grid."""
+"""Routes for the states of jobs, the overview, the runs of a job as a grid, and its code."""
 
 from __future__ import annotations
 
 from typing import Final
 
+import msgspec
 from aiohttp import web
 
 from agent.api import views
 from agent.api.schemas import board_schema as b
 from agent.api.server.auth import caller, reach
 from agent.api.server.routing import Route, Within, context_of
+from agent.jobspec.data_windows import DataDays
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import Run
-from agent.service.board.job_board import JobRow, RecentRun
-from agent.service.board.job_search import JobFilter
+from agent.service.board.job_board import JobRow, JobState, RecentRun
+from agent.service.board.job_code import JobCode, code_of
+from agent.service.board.job_search import JobFilter, Traits
 from agent.service.board.overview import FailedJob, Step
 from agent.service.board.troubles import Trouble
+from agent.service.data_days import JobWindows
 from agent.util.timestamps import moment
 
 
 async def _list(request: web.Request, sent: b.JobStatesQuery) -> b.JobStatesAnswer:
     context = context_of(request)
+    names = None if sent.names is None else frozenset(sent.names.split(","))
+    if sent.job is not None:
+        names = frozenset([sent.job] if names is None or sent.job in names else [])
     wanted = JobFilter(
-        sent.project, sent.namespace, sent.job, sent.q, sent.label, sent.state, sent.recently_failed, reach(request)
+        sent.project, sent.namespace, names, sent.q, sent.label, sent.state, sent.recently_failed, reach(request)
     )
     page = await context.service.job_search.find(wanted, sent.sort, sent.limit, sent.cursor)
     now_ms = context.service.context.now_ms()
     return b.JobStatesAnswer(
-        jobs=[_job(row, dict(page.labels[row.project, row.name]), now_ms) for row in page.rows],
+        jobs=[_job(*each, page.windows, now_ms) for each in zip(page.rows, page.traits, page.data, strict=True)],
         counts={state.value: count for state, count in page.counts.items()},
         recently_failed=page.recently_failed,
         namespaces=page.namespaces,
@@ -36,7 +43,11 @@ async def _list(request: web.Request, sent: b.JobStatesQuery) -> b.JobStatesAnsw
     )
 
 
-def _job(row: JobRow, labels: dict[str, str], now_ms: int) -> b.JobStateView:
+def _job(row: JobRow, traits: Traits, data: list[DataDays | None], days: JobWindows, now_ms: int) -> b.JobStateView:
+    first_ms = row.lacking_ms
+    lacking = (
+        None if first_ms is None else b.LackingTickView(scheduled_at=moment(first_ms), data=days.of(row.key, first_ms))
+    )
     return b.JobStateView(
         project=row.project,
         namespace=row.job.namespace,
@@ -44,17 +55,24 @@ def _job(row: JobRow, labels: dict[str, str], now_ms: int) -> b.JobStateView:
         description=row.job.description,
         owner=row.job.owner,
         task=row.job.task,
-        labels=labels,
+        labels=dict(traits.labels),
+        on_event=traits.on_event,
         state=row.state,
-        schedule=views.schedule(row.schedule, now_ms) if row.schedule is not None else None,
-        failures=row.failures,
+        schedule=views.schedule(row.schedule, now_ms, days) if row.schedule is not None else None,
+        failures=len(row.failed),
         open_ticks=row.open_ticks,
+        stale_ticks=row.stale_ticks,
+        first_lacking=lacking,
         median_seconds=_seconds(row.median_ms),
         runs=[
             b.RecentRunView(
-                id=run.id, scheduled_at=moment(run.scheduled_at_ms), state=run.state, seconds=_duration(run, now_ms)
+                id=run.id,
+                scheduled_at=moment(run.scheduled_at_ms),
+                state=run.state,
+                seconds=_duration(run, now_ms),
+                data=own,
             )
-            for run in row.runs
+            for run, own in zip(row.runs, data, strict=True)
         ],
     )
 
@@ -73,23 +91,29 @@ async def _overview(request: web.Request, sent: b.OverviewQuery) -> b.OverviewAn
     context = context_of(request)
     newest = context.service.context.replica.applied_index if sent.consistent else sent.min_index
     found = await context.service.overviews.of(sent.project, newest, reach(request))
+    finder, rows = context.service.data_days, (*(trouble.row for trouble in found.troubles), *found.next)
+    awaited = (trouble.awaited.key for trouble in found.troubles if trouble.awaited is not None)
+    days = await finder.of_jobs([*(row.key for row in rows), *awaited])
+    data = await finder.of_runs([*(run for run, _median_ms in found.running), *(one.run for one in found.failures)])
+    outdated = found.changes != context.service.overviews.changes
     return b.OverviewAnswer(
         counts={state.value: count for state, count in found.counts.items()},
         recently_failed=found.recently_failed,
-        attention=list(map(_trouble, found.troubles)),
+        attention=[_trouble(trouble, days) for trouble in found.troubles],
         attention_count=found.trouble_count,
         activity=list(map(_step, found.steps)),
-        running=[_active(run, median_ms) for run, median_ms in found.running],
-        next=list(map(_next, found.next)),
-        failures=list(map(_failed, found.failures)),
+        running=[_active(run, median_ms, data[run.id]) for run, median_ms in found.running],
+        next=[_next(row, days) for row in found.next],
+        failures=[_failed(failed, data[failed.run.id]) for failed in found.failures],
         open_ticks=found.open_ticks,
-        outdated=found.changes != context.service.overviews.changes,
-        meta=views.meta(context),
+        outdated=outdated,
+        meta=msgspec.structs.replace(views.meta(context), outdated=outdated),
     )
 
 
-def _trouble(trouble: Trouble) -> b.TroubleView:
+def _trouble(trouble: Trouble, days: JobWindows) -> b.TroubleView:
     row = trouble.row
+    is_tick = row.failed or row.open_ticks or row.state is not JobState.FAILED  # else its schedule is invalid
     return b.TroubleView(
         kind=trouble.kind,
         project=row.project,
@@ -97,11 +121,12 @@ def _trouble(trouble: Trouble) -> b.TroubleView:
         job=row.name,
         run=trouble.run_id or None,
         instance=trouble.instance,
-        why=trouble.why,
+        why=trouble.dated(days),
         output=trouble.output,
         since=views.maybe(trouble.since_ms),
+        data=days.of(row.key, trouble.since_ms) if is_tick and trouble.since_ms is not None else None,
         until=views.maybe(trouble.until_ms),
-        failures=row.failures,
+        failures=len(row.failed),
         blocks=list(trouble.blocks),
         open_ticks=row.open_ticks,
     )
@@ -113,7 +138,7 @@ def _step(step: Step) -> b.StepView:
     )
 
 
-def _active(run: Run, median_ms: int | None) -> b.ActiveRunView:
+def _active(run: Run, median_ms: int | None, data: DataDays | None) -> b.ActiveRunView:
     attempt = next(((one, one.open_attempt) for one in run.instances if one.open_attempt is not None), None)
     instance, current = attempt if attempt is not None else (None, None)
     return b.ActiveRunView(
@@ -122,6 +147,7 @@ def _active(run: Run, median_ms: int | None) -> b.ActiveRunView:
         namespace=run.namespace,
         job=run.job,
         scheduled_at=moment(run.scheduled_at_ms),
+        data=data,
         started_at=views.maybe(run.started_at_ms),
         median_seconds=_seconds(median_ms),
         instance=instance.plan.name if instance is not None else None,
@@ -130,14 +156,14 @@ def _active(run: Run, median_ms: int | None) -> b.ActiveRunView:
     )
 
 
-def _next(row: JobRow) -> b.NextTickView:
+def _next(row: JobRow, days: JobWindows) -> b.NextTickView:
     assert row.schedule is not None
     assert row.schedule.next_ms is not None
-    at = moment(row.schedule.next_ms)
-    return b.NextTickView(project=row.project, namespace=row.job.namespace, job=row.name, at=at)
+    at, data = moment(row.schedule.next_ms), days.of(row.key, row.schedule.next_ms)
+    return b.NextTickView(project=row.project, namespace=row.job.namespace, job=row.name, at=at, data=data)
 
 
-def _failed(failed: FailedJob) -> b.FailedJobView:
+def _failed(failed: FailedJob, data: DataDays | None) -> b.FailedJobView:
     run = failed.run
     return b.FailedJobView(
         project=run.project,
@@ -145,6 +171,7 @@ def _failed(failed: FailedJob) -> b.FailedJobView:
         job=run.job,
         run=run.id,
         scheduled_at=moment(run.scheduled_at_ms),
+        data=data,
         count=failed.count,
         why=failed.why,
         output=failed.output,
@@ -164,6 +191,7 @@ async def _grid(request: web.Request, sent: b.GridQuery) -> b.GridAnswer:
         items=sent.items,
         rights=caller(request).rights,
     )
+    data = await context.service.data_days.of_runs([column.run for column in grid.columns])
     now_ms = context.service.context.now_ms()
     return b.GridAnswer(
         instances=[b.GridRowView(name=name, hook_type=hook_type) for name, hook_type in grid.instances.items()],
@@ -171,6 +199,7 @@ async def _grid(request: web.Request, sent: b.GridQuery) -> b.GridAnswer:
             b.GridRunView(
                 id=column.run.id,
                 scheduled_at=moment(column.run.scheduled_at_ms),
+                data=data[column.run.id],
                 origin=column.run.origin,
                 state=column.state,
                 seconds=_duration(column.run, now_ms),
@@ -183,6 +212,22 @@ async def _grid(request: web.Request, sent: b.GridQuery) -> b.GridAnswer:
         more=grid.more,
         meta=views.meta(context),
     )
+
+
+async def _job_code(request: web.Request, sent: b.CodeQuery) -> JobCode:
+    service, project = context_of(request).service, request.match_info["project"]
+    catalog = service.catalog
+    blob = await catalog.job_blob(catalog.job(project, request.match_info["job"]))
+    return await code_of(service.context, catalog.archives, blob, catalog.plugins(project), sent.file)
+
+
+async def _run_code(request: web.Request, sent: b.CodeQuery) -> JobCode:
+    service = context_of(request).service
+    run = await service.queries.run(request.match_info["run"])
+    if not run.bundle:  # it was imported
+        return JobCode([], [], 0, None)
+    bundle = await service.queries.bundle(run)
+    return await code_of(service.context, service.catalog.archives, bundle, bundle.plugins, sent.file)
 
 
 ROUTES: Final = (
@@ -215,5 +260,25 @@ ROUTES: Final = (
         scope=Within.JOB,
         handler=_grid,
         refusals=(404, 409),
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/projects/{project}/jobs/{job}/code",
+        name="jobCode",
+        summary="The files and scripts of a job, and the text of one",
+        role=Role.VIEWER,
+        scope=Within.JOB,
+        handler=_job_code,
+        refusals=(404, 410),
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/runs/{run}/code",
+        name="runCode",
+        summary="The files and scripts with which a run was accepted, and the text of one",
+        role=Role.VIEWER,
+        scope=Within.RUN,
+        handler=_run_code,
+        refusals=(404, 409, 410),
     ),
 )

@@ -26,20 +26,19 @@ from agent.util.pacing import Steps, paced
 from agent.util.timestamps import milliseconds
 
 
-def _view(pipeline: Pipeline, request: web.Request) -> p.PipelineView:
-    provisional = context_of(request).gossip.provisional
-    runs = [views.run(run, provisional(run.id)) for run in pipeline.runs]
+async def _view(pipeline: Pipeline, request: web.Request) -> p.PipelineView:
+    runs = await views.runs(context_of(request), pipeline.runs, provisional=True)
     return p.PipelineView(id=pipeline.id, state=pipeline.state, runs=runs, forgotten=list(pipeline.forgotten))
 
 
-def _accepted(done: AcceptedPipeline, request: web.Request) -> p.AcceptedPipelineAnswer:
-    view = _view(done.pipeline, request)
+async def _accepted(done: AcceptedPipeline, request: web.Request) -> p.AcceptedPipelineAnswer:
+    view = await _view(done.pipeline, request)
     notes = list(done.notes)
     return p.AcceptedPipelineAnswer(pipeline=view, index=done.index, duplicate=done.duplicate, notes=notes)
 
 
-def _answer(pipeline: Pipeline, request: web.Request) -> p.PipelineAnswer:
-    return p.PipelineAnswer(pipeline=_view(pipeline, request), meta=views.meta(context_of(request)))
+async def _answer(pipeline: Pipeline, request: web.Request) -> p.PipelineAnswer:
+    return p.PipelineAnswer(pipeline=await _view(pipeline, request), meta=views.meta(context_of(request)))
 
 
 async def _submit(request: web.Request, sent: p.PipelineBody) -> p.AcceptedPipelineAnswer:
@@ -48,11 +47,11 @@ async def _submit(request: web.Request, sent: p.PipelineBody) -> p.AcceptedPipel
     done = await context_of(request).service.pipelines.submit(
         info["project"], info["job"], Scope(sent.scope), submission, caller(request), sent.depth
     )
-    return _accepted(done, request)
+    return await _accepted(done, request)
 
 
 async def _show(request: web.Request, _parameters: s.ReadQuery) -> p.PipelineAnswer:
-    return _answer(
+    return await _answer(
         await context_of(request).service.pipelines.show(request.match_info["pipeline"], reach(request)), request
     )
 
@@ -66,7 +65,7 @@ async def _wait(request: web.Request, parameters: p.PipelineWaitQuery) -> p.Pipe
             pipeline = await service.pipelines.show(request.match_info["pipeline"], reach(request))
             left_s = until_s - loop_time()
             if pipeline.state in RUN_FINAL or left_s <= 0 or sse.has_left(request):
-                return _answer(pipeline, request)
+                return await _answer(pipeline, request)
             replica = service.context.replica
             ends = [replica.ended(run.id) for run in pipeline.runs if run.id in replica.table.rows.runs]
             if ends:  # else the last one has ended while the others were read
@@ -79,7 +78,7 @@ async def _cancel(request: web.Request, sent: p.PipelineCancelBody) -> p.Accepte
         caller(request).stating(sent.reason, assume_stopped=sent.assume_stopped),
         teardown=sent.teardown,
     )
-    return _accepted(done, request)
+    return await _accepted(done, request)
 
 
 async def _retry(request: web.Request, sent: RetryBody) -> p.AcceptedPipelineAnswer:
@@ -88,7 +87,7 @@ async def _retry(request: web.Request, sent: RetryBody) -> p.AcceptedPipelineAns
         caller(request).stating(sent.reason, assume_stopped=sent.assume_stopped),
         only_failed=sent.only_failed,
     )
-    return _accepted(done, request)
+    return await _accepted(done, request)
 
 
 def _job_key(node: str) -> tuple[str, str]:

@@ -112,7 +112,9 @@ async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
         events = [one for one in events if days is None or days.first <= moment(one.received_ms).date() <= days.last]
         shown, index = await context.service.failed_events.views(events[: sent.limit]), min(index, report.index)
         report = msgspec.structs.replace(report, index=index, failed_events=shown, failed_event_count=len(events))
-    return ProblemsAnswer(**msgspec.structs.asdict(report), meta=views.meta(context))
+    meta = views.meta(context)
+    meta = msgspec.structs.replace(meta, outdated=report.index < meta.applied_index)
+    return ProblemsAnswer(**msgspec.structs.asdict(report), meta=meta)
 
 
 async def _dismiss(request: web.Request, sent: DismissBody) -> DismissalView:

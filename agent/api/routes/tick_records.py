@@ -73,6 +73,7 @@ async def _days(request: web.Request, asked: c.DaysQuery) -> c.DaysAnswer:
         project=asked.project,
         namespace=asked.namespace,
         search=asked.search,
+        names=None if asked.names is None else frozenset(asked.names.split(",")),
         only_problems=asked.only_problems,
         by_data=asked.by == "data",
         reach=reach(request),

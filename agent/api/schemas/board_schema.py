@@ -9,6 +9,7 @@ import msgspec
 
 from agent.api.schemas.schedule_schema import ScheduleView
 from agent.api.schemas.schema import MetaView, Name, ReadQuery, View
+from agent.jobspec.data_windows import DataDays
 from agent.service.board.job_board import JobState
 from agent.service.board.job_search import Order
 
@@ -16,7 +17,7 @@ from agent.service.board.job_search import Order
 class JobStatesQuery(ReadQuery, frozen=True):
     """Which jobs to list.
 
-    - `job`: the exact name.
+    - `job`: the exact name. `names`: several, with commas between them.
     - `q`: words, each of which is in the name, the description or the owner.
     - `label`: `name=value`, or a name alone.
     - `state`: as in `JobStateView`.
@@ -28,6 +29,7 @@ class JobStatesQuery(ReadQuery, frozen=True):
     project: str | None = None
     namespace: str | None = None
     job: str | None = None
+    names: str | None = None
     q: Annotated[str, msgspec.Meta(max_length=500)] = ""
     label: Annotated[str, msgspec.Meta(min_length=1, max_length=500)] | None = None
     state: JobState | None = None
@@ -48,6 +50,14 @@ class RecentRunView(View, frozen=True):
     scheduled_at: datetime
     state: str
     seconds: float | None
+    data: DataDays | None = None
+
+
+class LackingTickView(View, frozen=True):
+    """The first missing tick of a job, or else its first stale one."""
+
+    scheduled_at: datetime
+    data: DataDays | None
 
 
 class JobStateView(View, frozen=True):
@@ -55,13 +65,14 @@ class JobStateView(View, frozen=True):
 
     - `state`: the most urgent of these. `failed`, `upstream_failed`: the last run ended like this, and its tick has
       not succeeded since. `late`: a tick has had no run for 5 minutes, or a run that can start has not started for 5
-      minutes. `waiting`: a run waits for dependencies. `running`, `queued`. Otherwise the state of the last run,
-      `disabled` for a disabled schedule, or `none`. A missing tick of any age sets the state too. A missed or
-      overdue one gives `late`. A job that only backfills or replays have run has `success` once a tick has succeeded.
-    - `open_ticks`: their number, as in `GET /api/v1/problems`.
+      minutes. `waiting`: a run waits for dependencies. `stale`: a tick is stale. `running`, `queued`. Otherwise the
+      state of the last run, `disabled` for a disabled schedule, or `none`. A missing tick of any age sets the state
+      too. A missed or overdue one gives `late`. The ended runs of backfills and replays count by their ticks.
+    - `open_ticks`, `stale_ticks`: their numbers, as in `GET /api/v1/problems`.
     - `failures`: how many of its last runs have failed in a row, at most 20.
     - `median_seconds`: the usual duration of a successful run, null if there was none lately.
-    - `runs`: the newest 20, oldest first, without those of replays.
+    - `runs`: the 20 with the latest ticks, in that order. They include the last failures.
+    - `on_event`: whether a webhook starts it.
     """
 
     project: str
@@ -77,6 +88,9 @@ class JobStateView(View, frozen=True):
     open_ticks: int
     median_seconds: float | None
     runs: list[RecentRunView]
+    stale_ticks: int = 0
+    first_lacking: LackingTickView | None = None
+    on_event: bool = False
 
 
 class JobStatesAnswer(View, frozen=True):
@@ -108,7 +122,7 @@ class TroubleView(View, frozen=True):
     - `run`: null if the tick has no run.
     - `instance`: the instance that failed or cannot start, "" for the run itself.
     - `output`: the last line of the failed attempt's stderr, or of its stdout if stderr is empty. "" if not available.
-    - `since`: the first failed tick, or the late tick.
+    - `since`: the first failed tick, or the late tick. `data`: of that tick.
     - `until`: when the run gives up waiting.
     - `blocks`: names of jobs whose runs wait for this one.
     - `open_ticks`: 0 = it is in no problem of `GET /api/v1/problems`, like a failed manual run.
@@ -127,6 +141,7 @@ class TroubleView(View, frozen=True):
     failures: int
     blocks: list[str]
     open_ticks: int
+    data: DataDays | None = None
 
 
 class StepView(View, frozen=True):
@@ -151,6 +166,7 @@ class ActiveRunView(View, frozen=True):
     instance: str | None
     attempt: int | None
     agent: str | None
+    data: DataDays | None = None
 
 
 class NextTickView(View, frozen=True):
@@ -160,6 +176,7 @@ class NextTickView(View, frozen=True):
     namespace: str
     job: str
     at: datetime
+    data: DataDays | None = None
 
 
 class FailedJobView(View, frozen=True):
@@ -179,6 +196,7 @@ class FailedJobView(View, frozen=True):
     output: str
     recovered: bool
     dismissed: bool = False
+    data: DataDays | None = None
 
 
 class OverviewAnswer(View, frozen=True):
@@ -189,7 +207,7 @@ class OverviewAnswer(View, frozen=True):
     - `activity`: the last 24 hours and the next 6.
     - `running`, `next`, `failures`: at most 8 each.
     - `open_ticks`: their number. Each job that has one needs attention.
-    - `outdated`: whether jobs have changed since this overview was made. An agent uses a costly one for some seconds.
+    - `outdated`: the same as `meta.outdated`.
     """
 
     counts: dict[str, int]
@@ -241,15 +259,22 @@ class GridRunView(View, frozen=True):
     why: str
     cells: list[str | None]
     attempts: list[int]
+    data: DataDays | None = None
 
 
 class GridAnswer(View, frozen=True):
-    """The runs of a job with the states of their instances, oldest first. `more`: there are older ones."""
+    """The runs of a job with the states of their instances, by their ticks. `more`: there are older ones."""
 
     instances: list[GridRowView]
     runs: list[GridRunView]
     more: bool
     meta: MetaView
+
+
+class CodeQuery(ReadQuery, frozen=True):
+    """The path of the file to return. Default: the one in which the task or the first step begins."""
+
+    file: Annotated[str, msgspec.Meta(max_length=2000)] | None = None
 
 
 class ChangesQuery(ReadQuery, frozen=True):

@@ -77,7 +77,7 @@ class RecordAnswer(View, frozen=True):
 class DaysQuery(ReadQuery, frozen=True):
     """Which jobs and days to show.
 
-    - `search`: words, each of which is in the name of the job.
+    - `search`: words, each of which is in the name of the job. `names`: exact names, with commas between them.
     - `only_problems`: only jobs with an open or stale tick on these days.
     - `until`: the last day; default: today. `zone`: the time zone in which days begin.
     - `by`: `tick` puts a tick on the day of its time. `data` puts it on each day that its window overlaps, in the time
@@ -88,6 +88,7 @@ class DaysQuery(ReadQuery, frozen=True):
     project: str | None = None
     namespace: str | None = None
     search: Annotated[str, msgspec.Meta(max_length=200)] = ""
+    names: str | None = None
     only_problems: bool = False
     until: date | None = None
     days: Annotated[int, msgspec.Meta(ge=1, le=100)] = 14
@@ -105,7 +106,10 @@ class ReplayDaysQuery(ReadQuery, frozen=True):
 
 
 class DaysAnswer(View, frozen=True):
-    """Days, oldest first, and the jobs with a schedule. A page can be short; the last one has no `next_cursor`."""
+    """Days, oldest first, and the jobs with a schedule: by project, each after its upstream jobs.
+
+    A page can be short; the last one has no `next_cursor`.
+    """
 
     days: list[Day]
     jobs: list[JobDays]

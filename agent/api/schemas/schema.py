@@ -157,12 +157,15 @@ class MetaView(View, frozen=True):
     - `leader`: the leader, null if this agent cannot reach one.
     - `age_ms`: for how many milliseconds there may be changes that this agent does not know. Null if it never had
       contact with a leader.
+    - `outdated`: the response is a costly report that the agent has used again, although the state has changed since.
+      Ask again in a moment, or with `consistent`.
     """
 
     agent: str
     leader: str | None
     applied_index: int
     age_ms: int | None
+    outdated: bool = False
 
 
 class NoQuery(Request, frozen=True):

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_left
-from collections.abc import Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
 from functools import lru_cache
+from itertools import chain
 from operator import itemgetter
 from typing import Final
 
@@ -21,10 +22,12 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
-from agent.service.jobs.schedules import LOOKED_AT_MAX, SLICE, Schedules
+from agent.service.jobs.graph import Graphs
+from agent.service.jobs.schedules import LOOKED_AT_MAX, SLICE
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problems import Problems
-from agent.service.problems.tick_ranges import UNFINISHED, Ticks
+from agent.service.problems.queued_ticks import Backfills
+from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
 from agent.service.schedules.recorded_ticks import TickRange, ranges_within
 from agent.service.schedules.undecided_ticks import EARLIER
 from agent.service.submit.gates import timing_of
@@ -47,8 +50,8 @@ class Day(msgspec.Struct, frozen=True):
 class DayCell(msgspec.Struct, frozen=True):
     """The past ticks of a job on one day.
 
-    - `state`: the first that applies: `missing` (a tick needs a repair), `stale`, `running`, `gap` (a tick has no
-      data and needs no repair), `complete`, `none` (the job had no tick here).
+    - `state`: the first that applies: `missing` (a tick needs a repair), `stale`, `running` (also if a backfill has
+      queued it), `gap` (a tick has no data and needs no repair), `complete`, `none` (the job had no tick here).
     - `ticks`: the number of all ticks. `open`, `stale`: how many of them are missing, and stale.
     - `unloaded`: how many are from before the schedule began here and have had no run, although the job needs all its
       ticks. They count as a `gap`, and a backfill loads them. For a job whose schedule has ended, only `by=data` counts
@@ -79,12 +82,13 @@ class JobDays(msgspec.Struct, frozen=True):
 class JobFilter:
     """Which jobs the grid has. search: words that are all in the name. only_problems: with an open or stale tick.
 
-    by_data: a tick is on the days of its data, and else on that of its time.
+    by_data: a tick is on the days of its data, and else on that of its time. names: exact names.
     """
 
     project: str | None = None
     namespace: str | None = None
     search: str = ""
+    names: frozenset[str] | None = None
     only_problems: bool = False
     by_data: bool = False
     reach: Reach = UNLIMITED
@@ -93,8 +97,8 @@ class JobFilter:
 class DayGrids:
     """The use case."""
 
-    def __init__(self, context: Context, catalog: Catalog, schedules: Schedules, problems: Problems) -> None:
-        self._context, self._catalog, self._schedules, self._problems = context, catalog, schedules, problems
+    def __init__(self, context: Context, catalog: Catalog, graphs: Graphs, problems: Problems) -> None:
+        self._context, self._catalog, self._graphs, self._problems = context, catalog, graphs, problems
 
     def days(self, last: date | None, count: int, zone: str) -> list[Day]:
         """Return some days up to one, by default today. Raises Refusal("invalid")."""
@@ -115,16 +119,17 @@ class DayGrids:
     async def page(
         self, days: Sequence[Day], wanted: JobFilter, limit: int, cursor: str = ""
     ) -> tuple[list[JobDays], str | None]:
-        """Return rows by project and name, and the cursor of the next ones. Raises Refusal.
+        """Return rows by project, each job after its upstream jobs, and the cursor of the next ones. Raises Refusal.
 
         A page can be short, because a request looks at LOOKED_AT_MAX jobs only.
         """
         wanted.reach.require_project(self._context.replica.table, wanted.project)
         finder, words = await self._problems.finder(), wanted.search.lower().split()
-        found: list[JobDays] = []
-        for number, (project, name) in enumerate(self._schedules.jobs_after(cursor, wanted.project, wanted.reach)):
+        found, number = list[JobDays](), 0
+        async for project, name in self._jobs_after(cursor, wanted):
             if len(found) == limit or number == LOOKED_AT_MAX:
                 return found, cursor
+            number += 1
             cursor, job = f"{project}/{name}", self._catalog.applied(project, name)
             chosen = (
                 job is not None and wanted.namespace in {None, job.namespace} and cursor in finder.table.rows.records
@@ -135,6 +140,21 @@ class DayGrids:
                 if row or number % SLICE == 0:
                     await asyncio.sleep(0)
         return found, None
+
+    async def _jobs_after(self, cursor: str, wanted: JobFilter) -> AsyncIterator[tuple[str, str]]:
+        """Yield (project, name) in the order of the rows. If the cursor's job is gone, its project begins again."""
+        table, (first, _, last) = self._context.replica.table, cursor.partition("/")
+        for project in sorted(table.rows.jobs) if wanted.project is None else [wanted.project]:
+            own = wanted.reach.jobs_of(table, project) if project >= first and project in table.rows.projects else ()
+            if not own:
+                continue
+            graph = await self._graphs.of(project, None, upstream=True, downstream=False, reach=wanted.reach)
+            start = f"{project}/"
+            drawn = dict.fromkeys(node.id.removeprefix(start) for node in graph.nodes if node.id.startswith(start))
+            names = [*drawn, *(sorted({*own} - drawn.keys()) if graph.truncated else ())]
+            for name in names[names.index(last) + 1 :] if project == first and last in names else names:
+                if name in own and (wanted.names is None or name in wanted.names):
+                    yield project, name
 
     async def _row(
         self, finder: OpenTickFinder, row: JobDays, days: Sequence[Day], wanted: JobFilter
@@ -184,16 +204,27 @@ def _cells(finder: OpenTickFinder, key: str, days: _Spans, *, needs_all: bool, e
     after_ms, through_ms = (spans[0][0] - 1, spans[-1][1]) if spans else (0, 0)
     ranges = ranges_within(finder.table, key, timeline, after_ms, through_ms)
     ticks = [each for each in ranges if earlier or each.state != EARLIER]
-    kinds = (
+    kinds: tuple[Iterable[TickRange | Ticks], ...] = (
         ticks,
         finder.open_ticks(project, job),
         finder.stale_ticks(project, job),
-        (each for each in ticks if each.state in _COMING),
+        chain((each for each in ticks if each.state in _COMING), _queued(finder, key, ticks)),
         (each for each in ticks if each.state == TickState.SUCCESS),
         (each for each in ticks if each.state == EARLIER and needs_all),
     )
     counts = zip(*(_by_day(timeline, spans, some) for some in kinds), strict=True)
     return [_cell(span, next(counts)) if span else DayCell("none", 0, 0, 0, 0, None, None) for span in days]
+
+
+def _queued(finder: OpenTickFinder, key: str, ranges: list[TickRange]) -> Iterator[Ticks]:
+    """Yield the ticks that wait for their turn in a backfill: those that would be open, and those never loaded."""
+    yield from finder.queued_ticks(*job_of(key))
+    if finder.table.replaying.of_jobs.get(job_of(key)):
+        backfills = Backfills(finder.table, finder.timelines, key)
+        for each in ranges:
+            if each.state == EARLIER:
+                parts = backfills.split(Ticks(key, each.first_ms, each.last_ms, each.count, TickState.NONE))
+                yield from (part for part, is_queued in parts if is_queued)
 
 
 def _cell(span: Bounds, counts: tuple[int, ...]) -> DayCell:

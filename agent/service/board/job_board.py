@@ -1,8 +1,8 @@
 """The state of each applied job with its newest runs, kept up to date in memory.
 
 A list of 5,000 jobs would otherwise need 5,000 look-ups in the history for each request. The board reads the history
-once, at the first request, and then follows the changes. Runs of replays are left out, because hundreds of
-them would hide the others.
+once, at the first request, and then follows the changes. A job's runs are in the order of their ticks, so
+that the backfill of an old period does not hide the latest days.
 """
 
 from __future__ import annotations
@@ -13,7 +13,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 from itertools import islice
-from typing import Final
+from operator import attrgetter
+from typing import Final, NamedTuple
 from weakref import ref
 
 from agent.runtable.rows.catalog_rows import Job
@@ -41,12 +42,13 @@ JobKey = tuple[str, str]
 
 
 class JobState(StrEnum):
-    """The state of a job, the most urgent first: of its missing ticks, its unfinished runs and its last ended one."""
+    """The state of a job, the most urgent first: of its missing and stale ticks, its unfinished runs and its last."""
 
     FAILED = "failed"
     UPSTREAM_FAILED = "upstream_failed"
     LATE = "late"
     WAITING = "waiting"
+    STALE = "stale"
     RUNNING = "running"
     QUEUED = "queued"
     SUCCESS = "success"
@@ -69,6 +71,7 @@ STATES: Final = {
 }
 """The state of a job with such an open tick."""
 _QUIET: Final = frozenset({JobState.SUCCESS, JobState.SKIPPED, JobState.DISABLED, JobState.NONE})
+_UNDONE: Final = RUN_FAILED | {RunState.CANCELLED}
 OFF: Final = frozenset({OffReason.OPERATOR.value, OffReason.NOT_TAKEN_OVER.value})
 
 
@@ -84,18 +87,32 @@ class RecentRun:
     finished_at_ms: int | None
 
 
+_BY_TICK: Final = attrgetter("scheduled_at_ms", "created_at_ms", "id")
+_BY_CREATION: Final = attrgetter("created_at_ms", "id")
+
+
+class _Lacking(NamedTuple):
+    """What the ticks of a job lack. first_ms: the first missing tick, or else the first stale one."""
+
+    state: JobState
+    open_ticks: int = 0
+    stale_ticks: int = 0
+    first_ms: int | None = None
+
+
 @dataclass(frozen=True, slots=True)
 class JobRow:
     """A job on the board.
 
     Attributes:
         schedule: None = it has none.
-        runs: the newest ones, oldest first.
-        failures: how many of the last runs have failed in a row, at most RECENT.
+        runs: those with the latest ticks, and `failed`, by their ticks.
+        failed: the last runs, if they have failed in a row; oldest first. Runs of replays count by their ticks instead.
         median_ms: the usual duration of a successful run.
         changes_ms: when the row changes although nothing else does, None = never.
         recently_failed: one of its newest runs has failed, whatever came afterwards.
-        open_ticks: their number.
+        open_ticks, stale_ticks: their numbers.
+        lacking_ms: the first open tick, or else the first stale one; None = it has neither.
     """
 
     project: str
@@ -104,11 +121,18 @@ class JobRow:
     state: JobState
     schedule: ScheduleStatus | None = None
     runs: tuple[RecentRun, ...] = ()
-    failures: int = 0
+    failed: tuple[RecentRun, ...] = ()
     median_ms: int | None = None
     changes_ms: int | None = None
     recently_failed: bool = False
     open_ticks: int = 0
+    stale_ticks: int = 0
+    lacking_ms: int | None = None
+
+    @property
+    def key(self) -> str:
+        """`project/job`."""
+        return f"{self.project}/{self.name}"
 
 
 Board = Mapping[JobKey, JobRow]
@@ -143,10 +167,11 @@ class JobBoard:
         self._context, self._problems = context, problems
         self.changes = 0
         self._rows: dict[JobKey, JobRow] = {}
-        self._ended: dict[JobKey, list[RecentRun]] = {}  # oldest first
+        self._ended: dict[JobKey, list[RecentRun]] = {}  # without those of replays, by creation
+        self._replayed: dict[JobKey, list[RecentRun]] = {}  # by their ticks
         self._seen: _Seen | None = None
         self._census: Census | None = None
-        self._open: dict[JobKey, tuple[JobState, int]] = {}  # by its open ticks, and their number
+        self._open: dict[JobKey, _Lacking] = {}
         self._dismissed: dict[JobKey, Ranges] = {}
         self._ticks = TickFinder()
         self._reading = asyncio.Lock()
@@ -169,6 +194,7 @@ class JobBoard:
                 if job is None:
                     self._rows.pop((project, name), None)
                     self._ended.pop((project, name), None)
+                    self._replayed.pop((project, name), None)
                 else:
                     self._rows[project, name] = self._row(project, name, job, now_ms)
                 if number % SLICE == 0:
@@ -215,17 +241,14 @@ class JobBoard:
         return changed
 
     async def _follow_ticks(self, min_index: int) -> set[JobKey]:
-        """Return the jobs whose open or dismissed ticks have changed since the last call."""
+        """Return the jobs whose open, stale or dismissed ticks have changed since the last call."""
         census = await self._problems.census(min_index) if self._problems.available else None
         if census is None or census is self._census:
             return set()
         records = self._context.replica.table.rows.records
         dismissed = {_key(key): record.dismissed for key, record in records.items() if record.dismissed.ends}
         await asyncio.sleep(0)
-        opened = {
-            _key(key): (min((STATES[ticks.kind] for ticks in of_job), key=URGENCY.__getitem__), total(of_job))
-            for key, of_job in census.open.items()
-        }
+        opened = {_key(key): _lacking(census, key) for key in census.open.keys() | census.stale.keys()}
         await asyncio.sleep(0)
         changed = {key for key in opened.keys() | self._open.keys() if opened.get(key) != self._open.get(key)}
         changed |= {key for key, ranges in dismissed.items() if ranges != self._dismissed.get(key)}
@@ -248,7 +271,7 @@ class JobBoard:
 
     async def _load(self) -> tuple[int, int]:
         """Read the newest runs of all jobs. Return the position up to which that is complete."""
-        self._ended = {}
+        self._ended, self._replayed = {}, {}
         position: tuple[int, int] = await asyncio.to_thread(self._context.replica.history.last)
         await self._load_jobs(list(self._applied()))
         return position
@@ -259,7 +282,10 @@ class JobBoard:
             batch = keys[at : at + BATCH]
             self._ended |= {key: [] for key in batch}
             for run in reversed(await asyncio.to_thread(history.newest, batch, RECENT)):  # each job's oldest first
-                self._ended[run.project, run.job].append(_recent_ended(run))
+                if run.origin == Origin.REPLAY:
+                    self._add(run)
+                else:
+                    self._ended[run.project, run.job].append(_recent_ended(run))
 
     async def _read_ended(self, position: tuple[int, int]) -> tuple[tuple[int, int], set[JobKey]]:
         """Add the runs that the history got after a position. Return the new position and their jobs."""
@@ -276,13 +302,14 @@ class JobBoard:
 
     def _add(self, run: RunSummary) -> None:
         """Add a run that has ended, or has ended again."""
-        runs = self._ended.get((run.project, run.job))
-        if runs is None or run.origin == Origin.REPLAY:
+        key, new = (run.project, run.job), _recent_ended(run)
+        if key not in self._ended:
             return
-        new = _recent_ended(run)
+        replayed = run.origin == Origin.REPLAY
+        runs = self._replayed.setdefault(key, []) if replayed else self._ended[key]
         runs[:] = [known for known in runs if known.id != new.id]
         runs.append(new)
-        runs.sort(key=lambda known: (known.created_at_ms, known.id))
+        runs.sort(key=_BY_TICK if replayed else _BY_CREATION)
         del runs[:-RECENT]
 
     # -- rows --------------------------------------------------------------------------------------------------------
@@ -290,24 +317,26 @@ class JobBoard:
     def _row(self, project: str, name: str, job: Job, now_ms: int) -> JobRow:
         table = self._context.replica.table
         status = self._ticks.status(table.rows, project, name, now_ms)
-        run_ids = islice(table.listing.newest(project, name), 5 * RECENT)
-        open_runs = [run for run in map(table.rows.runs.__getitem__, run_ids) if run.origin is not Origin.REPLAY]
-        going = [(run, progress_of(run, now_ms)) for run in reversed(open_runs[:RECENT])]
+        open_runs = [table.rows.runs[run_id] for run_id in islice(table.listing.newest(project, name), 5 * RECENT)]
+        going = [(run, _progress(run, now_ms)) for run in open_runs]
         ended = [run for run in self._ended.get((project, name), ()) if run.id not in table.rows.runs]
+        replayed = [run for run in self._replayed.get((project, name), ()) if run.id not in table.rows.runs]
+        latest = sorted([*ended, *replayed], key=_BY_TICK)[-RECENT:]
         took = [
             run.finished_at_ms - run.started_at_ms
-            for run in ended
+            for run in latest
             if run.state == RunState.SUCCESS and run.finished_at_ms is not None and run.started_at_ms is not None
         ]
-        counted = [run for run in ended if run.state not in RUN_FAILED or not _is_closed(table, project, name, run)]
-        runs = tuple([*ended, *(_recent(run, progress) for run, progress in going)][-RECENT:])
+        counted = [run for run in ended if run.state not in _UNDONE or not _is_closed(table, project, name, run)]
+        failed = _failed(counted)
+        runs = _shown([*latest, *(_recent(run, progress) for run, progress in going)], failed)
         times = [late_from_ms(run) for run in open_runs]
         if status is not None:
             times += [status.next_ms, None if status.due_ms is None else status.due_ms + LATE_MS]
         state = _state(counted, [progress for _run, progress in going], status, now_ms)
         if state is JobState.NONE and _has_data(table, project, name):
             state = JobState.SUCCESS
-        by_ticks, open_ticks = self._open.get((project, name), (state, 0))
+        by_ticks, open_ticks, stale_ticks, lacking_ms = self._open.get((project, name)) or (state, 0, 0, None)
         return JobRow(
             project,
             name,
@@ -315,12 +344,34 @@ class JobBoard:
             by_ticks if state in _QUIET else min(state, by_ticks, key=URGENCY.__getitem__),
             status,
             runs,
-            _failures(counted),
+            failed,
             round(statistics.median(took)) if took else None,
             min((at_ms for at_ms in times if at_ms is not None and at_ms > now_ms), default=None),
             any(run.state in RUN_FAILED for run in runs),
             open_ticks,
+            stale_ticks,
+            lacking_ms,
         )
+
+
+def _lacking(census: Census, key: str) -> _Lacking:
+    missing, stale = census.open.get(key, ()), census.stale.get(key, ())
+    state = min((STATES[ticks.kind] for ticks in missing), key=URGENCY.__getitem__, default=JobState.STALE)
+    return _Lacking(state, total(missing), total(stale), (missing or stale)[0].first_ms)
+
+
+def _progress(run: Run, now_ms: int) -> Progress:
+    """Return what an unfinished run does. That of a replay is queued until it runs: its tick says if it is blocked."""
+    progress = progress_of(run, now_ms)
+    return Progress.QUEUED if run.origin is Origin.REPLAY and progress is Progress.WAITING else progress
+
+
+def _shown(runs: list[RecentRun], failed: tuple[RecentRun, ...]) -> tuple[RecentRun, ...]:
+    """Return the runs with the latest ticks. The failed ones stay among them, however old their ticks are."""
+    if failed:
+        others = sorted({*runs}.difference(failed), key=_BY_TICK, reverse=True)
+        runs = [*failed, *others[: RECENT - len(failed)]]
+    return tuple(sorted(runs, key=_BY_TICK)[-RECENT:])
 
 
 def _key(key: str) -> JobKey:
@@ -353,7 +404,7 @@ def _recent(run: Run, progress: Progress) -> RecentRun:
 
 
 def _is_closed(table: Table, project: str, name: str, run: RecentRun) -> bool:
-    """Return whether the tick of a failed run has succeeded with another run, or was dismissed."""
+    """Return whether the tick of a failed or cancelled run has succeeded with another run, or was dismissed."""
     run_id, state = tick_run(table, project, name, run.scheduled_at_ms) or ("", None)
     if state is None or state is RunState.SUCCESS:
         return state is not None and run_id != run.id
@@ -367,14 +418,15 @@ def _has_data(table: Table, project: str, name: str) -> bool:
     return record is not None and TickState.SUCCESS in record.states.states
 
 
-def _failures(ended: list[RecentRun]) -> int:
-    """Return how many of the last runs have failed in a row. Those that were skipped or cancelled do not count."""
-    count = 0
+def _failed(ended: list[RecentRun]) -> tuple[RecentRun, ...]:
+    """Return the last runs that have failed in a row. Those that were skipped or cancelled do not count."""
+    found = []
     for run in reversed(ended):
         if run.state == RunState.SUCCESS:
             break
-        count += run.state in RUN_FAILED
-    return count
+        if run.state in RUN_FAILED:
+            found.append(run)
+    return tuple(reversed(found))
 
 
 def _state(ended: list[RecentRun], going: list[Progress], status: ScheduleStatus | None, now_ms: int) -> JobState:

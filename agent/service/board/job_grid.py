@@ -33,7 +33,7 @@ class Column:
 
 @dataclass(frozen=True, slots=True)
 class Grid:
-    """The runs, oldest first. instances: of all these runs, with the type of each hook."""
+    """The runs, by their ticks. instances: of all these runs, with the type of each hook."""
 
     instances: dict[str, str | None]
     columns: list[Column]
@@ -73,13 +73,14 @@ class JobGrids:
             if cursor is None or len(runs) >= limit:
                 break
         more = cursor is not None or len(runs) > limit
-        runs = runs[:limit][::-1]
+        runs = runs[:limit]
         instances: dict[str, str | None] = {}
-        for run in reversed(runs):  # the newest run has the order of today
+        for run in runs:  # the newest run has the order of today
             for instance in run.instances:
                 kind = instance.plan.kind
                 if items or not instance.plan.item_of:
                     instances.setdefault(instance.plan.name, None if kind is InstanceKind.TASK else kind.value)
+        runs.sort(key=lambda run: (run.scheduled_at_ms, *key_of(run)))
         return Grid(instances, [self._column(run, items=items) for run in runs], more)
 
     async def _after(self, selection: RunFilter, limit: int, around: str, rights: Rights) -> str | None:

@@ -10,17 +10,21 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 from operator import itemgetter
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
 from agent.errors import Refusal
+from agent.jobspec.data_windows import DataDays
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.board.job_board import URGENCY, JobBoard, JobRow, JobState, rows_of
 from agent.service.context import Context
+from agent.service.data_days import DataDayFinder, JobWindows
 from agent.service.jobs.catalog import Catalog
+from agent.util.pacing import in_slices
 
 LABELS_MAX: Final = 20_000  # jobs whose labels are kept in memory
+DATED_MAX: Final = 2000  # jobs for which the days of their runs are kept
 LAST: Final = 2**62  # the place of jobs without a value
 Place = tuple[int, str, str]
 """Where a job stands in a list: (the value by which it is sorted, name, project)."""
@@ -35,12 +39,22 @@ class Order(StrEnum):
     DURATION = "duration"  # the longest first
 
 
+class Traits(NamedTuple):
+    """What a list needs of a job's spec. on_event: a webhook starts it."""
+
+    labels: Mapping[str, str] = {}
+    on_event: bool = False
+
+
+_UNKNOWN: Final = Traits()
+
+
 @dataclass(frozen=True, slots=True)
 class JobFilter:
     """Which jobs to find. None = all.
 
     Attributes:
-        job: the exact name.
+        names: exact names.
         text: words, each of which is in the name, the description or the owner.
         label: `name=value`, or the name alone.
         recently_failed: one of the newest runs has failed.
@@ -48,7 +62,7 @@ class JobFilter:
 
     project: str | None = None
     namespace: str | None = None
-    job: str | None = None
+    names: frozenset[str] | None = None
     text: str = ""
     label: str | None = None
     state: JobState | None = None
@@ -61,14 +75,17 @@ class JobPage:
     """A page of a list of jobs.
 
     Attributes:
-        labels: by (project, name).
+        traits: of each row.
+        data: of the runs of each row.
         counts: the number of jobs by state that match the filter apart from its state.
         recently_failed: how many of these have failed recently.
         namespaces: those with jobs in the project, whatever else the filter says.
     """
 
     rows: list[JobRow]
-    labels: Mapping[tuple[str, str], Mapping[str, str]]
+    traits: list[Traits]
+    windows: JobWindows
+    data: list[list[DataDays | None]]
     counts: Counter[JobState]
     recently_failed: int
     namespaces: list[str]
@@ -78,9 +95,10 @@ class JobPage:
 class JobSearch:
     """The use case."""
 
-    def __init__(self, context: Context, board: JobBoard, catalog: Catalog) -> None:
-        self._context, self._board, self._catalog = context, board, catalog
-        self._labels: dict[str, Mapping[str, str]] = {}  # by `Job.spec`
+    def __init__(self, context: Context, board: JobBoard, catalog: Catalog, days: DataDayFinder) -> None:
+        self._context, self._board, self._catalog, self._days = context, board, catalog, days
+        self._dated: dict[str, tuple[object, object, list[DataDays | None]]] = {}  # with their row and its windows
+        self._traits: dict[str, Traits] = {}  # by `Job.spec`
 
     async def find(self, wanted: JobFilter, order: Order, limit: int, cursor: str = "") -> JobPage:
         """Return a page of jobs. Raises Refusal("unknown_project", "invalid")."""
@@ -88,10 +106,11 @@ class JobSearch:
         wanted.reach.require_project(self._context.replica.table, wanted.project)
         rows = rows_of(await self._board.read(), wanted.project, wanted.reach)
         namespaces = sorted({row.job.namespace for row in rows})
-        rows = [row for row in rows if _matches(row, wanted)]
+        if wanted.namespace is not None or wanted.names is not None or wanted.text:
+            rows = [row for row in rows if _matches(row, wanted)]
         if wanted.label is not None:
-            await self._read_labels(rows)
-            rows = [row for row in rows if _has(self._labels.get(row.job.spec, {}), wanted.label)]
+            await self._read_traits(rows)
+            rows = [row for row in rows if _has(self._traits.get(row.job.spec, _UNKNOWN).labels, wanted.label)]
         counts = Counter(row.state for row in rows)
         recently_failed = sum(row.recently_failed for row in rows)
         rows = [
@@ -105,25 +124,38 @@ class JobSearch:
             found = [each for each in found if each[0] > after]
         places = heapq.nsmallest(limit + 1, found, key=itemgetter(0))
         page = [row for _place, row in places[:limit]]
-        await self._read_labels(page)
-        labels = {(row.project, row.name): self._labels.get(row.job.spec, {}) for row in page}
+        await self._read_traits(page)
+        traits = [self._traits.get(row.job.spec, _UNKNOWN) for row in page]
+        windows = await self._days.of_jobs(row.key for row in page)
+        data = [self._data(row, windows) async for row in in_slices(page)]
         more = len(places) > limit
         next_cursor = _cursor(places[limit - 1][0]) if more else None
-        return JobPage(page, labels, counts, recently_failed, namespaces, next_cursor)
+        return JobPage(page, traits, windows, data, counts, recently_failed, namespaces, next_cursor)
 
-    async def _read_labels(self, rows: Collection[JobRow]) -> None:
-        """Read the labels that are not known yet. They are in the specs of the jobs."""
-        missing = [row.job for row in rows if row.job.spec not in self._labels]
+    def _data(self, row: JobRow, windows: JobWindows) -> list[DataDays | None]:
+        """Return the data of a job's runs. A page has a thousand, and is read again every few seconds."""
+        key = row.key
+        known, own = self._dated.get(key), windows.known.get(key)
+        if known is None or known[0] is not row or known[1] is not own:
+            if len(self._dated) > DATED_MAX:
+                self._dated.clear()
+            known = self._dated[key] = row, own, [windows.of(key, run.scheduled_at_ms) for run in row.runs]
+        return known[2]
+
+    async def _read_traits(self, rows: Collection[JobRow]) -> None:
+        """Read the specs that are not known yet."""
+        missing = [row.job for row in rows if row.job.spec not in self._traits]
         if not missing:
             return
         blobs = await self._catalog.job_blobs(missing)
-        if len(self._labels) + len(blobs) > LABELS_MAX:
-            self._labels.clear()
-        self._labels |= {digest: blob.job.labels for digest, blob in blobs.items()}
+        if len(self._traits) + len(blobs) > LABELS_MAX:
+            self._traits.clear()
+        for digest, blob in blobs.items():
+            self._traits[digest] = Traits(blob.job.labels, blob.job.trigger is not msgspec.UNSET)
 
 
 def _matches(row: JobRow, wanted: JobFilter) -> bool:
-    if wanted.namespace not in (None, row.job.namespace) or wanted.job not in (None, row.name):
+    if wanted.namespace not in (None, row.job.namespace) or (wanted.names is not None and row.name not in wanted.names):
         return False
     if not wanted.text:
         return True
@@ -142,7 +174,7 @@ def _next_ms(row: JobRow) -> int:
 
 
 _PLACES: Final[Mapping[Order, Callable[[JobRow], int]]] = {
-    Order.STATE: lambda row: 100 * URGENCY[row.state] - row.failures,
+    Order.STATE: lambda row: 100 * URGENCY[row.state] - len(row.failed),
     Order.NAME: lambda _row: 0,
     Order.NEXT: _next_ms,
     Order.DURATION: lambda row: LAST if row.median_ms is None else -row.median_ms,

@@ -153,7 +153,9 @@ class Overviews:
         rows, changes = rows_of(board, *part), self.changes
         now_ms = self._context.now_ms()
         troubled = [row for row in rows if row.state in ATTENTION or row.open_ticks]
-        first = heapq.nsmallest(ATTENTION_MAX, troubled, key=lambda row: (URGENCY[row.state], -row.failures, row.name))
+        first = heapq.nsmallest(
+            ATTENTION_MAX, troubled, key=lambda row: (URGENCY[row.state], -len(row.failed), row.name)
+        )
         explained, blocked = await self._troubles(first, min_index, part.reach), self._blocked(rows)
         scheduled = [row for row in rows if row.schedule is not None and row.schedule.next_ms is not None]
         return Overview(

@@ -8,17 +8,18 @@ from typing import Final
 
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.audit import because
-from agent.runtable.rows.model import INSTANCE_FINAL, RUN_FAILED, Run
+from agent.runtable.rows.model import INSTANCE_FINAL, Run
 from agent.runtable.table import Table
 from agent.runtable.views.explain import explain
 from agent.runtable.views.run_progress import Progress
 from agent.service.auth.reach import Reach
 from agent.service.board.job_board import STATES, JobRow, JobState
+from agent.service.data_days import JobWindows
 from agent.service.problems.endings import EndedRun, Endings
 from agent.service.problems.open_ticks import OpenKind
 from agent.service.problems.reports import cause_of
 from agent.service.problems.survey import Survey
-from agent.service.problems.tick_ranges import UNFINISHED, job_of
+from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
 from agent.service.problems.wait_graph import UNREAD, WaitGraph
 from agent.service.problems.waits import holders_of, is_stuck
 from agent.service.schedules.status import with_wait
@@ -41,6 +42,7 @@ class Trouble:
         until_ms: when it gives up waiting.
         blocks: the jobs that wait for it.
         output: the last line of the failed attempt.
+        awaited: the ticks of another job whose last one `why` names.
     """
 
     row: JobRow
@@ -52,6 +54,14 @@ class Trouble:
     until_ms: int | None = None
     blocks: tuple[str, ...] = ()
     output: str = ""
+    awaited: Ticks | None = None
+
+    def dated(self, days: JobWindows) -> str:
+        """Return `why` with the days of data of the ticks that it names."""
+        if self.awaited is None:
+            return days.dated(self.why, self.row.key)
+        key, tick_ms = self.awaited.key, self.awaited.last_ms
+        return self.why.replace(f" of {timestamp(tick_ms)}", f" of {days.words(key, tick_ms)}", 1)
 
 
 def of_open_ticks(row: JobRow, survey: Survey) -> Steps[Trouble | None]:
@@ -86,6 +96,7 @@ def of_open_ticks(row: JobRow, survey: Survey) -> Steps[Trouble | None]:
         _gives_up_ms(tick.run) if tick is not None and tick.run is not None else None,
         _held_up(graph, numbers),
         cause.output,
+        graph.nodes[root].ticks if root != number else None,
     )
 
 
@@ -109,8 +120,7 @@ def _held_up(graph: WaitGraph, numbers: tuple[int, ...]) -> tuple[str, ...]:
 
 def last_failure(row: JobRow) -> EndedRun | None:
     """Return the run because of which a job has failed, or None."""
-    failed = next((run for run in reversed(row.runs) if run.state in RUN_FAILED), None)
-    return (failed.id, failed.finished_at_ms) if failed is not None and row.failures else None
+    return (row.failed[-1].id, row.failed[-1].finished_at_ms) if row.failed else None
 
 
 def of_last_run(table: Table, row: JobRow, endings: Endings, reach: Reach) -> Trouble:
@@ -123,8 +133,7 @@ def of_last_run(table: Table, row: JobRow, endings: Endings, reach: Reach) -> Tr
     if last is None:  # no run can be made of the job
         status = row.schedule
         return Trouble(row, row.state, "", "", status.message if status else "", status.since_ms if status else None)
-    failed = [run for run in row.runs if run.state in RUN_FAILED]
-    since_ms, ending = failed[-min(row.failures, len(failed))].scheduled_at_ms, endings.get(last, reach)
+    since_ms, ending = row.failed[0].scheduled_at_ms, endings.get(last, reach)
     if ending is None:
         return Trouble(row, row.state, last[0], "", UNREAD, since_ms, None, blocks)
     if not ending.how:
@@ -155,5 +164,5 @@ def of_unrecorded_wait(table: Table, row: JobRow) -> Trouble | None:
         stuck = next(filter(is_stuck, holders_of(table, run)), None)
         if stuck is not None:
             why = f"waits for {job_of(stuck.key)[1]} of {timestamp(stuck.last_ms)}: {stuck.state.replace('_', ' ')}"
-            return Trouble(row, row.state, run.id, "", why, run.scheduled_at_ms, _gives_up_ms(run))
+            return Trouble(row, row.state, run.id, "", why, run.scheduled_at_ms, _gives_up_ms(run), awaited=stuck)
     return None

@@ -194,7 +194,7 @@ def _add(
             name,
             "/".join(upstream),
             inferred=upstream in inferred or upstream in unscheduled,
-            resource=graph.resource(key, upstream),
+            resource=graph.resource(key, upstream, wildcards=reach.has_job(table, upstream)),
             awaited=upstream not in unscheduled,
         )
         for upstream in (*awaited, *unscheduled)

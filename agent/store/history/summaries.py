@@ -35,13 +35,25 @@ class RunSummary(NamedTuple):
 def newest(
     sql: sqlite3.Connection, jobs: Iterable[tuple[str, str]], limit: int, before_ms: int | None = None
 ) -> list[RunSummary]:
-    """Return the newest runs of each job, `limit` of each, without those of replays. before_ms: created before it."""
-    statement = (
-        f"SELECT {_COLUMNS} FROM finished_run WHERE latest = 1 AND project = ? AND job = ? AND origin <> 'replay' "  # noqa: S608 - constants only
-        "AND created_at_ms < ? ORDER BY created_at_ms DESC, run_id DESC LIMIT ?"
-    )
-    end_ms = 2**62 if before_ms is None else before_ms
-    return [RunSummary(*row) for key in jobs for row in sql.execute(statement, (*key, end_ms, limit))]
+    """Return the last `limit` runs of each job that no replay has created, the newest first.
+
+    Of the runs that replays have created since, the `limit` with the latest ticks are among them.
+    With `before_ms`, return the `limit` runs of any origin that were created last before that time.
+    """
+    select = f"SELECT {_COLUMNS} FROM finished_run WHERE latest = 1 AND project = ? AND job = ?"  # noqa: S608 - constants only
+    order = "created_at_ms DESC, run_id DESC LIMIT ?"
+    any_origin = f"{select} AND created_at_ms < ? ORDER BY {order}"
+    own = f"{select} AND origin <> 'replay' ORDER BY {order}"
+    replayed = f"{select} AND +origin = 'replay' AND created_at_ms >= ? ORDER BY scheduled_at_ms DESC, {order}"
+    end_ms, found = 2**62 if before_ms is None else before_ms, []
+    for key in jobs:
+        runs = [RunSummary(*row) for row in sql.execute(any_origin, (*key, end_ms, limit))]
+        if before_ms is None and len(runs) == limit and any(run.origin == "replay" for run in runs):
+            runs = [RunSummary(*row) for row in sql.execute(own, (*key, limit))]
+            since_ms = runs[-1].created_at_ms if len(runs) == limit else 0  # no index has the times of ticks
+            runs += [RunSummary(*row) for row in sql.execute(replayed, (*key, since_ms, limit))]
+        found += runs
+    return found
 
 
 def durations(sql: sqlite3.Connection, jobs: Iterable[tuple[str, str]], limit: int) -> list[list[int]]:

@@ -1,0 +1,147 @@
+"""The code of a job or of a run: its own assets and `files`, and the scripts in its config. Nothing is rendered."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from pathlib import PurePosixPath
+from typing import Final
+
+import msgspec
+
+from agent.errors import Refusal
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.files.plugin import SHELL, Plugin, script_asset
+from agent.jobspec.instances import task_path, tasks_of
+from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.jobspec import TaskSpec
+from agent.jobspec.python_calls import CALL, DAG_ROLE, function_of, module_files
+from agent.service.context import Context
+from agent.service.file_archives import FileArchives
+from agent.store.errors import BlobError
+
+LISTED_MAX: Final = 2000  # paths (P12)
+TEXT_BYTES_MAX: Final = 512 * 1024
+LANGUAGES: Final = {".py": "python", ".sql": "sql", ".sh": "shell", ".yaml": "yaml", ".yml": "yaml"}
+_INLINE: Final = {"SCRIPT": "shell", "COMMAND": "shell", "QUERY": "sql"}  # keys of a config whose value is code
+_DAG_ASSET: Final = "prime-airflow.json"
+_GENERATED: Final = ("prime-airflow", ".")  # how the names of prime's own assets begin
+
+
+class CodeEntry(msgspec.Struct, frozen=True):
+    """Where the task or a step begins. `name`: of its function or its DAG's task, "" = the whole file."""
+
+    instance: str
+    path: str
+    name: str = ""
+
+
+class CodeFile(msgspec.Struct, frozen=True):
+    """A file as it was applied.
+
+    - `language`: `python`, `sql`, `shell`, `yaml`, or "" for any other.
+    - `template`: whether a run renders it.
+    - `text`: null if it is no UTF-8 text, or has more than 512 KiB.
+    """
+
+    path: str
+    language: str
+    template: bool
+    size: int
+    text: str | None
+
+
+class JobCode(msgspec.Struct, frozen=True):
+    """The code of a job. A script in a config has the path of its key, such as `task.config.SCRIPT`.
+
+    - `paths`: at most 2,000 of `path_count`: those of `entries`, then other code, then the rest.
+    - `file`: the requested one, or else the first. Null if the job has none.
+    """
+
+    entries: list[CodeEntry]
+    paths: list[str]
+    path_count: int
+    file: CodeFile | None
+
+
+class _Dag(msgspec.Struct):
+    dags: str
+    file: str
+
+
+async def code_of(
+    context: Context, archives: FileArchives, source: JobBlob | Bundle, plugins: Mapping[str, Plugin], path: str | None
+) -> JobCode:
+    """Return the code of an applied job or of a run's bundle. Raises Refusal("unknown_file", "gone")."""
+    try:
+        return await _read(context, archives, source, plugins, path)
+    except BlobError as error:
+        raise Refusal("gone", f"the files of {source.job.name} are not available: {error}", 410) from error
+
+
+async def _read(
+    context: Context, archives: FileArchives, source: JobBlob | Bundle, plugins: Mapping[str, Plugin], path: str | None
+) -> JobCode:
+    tasks = tasks_of(source.job)
+    inline = {_key_path(task, key): task.config[key] for task in tasks.values() for key in _inline_keys(task)}
+    listings = {digest: await archives.listing(digest) for digest in (source.files or {}).values()}
+    packed = {name: digest for digest, listing in listings.items() for name in listing.files}
+    known = {*inline, *packed, *(name for name in source.assets if not name.startswith(_GENERATED))}
+    dag = _dag_file(await context.load(source.assets[_DAG_ASSET])) if _DAG_ASSET in source.assets else ""
+    found = (_entry(name, task, plugins.get(task.name), known, source.assets, dag) for name, task in tasks.items())
+    entries = [entry for entry in found if entry is not None]
+    first = dict.fromkeys(entry.path for entry in entries)
+    paths = [*first, *sorted(known - first.keys(), key=lambda name: (not name.endswith((".py", ".sql")), name))]
+    path = next(iter(paths), None) if path is None else path
+    if path is None:
+        file = None
+    elif path not in known:
+        raise Refusal("unknown_file", f"the job {source.job.name} has no file {path!r}", 404)
+    elif path in inline:
+        file = _file(path, inline[path].encode(), template=True, language=_INLINE[path.rpartition(".")[2]])
+    elif path in source.assets:
+        file = _file(path, await context.load(source.assets[path]), template=True)
+    elif (size := listings[packed[path]].files[path].size) > TEXT_BYTES_MAX:
+        file = CodeFile(path, "", template=False, size=size, text=None)
+    else:
+        file = _file(path, (await archives.contents([packed[path]], [path]))[path], template=False)
+    return JobCode(entries, paths[:LISTED_MAX], len(paths), file)
+
+
+def _inline_keys(task: TaskSpec) -> list[str]:
+    return [key for key in _INLINE if task.config.get(key, "").strip()]
+
+
+def _key_path(task: TaskSpec, key: str) -> str:
+    return f"{task_path(task)}.config.{key}"
+
+
+def _entry(
+    instance: str, task: TaskSpec, plugin: Plugin | None, known: Collection[str], assets: Collection[str], dag: str
+) -> CodeEntry | None:
+    """Return where a task begins, or None if none of the known paths says so. dag: the file of the job's DAG."""
+    name, config = "", {**(plugin.default_config if plugin else {}), **task.config}
+    if CALL in config:
+        name, wanted = function_of(task).partition(":")[2], list(module_files(task))
+    elif DAG_ROLE in config:
+        name, wanted = config[DAG_ROLE].partition(" ")[2], [dag]
+    else:
+        script = script_asset(assets) if task.name == SHELL.name else None
+        wanted = [*(_key_path(task, key) for key in _inline_keys(task)), script or config.get("FILE", "")]
+    return next((CodeEntry(instance, path, name) for path in wanted if path in known), None)
+
+
+def _dag_file(asset: bytes) -> str:
+    """Return the path of a DAG's file, or "": any job can have an asset of that name."""
+    try:
+        dag = msgspec.json.decode(asset, type=_Dag)
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        return ""
+    return PurePosixPath(dag.dags, dag.file).as_posix()
+
+
+def _file(path: str, data: bytes, *, template: bool, language: str = "") -> CodeFile:
+    try:
+        text = data.decode() if len(data) <= TEXT_BYTES_MAX and b"\0" not in data else None
+    except UnicodeDecodeError:
+        text = None
+    return CodeFile(path, language or LANGUAGES.get(PurePosixPath(path).suffix, ""), template, len(data), text)
