@@ -2,7 +2,7 @@
 import { Problem, get, post, postOnce } from "./api.js";
 import { ask, check, reasonField } from "./dialogs.js";
 import { el } from "./dom.js";
-import { count, listed, sentence, time, when, withCode, withCommands } from "./format.js";
+import { count, listed, sentence, tickText, time, withCode, withCommands } from "./format.js";
 import { label, labels, urgentItems } from "./items.js";
 import { guarded, lacks } from "./rights.js";
 import { session } from "./session.js";
@@ -23,8 +23,8 @@ const UNFINISHED = new Set(["pending", "scheduled", "running", "up_for_retry", "
 const AT_ONCE = 4; // requests for the plans of several runs
 export const NAMED = 5; // items in a sentence, and failed ones with their reasons
 
-/** @param {{project: string, job: string, scheduled_at: string}} run */
-const titleOf = (run) => `${fullName(run)} of ${when(Date.parse(run.scheduled_at))}`;
+/** @param {{project: string, job: string} & Parameters<typeof tickText>[0]} run */
+const titleOf = (run) => `${fullName(run)} of ${tickText(run)}`;
 /** @param {Run} run @param {Action} action @param {object} [sent] @returns {Promise<Plan>} */
 const planOf = (run, action, sent) => postOnce(`/runs/${run.id}/plans`, { action, ...sent });
 /** The result that a mark gives, unless the user chooses. @param {Run} run */

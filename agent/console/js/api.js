@@ -1,7 +1,7 @@
 // The HTTP API: requests and streams to the agent that served this page, or to another one when that agent is lost.
 import { compareClock } from "./format.js";
 import { parse, stringify } from "./json.js";
-import { PREFIX } from "./session.js";
+import { PREFIX, session } from "./session.js";
 
 /** @typedef {import("prime-api").components["schemas"]} Schemas */
 
@@ -153,7 +153,11 @@ async function call(method, path, body, more = {}) {
     }
     connected();
     compareClock(response.headers.get("Date"));
-    if (response.ok) return response.status === 204 ? null : parse(await response.text());
+    if (response.ok) {
+      const answer = response.status === 204 ? null : parse(await response.text());
+      if (answer?.meta?.outdated) session.soon();
+      return answer;
+    }
     const problem = await problemOf(response);
     if (problem.status === 401) {
       await connection.wanted(problem);
@@ -235,13 +239,14 @@ export const part = encodeURIComponent;
 /**
  * Follow server-sent events until the stream ends or `close` is called. After a lost connection it goes on behind the
  * last event, on another agent if need be.
- * @param {string} path @param {(event: string, data: any) => void} take @param {(problem: Error | null) => void} [end]
+ * @param {string} path @param {(event: string, data: any, id: string) => void} take
+ * @param {(problem: Error | null) => void} [end]
  * @param {(problem: Problem | null) => void} [delayed] gets each retried refusal, then null
+ * @param {string} [last] the id of the event after which it begins
  * @returns {{close: () => void}}
  */
-export function follow(path, take, end = () => {}, delayed = () => {}) {
+export function follow(path, take, end = () => {}, delayed = () => {}, last = "") {
   const stop = new AbortController();
-  let last = "";
   const run = async () => {
     while (!stop.signal.aborted) {
       try {
@@ -269,7 +274,7 @@ export function follow(path, take, end = () => {}, delayed = () => {}) {
         delayed(null);
         for await (const event of eventsOf(response.body, stop.signal)) {
           last = event.id || last;
-          take(event.name, event.data);
+          take(event.name, event.data, last);
           if (event.name === "end") return end(null);
         }
       } catch (error) {

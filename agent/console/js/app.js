@@ -53,7 +53,7 @@ const PAGES = [
   ["/ui/jobs", "Jobs"],
   ["/ui/runs", "Runs"],
   ["/ui/graph", "Graph"],
-  ["/ui/replays", "Replays"],
+  ["/ui/replays", "Backfills"],
   ["/ui/cluster", "Cluster"],
 ];
 const KEYS = {

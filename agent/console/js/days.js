@@ -30,7 +30,7 @@ const STEPS = { ArrowLeft: [0, -1], ArrowRight: [0, 1], ArrowUp: [-1, 0], ArrowD
 
 const WEEKDAY = new Intl.DateTimeFormat("en-GB", { weekday: "narrow", timeZone: "UTC" });
 /** @param {Cell} cell */
-const stateOf = (cell) => (cell.state === "gap" && cell.unloaded ? "unloaded" : cell.state);
+export const stateOf = (cell) => (cell.state === "gap" && cell.unloaded ? "unloaded" : cell.state);
 /** The ticks of some successive cells of a job, as a range for a repair. @param {Row} row @param {Cell[]} cells */
 function rangeOf({ project, job }, cells) {
   const some = cells.filter((cell) => cell.first);

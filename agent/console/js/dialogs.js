@@ -124,7 +124,7 @@ const KEYS = [
   ["g j", "Jobs"],
   ["g u", "Runs"],
   ["g g", "Graph"],
-  ["g r", "Replays"],
+  ["g r", "Backfills"],
   ["g c", "Cluster"],
   ["↑ ↓ ← →", "Move in a grid, timeline or graph"],
   ["Esc", "Close a dialog or the search"],

@@ -45,6 +45,30 @@ export const dated = (day) => CALENDAR.format(Date.parse(day));
 /** Format the first and the last of some days of data. @param {string[]} days */
 export const during = (days) => [...new Set([days[0], days[days.length - 1]])].map(dated).join(" to ");
 
+/** The data of some ticks as the agent names it. A job without a window has none. @typedef {{label: string}} Data */
+/** Format it: "Mon 8 Jan", "Mon 8 Jan 05:00", or "Mon 8 Jan to Sun 14 Jan". @param {Data} data */
+export function dataText({ label }) {
+  const ends = label.split("..").map((end) => ({ day: end.slice(0, 10), year: end.slice(0, 4), hour: end.slice(10) }));
+  const [first, last] = [ends[0], ends[ends.length - 1]];
+  const far = ends.some((end) => Math.abs(Date.parse(end.day) - now()) > 180 * DAY);
+  /** @param {typeof first} end @param {boolean} withYear */
+  const text = (end, withYear) => `${dated(end.day)}${far && withYear ? ` ${end.year}` : ""}${end.hour}`;
+  if (first === last) return text(first, true);
+  if (first.day === last.day) return `${text(first, true)} to${last.hour}`;
+  return `${text(first, first.year !== last.year)} to ${text(last, true)}`;
+}
+/** Name a tick by its data, or else by its time. @param {{scheduled_at: string, data?: Data | null}} tick */
+export const tickText = ({ scheduled_at, data }) => (data ? dataText(data) : when(Date.parse(scheduled_at)));
+/**
+ * The same, with the time of the tick on hover.
+ * @param {string} at @param {Data | null | undefined} data @param {string | null} [zone]
+ */
+export function tickTime(at, data, zone) {
+  if (!data) return time(at, undefined, zone);
+  const hint = `Data of ${data.label.replace("..", " to ")}, from the tick at\n${exact(Date.parse(at), zone ?? ZONE)}`;
+  return el("time", { datetime: data.label.slice(0, 10), "data-hint": hint }, dataText(data));
+}
+
 /** Format a time: "09:15" today, "yesterday 22:45", else "5 Dec 05:10". @param {number} moment */
 export function when(moment) {
   if (dayOf(moment) === dayOf(now())) return clock(moment);
@@ -58,8 +82,12 @@ export function dateAndClock(moment) {
   return `${(far ? YEAR : DATE).format(moment)} ${clock(moment)}`;
 }
 
-/** Format ticks: "5 Dec 05:10", or "5 Dec 05:10 to today 09:15". @param {{first: string, last: string}} ticks */
-export function period({ first, last }) {
+/**
+ * Format ticks by their data, or else as "5 Dec 05:10 to today 09:15".
+ * @param {{first: string, last: string, data?: Data | null}} ticks
+ */
+export function period({ first, last, data }) {
+  if (data) return dataText(data);
   const [from, to] = [first, last].map(Date.parse);
   if (from === to) return when(from);
   const end = dayOf(from) === dayOf(to) ? clock(to) : day(to) === "Today" ? `today ${clock(to)}` : when(to);
@@ -113,6 +141,13 @@ export function time(moment, text, zone) {
     { datetime: new Date(value).toISOString(), "data-hint": exact(value, zone ?? ZONE) },
     text ?? when(value),
   );
+}
+
+/** Format a size: 512 bytes, 1.5 KiB, 21 MiB. @param {number} size */
+export function bytes(size) {
+  const power = Math.min(3, Math.floor(Math.log2(Math.max(1, size)) / 10));
+  const value = size / 1024 ** power;
+  return power ? `${value.toFixed(value < 10 ? 1 : 0)} ${"KMG"[power - 1]}iB` : count(size, "byte");
 }
 
 /** "1 job", "3 jobs". @param {number} count @param {string} word @param {string} [several] */

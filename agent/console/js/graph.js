@@ -1,8 +1,9 @@
-// The dependencies of a project's jobs, coloured by their states now or at an earlier time.
-import { get, part } from "./api.js";
+// The dependencies of a project's jobs, with their states now or at an earlier time, and their last days.
+import { get, getNewer, part } from "./api.js";
+import { CELLS, stateOf } from "./days.js";
 import { say } from "./dialogs.js";
 import { el, svg, thead } from "./dom.js";
-import { DAY, count, now, when } from "./format.js";
+import { DAY, ZONE, count, dated, during, now, when } from "./format.js";
 import { fold, suggested } from "./groups.js";
 import { parameters, remember, session } from "./session.js";
 import { linksOf, reached, stageView } from "./stage.js";
@@ -17,7 +18,9 @@ import { WORDS, badge, icon, isForeign, jobPath, otherTeam, runPath, word } from
 const LARGE = 150; // with more jobs the graph begins with the namespaces
 const DRAWN_MAX = 300; // jobs; a larger picture is slow, and too tall to follow an edge
 const LISTED_MAX = 100;
-const PROBLEMS = ["failed", "upstream_failed", "late", "waiting"];
+const PROBLEMS = ["failed", "upstream_failed", "late", "waiting", "stale"];
+const DAYS = 7;
+const NAMES_MAX = 4_000; // characters of names in one request
 
 /** @returns {import("./session.js").Screen} */
 export default function graph() {
@@ -29,6 +32,9 @@ export default function graph() {
   let links = linksOf(edges);
   let truncated = false;
   let unknown = ""; // the text of a search without a result
+  /** The last days of the drawn jobs. @type {Map<string, NonNullable<import("./stage.js").Box["days"]>>} */
+  let days = new Map();
+  let dates = "";
   const stage = stageView("Dependency graph", (id) => pick(id));
 
   const chosen = () => items.get(`${project}/${parameters().get("job")}`) ?? null;
@@ -105,9 +111,34 @@ export default function graph() {
     session.redraw();
   }
 
+  /** The jobs whose days are drawn. An earlier time has none, because the days are known only as they are now. */
+  const dayJobs = () =>
+    parameters().has("at") ? [] : selection().shown.filter((item) => isOwn(item) && !item.members);
+  /** Read the days of some jobs into a map. @param {Item[]} jobs @param {typeof days} into */
+  async function readDays(jobs, into) {
+    let length = 0;
+    for (const { id } of jobs) into.set(id, []);
+    for (const some of Map.groupBy(jobs, ({ job }) => Math.floor((length += job.length + 3) / NAMES_MAX)).values()) {
+      const names = some.map((item) => item.job).join();
+      /** @type {Schemas["DaysAnswer"] | null} */
+      const found = await getNewer("/days", { project, names, days: DAYS, by: "data", zone: ZONE, limit: DRAWN_MAX });
+      if (!found) return;
+      for (const row of found.jobs) {
+        const cells = row.cells.map(stateOf).map((kind, place) => ({
+          kind,
+          sign: CELLS[kind][0],
+          told: `${dated(found.days[place].day)}: ${CELLS[kind][1]}`,
+        }));
+        into.set(`${project}/${row.job}`, cells);
+        dates = during(found.days.map((one) => one.day));
+      }
+    }
+  }
   function drawStage() {
+    const unread = stage.node.isConnected ? dayJobs().filter((item) => !days.has(item.id)) : [];
+    if (unread.length) readDays(unread, days).then(session.redraw, session.soon);
     const { job, near, only, shown, between } = selection();
-    const boxes = shown.map((item) => ({ ...item, title: item.job, told: described(item) }));
+    const boxes = shown.map((item) => ({ ...item, title: item.job, told: described(item), days: days.get(item.id) }));
     stage.show(boxes, between, job?.id ?? null, only ? null : near, only);
   }
 
@@ -125,6 +156,10 @@ export default function graph() {
       ({ edges, truncated } = found);
       links = linksOf(edges);
       items = new Map(found.nodes.map((/** @type {Schemas["NodeView"]} */ node) => [node.id, itemOf(node, project)]));
+      const read = new Map();
+      if (at) dates = "";
+      await readDays(stage.node.isConnected || items.size <= LARGE ? dayJobs() : [], read);
+      days = read;
     },
     view() {
       if (!items.size)
@@ -235,6 +270,8 @@ export default function graph() {
               { class: "legend" },
               el("span", {}, mark(null), "declared"),
               el("span", {}, mark("4 3"), "inferred"),
+              dates &&
+                el("span", {}, el("i", { class: "cell complete", "aria-hidden": "true" }, "✓"), `data of ${dates}`),
             ),
           ],
         ),

@@ -6,9 +6,14 @@ import { asText } from "./json.js";
 
 const URGENT = ["failed", "unknown", "running", "up_for_retry", "scheduled", "cancelled"];
 
+/** The value of an item as text. That of a function's list is known by its label. @param {Instance} one */
+function textOf({ item }) {
+  const isElement = item instanceof Object && Object.keys(item).sort().join() === "hash,label,position";
+  return asText(isElement ? /** @type {any} */ (item).label : item);
+}
 /** The value of an item, on one line. @param {Instance} item */
 export const valueOf = (item) =>
-  (clipped(asText(item.item).replace(/\s+/g, " "), 120) || '""') + (item.dropped ? ", dropped" : "");
+  (clipped(textOf(item).replace(/\s+/g, " "), 120) || '""') + (item.dropped ? ", dropped" : "");
 /** "shell", or "shell.1 (Italy)" for an item. @param {Instance} one */
 export const label = (one) => (one.item_of ? `${one.name} (${valueOf(one)})` : one.name);
 
@@ -40,7 +45,7 @@ export const withItems = (instances, items) =>
 
 /** Whether the name of an instance or its value has a text. @param {Instance} item @param {string} wanted */
 export const has = (item, wanted) =>
-  `${item.name} ${item.item_of ? asText(item.item) : ""}`.toLowerCase().includes(wanted.toLowerCase());
+  `${item.name} ${item.item_of ? textOf(item) : ""}`.toLowerCase().includes(wanted.toLowerCase());
 
 /** Whether its failure fails the run. Older agents do not report that. @param {Instance} one */
 export const decides = (one) => one.decides !== false;

@@ -1,6 +1,7 @@
-// A job: whether it fails and since when, its runs by instance, its next ticks, what it depends on, and its spec.
+// A job: whether it fails and since when, its runs by instance, its next ticks, what it depends on, and its code.
 import { openMany } from "./actions.js";
 import { Problem, get, getNewer, part, post, postOnce, query } from "./api.js";
+import { codeView } from "./code.js";
 import { ask, check, reasonField, say } from "./dialogs.js";
 import { crown, draw, el, own, roving, svg } from "./dom.js";
 import {
@@ -10,6 +11,7 @@ import {
   clock,
   clockIn,
   count,
+  dataText,
   date,
   dateAndClock,
   day,
@@ -18,15 +20,17 @@ import {
   rough,
   shortened,
   span,
+  tickText,
+  tickTime,
   time,
-  when,
   withCode,
   withCommands,
 } from "./format.js";
 import { eventLines, problemLines, readProblems, staleLines } from "./problems.js";
+import { backfill } from "./repair.js";
 import { guarded, lacks, may } from "./rights.js";
 import { local, runNow } from "./run-now.js";
-import { describeSchedule } from "./schedule.js";
+import { describeSchedule, unscheduled } from "./schedule.js";
 import { parameters, session } from "./session.js";
 import {
   badge,
@@ -76,6 +80,7 @@ export default function job(project, name) {
   let started = false;
   let allSteps = false;
   const place = own(el("div", { class: "grid" }));
+  const code = codeView(() => path);
 
   return {
     title: () => name,
@@ -92,16 +97,16 @@ export default function job(project, name) {
         get(`${path}/ticks`, { next: 6, limit: 20 }),
         get(`/projects/${part(project)}/graph`, { job: name, depth: 1 }),
       ]);
+      if (detail?.job.updated_at !== rest[0].job.updated_at) code.reset();
       [detail, grid, ticks, graph] = rest;
       row = found.jobs[0];
       session.agent = found.meta.agent;
       if (!row) throw new Problem(404, { detail: `There is no job ${name} in the project ${project}.` });
-      [record, problems] = row.schedule
-        ? await Promise.all([
-            getNewer(`${path}/record`, { limit: ranges, until: parameters().get("until") }),
-            readProblems({ project, job: name }),
-          ])
-        : [null, null];
+      [record, problems] = await Promise.all([
+        row.schedule && getNewer(`${path}/record`, { limit: ranges, until: parameters().get("until") }),
+        row.schedule || row.on_event ? readProblems({ project, job: name }) : null,
+        code.read(),
+      ]);
     },
     view() {
       const edges = {
@@ -126,10 +131,7 @@ export default function job(project, name) {
             el("a", { href: "/ui/jobs" }, "Jobs"),
             [projectMark(row), el("a", { href: `/ui/jobs?namespace=${part(row.namespace)}` }, row.namespace)],
           ],
-          [
-            el("h1", {}, jobName(row)),
-            badge(row.state, row.state === "none" && grid.runs.length ? "Only replayed runs" : undefined),
-          ],
+          [el("h1", {}, jobName(row)), badge(row.state)],
           [row.description && el("p", { class: "soft" }, row.description), facts(row)],
           el(
             "div",
@@ -139,6 +141,14 @@ export default function job(project, name) {
               action(row, () => runNow(detail, row), "first"),
               "Run now",
             ),
+            row.schedule &&
+              el(
+                "button",
+                action(row, () =>
+                  backfill(`Backfill ${name}`, { jobs: [`${project}/${name}`] }, lastWeek(record), true),
+                ),
+                "Backfill",
+              ),
             row.schedule &&
               el(
                 "button",
@@ -154,7 +164,7 @@ export default function job(project, name) {
           ),
         ),
         lines.length > 0 && el("ul", { class: "attention", "aria-label": "Problems" }, lines),
-        trouble(row, grid, Boolean(problems?.problems.length)),
+        trouble(row, grid, Boolean(problems?.problems.length || problems?.failed_event_count)),
         el(
           "div",
           { class: "split" },
@@ -191,6 +201,12 @@ export default function job(project, name) {
             ),
             failures(grid),
             el(
+              "section",
+              { "aria-labelledby": "code-title" },
+              el("div", { class: "head" }, el("h2", { id: "code-title" }, "Code")),
+              code.view(),
+            ),
+            el(
               "details",
               { key: "spec" },
               el("summary", {}, "Spec ", el("span", { class: "quiet" }, "applied ", time(detail.job.updated_at))),
@@ -203,6 +219,7 @@ export default function job(project, name) {
     },
     drawn() {
       drawGrid(place, grid, allSteps ? null : gridLines(grid), Boolean(detail.spec.steps));
+      code.drawn();
       if (!started) place.scrollLeft = 1e6;
       started = true;
       if (location.hash === "#run" && may("operator", row)) {
@@ -227,7 +244,7 @@ function facts(row) {
     el(
       "span",
       { "data-hint": schedule ? `${schedule.interval}\n${schedule.location ?? "UTC"}` : null },
-      schedule ? describeSchedule(schedule) : "No schedule",
+      schedule ? describeSchedule(schedule) : unscheduled(row),
       schedule?.location && schedule.location !== ZONE ? `, ${schedule.location.replaceAll("_", " ")}` : "",
     ),
     schedule?.next_tick &&
@@ -262,7 +279,7 @@ function trouble(row, grid, told) {
       row.schedule.disabled_by && ` by ${row.schedule.disabled_by}`,
       row.schedule.disabled_at && [" since ", time(row.schedule.disabled_at)],
       row.schedule.message && `: ${row.schedule.message}`,
-      ". Manual runs and replays still work.",
+      ". Manual runs and backfills still work.",
     );
   if (row.failures && latest && !told) {
     const why = grid.runs.find((run) => run.id === latest.id)?.why;
@@ -273,7 +290,12 @@ function trouble(row, grid, told) {
       el(
         "p",
         {},
-        el("b", {}, several ? `${row.failures} failures in a row since ` : "Failed ", time(failed[0].scheduled_at)),
+        el(
+          "b",
+          {},
+          several ? `${row.failures} failures in a row since ` : "Failed ",
+          tickTime(failed[0].scheduled_at, failed[0].data),
+        ),
       ),
       why && el("p", { class: "soft reason" }, withCommands(why)),
       off,
@@ -294,7 +316,7 @@ function trouble(row, grid, told) {
     return el(
       "div",
       { class: "why" },
-      el("p", {}, el("b", {}, `The run of ${when(Date.parse(open.scheduled_at))} has not started`)),
+      el("p", {}, el("b", {}, `The run of ${tickText(open)} has not started`)),
       off,
       el("div", { class: "row" }, el("a", { class: "button", href: runPath(open.id) }, "Show why")),
     );
@@ -308,8 +330,10 @@ const TICK_STATES = [
   [/^(upstream|followed)_failed$/, "upstream_failed"],
   [/failed|^lost$/, "failed"],
   [/cancelled/, "cancelled"],
+  [/^input_skipped$/, "missed"],
   [/skipped/, "skipped"],
   [/^(running|following|due)$/, "unfinished"],
+  [/^blocked$/, "blocked"],
   [/^(started_late|late|outage|failures|restored|invalid)$/, "missed"],
   [/^disabled$/, "disabled"],
 ];
@@ -413,7 +437,7 @@ function drawGrid(place, { runs, instances }, lines, hasSteps) {
             href: runPath(run.id),
             "data-cell": true,
             "data-hint": hintOf(run),
-            "aria-label": `Run of ${when(Date.parse(run.scheduled_at))}: ${word(run.state)}`,
+            "aria-label": `Run of ${tickText(run)}: ${word(run.state)}`,
           },
           svg(
             "svg",
@@ -448,7 +472,7 @@ function drawGrid(place, { runs, instances }, lines, hasSteps) {
               el("a", {
                 href: runPath(run.id),
                 "data-cell": true,
-                "aria-label": `${one.name}, ${when(Date.parse(run.scheduled_at))}: not part of this run`,
+                "aria-label": `${one.name}, ${tickText(run)}: not part of this run`,
               }),
             );
           const tries = run.attempts[line] > 1 ? `, ${run.attempts[line]} attempts` : "";
@@ -462,9 +486,8 @@ function drawGrid(place, { runs, instances }, lines, hasSteps) {
                 href: `${runPath(run.id)}?instance=${part(one.name)}`,
                 "data-cell": true,
                 "data-hint":
-                  `${one.name}, ${when(Date.parse(run.scheduled_at))}\n` +
-                  `${told === "none" ? "Not triggered" : word(state)}${tries}`,
-                "aria-label": `${one.name}, ${when(Date.parse(run.scheduled_at))}: ${word(state)}${tries}`,
+                  `${one.name}, ${tickText(run)}\n` + `${told === "none" ? "Not triggered" : word(state)}${tries}`,
+                "aria-label": `${one.name}, ${tickText(run)}: ${word(state)}${tries}`,
               },
               icon(told),
             ),
@@ -476,9 +499,10 @@ function drawGrid(place, { runs, instances }, lines, hasSteps) {
   const near =
     runs.length > 1 &&
     Date.parse(runs[runs.length - 1].scheduled_at) - Date.parse(runs[0].scheduled_at) < runs.length * 12 * HOUR;
-  /** @param {string} tick */
-  const brief = (tick) => {
-    const at = Date.parse(tick);
+  /** @param {Column} run */
+  const brief = ({ scheduled_at, data }) => {
+    if (data) return dataText({ label: data.label.split("..")[0] }).replace(/^\S+ /, "");
+    const at = Date.parse(scheduled_at);
     return near ? `${day(at) === "Today" ? "" : `${day(at).slice(0, 3)} `}${clock(at)}` : date(at);
   };
   const foot = el(
@@ -488,7 +512,7 @@ function drawGrid(place, { runs, instances }, lines, hasSteps) {
     spare > 0 && el("td", { colspan: spare }),
     runs
       .filter((_, column) => column >= spare && (column - spare) % 6 === 5)
-      .map((run) => el("td", { colspan: 6 }, brief(run.scheduled_at))),
+      .map((run) => el("td", { colspan: 6 }, brief(run))),
   );
   const table = el("table", {}, el("thead", {}, head), el("tbody", {}, body), el("tfoot", {}, foot));
   draw(place, table);
@@ -536,7 +560,7 @@ function failures(grid) {
             el(
               "li",
               { key: run.id },
-              el("a", { href: runPath(run.id) }, time(run.scheduled_at)),
+              el("a", { href: runPath(run.id) }, tickTime(run.scheduled_at, run.data)),
               el("span", { class: "soft reason" }, withCommands(run.why || word(run.state))),
               el(
                 "span",
@@ -572,24 +596,30 @@ function upcoming(row, ticks, withMissed) {
         "ol",
         { class: "list" },
         ticks.next.length
-          ? ticks.next.map((tick) =>
-              el(
+          ? ticks.next.map((tick, place) => {
+              const data = ticks.next_data?.[place];
+              return el(
                 "li",
                 { key: tick },
                 el(
                   "span",
                   {},
-                  time(tick, undefined, zone),
+                  tickTime(tick, data, zone),
                   zone !== ZONE &&
+                    !data &&
                     el(
                       "span",
                       { class: "quiet" },
                       ` (${clockIn(Date.parse(tick), zone)} ${zone.split("/").at(-1)?.replaceAll("_", " ")})`,
                     ),
                 ),
-                el("span", { class: "quiet" }, `in ${rough(Date.parse(tick) - now())}`),
-              ),
-            )
+                el(
+                  "span",
+                  { class: "quiet" },
+                  data ? ["runs ", time(tick, undefined, zone)] : `in ${rough(Date.parse(tick) - now())}`,
+                ),
+              );
+            })
           : el(
               "li",
               { class: "quiet" },
@@ -613,7 +643,7 @@ function upcoming(row, ticks, withMissed) {
             el(
               "li",
               {},
-              el("span", {}, time(tick.first), tick.count > 1 && ` and ${tick.count - 1} more`),
+              el("span", {}, period(tick), tick.count > 1 && `, ${count(tick.count, "tick")}`),
               el("span", { class: "quiet", "data-hint": tick.message || null }, tick.reason),
             ),
           ),
@@ -709,6 +739,11 @@ const retry = (failed) =>
     (error) => say(`The runs cannot be read: ${error.message}`),
   );
 
+/** The days that a backfill offers: the week up to the latest data. @param {Schemas["RecordAnswer"] | null} record */
+function lastWeek(record) {
+  const last = Date.parse(record?.ranges[0]?.data?.to ?? local(now() - DAY).slice(0, 10));
+  return [last - 6 * DAY, last].map((one) => new Date(one).toISOString().slice(0, 10));
+}
 /** The data of a job's ticks in the plan of a replay. @param {Schemas["PlanAnswer"]["ticks"]} ticks */
 function windows(ticks) {
   const text = (/** @type {string} */ at) => time(at, dateAndClock(Date.parse(at)));
@@ -725,8 +760,8 @@ function windows(ticks) {
           el(
             "li",
             {},
-            el("span", {}, "Tick ", text(scheduled_at)),
             el("span", {}, text(window.start), " to ", text(window.end)),
+            el("span", { class: "soft" }, "Tick ", text(scheduled_at)),
           ),
         ),
     ),
@@ -799,7 +834,7 @@ function replay(row) {
           ? ` Takes about ${span((runs.length * row.median_seconds) / Math.max(1, Number(form.parallel.value)))}.`
           : "";
       return [
-        `Runs ${count(runs.length, "tick")}${jobs.size > 1 ? ` of ${jobs.size} jobs` : ""}, from ` +
+        `Runs ${count(runs.length, "tick")}${jobs.size > 1 ? ` of ${jobs.size} jobs` : ""}, scheduled from ` +
           `${dateAndClock(Date.parse(runs[0].scheduled_at))} to ` +
           dateAndClock(Math.max(...runs.map((/** @type {any} */ tick) => Date.parse(tick.scheduled_at)))) +
           `${plan.total > runs.length ? `, and skips ${plan.total - runs.length}` : ""}.${length}`,
@@ -823,7 +858,7 @@ function toggle(row, waiting) {
     body: !off && reasonField(true, "Visible to everyone who sees the job"),
     effect: () =>
       off
-        ? "The schedule continues with its next tick. A replay runs the ticks of the time between."
+        ? "The schedule continues with its next tick. A backfill runs the ticks of the time between."
         : `No new runs by the schedule. Active runs continue, and manual runs still work.` +
           `${waiting ? ` ${count(waiting, "job")} ${waiting === 1 ? "depends" : "depend"} on it.` : ""}`,
     act: async (form) => {

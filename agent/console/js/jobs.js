@@ -2,9 +2,9 @@
 import { get, part, post } from "./api.js";
 import { ask, reasonField } from "./dialogs.js";
 import { at, el, own, thead } from "./dom.js";
-import { ZONE, count, listed, now, rough, span, time } from "./format.js";
+import { ZONE, count, listed, now, rough, span, tickTime, time } from "./format.js";
 import { guarded, lacks } from "./rights.js";
-import { describeSchedule } from "./schedule.js";
+import { describeSchedule, unscheduled } from "./schedule.js";
 import { parameters, remember, session } from "./session.js";
 import { badge, bars, fullyNamed } from "./states.js";
 
@@ -19,6 +19,7 @@ const CHOICES = [
   ["upstream_failed", "Upstream failed", ["upstream_failed"]],
   ["late", "Late", ["late"]],
   ["waiting", "Waiting", ["waiting"]],
+  ["stale", "Stale", ["stale"]],
   ["running", "Running", ["running"]],
   ["disabled", "Disabled", ["disabled"]],
   ["recent", "Recent failures", []],
@@ -307,11 +308,19 @@ function row(job, selected) {
     el(
       "td",
       { class: "what" },
-      el("div", {}, fullyNamed(job), " ", el("span", { class: "quiet", title: job.description }, job.description)),
+      el(
+        "div",
+        {},
+        fullyNamed(job),
+        " ",
+        lacking(job),
+        el("span", { class: "quiet", title: job.description }, job.description),
+      ),
     ),
     el(
       "td",
       { class: "plan soft nowrap" },
+      !job.schedule && unscheduled(job),
       job.schedule &&
         el(
           "span",
@@ -325,6 +334,20 @@ function row(job, selected) {
     next(job.schedule),
     el("td", { class: "recent" }, bars(job.runs)),
     el("td", { class: "took right nowrap soft" }, job.median_seconds === null ? "" : span(job.median_seconds)),
+  );
+}
+/** The first of a job's missing ticks, or else of its stale ones. @param {Job} job */
+function lacking({ first_lacking: first, open_ticks, stale_ticks }) {
+  const more = (open_ticks || stale_ticks) - 1;
+  return (
+    first &&
+    el(
+      "span",
+      { class: "lacking" },
+      tickTime(first.scheduled_at, first.data),
+      more > 0 && ` and ${more.toLocaleString("en-GB")} more`,
+      open_ticks ? " missing " : " stale ",
+    )
   );
 }
 /** @param {Schemas["ScheduleView"] | null} schedule */

@@ -17,9 +17,9 @@ const LANE_HEAD = 28;
 
 /**
  * Lay out the jobs. An edge that spans several columns reserves space in each, so that it never crosses a job.
- * @param {Item[]} items @param {Edge[]} edges
+ * @param {Item[]} items @param {Edge[]} edges @param {number} tall the height of a box
  */
-export function place(items, edges) {
+export function place(items, edges, tall) {
   const depth = columnsOf(items, edges);
   const inside = edges.filter((edge) => depth.has(edge.on) && depth.has(edge.job) && edge.on !== edge.job);
   // The lanes whose jobs come first are above, so that most edges lead down.
@@ -42,7 +42,7 @@ export function place(items, edges) {
   for (const item of items)
     spots.set(
       item.id,
-      put({ item, lane: item.lane, column: depth.get(item.id) ?? 0, tall: TALL, y: 0, wish: 0, from: [], to: [] }),
+      put({ item, lane: item.lane, column: depth.get(item.id) ?? 0, tall, y: 0, wish: 0, from: [], to: [] }),
     );
   /** @type {Path[]} */
   const paths = [];
@@ -81,7 +81,7 @@ export function place(items, edges) {
     for (const lane of lanes) {
       const top = y;
       const head = lane ? LANE_HEAD : 0;
-      let bottom = top + head + TALL;
+      let bottom = top + head + tall;
       for (let column = 0; column < columns; column += 1) {
         let next = top + head;
         for (const spot of slots.get(`${lane}/${column}`) ?? []) {

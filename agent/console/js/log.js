@@ -1,16 +1,22 @@
-// The output of an attempt: follows it live, keeps its position while the user reads, and searches all of it.
+// The output of an attempt or of a whole run: follows it, keeps its position while the user reads, and searches it.
 import { LoggedOut, download, follow, get, part, query } from "./api.js";
 import { pieces } from "./ansi.js";
 import { say } from "./dialogs.js";
 import { draw, el, own } from "./dom.js";
 import { SECOND, clipped, count, seconds } from "./format.js";
 import { hasLog, label } from "./items.js";
+import { ERROR, INFO, WARNING, levelReader } from "./levels.js";
+import { byTime, mergedLog } from "./merged-log.js";
 import { session } from "./session.js";
 import { word } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
-/** @typedef {{time: string, stream: string, text: string}} Line */
+/**
+ * A line. Those of the console itself have no `stream`, and those of a merged log have their `step`.
+ * @typedef {{time: string, stream: string, text: string, level?: number, step?: string, instance?: string}} Line
+ */
 
+export const ALL = "*"; // in place of an instance
 const PAGE = 2_000; // lines that are loaded at a time
 const LINES_MAX = 20_000; // in the page; the oldest go first
 const TYPING = 200; // milliseconds without a key before the agent is asked to search
@@ -23,6 +29,9 @@ export function logView(choose) {
   let fresh = [];
   /** @type {{close: () => void} | null} */
   let source = null;
+  /** @type {ReturnType<typeof mergedLog> | null} */
+  let merged = null;
+  let leftOut = ""; // of a merged log
   let shown = "";
   let path = "";
   let live = false;
@@ -64,6 +73,7 @@ export function logView(choose) {
     "Show earlier lines",
   );
   const excerpt = el("figure", { class: "excerpt", hidden: true }); // the lines around an older match
+  const note = el("p", { class: "quiet part", hidden: true });
   const hits = el("span", { class: "small quiet", role: "status" });
   const attempts = el("select", {
     "aria-label": "Instance and attempt",
@@ -94,6 +104,14 @@ export function logView(choose) {
     el("option", { value: "" }, "All output"),
     el("option", { value: "stdout" }, "stdout"),
     el("option", { value: "stderr" }, "stderr"),
+  );
+  const level = el(
+    "select",
+    { "aria-label": "Level", on: { change: look } },
+    el("option", { value: "" }, "All levels"),
+    el("option", { value: INFO }, "Without debug"),
+    el("option", { value: WARNING }, "Warnings and errors"),
+    el("option", { value: ERROR }, "Errors"),
   );
   const times = el(
     "button",
@@ -126,18 +144,23 @@ export function logView(choose) {
           hits,
           el("span", { class: "grow" }),
           where,
+          level,
           stream,
           times,
           followed,
           save,
         ),
+        note,
         el("div", { class: "under" }, text, newer),
       ),
     ),
   );
 
   /** @param {Line} line */
-  const passes = (line) => !stream.value || line.stream === stream.value;
+  const passes = (line) =>
+    (!stream.value || line.stream === stream.value) && (line.level ?? ERROR) >= Number(level.value);
+  /** Whether the agent searches the lines before the loaded ones. It knows no levels. */
+  const searchesOlder = () => hasEarlier && !level.value;
 
   /** @param {{text: string}[]} parts */
   const joined = (parts) => parts.map((piece) => piece.text).join("");
@@ -169,12 +192,13 @@ export function logView(choose) {
       start += piece.text.length;
       return el("span", { class: piece.classes || null }, found, piece.text.slice(place));
     });
-    const error = line.stream === "stderr";
+    const kind = line.level === ERROR ? "error" : line.level === WARNING ? "warning" : null;
     return el(
       "div",
-      { class: error ? "err" : line.stream === "" ? "gap" : null, "data-match": match },
+      { class: line.stream ? kind : `gap ${kind ?? ""}`, "data-match": match, "data-instance": line.instance },
       el("time", { datetime: line.time || null }, line.time && seconds(Date.parse(line.time))),
-      el("i", {}, error ? "err" : ""),
+      line.step && el("b", { title: line.step }, line.step),
+      el("i", {}, line.stream === "stderr" && kind ? "err" : ""),
       el("span", {}, parts),
     );
   }
@@ -189,7 +213,7 @@ export function logView(choose) {
   function tellEmpty() {
     text.querySelector(".none")?.remove();
     if (earlier.nextElementSibling) return;
-    const none = `No output${stream.value && ` on ${stream.value}`}`;
+    const none = `No output${level.value && " of this level"}${stream.value && ` on ${stream.value}`}`;
     const told = hasEarlier ? `${none} in the last lines` : complete ? none : live ? `${none} yet` : "Reading …";
     text.append(el("div", { class: "quiet none" }, delay || told));
   }
@@ -205,9 +229,9 @@ export function logView(choose) {
       const gone = lines.splice(0, PAGE).filter(passes);
       const [top, height] = [text.scrollTop, text.scrollHeight];
       for (let index = 0; index < gone.length; index += 1) earlier.nextElementSibling?.remove();
-      older += gone.filter(matches).length;
-      hasEarlier = true;
-      earlier.hidden = false;
+      if (!merged && !level.value) older += gone.filter(matches).length;
+      if (merged) tellLeftOut("The oldest lines are left out. Choose a step for its whole log.");
+      else [hasEarlier, earlier.hidden] = [true, false];
       text.scrollTop = top + text.scrollHeight - height;
     }
     if (!earlier.nextElementSibling) tellEmpty();
@@ -224,6 +248,41 @@ export function logView(choose) {
   function add(line) {
     fresh.push(line);
     frame ||= requestAnimationFrame(flush);
+  }
+  /** Put lines of a merged log in their places. They can be older than the last ones. @param {Line[]} some by time */
+  function insert(some) {
+    const later = some.length ? lines.splice(lines.findLastIndex((line) => byTime(line, some[0]) <= 0) + 1) : [];
+    for (let left = later.filter(passes).length; left > 0; left -= 1) text.lastElementChild?.remove();
+    unseen -= following || !live ? 0 : later.length;
+    fresh = [...later, ...some].sort(byTime).slice(-LINES_MAX);
+    flush();
+  }
+  /** @param {string} told */
+  function tellLeftOut(told) {
+    leftOut = told;
+    [note.textContent, note.hidden] = [told, !told];
+  }
+  /** Scroll to the end of a failed instance, unless that is the end of the log. @param {string} instance */
+  function showFailure(instance) {
+    const line = [...text.querySelectorAll(`.gap.error[data-instance="${CSS.escape(instance)}"]`)].at(-1);
+    if (!(line instanceof HTMLElement) || line === text.lastElementChild) return;
+    setFollowing(false);
+    text.scrollTop = line.offsetTop - text.clientHeight + 3 * line.offsetHeight;
+  }
+  /** Empty the log for other output. @param {string} next @param {boolean} open whether more will come */
+  function begin(next, open) {
+    source?.close();
+    shown = next;
+    attempts.value = next.slice(next.indexOf("/") + 1);
+    [lines, fresh, unseen, hasEarlier, live, merged] = [[], [], 0, false, open, null];
+    [complete, unavailable, delay] = [false, false, ""];
+    reset();
+    tellLeftOut("");
+    followed.hidden = !open;
+    save.hidden = next.endsWith(`/${ALL}`);
+    text.classList.toggle("merged", next.endsWith(`/${ALL}`));
+    setFollowing(!wanted);
+    render();
   }
   /** @param {boolean} on */
   function setFollowing(on) {
@@ -287,7 +346,7 @@ export function logView(choose) {
     const [top, height] = [text.scrollTop, text.scrollHeight];
     hasEarlier = found.length >= PAGE;
     lines = [...found, ...lines];
-    older -= found.filter(matches).length;
+    if (!level.value) older -= found.filter(matches).length;
     setFollowing(false);
     earlier.after(...found.filter(passes).map(written));
     earlier.hidden = !hasEarlier;
@@ -309,7 +368,7 @@ export function logView(choose) {
     pattern = new RegExp(wanted.replace(/[\\^$.*+?()[\]{}|/]/g, "\\$&"), "giu");
     if (wanted) setFollowing(false);
     render();
-    if (wanted && hasEarlier) countOlder();
+    if (wanted && searchesOlder()) countOlder();
     else point(0);
   }
   /**
@@ -349,6 +408,7 @@ export function logView(choose) {
     else if (waiting || !(live || complete)) told = "Searching …";
     else if (!found && unavailable) told = "The output is not available";
     else if (!found && live) told = "No matches yet";
+    else if (leftOut || (hasEarlier && level.value)) told += " in the loaded lines";
     draw(hits, wanted && told);
   }
   /** Show a matching line. @param {number} to its number, which wraps around */
@@ -362,7 +422,10 @@ export function logView(choose) {
     if (!line) {
       const found = await searchOlder(0, hit + 1);
       if (!found?.context || hit !== mine) return;
-      excerpt.replaceChildren(...found.context.lines.map(written), written({ time: "", stream: "", text: "⋮" }));
+      excerpt.replaceChildren(
+        ...found.context.lines.map(levelReader()).map(written),
+        written({ time: "", stream: "", text: "⋮" }),
+      );
       line = excerpt.children[found.context.match];
     }
     excerpt.hidden = line.parentNode !== excerpt;
@@ -407,9 +470,34 @@ export function logView(choose) {
             ),
           ),
         );
-      draw(attempts, all);
+      const several = run.instances.filter(hasLog).length > 1 || merged;
+      const whole =
+        run.instances.filter((one) => one.type === "task" && !one.item_of).length > 1 ? "steps" : "instances";
+      draw(attempts, several && el("option", { key: ALL, value: ALL }, `All ${whole}`), all);
       const value = shown.split("/").slice(1).join("/");
       if (attempts.value !== value) attempts.value = value;
+    },
+    /** Show all attempts. @param {Schemas["RunView"]} run @param {string} [failed] the instance to open on */
+    showAll(run, failed) {
+      const open = !run.finished_at;
+      draw(where);
+      const widest = Math.max(
+        ...run.instances.filter(hasLog).map((one) => label(one).length + 3 * +(one.attempts.length > 1)),
+      );
+      text.style.setProperty("--step", `${Math.min(24, widest) + 2}ch`);
+      if (merged) {
+        [live, complete, followed.hidden] = [open, !open, !open];
+        newer.hidden ||= !open;
+        return merged.update(run);
+      }
+      begin(`${run.id}/${ALL}`, open);
+      source = merged = mergedLog(run, (some, told) => {
+        const isFirst = !lines.length;
+        complete = !live;
+        if (told) tellLeftOut(told);
+        insert(some);
+        if (isFirst && failed && !wanted) showFailure(failed);
+      });
     },
     /**
      * Show the output of an attempt.
@@ -419,7 +507,7 @@ export function logView(choose) {
      */
     show(run, instance, attempt) {
       const open = attempt.state === "running" || attempt.state === "assigned";
-      draw(where, `on ${attempt.agent}`);
+      draw(where, attempt.lends_slot && "waits without a slot ", `on ${attempt.agent}`);
       const next = `${run}/${instance}/${attempt.number}`;
       if (next === shown) {
         if (live && !open) {
@@ -429,27 +517,20 @@ export function logView(choose) {
         }
         return;
       }
-      source?.close();
-      shown = next;
-      attempts.value = `${instance}/${attempt.number}`;
-      [lines, fresh, unseen, hasEarlier, live] = [[], [], 0, false, open];
-      [complete, unavailable, delay] = [false, false, ""];
-      reset();
-      followed.hidden = !open;
+      begin(next, open);
       path = `/runs/${run}/instances/${part(instance)}/logs?attempt=${attempt.number}`;
-      setFollowing(!wanted);
-      render();
+      const leveled = levelReader();
       let first = 0;
       source = follow(
         `${path}&tail=${PAGE}&follow=${open}`,
         (event, data) => {
           if (event === "line") {
             first += 1;
-            add(data);
+            add(leveled(data));
             if (first !== PAGE) return;
             [hasEarlier, earlier.hidden] = [true, false];
             flush();
-            if (wanted) countOlder();
+            if (wanted && searchesOlder()) countOlder();
           } else if (event === "gap") add({ time: "", stream: "", text: "Output is missing here" });
         },
         (problem) => {
@@ -477,19 +558,28 @@ function collect(path) {
   return new Promise((resolve) => {
     /** @type {Line[]} */
     const found = [];
+    const leveled = levelReader();
     follow(
       path,
       (event, data) => {
-        if (event === "line") found.push(data);
+        if (event === "line") found.push(leveled(data));
       },
       (problem) => resolve(problem ?? found),
     );
   });
 }
 
+/** @param {Line} line */
+const plain = (line) => pieces(line.text).reduce((all, piece) => all + piece.text, "");
+
+/** Return the end of an attempt's output as one text; "" = it is not available. @param {string} path of its log */
+export async function lastOutput(path) {
+  const found = await collect(`${path}&tail=300`);
+  return found instanceof Error ? "" : found.map((line) => clipped(plain(line), 1000)).join("\n");
+}
+
 /** Return the last line of an attempt's stderr, or else of its stdout; "" = none. @param {string} path of its log */
 export async function lastLine(path) {
-  const plain = (/** @type {Line} */ line) => pieces(line.text).reduce((all, piece) => all + piece.text, "");
   for (const stream of ["stderr", "stdout"]) {
     const found = await collect(`${path}&stream=${stream}&tail=20`);
     if (found instanceof Error) break; // the log below reports it

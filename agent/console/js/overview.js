@@ -1,7 +1,22 @@
 // Overview: problems and their reasons, the activity of the day, active runs, next ticks, recent failures, the cluster.
 import { get } from "./api.js";
 import { draw, el, own, svg } from "./dom.js";
-import { DAY, HOUR, MINUTE, SECOND, clock, count, date, now, rough, span, time, when, withCode } from "./format.js";
+import {
+  DAY,
+  HOUR,
+  MINUTE,
+  SECOND,
+  clock,
+  count,
+  date,
+  now,
+  rough,
+  span,
+  tickTime,
+  time,
+  when,
+  withCode,
+} from "./format.js";
 import { closedIds, eventLines, problemLines, readProblems, staleLines, withOutput } from "./problems.js";
 import { repair } from "./repair.js";
 import { guarded, lacks } from "./rights.js";
@@ -23,6 +38,7 @@ const LABELS = {
   running: "running",
   late: "late",
   waiting: "waiting",
+  stale: "stale",
   disabled: "disabled",
 };
 
@@ -62,7 +78,6 @@ export default function overview() {
         (problems?.problem_count ?? 0) + (problems?.failed_event_count ?? 0) ||
         (data.counts.failed ?? 0) + (data.counts.upstream_failed ?? 0);
       session.agent = data.meta.agent;
-      if (data.outdated) session.soon();
     },
     view() {
       const all = Object.values(data.counts).reduce((sum, one) => sum + one, 0);
@@ -129,8 +144,9 @@ function verdict(data, problems, all, more, paused) {
   const rest = Object.entries(LABELS)
     .filter(([state]) => data.counts[state] && !(troubled && state === "failed"))
     .map(([state, word]) => `${data.counts[state].toLocaleString("en-GB")} ${word}`);
-  const shown = jobs.length > SHOWN + 2 ? jobs.slice(0, SHOWN) : jobs;
-  const hidden = troubled - (problems?.open_jobs ?? 0) - shown.length;
+  const apart = jobs.filter((one) => !problems?.failed_events?.some((event) => event.run === one.run)); // have a list
+  const shown = apart.length > SHOWN + 2 ? apart.slice(0, SHOWN) : apart;
+  const hidden = troubled - (problems?.open_jobs ?? 0) - (jobs.length - apart.length) - shown.length;
   const open = problems?.open_ticks
     ? `${count(problems.problem_count, "problem")}, ${count(problems.open_ticks, "missing tick")}`
     : "";
@@ -164,7 +180,8 @@ function verdict(data, problems, all, more, paused) {
           "Repair all",
         ),
     ),
-    troubled > 0 && el("ul", { class: "attention" }, problems && problemLines(problems), shown.map(trouble)),
+    shown.length + (problems?.problems.length ?? 0) > 0 &&
+      el("ul", { class: "attention" }, problems && problemLines(problems), shown.map(trouble)),
     problems?.notes?.map((note) => el("p", { class: "more", key: note }, withCode(note))),
     problems && others(problems.problems.length, problems.problem_count, more),
     hidden > 0 &&
@@ -226,7 +243,13 @@ function trouble(one) {
       "div",
       { class: "since" },
       el("p", {}, length),
-      one.since && el("p", { class: "quiet small" }, one.kind === "late" ? "due " : "since ", time(one.since)),
+      one.since &&
+        el(
+          "p",
+          { class: "quiet small" },
+          one.kind === "late" && !one.data ? "due " : "since ",
+          tickTime(one.since, one.data),
+        ),
     ),
     el(
       "div",
@@ -417,7 +440,12 @@ function active(data, replays) {
       return el(
         "li",
         { key: run.id },
-        el("span", { class: "clip" }, fullyNamed({ ...run, name: run.job }, runPath(run.id))),
+        el(
+          "span",
+          { class: "clip" },
+          fullyNamed({ ...run, name: run.job }, runPath(run.id)),
+          ofData(run.scheduled_at, run.data),
+        ),
         el(
           "span",
           { class: "soft nowrap" },
@@ -468,6 +496,8 @@ function active(data, replays) {
   });
   return section("Active", [runs, repeated], "list", "Nothing runs");
 }
+/** The data of a tick, after the name of its job. @param {string} at @param {import("./format.js").Data | null} data */
+const ofData = (at, data) => data && [" ", el("span", { class: "soft" }, tickTime(at, data))];
 /** The time of day, or the date if it is more than a day away. @param {number} moment */
 const brief = (moment) => (Math.abs(moment - now()) < DAY ? clock(moment) : date(moment));
 /** @param {Schemas["OverviewAnswer"]} data */
@@ -480,7 +510,11 @@ const next = (data) =>
         { key: `${one.project}/${one.job}` },
         time(one.at, brief(Date.parse(one.at))),
         el("span", { class: "clip" }, fullyNamed({ ...one, name: one.job })),
-        el("span", { class: "quiet nowrap" }, `in ${rough(Date.parse(one.at) - now())}`),
+        el(
+          "span",
+          { class: "quiet nowrap" },
+          one.data ? ["for ", tickTime(one.at, one.data)] : `in ${rough(Date.parse(one.at) - now())}`,
+        ),
       ),
     ),
     "list times",
@@ -494,14 +528,19 @@ const failures = (data) =>
       el(
         "li",
         { key: one.run },
-        time(one.scheduled_at, brief(Date.parse(one.scheduled_at))),
-        el("span", { class: "clip" }, fullyNamed({ ...one, name: one.job }, runPath(one.run))),
+        el(
+          "span",
+          { class: "clip" },
+          fullyNamed({ ...one, name: one.job }, runPath(one.run)),
+          " ",
+          el("span", { class: "soft" }, tickTime(one.scheduled_at, one.data)),
+        ),
         one.recovered && badge("success", "Recovered"),
         !one.recovered && (one.dismissed ? badge("cancelled", "Dismissed") : badge("failed", `×${one.count}`)),
-        el("p", { class: "quiet small wide indent reason" }, withOutput(one)),
+        el("p", { class: "quiet small wide reason" }, withOutput(one)),
       ),
     ),
-    "list times",
+    "list",
     "None",
   );
 

@@ -2,7 +2,7 @@
 import { get, getNewer, post, postOnce } from "./api.js";
 import { ask, check, reasonField } from "./dialogs.js";
 import { el } from "./dom.js";
-import { count, period, sentence, time, withCode, withCommands } from "./format.js";
+import { clipped, count, period, sentence, tickTime, time, withCode, withCommands } from "./format.js";
 import { reopens, repair } from "./repair.js";
 import { done, splitBar } from "./replay-grid.js";
 import { guarded, lacks, lacksAll, may } from "./rights.js";
@@ -30,7 +30,6 @@ export async function readProblems(filters) {
   const answer = await getNewer("/problems", filters);
   if (!answer) return null;
   if (answer.unread) session.soon(); // their causes are being read
-  if (answer.index < answer.meta.applied_index) session.soon(); // an older report was used again
   // The lists of a group are cut, unless it is asked for by its id.
   for (const opened of document.querySelectorAll("details[open][data-problem]")) {
     const problem = opened.getAttribute("data-problem");
@@ -179,6 +178,7 @@ export const problemLines = (answer) =>
               "p",
               { class: "is-late small", key: `${due.project}/${due.job}/${due.tick}` },
               fullyNamed({ ...due, namespace: "", name: due.job }),
+              due.data && [" of ", tickTime(due.tick, due.data)],
               due.passed ? " was due " : " is due ",
               time(due.due),
               due.expected_end && ["; ", expected(due)],
@@ -213,8 +213,8 @@ export const problemLines = (answer) =>
       el(
         "div",
         { class: "since" },
-        el("p", {}, count(foreign || one.roots[0].closed ? one.blocked_ticks : total, "tick")),
-        el("p", { class: "quiet small" }, "since ", time(one.since)),
+        el("p", {}, (one.root_ticks > one.root_jobs || !one.data) && "Since ", tickTime(one.since, one.data)),
+        el("p", { class: "quiet small" }, count(foreign || one.roots[0].closed ? one.blocked_ticks : total, "tick")),
       ),
       actions(
         one.id,
@@ -249,7 +249,12 @@ export const staleLines = (answer) =>
         tables(one),
         details(one.id, one.ticks, one.stale_ticks),
       ),
-      el("div", { class: "since" }, el("p", {}, count(one.stale_ticks, "tick"))),
+      el(
+        "div",
+        { class: "since" },
+        el("p", {}, period(one.ticks[0])),
+        el("p", { class: "quiet small" }, count(one.stale_ticks, "tick")),
+      ),
       actions(
         one.id,
         `the ticks downstream of ${fullName(one)}`,
@@ -272,7 +277,12 @@ export const eventLines = (answer) =>
         { class: "what" },
         el("p", {}, fullyNamed({ ...one, name: one.job }, runPath(one.run))),
         el("p", { class: "soft reason" }, one.instance && `${one.instance}: `, withOutput(one)),
-        el("p", { class: "soft small reason" }, "Started by ", one.event),
+        el(
+          "p",
+          { class: "soft small reason" },
+          "Started by ",
+          el("span", { title: one.event }, clipped(one.event, 60)),
+        ),
       ),
       el("div", { class: "since" }, el("p", {}, "1 event"), el("p", { class: "quiet small" }, time(one.received_at))),
       el("div", { class: "act row" }, eventButton(one, "Retry", retryEvent), eventButton(one, "Dismiss", dismissEvent)),

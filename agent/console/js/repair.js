@@ -2,7 +2,7 @@
 import { get, postOnce } from "./api.js";
 import { ask, check } from "./dialogs.js";
 import { el } from "./dom.js";
-import { count, during, listed, period, sentence, when, withCode, withCommands } from "./format.js";
+import { count, listed, period, sentence, when, withCode, withCommands } from "./format.js";
 import { may } from "./rights.js";
 import { session } from "./session.js";
 import { fullName, projectMark } from "./states.js";
@@ -10,8 +10,7 @@ import { fullName, projectMark } from "./states.js";
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["RepairPlanAnswer"]["plan"]} Plan */
 /** @typedef {Tick & {state: string, why: string, include?: string | null}} LeftOut */
-/** @typedef {{data_from?: string | null, data_to?: string | null}} Days */
-/** @typedef {Days & {project: string, job: string, scheduled_at: string}} Tick */
+/** @typedef {{project: string, job: string, scheduled_at: string, data?: import("./format.js").Data | null}} Tick */
 
 const LISTED = 200; // jobs in the plan
 const NAMED = 4; // jobs beside a reason
@@ -30,12 +29,13 @@ function rangeOf(ticks) {
   const times = ticks.map((tick) => tick.scheduled_at).sort((one, other) => Date.parse(one) - Date.parse(other));
   return { project: ticks[0].project, job: ticks[0].job, first: times[0], last: times[times.length - 1] };
 }
-/** The times of some ticks of a job. @param {Tick[]} ticks */
-const timesIn = (ticks) => period(rangeOf(ticks));
-/** The days of their data. @param {Tick[]} ticks */
-function daysIn(ticks) {
-  const days = ticks.flatMap((tick) => [tick.data_from ?? [], tick.data_to ?? []].flat()).sort();
-  return days.length ? during(days) : timesIn(ticks);
+/** The data of some ticks of a job, or else their times. @param {Tick[]} ticks */
+function spanOf(ticks) {
+  const ends = ticks.flatMap((tick) => tick.data?.label.split("..") ?? []).sort();
+  return period({
+    ...rangeOf(ticks),
+    data: ends.length ? { label: [...new Set([ends[0], ends.at(-1)])].join("..") } : null,
+  });
 }
 const TIME = /\d{4}-\d\d-\d\dT[\d:.]+Z/g;
 /** A reason with its times as the console shows them. @param {string} why */
@@ -83,8 +83,8 @@ async function closedRoots(problem) {
   const roots = all.filter((one) => one.closed && may("operator", one));
   const found = [];
   for (const root of roots) {
-    const { project, job } = root;
-    for (const scheduled_at of await timesOf(root)) found.push({ project, job, scheduled_at, ...told });
+    const { project, job, data } = root;
+    for (const scheduled_at of await timesOf(root)) found.push({ project, job, scheduled_at, data, ...told });
   }
   return found;
 }
@@ -99,16 +99,19 @@ async function timesOf({ project, job, first, last, count }) {
 /**
  * Show the plan of a backfill, start it, and open its progress.
  * @param {string} title @param {Record<string, any>} jobs as the agent takes them @param {string[]} days of data
+ * @param {boolean} [asksDays] whether the user can choose other days
  */
-export const backfill = (title, jobs, days) => repair(title, { ...jobs, backfill: { from: days[0], to: days.at(-1) } });
+export const backfill = (title, jobs, days, asksDays = false) =>
+  repair(title, { ...jobs, backfill: { from: days[0], to: days.at(-1) } }, [], asksDays);
 
 /**
  * Show the plan of a repair, start it, and open its progress.
  * @param {string} title @param {Record<string, any>} selection as the agent takes it
  * @param {string[]} [closed] problems with closed roots. A repair of only these includes the roots, others offer them.
+ * @param {boolean} [asksDays] as for `backfill`
  */
-export function repair(title, selection, closed = []) {
-  const [kind, spanOf] = selection.backfill ? ["Backfill", daysIn] : ["Repair", timesIn];
+export function repair(title, selection, closed = [], asksDays = false) {
+  const kind = selection.backfill ? "Backfill" : "Repair";
   /** @param {Tick[]} ticks */
   const named = (ticks) =>
     listed(
@@ -136,7 +139,10 @@ export function repair(title, selection, closed = []) {
       ...(ticks.length && !selection.problems ? { ranges } : {}),
       ...selection,
       ...(selection.backfill && {
-        backfill: { ...selection.backfill, again: form.again.checked },
+        backfill: {
+          ...(asksDays ? { from: form.from.value, to: form.to.value } : selection.backfill),
+          again: form.again.checked,
+        },
         upstream: form.upstream.checked,
         downstream: form.downstream.checked,
       }),
@@ -197,11 +203,21 @@ export function repair(title, selection, closed = []) {
       ),
     );
   }
+  /** @param {string} name @param {string} text */
+  const dayField = (name, text) =>
+    el(
+      "label",
+      { class: "field" },
+      el("span", {}, text),
+      el("input", { type: "date", name, value: selection.backfill[name], required: true }),
+    );
   ask({
     title,
     word: kind,
     wide: true,
     body: [
+      asksDays &&
+        el("div", { class: "row" }, dayField("from", "First day of data"), dayField("to", "Last day of data")),
       selection.backfill &&
         el(
           "div",
@@ -219,6 +235,7 @@ export function repair(title, selection, closed = []) {
     ],
     effect: async (form) => {
       await ready;
+      if (asksDays && !(form.from.value && form.to.value)) throw new Error("Choose the first and the last day.");
       const body = sent(form);
       const { plan } = /** @type {{plan: Plan}} */ (await postOnce("/repair-plans", body));
       if (!body.ticks.length) ranges = byJob([...plan.ticks, ...plan.left_out]).map(rangeOf);

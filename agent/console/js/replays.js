@@ -2,20 +2,36 @@
 import { get, part, post } from "./api.js";
 import { ask, check } from "./dialogs.js";
 import { crown, el, thead } from "./dom.js";
-import { clock, count, date, during, MINUTE, now, rough, sentence, time, withCommands } from "./format.js";
+import {
+  clock,
+  count,
+  dataText,
+  date,
+  during,
+  listed,
+  MINUTE,
+  now,
+  rough,
+  sentence,
+  time,
+  withCommands,
+} from "./format.js";
 import { done, kindOf, replayGrid, splitBar, told } from "./replay-grid.js";
 import { guarded, lacks } from "./rights.js";
 import { session } from "./session.js";
-import { badge, projectMark } from "./states.js";
+import { KINDS, badge, fullName, projectMark } from "./states.js";
+import { jobOf } from "./table-names.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
-/** @typedef {Schemas["ReplayView"] & {blocked?: number}} Replay */
+/** @typedef {Schemas["ReplayView"] & {blocked?: number, changed?: string[]}} Replay */
 
 /** @param {Replay} replay */
 const ended = (replay) => replay.finished_at !== null;
 /** @param {Replay} replay */
 const range = (replay) => {
   if (replay.backfill) return during([replay.backfill.from, replay.backfill.to]);
+  const data = replay.jobs.find((one) => one.job === replay.job)?.data;
+  if (data) return dataText(data);
   const [from, to] = [date(Date.parse(replay.start)), date(Date.parse(replay.end))];
   return from === to ? from : `${from} to ${to}`;
 };
@@ -23,15 +39,15 @@ const range = (replay) => {
 /** @param {Replay} replay */
 const jobsOf = ({ repair, job, jobs }) => (repair && jobs.length > 1 ? count(jobs.length, "job") : job);
 /** @param {Replay} replay */
-const nameOf = (replay) =>
-  `${{ backfill: "Backfill", repair: "Repair", replay: "Replay" }[kindOf(replay)]} of ${jobsOf(replay)}`;
+const nameOf = (replay) => `${KINDS[kindOf(replay)]} of ${jobsOf(replay)}`;
 /** @param {Replay} replay */
 const called = (replay) => `the ${kindOf(replay)} of ${jobsOf(replay)}`;
 
 /** Return a replay, or all replays of its repair as one. @param {string} id @returns {Promise<Replay>} */
 async function readReplay(id) {
   const read = async (/** @type {string} */ one) => (await get(`/replays/${part(one)}`)).replay;
-  const replay = await read(id);
+  const answer = await get(`/replays/${part(id)}`);
+  const replay = { ...answer.replay, changed: answer.changed };
   if (!replay.repair) return replay;
   const { repair } = await get(`/repairs/${replay.repair}`);
   const all = await Promise.all(
@@ -52,7 +68,7 @@ export default function replays(id) {
   let days = null;
   const grid = replayGrid();
   return {
-    title: () => (one ? nameOf(one) : "Replays"),
+    title: () => (one ? nameOf(one) : "Backfills"),
     async read() {
       if (id) {
         [one, days, runs] = await Promise.all([
@@ -80,7 +96,7 @@ function list(all) {
     el(
       "div",
       { class: "head" },
-      el("h1", {}, "Replays"),
+      el("h1", {}, "Backfills and repairs"),
       el("span", { class: "quiet" }, all.length ? `${all.filter((one) => !ended(one)).length} unfinished` : ""),
     ),
     all.length
@@ -110,7 +126,8 @@ function list(all) {
                     el("a", { class: "name", href: `/ui/replays/${replay.id}` }, replay.job),
                     replay.jobs.length > 1 &&
                       el("span", { class: "quiet" }, ` and ${count(replay.jobs.length - 1, "more job")}`),
-                    replay.repair && [" ", el("span", { class: "label" }, kindOf(replay))],
+                    " ",
+                    el("span", { class: "label" }, kindOf(replay)),
                   ),
                   el(
                     "td",
@@ -141,11 +158,9 @@ function list(all) {
           el(
             "p",
             {},
-            "No replays. The page of a job starts one: ",
-            el("b", {}, "Replay a range"),
-            ". ",
+            "None yet. Start a backfill in ",
             el("a", { href: "/ui/days" }, "Days"),
-            " starts a backfill.",
+            ", or on the page of a job.",
           ),
         ),
   );
@@ -162,7 +177,10 @@ function detail(replay, runs, grid) {
     "div",
     { class: "sheet" },
     crown(
-      [el("a", { href: "/ui/replays" }, "Replays"), el("code", { "data-hint": replay.id }, replay.id.slice(0, 10))],
+      [
+        el("a", { href: "/ui/replays" }, "Backfills and repairs"),
+        el("code", { "data-hint": replay.id }, replay.id.slice(0, 10)),
+      ],
       [el("h1", {}, nameOf(replay), kindOf(replay) !== "repair" && `, ${range(replay)}`), badge(replay.state)],
       [
         el(
@@ -234,16 +252,24 @@ function cancel(replay) {
 /** @param {Replay} replay */
 function resume(replay) {
   const rest = replay.ticks - replay.made - replay.passed;
+  const changed = (replay.changed ?? []).map((key) => fullName(jobOf(key)));
   ask({
     title: `Resume ${called(replay)}`,
     word: "Resume",
-    body: check({ name: "failed", checked: rest <= 0 }, "Also ticks whose run has failed"),
+    body: [
+      check({ name: "failed", checked: rest <= 0 }, "Also ticks whose run has failed"),
+      changed.length > 0 &&
+        check({ name: "latest" }, "Use the jobs as they are applied now", `Changed since: ${listed(changed, 5)}`),
+    ],
     effect: (form) =>
       `Continues with ${count(Math.max(0, rest), "tick")} that had no run` +
       `${form.failed.checked ? `, and runs ${count(replay.counts.failed ?? 0, "failed one")} again` : ""}.` +
-      (replay.repair ? "" : " Uses the specs that the replay began with."),
+      (changed.length && !form.latest.checked ? ` Uses the jobs as they were when the ${kindOf(replay)} began.` : ""),
     act: async (form) => {
-      await post(`/replays/${replay.id}/resume`, { failed: form.failed.checked });
+      await post(`/replays/${replay.id}/resume`, {
+        failed: form.failed.checked,
+        ...(form.latest?.checked && { latest: true }),
+      });
       session.refresh();
       return `Resumed ${called(replay)}.`;
     },

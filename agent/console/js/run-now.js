@@ -21,8 +21,13 @@ const SCOPES = [
 export const local = (moment) =>
   new Date(moment - new Date(moment).getTimezoneOffset() * MINUTE).toISOString().slice(0, 16);
 /**
- * @typedef {{type: string, default: string | null, description: string, pattern?: string, choices?: string[]}} Param
+ * @typedef {{type: string, default: string | null, description: string, pattern?: string, choices?: string[],
+ * required?: boolean}} Param
  */
+/** Whether the task computes the value of a param that is not sent. @param {Param} param */
+const isComputed = (param) => param.default === null && param.required === false;
+/** @param {Param} param */
+const isRequired = (param) => param.default === null && !isComputed(param);
 /** What a parameter of each type accepts, as a pattern and in words. @type {Record<string, string[]>} */
 const FORMS = {
   integer: [String.raw`\s*[+\-]?\d+\s*`, "A whole number"],
@@ -45,13 +50,16 @@ function checkJson({ target }) {
  * @param {string} name @param {Param} param @param {boolean} disabled
  */
 function paramField(name, param, disabled) {
-  const props = { name: `param ${name}`, required: param.default === null, autocomplete: "off", disabled };
-  if (param.choices)
+  const props = { name: `param ${name}`, required: isRequired(param), autocomplete: "off", disabled };
+  const choices = param.type === "boolean" ? ["true", "false"] : param.choices;
+  if (choices)
     return el(
       "select",
-      { ...props, required: props.required && !param.choices.includes("") },
-      param.default === null && !param.choices.includes("") && el("option", { value: "" }, "Choose…"),
-      param.choices.map((value) => el("option", { value, selected: isDefault(param, value) }, value)),
+      { ...props, required: props.required && !choices.includes("") },
+      param.default === null &&
+        !choices.includes("") &&
+        el("option", { value: "" }, props.required ? "Choose…" : "Default"),
+      choices.map((value) => el("option", { value, selected: isDefault(param, value) }, value)),
     );
   if (param.type === "date") return el("input", { ...props, type: "date", value: param.default ?? "" });
   if (param.type === "json")
@@ -86,7 +94,8 @@ export function runNow(detail, row) {
       const field = /** @type {HTMLInputElement | null} */ (form.elements.namedItem(`param ${name}`));
       if (!field || field.disabled) continue;
       const text = field.value.trim();
-      if (param.type === "boolean") found[name] = field.matches(":checked");
+      if (isComputed(param) && !field.value) continue;
+      if (param.type === "boolean") found[name] = field.matches(":checked") || text === "true";
       else if (param.type === "string") found[name] = field.value;
       else if (param.type === "json" && text)
         found[name] = field.value; // as text, which keeps all digits
@@ -111,12 +120,18 @@ export function runNow(detail, row) {
         el("small", {}, `${ZONE}. Sets the data window of the run.`),
       ),
       params.map(([name, param]) =>
-        param.type === "boolean"
+        param.type === "boolean" && !isComputed(param)
           ? check({ name: `param ${name}`, checked: param.default === "true" }, name, param.description)
           : el(
               "label",
               { class: "field" },
-              el("span", {}, name, param.default === null && el("span", { class: "quiet" }, " (required)")),
+              el(
+                "span",
+                {},
+                name,
+                param.default === null &&
+                  el("span", { class: "quiet" }, isRequired(param) ? " (required)" : " (optional)"),
+              ),
               paramField(name, param, Boolean(missing(param))),
               param.description && el("small", {}, param.description),
               param.type === "json" && el("small", {}, "JSON, such as ", el("code", {}, '{"key": "value"}')),
@@ -140,7 +155,7 @@ export function runNow(detail, row) {
     effect: async (form) => {
       const scope = form.scope.value;
       form.wait.disabled = Boolean(scope); // the runs of a pipeline wait for each other
-      const needed = params.find(([, param]) => param.default === null && missing(param));
+      const needed = params.find(([, param]) => isRequired(param) && missing(param));
       if (needed) throw new Error(`The job has no default for ${needed[0]}. ${missing(needed[1])}.`);
       const changed = Object.entries(values(form)).filter(([name, value]) => String(value) !== (given.get(name) ?? ""));
       const more = scope ? await others(row, scope) : [];

@@ -1,6 +1,7 @@
 // A run: its state and why, where the time was spent, its log, and what can be done.
 import { NAMED, buttons, plansOf } from "./actions.js";
 import { get, part } from "./api.js";
+import { codeView, lastPlace } from "./code.js";
 import { dbtNodes } from "./dbt.js";
 import { crown, el, own } from "./dom.js";
 import {
@@ -14,18 +15,19 @@ import {
   seconds,
   sentence,
   span,
+  tickText,
+  tickTime,
   time,
-  when,
   withCommands,
 } from "./format.js";
 import { decides, has, hasLog, labels, urgentItems, withItems } from "./items.js";
 import { asText } from "./json.js";
-import { lastLine, logView } from "./log.js";
+import { ALL, lastLine, lastOutput, logView } from "./log.js";
 import { expected as toldEnd, rootCauses } from "./problems.js";
 import { reopens, repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
 import { parameters, remember, session } from "./session.js";
-import { ORIGINS, badge, fullName, jobName, jobPath, runPath, word } from "./states.js";
+import { badge, fullName, jobName, jobPath, originOf, runPath, word } from "./states.js";
 import { MANY, stepGraph, stepsOf, urgentSteps } from "./steps.js";
 import { PAGE, showMore, tabsView } from "./tabs.js";
 import { drawTimeline } from "./timeline.js";
@@ -52,11 +54,15 @@ export default function run(id) {
   let most = ITEMS;
   /** The last lines of failed attempts, by the paths of their logs. @type {Map<string, string>} */
   const lastLines = new Map();
+  /** Where in the code they have failed. @type {Map<string, import("./code.js").Place | null>} */
+  const places = new Map();
+  let marked = ""; // the log whose failure the code shows
   const timeline = own(el("div", { class: "timeline" }));
   const log = logView(pick);
   const graph = stepGraph(chooseStep);
   const nodes = dbtNodes();
-  const tabs = tabsView(log.node);
+  const code = codeView(() => `/runs/${id}`);
+  const tabs = tabsView(log.node, code);
   const size = new ResizeObserver(() => explained && redrawTimeline());
   size.observe(timeline);
   const ticking = setInterval(() => {
@@ -86,6 +92,8 @@ export default function run(id) {
     const attempt = named?.attempts.find((one) => one.number === Number(number)) ?? instance?.attempts.at(-1);
     return instance && attempt ? { instance, attempt } : null;
   }
+  /** Whether the log has the output of all instances. That of a run with steps has, until the user picks one. */
+  const isMerged = () => picked === ALL || (!picked && stepsOf(explained.run.instances).length > 1);
   /** @param {string} instance @param {number} [attempt] default: the last one */
   function pick(instance, attempt) {
     picked = attempt ? `${instance}/${attempt}` : instance;
@@ -162,7 +170,7 @@ export default function run(id) {
         }),
     );
   }
-  /** Return the last line of a failed instance, or "" until it is read. @param {string} name */
+  /** Return the last line of a failed instance and its place in the code, once they are read. @param {string} name */
   function outputOf(name) {
     const instance = explained.run.instances.find((one) => one.name === name);
     if (!instance || !hasLog(instance) || instance.reason === "marked") return "";
@@ -173,14 +181,35 @@ export default function run(id) {
         lastLines.set(path, line);
         if (line && timeline.isConnected) session.redraw();
       });
+      findPlace(path);
     }
-    return lastLines.get(path) ?? "";
+    const [line, place] = [lastLines.get(path), places.get(path)];
+    const click = async () => {
+      await code.mark(place ?? null);
+      tabs.show("code");
+      document.getElementById("tab-code")?.scrollIntoView({ block: "start" });
+    };
+    return [
+      line && el("samp", {}, line),
+      place &&
+        el("button", { type: "button", class: "link place", on: { click } }, `${place.path}, line ${place.line}`),
+    ];
+  }
+  /** Look for a traceback in a log. The code opens on that of the first failure. @param {string} path */
+  async function findPlace(path) {
+    marked ||= path;
+    const [output, found] = await Promise.all([lastOutput(path), code.read()]);
+    places.set(path, found instanceof Error ? null : lastPlace(output, found.paths));
+    if (marked === path) await code.mark(places.get(path) ?? null);
+    if (timeline.isConnected) session.redraw();
   }
   function showLog() {
     const chosen = current();
     if (!chosen) return;
     followed = `${chosen.instance.name}/${chosen.attempt.number}`;
-    log.show(explained.run.id, chosen.instance.name, chosen.attempt);
+    const failed = chosen.instance.state === "failed" && explained.run.state !== "success";
+    if (isMerged()) log.showAll(explained.run, failed ? chosen.instance.name : undefined);
+    else log.show(explained.run.id, chosen.instance.name, chosen.attempt);
     log.list(explained.run);
   }
   function expected() {
@@ -199,7 +228,7 @@ export default function run(id) {
       gates: explained.gates,
       expected: expected(),
       reasons: Object.fromEntries(explained.explanations.map((one) => [one.instance, one.why])),
-      chosen: chosen ? `${chosen.instance.name}/${chosen.attempt.number}` : "",
+      chosen: chosen && !isMerged() ? `${chosen.instance.name}/${chosen.attempt.number}` : "",
       choose: reveal,
     });
   }
@@ -215,12 +244,16 @@ export default function run(id) {
   }
 
   return {
-    title: () => `${explained?.run.job ?? id}, ${explained ? when(Date.parse(explained.run.scheduled_at)) : ""}`,
+    title: () => `${explained?.run.job ?? id}, ${explained ? tickText(explained.run) : ""}`,
     async read() {
       const ended = explained?.run.finished_at;
       [detail, explained] = await Promise.all([get(`/runs/${part(id)}`), get(`/runs/${part(id)}/explain`)]);
       id = explained.run.id;
-      if (ended && ended !== explained.run.finished_at) followed = ""; // it was run again: show the new attempt
+      if (ended && ended !== explained.run.finished_at) {
+        // it was run again: show the new attempt
+        if (marked) code.mark(null);
+        [followed, marked] = ["", ""];
+      }
       session.agent = detail.meta.agent;
       const [found] = await Promise.all([
         get("/jobs", { project: explained.run.project, job: explained.run.job, limit: 1 }).catch(() => null),
@@ -231,7 +264,6 @@ export default function run(id) {
     view() {
       const { run } = explained;
       const name = { project: run.project, namespace: run.namespace, name: run.job };
-      const tick = Date.parse(run.scheduled_at);
       log.node.hidden = !current();
       return el(
         "div",
@@ -243,7 +275,7 @@ export default function run(id) {
             el("code", { "data-hint": run.id }, run.id.slice(0, 8)),
           ],
           [
-            el("h1", {}, jobName(name), ", ", time(tick, undefined, job?.schedule?.location)),
+            el("h1", {}, jobName(name), ", ", tickTime(run.scheduled_at, run.data, job?.schedule?.location)),
             badge(isStale(explained.outlook) ? "stale" : (explained.progress ?? run.state)),
           ],
           [facts(explained, detail, job)],
@@ -270,7 +302,7 @@ export default function run(id) {
     },
     drawn() {
       showLog();
-      graph.drawn(explained.run.instances, currentStep(), Boolean(picked));
+      graph.drawn(explained.run.instances, currentStep(), Boolean(picked) && !isMerged());
       redrawTimeline();
       nodes.drawn(explained.run.id, current());
       tabs.drawn(explained.run);
@@ -322,14 +354,13 @@ function facts({ run, outlook }, detail, job) {
     el(
       "span",
       {},
-      run.replay
-        ? el("a", { href: `/ui/replays/${run.replay}` }, "Part of a replay, repair or backfill")
-        : (ORIGINS[run.origin] ?? run.origin),
-      run.origin !== "schedule" && ` by ${run.requested_by}`,
+      run.replay ? el("a", { href: `/ui/replays/${run.replay}` }, originOf(run)) : originOf(run),
+      run.origin === "schedule" ? run.data && [" for ", dated(run.scheduled_at)] : ` by ${run.requested_by}`,
     ),
     detail.window &&
       detail.window.start !== detail.window.end &&
-      el("span", {}, "Data of ", dated(detail.window.start), " to ", dated(detail.window.end)),
+      el("span", {}, "Window ", dated(detail.window.start), " to ", dated(detail.window.end)),
+    run.data && run.origin !== "schedule" && el("span", {}, "Tick ", dated(run.scheduled_at)),
     run.repeats && el("a", { href: runPath(run.repeats) }, "In place of an earlier run"),
     params.length > 0 && el("span", {}, params.map(([name, value]) => `${name} = ${asText(value)}`).join(", ")),
   );
@@ -342,7 +373,7 @@ const isStale = (outlook) => outlook?.roots[0]?.ticks.kind === "stale";
  * Why the run waits, has failed or is stale.
  * @param {Schemas["ExplainAnswer"]} explained @param {string | null} newer the run in its place
  * @param {Schemas["JobStateView"] | null} job @param {(instance: string) => void} reveal shows a log
- * @param {(instance: string) => string} outputOf returns the last line of a log
+ * @param {(instance: string) => import("./dom.js").Child} outputOf returns the end of a failed instance
  */
 function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outputOf) {
   const causes = outlook && rootCauses(outlook, run.id);
@@ -390,7 +421,8 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outp
                   el(
                     "a",
                     { href: runPath(/** @type {string} */ (one.run)) },
-                    `${one.job.split("/").at(-1)}${one.scheduled_at ? `, ${when(Date.parse(one.scheduled_at))}` : ""}`,
+                    one.job.split("/").at(-1),
+                    one.scheduled_at && [", ", tickTime(one.scheduled_at, one.data)],
                   ),
                 ),
               ),
@@ -433,7 +465,7 @@ function trouble({ run, explanations, gates, outlook }, newer, job, reveal, outp
             { class: "reason", key: instance },
             items.has(instance) || steps.has(instance) ? link(instance) : el("b", {}, instance),
             ` ${why}`,
-            outputOf(instance) && el("samp", {}, outputOf(instance)),
+            outputOf(instance),
           ),
         ),
       otherSteps.length > 0 && el("p", { class: "soft" }, `${count(otherSteps.length, "more step")} failed.`),

@@ -2,11 +2,11 @@
 import { openMany } from "./actions.js";
 import { get } from "./api.js";
 import { el, own, thead } from "./dom.js";
-import { HOUR, SECOND, count, now, span, time, when, withCode } from "./format.js";
+import { HOUR, SECOND, count, now, span, tickText, tickTime, time, withCode } from "./format.js";
 import { guarded, lacks } from "./rights.js";
 import { drawRuns } from "./runs-timeline.js";
 import { parameters, remember, session } from "./session.js";
-import { ORIGINS, badge, fullyNamed, runPath, word } from "./states.js";
+import { ORIGINS, badge, fullyNamed, originOf, runPath, word } from "./states.js";
 
 /** @typedef {import("./session.js").Schemas} Schemas */
 /** @typedef {Schemas["RunView"]} Run */
@@ -83,7 +83,7 @@ export default function runs() {
   const box = (run) =>
     el("input", {
       type: "checkbox",
-      "aria-label": `Select ${run.job} of ${when(Date.parse(run.scheduled_at))}`,
+      "aria-label": `Select ${run.job} of ${tickText(run)}`,
       checked: selected.has(run.id),
       on: { change: (event) => select([run], event.target.checked) },
     });
@@ -108,8 +108,13 @@ export default function runs() {
           newer && el("a", { class: "quiet", href: runPath(newer) }, "replaced by a newer run"),
         ),
       ),
-      el("td", { class: "next", "data-label": "Scheduled for" }, time(run.scheduled_at)),
-      el("td", { class: "recent soft" }, ORIGINS[run.origin] ?? run.origin),
+      el(
+        "td",
+        { class: "next", "data-label": run.data && "Data of" },
+        run.data && tickTime(run.scheduled_at, run.data),
+      ),
+      el("td", { class: "due soft", "data-label": "Scheduled for" }, time(run.scheduled_at)),
+      el("td", { class: "recent soft" }, originOf(run)),
       el("td", { class: "plan soft" }, start && time(start)),
       el(
         "td",
@@ -155,7 +160,8 @@ export default function runs() {
       const heads = {
         status: "State",
         what: "Job",
-        next: "Scheduled for",
+        next: "Data of",
+        due: "Scheduled for",
         recent: "Origin",
         plan: "Started",
         "took right": "Duration",

@@ -1,4 +1,5 @@
 // Cron intervals in words. What has no simple words is shown as it is.
+import { listed } from "./format.js";
 
 const DAYS = ["Sundays", "Mondays", "Tuesdays", "Wednesdays", "Thursdays", "Fridays", "Saturdays", "Sundays"];
 /** @type {Record<string, string>} */
@@ -10,6 +11,13 @@ const MACROS = {
   "@monthly": "0 0 1 * *",
 };
 const NUMBER = /^\d{1,2}$/;
+
+/** What starts a job without a schedule. @param {{on_event: boolean}} job */
+export const unscheduled = (job) => (job.on_event ? "On each event" : "On request");
+
+/** The number of a weekday such as 1 or MON, else -1. @param {string} text */
+const weekday = (text) =>
+  /^[0-7]$/.test(text) ? Number(text) : DAYS.findIndex((name) => name.slice(0, 3).toUpperCase() === text.toUpperCase());
 
 /** @param {{interval: string}} schedule */
 export function describeSchedule({ interval }) {
@@ -24,11 +32,15 @@ export function describeSchedule({ interval }) {
     if (step) return `Every ${step} minutes`;
     return NUMBER.test(minute) ? `Every hour at :${minute.padStart(2, "0")}` : interval;
   }
+  const hours = hour.match(/^\*\/(2|3|4|6|8|12)$/)?.[1]; // other steps are uneven at midnight
+  if (hours && NUMBER.test(minute) && date === "*" && month === "*" && day === "*")
+    return `Every ${hours} hours at :${minute.padStart(2, "0")}`;
   if (!NUMBER.test(minute) || !NUMBER.test(hour) || month !== "*") return interval;
   const at = `${hour.padStart(2, "0")}:${minute.padStart(2, "0")}`;
   if (date === "*" && day === "*") return `Every day at ${at}`;
-  if (date === "*" && /^[0-7]$/.test(day)) return `${DAYS[Number(day)]} at ${at}`;
-  if (date === "*" && day === "1-5") return `Weekdays at ${at}`;
+  const days = day.split(",").map(weekday);
+  if (date === "*" && !days.includes(-1)) return `${listed(days.map((one) => DAYS[one]))} at ${at}`;
+  if (date === "*" && day.split("-").map(weekday).join() === "1,5") return `Weekdays at ${at}`;
   if (day === "*" && NUMBER.test(date)) return `Day ${date} of the month at ${at}`;
   return interval;
 }

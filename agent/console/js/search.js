@@ -1,7 +1,7 @@
 // The search field of the header: jobs and tables by name, runs by the beginning of their id.
 import { get, getNewer } from "./api.js";
 import { at, draw, el } from "./dom.js";
-import { when } from "./format.js";
+import { tickText } from "./format.js";
 import { session } from "./session.js";
 import { icon, jobPath, runPath } from "./states.js";
 import { STATES, shortName, tablePath } from "./table-names.js";
@@ -38,7 +38,7 @@ async function look() {
     found.push({ state: STATES[state][0], name: shortName(name), kind: "table", href: tablePath(name) });
   if (runs.status === "rejected") return show(found, `The search for runs failed: ${runs.reason.message}`);
   for (const run of runs.value?.runs ?? []) {
-    const name = `${run.job}, ${when(Date.parse(run.scheduled_at))}`;
+    const name = `${run.job}, ${tickText(run)}`;
     found.push({ state: run.state, name, kind: "run", href: runPath(run.id) });
   }
   show(

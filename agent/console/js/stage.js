@@ -7,12 +7,13 @@ import { icon, looks } from "./states.js";
 /** @typedef {import("./layout.js").Edge} Edge */
 /**
  * A box. `title` is its whole name, `told` its state in words, and `members` those that it stands for. A `round` one
- * is of another kind than the rest.
+ * is of another kind than the rest. `days` are its last days of data, each with its class, sign and words.
  * @typedef {{id: string, lane: string, name: string, title: string, state: string, told: string, members?: unknown[],
- * round?: boolean}} Box
+ * round?: boolean, days?: {kind: string, sign: string, told: string}[]}} Box
  */
 
 export const LETTERS = 22;
+const DAYS_TALL = 20; // what the days add to the height of a box
 
 /**
  * @param {string} title @param {(id: string) => void} pick is called with the box that the user selects
@@ -35,12 +36,18 @@ export function stageView(title, pick, keepsSize = false) {
     if (!stage.isConnected) drawn = "";
     const ids = new Set(shown.map((item) => item.id));
     const inside = between.filter((edge) => ids.has(edge.on) && ids.has(edge.job));
-    const signature = JSON.stringify([shown.map((item) => [item.id, item.told, item.name]), chosen, !near, inside]);
+    const signature = JSON.stringify([
+      shown.map((item) => [item.id, item.told, item.name, item.days]),
+      chosen,
+      !near,
+      inside,
+    ]);
     if (signature === drawn || !stage.clientWidth) return;
     const moved = JSON.parse(drawn || "[[],null]");
     const fresh = moved[1] !== chosen || moved[0].length !== shown.length;
     drawn = signature;
-    const plan = place(shown, inside);
+    const tall = TALL + (shown.some((item) => item.days?.length) ? DAYS_TALL : 0);
+    const plan = place(shown, inside, tall);
     const width = PAD * 2 + (plan.columns - 1) * STEP + WIDE;
     /** @param {import("./layout.js").Spot} spot */
     const x = (spot) => PAD + spot.column * STEP;
@@ -86,10 +93,18 @@ export function stageView(title, pick, keepsSize = false) {
           "aria-label": `${item.name}: ${item.told}`,
           "data-hint": `${item.title}\n${item.told}`,
         },
-        item.members && svg("rect", { class: "box", x: 3.5, y: 3.5, width: WIDE - 1, height: TALL - 1, rx: 5 }),
-        svg("rect", { class: "box", x: 0.5, y: 0.5, width: WIDE - 1, height: TALL - 1, rx: item.round ? TALL / 2 : 5 }),
+        item.members && svg("rect", { class: "box", x: 3.5, y: 3.5, width: WIDE - 1, height: tall - 1, rx: 5 }),
+        svg("rect", { class: "box", x: 0.5, y: 0.5, width: WIDE - 1, height: tall - 1, rx: item.round ? TALL / 2 : 5 }),
         icon(item.state || "none", { x: 7, y: 7, width: 14, height: 14 }),
         svg("text", { x: 28, y: 18.5 }, label),
+        item.days?.map(({ kind, sign, told }, place) =>
+          svg(
+            "g",
+            { class: `day ${kind}`, transform: `translate(${28 + 22 * place} ${TALL - 2})`, "data-hint": told },
+            svg("rect", { width: 20, height: 15, rx: 3 }),
+            svg("text", { x: 10, y: 11.5 }, sign),
+          ),
+        ),
       );
     });
     draw(

@@ -1,6 +1,6 @@
 // The states of jobs, runs and instances: words, icons, and the newest runs of a job as bars.
 import { el, svg } from "./dom.js";
-import { span, when } from "./format.js";
+import { span, tickText } from "./format.js";
 import { showHint } from "./hints.js";
 import { lacks, may } from "./rights.js";
 import { session } from "./session.js";
@@ -37,11 +37,15 @@ export const ORIGINS = {
   schedule: "Scheduled",
   manual: "Manual",
   pipeline: "Part of a pipeline",
-  replay: "Part of a replay",
+  replay: "Backfill, repair or replay",
   test: "Test",
   external: "Imported",
   event: "Event",
 };
+/** @type {Record<string, string>} */
+export const KINDS = { backfill: "Backfill", repair: "Repair", replay: "Replay" };
+/** What has created a run. @param {{origin: string, replay_kind?: string | null}} run */
+export const originOf = (run) => KINDS[run.replay_kind ?? ""] ?? ORIGINS[run.origin] ?? run.origin;
 /** States that look like another one. @type {Record<string, string>} */
 const LOOKS = {
   pending: "queued",
@@ -143,9 +147,8 @@ const OPEN = new Set(["late", "waiting", "queued"]);
 export const COUNT = 20;
 
 /**
- * The newest runs as bars: height is the duration, colour the state. Failures extend below the baseline. One link
- * serves
- * all bars and leads to the run under the pointer, so that a list of many jobs stays small.
+ * The last runs as bars: height is the duration, colour the state. Failures extend below the baseline.
+ * One link serves all bars and leads to the run under the pointer, so that a list of many jobs stays small.
  * @param {RecentRun[]} runs
  */
 export function bars(runs) {
@@ -212,10 +215,10 @@ function described(runs) {
     .map(([state, count]) => `${count} ${word(state).toLowerCase()}`)
     .join(", ")}`;
 }
-/** @param {{scheduled_at: string, state: string, seconds: number | null, why?: string}} run */
+/** @param {Omit<RecentRun, "id"> & {why?: string}} run */
 export function hintOf(run) {
   const length = run.seconds === null ? "" : ` · ${span(run.seconds)}`;
-  return `${when(Date.parse(run.scheduled_at))}\n${word(run.state)}${length}${run.why ? `\n${run.why}` : ""}`;
+  return `${tickText(run)}\n${word(run.state)}${length}${run.why ? `\n${run.why}` : ""}`;
 }
 
 /** How far something is, as a bar. @param {number} done @param {number} most @param {string} [state] */

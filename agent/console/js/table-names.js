@@ -1,7 +1,7 @@
 // The names and states of tables, as all screens show them.
 import { query } from "./api.js";
 import { el } from "./dom.js";
-import { dated, now, time, when, DAY } from "./format.js";
+import { dataText, time, when } from "./format.js";
 import { session } from "./session.js";
 import { badge, fullName, jobPath } from "./states.js";
 
@@ -45,10 +45,9 @@ export const firstOf = (first, all) => [
 ];
 
 /** Where data ends: its last day as in Days, or else a time. @param {string | null} day @param {string | null} until */
-export function dataEnd(day, until) {
+function dataEnd(day, until) {
   if (!until) return null;
-  const year = day && Math.abs(Date.parse(day) - now()) > 180 * DAY ? ` ${day.slice(0, 4)}` : "";
-  if (day) return time(until, dated(day) + year);
+  if (day) return time(until, dataText({ label: day }));
   return time(until, when(Date.parse(until)).replace(/^(?=\d\d:)/, "today "));
 }
 /** @param {import("./session.js").Schemas["TableView"]} table */

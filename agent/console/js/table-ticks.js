@@ -1,10 +1,10 @@
 // The newest ticks of a table's writer: their rows and durations as bars, and as a list with the causes of failures.
 import { CELLS } from "./days.js";
 import { el, svg, thead } from "./dom.js";
-import { count, dated, span, time, when } from "./format.js";
+import { count, span, tickText, tickTime, time } from "./format.js";
 import { withOutput } from "./problems.js";
 import { runPath } from "./states.js";
-import { dataEnd, rowCount } from "./table-names.js";
+import { rowCount } from "./table-names.js";
 
 /** @typedef {import("./session.js").Schemas["TableTickView"]} Tick */
 /** @typedef {"rows" | "seconds"} Measure */
@@ -33,8 +33,7 @@ function oddity(tick, measure, median) {
 /** @param {Tick} tick */
 function hint(tick) {
   const facts = [tick.rows !== null && count(tick.rows, "row"), tick.seconds !== null && span(tick.seconds)];
-  const name = tick.day ? dated(tick.day) : when(Date.parse(tick.until ?? tick.scheduled_at));
-  return `${name}\n${[CELLS[tick.cell][1], ...facts].filter(Boolean).join(" · ")}`;
+  return `${tickText(tick)}\n${[CELLS[tick.cell][1], ...facts].filter(Boolean).join(" · ")}`;
 }
 
 /** One measure as bars. @param {Tick[]} ticks oldest first @param {Measure} measure @param {string} title */
@@ -81,7 +80,7 @@ export function tickChart(newest) {
       { key: tick.scheduled_at, class: `cell ${tick.cell}`, "aria-label": hint(tick), "data-hint": hint(tick) },
       CELLS[tick.cell][0],
     );
-  const ends = [...new Set([ticks[0], newest[0]])].map((one) => dataEnd(one.day, one.until ?? one.scheduled_at));
+  const ends = [...new Set([ticks[0], newest[0]])].map((one) => tickTime(one.scheduled_at, one.data));
   return el(
     "table",
     { class: "tick-chart", "aria-label": "Rows and durations by tick" },
@@ -103,7 +102,7 @@ export function tickList(ticks) {
   const line = (tick) => {
     const odd = [oddity(tick, "rows", rows), oddity(tick, "seconds", seconds)].filter(Boolean).join(", ");
     const [sign, word] = CELLS[tick.cell];
-    const name = dataEnd(tick.day, tick.until ?? tick.scheduled_at);
+    const name = tickTime(tick.scheduled_at, tick.data);
     return el(
       "tr",
       { key: tick.scheduled_at },
@@ -123,7 +122,7 @@ export function tickList(ticks) {
   };
   const heads = [
     ["sign"],
-    ["", "Data through"],
+    ["", "Data of"],
     ["spare", "Tick"],
     ["right", "Rows"],
     ["spare right", "Duration"],

@@ -6,7 +6,7 @@ import { repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
 import { parameters, session } from "./session.js";
 import { LETTERS, stageView } from "./stage.js";
-import { fullName, fullyNamed, jobPath } from "./states.js";
+import { fullName, fullyNamed, jobPath, word } from "./states.js";
 import {
   STATES,
   completeThrough,
@@ -28,8 +28,11 @@ const NAMED = 5; // jobs in a line
 const LISTED = 500; // names of neighbours
 const HERE = "here";
 
-/** The boxes and arrows around a table. What is both above and below it has two boxes. @param {Table} table */
-function lineageOf(table) {
+/**
+ * The boxes and arrows around a table. What is both above and below it has two boxes.
+ * @param {Table} table @param {Map<string, string>} states of its jobs; others have that of their data
+ */
+function lineageOf(table, states) {
   /** @type {Map<string, Box>} */
   const boxes = new Map();
   /** @type {import("./layout.js").Edge[]} */
@@ -38,7 +41,12 @@ function lineageOf(table) {
   const addTable = (id, name, state, href) => {
     const [look, told] = STATES[state];
     const own = name.replace(/^sql:\/\/[^/]*\//, "");
-    const short = own.length > LETTERS ? own.replace(own === name ? /^.*\/(?=.)/ : /^.*\./, "…") : own;
+    const ends = [
+      own,
+      own.replace(/^.*[/:](?=.)/, "…"),
+      own.replace(own.includes("/") && !/:[^/]*$/.test(own) ? /^.*\/(?=.)/ : /^.*\./, "…"),
+    ]; // a file keeps its name
+    const short = ends.find((one) => one.length <= LETTERS) ?? ends[2];
     boxes.set(id, { id, lane: "", name: short, title: name, state: look, told, href });
   };
   addTable(HERE, table.name, table.state, null);
@@ -54,7 +62,8 @@ function lineageOf(table) {
       const [id, job] = [`${side} job ${key}`, { ...jobOf(key), namespace }];
       const href = may("viewer", job) ? jobPath(job) : null;
       const title = `Job ${key}${href ? "" : " of another team"}`;
-      const [look, told] = STATES[state];
+      const own = states.get(key);
+      const [look, told] = own ? [own, word(own)] : STATES[state];
       boxes.set(id, { id, lane: "", name: fullName(job), title, state: look, told, href, round: true });
       link(HERE, id);
     }
@@ -64,6 +73,17 @@ function lineageOf(table) {
     }
   }
   return { boxes, edges };
+}
+
+/** Return the states of the drawn jobs that the user may read, as all screens have them. @param {Table} table */
+async function jobStates(table) {
+  const keys = [...lineageOf(table, new Map()).boxes.values()]
+    .filter((box) => box.round)
+    .map((box) => box.id.split(" ")[2]);
+  const names = keys.map((key) => jobOf(key).job).join();
+  /** @type {import("./session.js").Schemas["JobStateView"][]} */
+  const jobs = names ? (await get("/jobs", { names, limit: 1000 })).jobs : [];
+  return new Map(jobs.map((job) => [`${job.project}/${job.name}`, job.state]));
 }
 
 /** All neighbours, if some are not drawn. @param {string} word @param {string[]} names @param {number} drawn */
@@ -151,8 +171,8 @@ export default function table() {
   return {
     title: () => shortName(name),
     async read() {
-      found = await get("/table", { name, project: session.project });
-      lineage = lineageOf(found);
+      const answer = await get("/table", { name, project: session.project });
+      [found, lineage] = [answer, lineageOf(answer, await jobStates(answer))];
     },
     view: () =>
       el(

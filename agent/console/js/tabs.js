@@ -1,8 +1,8 @@
-// The tabs of a run: its log, rendered files, outputs, the changes since the last success, and notes.
+// The tabs of a run: its log, code, rendered files, outputs, the changes since the last success, and notes.
 import { Problem, get, post } from "./api.js";
 import { say } from "./dialogs.js";
 import { draw, el, own, roving } from "./dom.js";
-import { clipped, count, sentence, time, withCommands } from "./format.js";
+import { bytes, clipped, count, sentence, time, withCommands } from "./format.js";
 import { labels } from "./items.js";
 import { asText, stringify } from "./json.js";
 import { guarded, lacks, may } from "./rights.js";
@@ -17,6 +17,7 @@ export const PAGE = 50; // entries that "Show more" adds
 const NOTE = "note: "; // how its entry in the audit log begins
 const TITLES = {
   log: "Log",
+  code: "Code",
   files: "Rendered files",
   outputs: "Outputs",
   diff: "Changes since the last success",
@@ -44,8 +45,8 @@ export const showMore = (extend) =>
 /** @param {string} text */
 const quiet = (text) => el("p", { class: "quiet" }, text);
 
-/** @param {HTMLElement} log hidden while the run has none */
-export function tabsView(log) {
+/** @param {HTMLElement} log hidden while the run has none @param {ReturnType<import("./code.js").codeView>} code */
+export function tabsView(log, code) {
   const given = parameters().get("tab") ?? "";
   let shown = Object.hasOwn(TITLES, given) ? given : "log";
   /**
@@ -67,6 +68,7 @@ export function tabsView(log) {
    */
   function content(tab, explained, visible) {
     if (tab === "log") return [log, log.hidden && quiet("No instance has started, so there is no log.")];
+    if (tab === "code") return code.view();
     if (tab === "notes") return notes(explained);
     const state = states[tab];
     if (!state?.data) return tab === shown && quiet("Reading …");
@@ -134,6 +136,7 @@ export function tabsView(log) {
         "[role=tab]",
         (from, way, all) => all[all.indexOf(from) + (way === "left" ? -1 : way === "right" ? 1 : 0)],
       );
+      if (shown === "code") code.drawn();
       if (!(shown in PATHS)) return;
       const state = (states[shown] ??= { most: PAGE });
       // Many items change too often to count.
@@ -141,7 +144,12 @@ export function tabsView(log) {
       const progress = JSON.stringify([run.finished_at, counted.map((one) => [one.state, one.attempts.length])]);
       if (state.asked === progress) return;
       state.asked = progress;
-      const data = await get(`/runs/${run.id}/${PATHS[shown]}`).catch((error) => error);
+      const path = `/runs/${run.id}/${PATHS[shown]}`;
+      const data = await get(path)
+        .catch((error) =>
+          error.status === 413 && path.endsWith("/outputs") ? get(path, { brief: true }) : Promise.reject(error),
+        )
+        .catch((error) => error);
       if (state.asked !== progress) return;
       state.data = data;
       session.redraw();
@@ -225,9 +233,35 @@ function files({ assets }, paged, named) {
     },
   );
 }
+/** What a function has returned, as its task has described it. @param {Schemas["ValueView"]} value */
+function described({ type, size, length, shape, columns, url, gone }) {
+  const isFrame = shape?.length === 2 && columns.length > 0;
+  const extent = isFrame
+    ? `${count(shape[0], "row")} × ${count(shape[1], "column")}`
+    : shape?.length
+      ? `shape ${shape.join(" × ")}`
+      : length !== null && count(length, "item");
+  const unlisted = isFrame ? shape[1] - columns.length : 0;
+  return [
+    el(
+      "p",
+      { class: "value" },
+      el("code", {}, type),
+      [extent, size > 0 && bytes(size), url && `in ${url}`].filter(Boolean).map((one) => `, ${one}`),
+    ),
+    gone && el("p", { class: "is-late reason" }, `The value is gone: ${gone}`),
+    columns.length > 0 &&
+      el(
+        "ul",
+        { class: "columns", "aria-label": "Columns" },
+        columns.map((one) => el("li", {}, el("code", {}, one.name), " ", el("span", { class: "quiet" }, one.type))),
+        unlisted > 0 && el("li", { class: "quiet" }, `and ${unlisted} more`),
+      ),
+  ];
+}
 /** @param {Schemas["OutputsAnswer"]} data @param {Pager} paged @param {(name: string) => string} named */
 function outputs(data, paged, named) {
-  const some = data.outputs.filter((one) => Object.keys(one.outputs).length);
+  const some = data.outputs.filter((one) => one.value || Object.keys(one.outputs).length);
   if (!some.length) return quiet("None");
   return paged(
     some,
@@ -237,7 +271,10 @@ function outputs(data, paged, named) {
         "div",
         { key: one.instance },
         el("h3", {}, named(one.instance)),
-        el("pre", { tabindex: 0 }, stringify(one.outputs, 2)),
+        one.value && described(one.value),
+        Object.keys(one.outputs).length > 0 &&
+          !one.value?.columns.length &&
+          el("pre", { tabindex: 0, class: "json" }, stringify(one.outputs, 2)),
       ),
   );
 }

@@ -199,7 +199,8 @@ function attemptMarks(one, x, chosen, choose) {
         "g",
         {
           "data-hint":
-            `${label(one)}, attempt ${attempt.number} on ${attempt.agent}\n${word(attempt.state)} · ` +
+            `${label(one)}, attempt ${attempt.number} on ${attempt.agent}\n${word(attempt.state)}` +
+            `${attempt.lends_slot ? ", only waits and holds no slot" : ""} · ` +
             `${span((end - start) / SECOND)}${attempt.message ? `\n${attempt.message}` : ""}`,
           on: {
             click: (event) => {

@@ -5,7 +5,7 @@ As root on Linux, so that the agents can have host names of their own.
 
 from __future__ import annotations
 
-import json
+import shutil
 import tempfile
 from contextlib import chdir
 from datetime import UTC, datetime, timedelta
@@ -19,6 +19,7 @@ from tests.e2e.agents import AgentProcess
 from tests.e2e.cluster import Cluster
 from tests.e2e.console import past
 from tests.e2e.console.browser import chromium, clean_page
+from tests.project.trees import write
 from tests.waiting import until
 
 ROOT: Final = Path(__file__).parents[3]
@@ -27,38 +28,79 @@ EXAMPLE: Final = ROOT / "examples" / "warehouse"
 HOSTS: Final = ("berlin", "potsdam", "dresden")
 MARKED: Final = "ingestion.payments"
 JOBS: Final = "/api/v1/projects/warehouse/jobs"
-INDEX: Final = """\
-version: 2
-name: reports.search-index
-owner: shop@example.com
-description: Rebuilds the product search
-schedule: {start_date: "2026-01-01", interval: "30 * * * *"}
-behavior: {retry: {count: 2, delay: 2s}}
-task:
-  name: shell
-  config:
-    SCRIPT: |
-      echo "reading 1,240,000 products"
-      i=0
-      while [ $i -lt 9000 ]; do
-        i=$((i+1)); printf '\\033[2mbatch %04d\\033[0m shoes: 1414 products in 836 ms\\n' $i
-        [ $((i % 10)) = 0 ] && printf '\\033[32m%s\\033[0m of 1,240,000 products\\n' $((i * 1414))
-        [ $((i % 17)) = 0 ] && printf '\\033[33mWARN\\033[0m product %s has no price, skipped\\n' $((i + 48210)) >&2
-        [ $i = 60 ] && [ "$PRIME_ATTEMPT" = 1 ] && { echo "connection to search-2 was reset" >&2; exit 1; }
-        sleep 0.1
-      done
+HEIGHTS: Final = {"days": 660, "job": 960, "steps": 1120}  # in pixels, if not 900
+PARTS: Final = {"code": ".tabbed"}  # of pages that are not taken whole
+TABLE: Final = "bigquery://shop-lake:marts.order_facts"
+RETURNS: Final = """\
+import logging
+
+import prime
+from core.carrier import fetch
+
+log = logging.getLogger("returns")
+DAILY = {"cron": "0 2 * * *", "start": "START", "window": "1d", "behavior": {"catch_up": True}}
+
+
+def parcels(run):
+    found = fetch("parcels", run.day)
+    log.info("%d parcels came back on %s", len(found), run.day)
+    return found
+
+
+def refunds(run):
+    found = fetch("refunds", run.day)
+    log.info("%d refunds were paid on %s", len(found), run.day)
+    return {row["order"]: row["cents"] for row in found}
+
+
+def match(parcels, refunds):
+    rows = []
+    for parcel in parcels:
+        if parcel["order"] not in refunds:
+            log.warning("order %s has no refund yet", parcel["order"])
+            continue
+        rows.append((parcel["return_reason"], refunds[parcel["order"]]))
+    return rows
+
+
+@prime.job(name="core.returns", steps=[parcels, refunds, match], writes=["marts.returns"], retries=0, **DAILY)
+def returns(match):
+    \"\"\"Returned items and their refunds, by reason\"\"\"
+    log.info("wrote %d rows", len(match))
+    return {"rows": len(match)}
+"""
+CARRIER: Final = """\
+import datetime, logging, time
+
+def fetch(kind, day):
+    for page in (1, 2):
+        time.sleep(0.3 + day.day % 4 / 5)
+        logging.getLogger("carrier").info("GET /v2/%s?day=%s&page=%d: 200", kind, day, page)
+    reason = "reason" if str(day) >= "BROKEN" else "return_reason"
+    first = 48210 + 2 * (kind == "refunds")
+    return [{"order": order, reason: "too small", "cents": 4990} for order in range(first, 48600 + 7 * day.day)]
+"""
+REPORT: Final = """\
+version: 3
+name: reports.returns
+schedule: {start_date: "START", interval: "0 2 * * *"}
+dependencies: [{job: core.returns}]
+behavior: {catch_up: true, notify: [{on: sla_miss, config: {by: "06:00"}, channels: ["slack://#data"]}]}
+task: {name: shell, window: {size: 1d}, config: {SCRIPT: "true"}}
 """
 
 
 def take(page: Page, address: str, name: str, *clicked: str) -> None:
     """Write a picture of a screen. clicked: selectors of what is clicked first, with Shift."""
+    page.set_viewport_size({"width": 1280, "height": HEIGHTS.get(name, 900)})
     page.goto(address)
     expect(page.locator("main h1")).to_be_visible()
     for selector in clicked:
         page.locator(selector).click(modifiers=["Shift"])
         page.mouse.move(0, 0)
     page.wait_for_timeout(1500)  # the first lines of a log
-    page.screenshot(path=PICTURES / f"console-{name}.png")
+    shown = page.locator(PARTS[name]) if name in PARTS else page
+    shown.screenshot(path=PICTURES / f"console-{name}.png")
     print(f"docs/pictures/console-{name}.png")
 
 
@@ -70,15 +112,15 @@ def main() -> None:
             member.prefix = ["unshare", "--uts", "sh", "-c", f'hostname {host} && exec "$@"', "-"]
         try:
             add_past(agents, jobs_of_example(Path(folder)))
-            add_failure(agents.members[0])
+            add_failure(agents.members[0], Path(folder, "project"))
             take_all(agents)
         finally:
             agents.stop()
 
 
-def apply(agent: AgentProcess, *kinds: str) -> None:
+def apply(agent: AgentProcess, *kinds: str, project: Path = EXAMPLE) -> None:
     """Apply the plugins or jobs of the example."""
-    with chdir(EXAMPLE):
+    with chdir(project):
         for what in kinds:
             cli(["--host", agent.url, what, "apply"], standalone_mode=False)
 
@@ -113,46 +155,31 @@ def add_past(agents: Cluster, jobs: list[Any]) -> None:
     first.client().post(f"/api/v1/runs/{bad}/mark", {"state": "failed", "reason": "half of the file was missing"})
 
 
-def add_failure(agent: AgentProcess) -> None:
-    """Apply a job that really fails for its last two ticks, and a report with a deadline that waits for it."""
-    now = datetime.now(UTC)
-    broken = f"[ $(date -d $DEND +%s) -gt {round((now - timedelta(days=2)).timestamp())} ]"
-    error = """echo 'ERROR: column "return_reason" does not exist' >&2; exit 1"""
-    late = {"on": "sla_miss", "config": {"by": "06:00"}, "channels": ["slack://#data"]}
-    jobs: dict[str, tuple[str, dict[str, Any]]] = {
-        "core.returns": (f"sleep 1; if {broken}; then {error}; fi", {"description": "Returned items by reason"}),
-        "reports.returns": ("true", {"dependencies": [{"job": "core.returns"}]}),
-    }
-    for name, (script, more) in jobs.items():
-        job = {
-            "version": 2,
-            "name": name,
-            "owner": "shop@example.com",
-            "schedule": {"start_date": f"{now - timedelta(days=20):%Y-%m-%d}", "interval": "0 2 * * *"},
-            "behavior": {"catch_up": True, "notify": [late] if "dependencies" in more else []},
-            "task": {"name": "shell", "window": {"size": "24h"}, "config": {"SCRIPT": script}},
-            **more,
-        }
-        path = f"/api/v1/projects/warehouse/namespaces/{name.partition('.')[0]}/jobs"
-        agent.client().post(path, {"specs": [{"path": "job.yaml", "yaml": json.dumps(job)}]})
-    until(lambda: agent.client().get("/api/v1/problems", job="reports.returns")["open_ticks"], "the report waits")
+def add_failure(agent: AgentProcess, project: Path) -> None:
+    """Apply functions that really fail for their last two ticks, and a report with a deadline that waits for them."""
+    latest = datetime.now(UTC) - timedelta(days=1, hours=2)  # the day of the last tick's data
+    start, broken = (f"{latest - timedelta(days=back):%Y-%m-%d}" for back in (11, 1))
+    shutil.copytree(EXAMPLE, project)
+    files = {"core/returns_jobs.py": RETURNS, "core/carrier.py": CARRIER, "reports/returns/job.yaml": REPORT}
+    write(project, {name: text.replace("START", start).replace("BROKEN", broken) for name, text in files.items()})
+    apply(agent, "job", project=project)
+    client = agent.client()
+    until(lambda: len(client.get("/api/v1/runs", job="core.returns", state="failed")["runs"]) == 2, "two days fail")
+    until(lambda: client.get("/api/v1/problems", job="reports.returns")["open_ticks"] == 2, "the report waits")
 
 
 def take_all(agents: Cluster) -> None:
-    """Take the pictures while a run with a live log is at its second attempt."""
+    """Take the pictures."""
     first = agents.members[0]
-    spec = {"path": "job.yaml", "yaml": INDEX}
-    first.client().post("/api/v1/projects/warehouse/namespaces/reports/jobs", {"specs": [spec]})
-    run = first.client().post(f"{JOBS}/reports.search-index/runs", {})["run"]["id"]
-    until(lambda: len(first.run(run)["instances"][0]["attempts"]) == 2, "the second attempt")
+    run = first.client().get("/api/v1/runs", job="core.returns", state="failed")["runs"][0]["id"]
     with chromium() as browser, clean_page(browser) as page:
         take(page, f"{first.url}/ui/", "overview")
-        corners = (f'tr:has-text("core.returns") td:nth-last-child({place})' for place in (3, 1))
-        take(page, f"{first.url}/ui/days", "days", *corners)
+        corners = (f'tr:has-text("core.returns") .missing >> nth={place}' for place in (0, -1))
+        take(page, f"{first.url}/ui/days?only_problems=true", "days", *corners)
         take(page, f"{first.url}/ui/jobs/warehouse/core.returns", "job")
-        take(page, f"{first.url}/ui/runs/{run}", "run")
-    first.client().post(f"/api/v1/runs/{run}/cancel", {})
-    until(lambda: first.run(run)["finished_at"], "the run ends")
+        take(page, f"{first.url}/ui/runs/{run}", "steps")
+        take(page, f"{first.url}/ui/runs/{run}", "code", ".why .place")
+        take(page, f"{first.url}/ui/table?name={TABLE}", "lineage")
 
 
 if __name__ == "__main__":

@@ -22,7 +22,7 @@ def test_days_are_backfilled_cancelled_and_resumed(agent: AgentProcess, page: Pa
     row.get_by_label(" 7 Jan: never loaded").drag_to(row.get_by_label(" 9 Jan: never loaded"))
     page.get_by_role("button", name="Backfill").click()
     dialog.get_by_label("Also upstream jobs").check()
-    expect(dialog.get_by_role("list", name="Plan").get_by_text("3 ticks, Sun 7 Jan to Tue 9 Jan")).to_have_count(2)
+    expect(dialog.get_by_role("list", name="Plan").get_by_text("3 ticks, Sun 7 Jan to Tue 9 Jan 2024")).to_have_count(2)
     dialog.get_by_role("button", name="Backfill").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Backfill of 2 jobs, Sun 7 Jan to Tue 9 Jan")
     expect(page.get_by_label("load, Sun 7 Jan: 1 running")).to_be_visible()
@@ -68,5 +68,5 @@ def test_the_plan_of_a_replay_shows_the_windows(agent: AgentProcess, browser: Br
         page.get_by_role("button", name="Replay a range").click()
         for label in ("First tick on", "Last tick on"):
             page.get_by_label(label).fill(TUESDAY)
-        times = ["9 Jan 2024 02:00", "8 Jan 2024 00:00", "9 Jan 2024 00:00"]
+        times = ["8 Jan 2024 00:00", "9 Jan 2024 00:00", "9 Jan 2024 02:00"]
         expect(page.get_by_role("list", name="Windows").locator("time")).to_have_text(times)

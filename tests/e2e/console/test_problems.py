@@ -294,6 +294,8 @@ def test_a_failed_event_is_dismissed_and_the_form_takes_json(agent: AgentProcess
     runs(agent, 2, job="order", state="failed")
     page.goto(f"{agent.url}/ui/")
     events, dialog = page.get_by_role("region", name=re.compile("failed event")), page.get_by_role("dialog")
+    expect(events.get_by_role("listitem")).to_have_count(2)
+    expect(page.locator(".attention > li", has=page.get_by_role("link", name="order", exact=True))).to_have_count(2)
     expect(events).to_contain_text("event <b>3</b>")
     events.get_by_role("button", name="Dismiss event <b>3</b>").click()
     dialog.get_by_label("Reason").fill("a test order")

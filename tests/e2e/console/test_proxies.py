@@ -82,7 +82,7 @@ def test_the_console_works_below_a_prefix_and_outlasts_an_expired_login(
             page.get_by_role("button", name="Download").click()
         assert [line.split()[-1] for line in download.value.path().read_text().splitlines()] == ["first", "last"]
         assert links_outside() == []
-        for screen in ("Overview", "Days", "Runs", "Graph", "Replays", "Cluster"):
+        for screen in ("Overview", "Days", "Runs", "Graph", "Backfills", "Cluster"):
             page.get_by_role("navigation", name="Pages").get_by_role("link", name=screen).click()
             expect(page).to_have_title(re.compile(screen))
             assert links_outside() == []
@@ -102,14 +102,14 @@ def test_a_proxy_that_asks_for_a_login_without_a_redirect_does_not_cost_the_toke
     ):
         page.goto(f"{url.removesuffix('/prime')}/oauth2/start?rd=/prime/ui/replays")
         sign_in(page, guarded.token)
-        expect(page).to_have_title(re.compile("Replays"))
+        expect(page).to_have_title(re.compile("Backfills"))
         pages, again = page.get_by_role("navigation", name="Pages"), page.get_by_role("button", name="Log in again")
         for screen in ("Days", "Runs"):
             login.session += 1
             pages.get_by_role("link", name=screen).click()
             expect(again).to_be_visible()
             login.session -= 1  # as after a login in another tab
-            pages.get_by_role("link", name="Replays").click()
+            pages.get_by_role("link", name="Backfills").click()
             expect(again).to_have_count(0)
         assert page.evaluate("Object.entries(sessionStorage)") == [["prime-token/prime", guarded.token]]
 

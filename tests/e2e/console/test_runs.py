@@ -107,7 +107,22 @@ def test_a_failed_manual_run_shows_its_whole_name_and_its_last_error_as_text(age
     agent.apply("n.load", r"printf 'first\n\033[31mtry `prime x` <b>\033[0m\n\n' >&2; echo later; exit 1")
     page.goto(f"{agent.url}/ui/runs/{agent.wait_final(agent.submit('n.load'))['id']}")
     expect(page.get_by_role("heading", level=1)).to_contain_text("n.load, ")
-    expect(page.locator(".facts")).to_contain_text(re.compile(r"Data of \d+ \w+ [\d:]+ to \d+ \w+ [\d:]+"))
+    expect(page.locator(".facts")).to_contain_text(re.compile(r"Window \d+ \w+ [\d:]+ to \d+ \w+ [\d:]+"))
     expect(page.locator(".why samp")).to_have_text("try `prime x` <b>")
     page.get_by_role("link", name="Overview").click()
     expect(page.locator(".attention > li", has_text="n.load")).to_contain_text("try `prime x` <b>")
+
+
+def test_the_list_of_jobs_says_in_words_what_starts_each(agent: AgentProcess, page: Page) -> None:
+    crons = {
+        "0 6 * * MON": "Mondays at 06:00",
+        "0 6 * * mon-fri": "Weekdays at 06:00",
+        "5 */6 * * *": "Every 6 hours at :05",
+        "5 */7 * * *": "5 */7 * * *",
+    }
+    keys = [f'schedule: {{start_date: "2024-01-01", end_date: "2024-01-09", interval: "{cron}"}}' for cron in crons]
+    for number, extra in enumerate((*keys, "trigger: {webhook: {secret: HOOK}}", "")):
+        agent.apply(f"worded{number}", "true", extra=f"{extra}\n")
+    page.goto(f"{agent.url}/ui/jobs?q=worded&sort=name")
+    words = [re.compile(f"^{re.escape(text)}") for text in (*crons.values(), "On each event", "On request")]
+    expect(page.locator("#rows .plan")).to_have_text(words)

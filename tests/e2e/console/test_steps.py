@@ -1,9 +1,10 @@
-"""Steps in the console: the graph and the timeline of a run, the grid of a job, and the timeline of many runs."""
+"""Steps in the console: the graph, timeline and log of a run, the grid of a job, and the timeline of many runs."""
 
 from __future__ import annotations
 
 import json
 import re
+from pathlib import Path
 from typing import Any
 
 from playwright.sync_api import Page, expect
@@ -16,13 +17,18 @@ def step(*after: str, script: str = 'echo "in $PRIME_INSTANCE"', **keys: Any) ->
     return {"task": "shell", "executor": "process", "after": after, "config": {"SCRIPT": script}, **keys}
 
 
-def ran(agent: AgentProcess, name: str, steps: dict[str, Any]) -> str:
-    """Apply a job with steps beside a job `plain`, and return the id of its ended run."""
+def started(agent: AgentProcess, name: str, steps: dict[str, Any]) -> str:
+    """Apply a job with steps beside a job `plain`, and return the id of its run."""
     agent.apply("plain", "true")
     job = {"version": 3, "name": name, "owner": "o", "behavior": {"retry": {"count": 0}}, "steps": steps}
     specs = [{"path": f"{name}/job.yaml", "yaml": json.dumps(job)}]
     agent.client().post("/api/v1/projects/p/namespaces/n/jobs", {"specs": specs})
-    return str(agent.wait_final(agent.submit(name))["id"])
+    return agent.submit(name)
+
+
+def ran(agent: AgentProcess, name: str, steps: dict[str, Any]) -> str:
+    """Return the id of the ended run of such a job."""
+    return str(agent.wait_final(started(agent, name, steps))["id"])
 
 
 def test_a_few_steps_are_a_graph_that_leads_to_their_logs(agent: AgentProcess, page: Page) -> None:
@@ -68,3 +74,39 @@ def test_many_steps_fold_and_those_that_failed_stay_in_sight(agent: AgentProcess
     expect(page.locator(".grid tbody tr")).to_have_count(42)
     page.get_by_role("button", name="Run now").click()
     expect(page.get_by_role("dialog")).to_contain_text("42 steps")
+
+
+def test_the_logs_of_steps_are_merged_filtered_and_open_on_the_failure(agent: AgentProcess, page: Page) -> None:
+    steps = {
+        "fetch": step(script="echo 'INFO <i>fetched</i>'; echo 'DEBUG page 1' >&2; sleep 0.1; echo 'WARNING slow' >&2"),
+        "load": step("fetch", script="seq 100; sleep 0.1; echo 'ERROR no column' >&2; echo '  in orders' >&2; exit 3"),
+        "tidy": step("load", script="seq 200", trigger_rule="all_done"),
+    }
+    page.goto(f"{agent.url}/ui/runs/{ran(agent, 'merged', steps)}")
+    log = page.get_by_role("log")
+    expect(log.locator("> div")).to_have_count(306)
+    log.scroll_into_view_if_needed()
+    expect(log.get_by_text("ERROR no column")).to_be_in_viewport()
+    expect(log.get_by_text("INFO <i>fetched</i>")).not_to_be_in_viewport()
+    page.get_by_label("Level").select_option("Warnings and errors")
+    expect(log.locator("> div > b")).to_have_text(["fetch", "load", "load", "load"])
+    page.get_by_label("Level").select_option("Errors")
+    errors = ["ERROR no column", "in orders"]
+    expect(log.locator("> div > span")).to_have_text([*errors, "The attempt has failed: exit code 3"])
+    page.get_by_label("Instance and attempt").select_option("load/1")
+    expect(log.locator("> div > span")).to_have_text(errors)
+    page.get_by_label("Instance and attempt").select_option("All steps")
+    expect(log.locator("> div")).to_have_count(3)
+
+
+def test_a_merged_log_follows_steps_that_run_and_has_each_line_once(
+    agent: AgentProcess, page: Page, tmp_path: Path
+) -> None:
+    script = f"echo $PRIME_INSTANCE begins; until [ -e {tmp_path}/go ]; do sleep 0.2; done; echo $PRIME_INSTANCE ends"
+    steps = {"one": step(script=script), "two": step("one", script=script)}
+    page.goto(f"{agent.url}/ui/runs/{started(agent, 'live', steps)}")
+    lines = page.get_by_role("log").locator("> div > span")
+    expect(lines).to_have_text(["one begins"])
+    (tmp_path / "go").touch()
+    expect(page.locator("h1 + .state")).to_have_text("Succeeded")
+    expect(lines).to_have_text(["one begins", "one ends", "two begins", "two ends"])
