@@ -24,8 +24,9 @@ EXAMPLES: Final = {
     "job apply": ("prime job apply", "prime job apply jobs/load", "prime job apply --prune --environment production"),
     "job plan": ("prime job plan", "prime job plan --environment production -o markdown"),
     "job exec": (
-        "prime job exec load --at 2026-01-05T02:00:00Z",
-        "prime job exec load --environment dev --item de",
+        "prime job exec load --day 2026-01-04",
+        "prime job exec load --from-run 9a1f --debug",
+        "prime job exec load --environment staging --item de",
         "prime job exec load -- bash  # a shell in the task's place",
     ),
     "job validate": ("prime job validate", "prime job validate jobs/load/job.yaml"),

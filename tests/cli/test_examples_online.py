@@ -170,6 +170,7 @@ def test_lists_go_on_where_they_ended(shop: Prime) -> None:
         "CREATED",
         "TOOK",
         "BY",
+        "DATA",
     ]
     assert "--cursor " in text.err
 

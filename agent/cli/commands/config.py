@@ -6,11 +6,11 @@ import os
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Final, NoReturn
 
 import click
 
-from agent.cli.common import RUN_FAILED, USAGE, count, fail, format_option
+from agent.cli.common import RUN_FAILED, USAGE, F, count, fail, format_option
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 from agent.config.settings import SETTINGS, Fault, Setting
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 
 _TIMEOUT_S_MAX: Final = 3600
 _TOKEN: Final = SETTINGS["bootstrap_token"].flag
-F = TypeVar("F", bound=Callable[..., Any])
 FILE: Final = click.argument("file", required=False, type=click.Path())
 
 

@@ -4,18 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import date, datetime
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 
-from agent.cli.common import USAGE, fail, moment, read_moment
+from agent.cli.common import USAGE, F, fail, moment, read_moment
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
     from agent.cli import api
     from agent.jobspec.bundle import Bundle
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 def option_of_a_day(*names: str, text: str, required: bool = False) -> Callable[[F], F]:

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
+from typing import TYPE_CHECKING, Final, Literal
 
 import click
 
 from agent.cli.commands import replay
 from agent.cli.commands.goal_plans import excluded, show_plan
 from agent.cli.commands.submission import submit_once
-from agent.cli.common import RUN_FAILED, USAGE, count, fail, format_option, listed, reason_option, with_reason
+from agent.cli.common import RUN_FAILED, USAGE, F, count, fail, format_option, listed, reason_option, with_reason
 from agent.cli.project.unapplied import wait_for_dev
 from agent.cli.terminal import formatting
 from agent.cli.terminal.suggestions import completed
@@ -19,7 +18,6 @@ from agent.cli.terminal.suggestions import completed
 if TYPE_CHECKING:
     from agent.cli import api
 
-F = TypeVar("F", bound=Callable[..., Any])
 
 _QUESTIONS: Final[dict[Literal["older", "stale"], str]] = {
     "older": (

@@ -278,7 +278,7 @@ def _show_jobs(response: api.JobsView, namespace: str | None) -> None:
             job["namespace"],
             job["task"],
             job["interval"] or None,
-            _schedule_state(job),
+            None if job.get("schedule", "none") == "none" else job["schedule"],  # older agents do not send it
             job["owner"],
         )
         for job in response["jobs"]
@@ -286,12 +286,6 @@ def _show_jobs(response: api.JobsView, namespace: str | None) -> None:
     formatting.table(["NAME", "NAMESPACE", "TASK", "SCHEDULE", "STATE", "OWNER"], rows)
     if not rows:
         formatting.note("no jobs are applied" + (f" in the namespace {namespace!r}" if namespace else ""))
-
-
-def _schedule_state(job: api.JobView) -> str | None:
-    """Return the state of a job's schedule, None if it has none. Agents of older releases do not send it."""
-    state = job.get("schedule", "none")
-    return None if state == "none" else state
 
 
 @job.command()

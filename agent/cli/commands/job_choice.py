@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from collections.abc import Sequence
+from typing import Any
 
 import click
 
+from agent.cli.common import F
 from agent.cli.completion import applied_jobs
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 jobs_argument = click.argument("jobs", nargs=-1, metavar="[JOB]...", shell_complete=applied_jobs)
 

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import functools
 import re
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import click
 
 from agent.cli.commands.days import option_of_a_day, period_of_days
-from agent.cli.common import REFUSED, USAGE, fail, job_of, online
+from agent.cli.common import REFUSED, USAGE, F, fail, job_of, online
 from agent.cli.completion import runs_and_jobs
 from agent.cli.terminal import formatting
 from agent.client_errors import Refused
@@ -21,7 +20,6 @@ if TYPE_CHECKING:
 
     from agent.cli import api
 
-F = TypeVar("F", bound=Callable[..., Any])
 IDS: Final = (
     "A run id can be shortened to its first 4 or more characters. The name of a job stands for its latest run. "
     "The ids of pipelines begin with p-."

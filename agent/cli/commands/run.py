@@ -35,6 +35,8 @@ from agent.cli.common import (
 from agent.cli.completion import applied_jobs, instances, run_ids, runs_and_jobs
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
+from agent.cli.terminal.values import show_values
+from agent.client_errors import Refused
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -149,11 +151,17 @@ def show(client: api.Client, run_id: str) -> None:
     if pipelines.is_pipeline(run_id):
         pipelines.get(client, run_id)
         return
-    formatting.output(client.get(("runs", run_id)), _show_run)
+    formatting.output(client.get(("runs", run_id)), lambda response: _show_run(client, response))
 
 
-def _show_run(response: api.RunDetailAnswer) -> None:
+def _show_run(client: api.Client, response: api.RunDetailAnswer) -> None:
     formatting.show_run(response["run"], response["params"], response.get("window"))
+    if any(attempt["outputs"] for instance in response["run"]["instances"] for attempt in instance["attempts"]):
+        try:
+            show_values(client.get(("runs", response["run"]["id"], "outputs"), brief=True)["outputs"])
+        except Refused as error:
+            if error.code != "invalid":  # an older agent has no values
+                formatting.note(f"note: the values of this run cannot be shown: {error}")
     formatting.show_notifications(response)
 
 
@@ -575,9 +583,10 @@ def _show_outputs(response: api.OutputsAnswer) -> None:
             formatting.inline_json(value),
         )
         for attempt_outputs in response["outputs"]
-        for key, value in attempt_outputs["outputs"].items()
+        for key, value in sorted(attempt_outputs["outputs"].items())
     ]
     formatting.table(["INSTANCE", "ATTEMPT", "KEY", "VALUE"], rows)
+    show_values(response["outputs"])
     for attempt_outputs in response["outputs"]:
         if attempt_outputs["note"]:
             click.echo(

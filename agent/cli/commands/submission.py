@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import click
 
-from agent.cli.common import USAGE, fail, read_clock, show_applied
+from agent.cli.common import USAGE, F, fail, read_clock, show_applied
 from agent.cli.terminal import formatting
 from agent.client_errors import Unreachable
 
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from agent.jobspec.render.config_names import ConfigNames
     from agent.jobspec.timing.window import Interval
 
-F = TypeVar("F", bound=Callable[..., Any])
 Accepted = TypeVar(
     "Accepted",
     bound="api.AcceptedAnswer | api.AcceptedPipelineAnswer | api.AcceptedReplayAnswer | api.StartedRepairAnswer",

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
 
 import click
 
-from agent.cli.common import REFUSED, environment_name, fail, folder_here, problem_view, show_problems
+from agent.cli.common import REFUSED, F, environment_name, fail, folder_here, problem_view, show_problems
 from agent.cli.lazy import ENVIRONMENT, SharedOption
 from agent.cli.terminal import formatting
 
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
     from agent.cli.connection.own_namespaces import Own
     from agent.project.folder import Folder, FolderJob
 
-F = TypeVar("F", bound=Callable[..., Any])
 SWITCH: Final = "prime.switch"  # key in the context that all commands share
 
 

@@ -31,7 +31,6 @@ from agent.cli.project.apply import batches_of, missing_jobs, plan_jobs
 from agent.cli.project.environment import applying_options, refuse_other, show_unexpanded, switches
 from agent.cli.project.job_selection import Selection, read_jobs
 from agent.cli.project.project_settings import (
-    VALUE_CHARACTERS,
     Change,
     applied_settings,
     changes_of,
@@ -39,6 +38,7 @@ from agent.cli.project.project_settings import (
     lines_of,
     note_kept,
     own_settings,
+    shortened,
 )
 from agent.cli.terminal import formatting
 from agent.cli.terminal.progress import Progress
@@ -272,10 +272,7 @@ def _values(changes: Sequence[api.PlannedValueView]) -> Iterator[str]:
 
 
 def _short(value: object) -> str:
-    if value is None:
-        return "-"
-    text = formatting.inline_json(value)
-    return text if len(text) <= VALUE_CHARACTERS else f"{text[:VALUE_CHARACTERS]}..."
+    return "-" if value is None else shortened(formatting.inline_json(value))
 
 
 def _ticks(tick: api.NextTickChangeView | None) -> str:

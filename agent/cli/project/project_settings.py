@@ -120,14 +120,15 @@ def _line(change: Change) -> str:
     what = plain(change["what"])
     before, after = (formatting.inline_json(value) for value in (change["before"], change["after"]))
     if change["before"] is None:
-        return f"{what}: {_short(after)} (new)"
+        return f"{what}: {shortened(after)} (new)"
     if change["after"] is None:
-        return f"{what}: {_short(before)} (removed)"
+        return f"{what}: {shortened(before)} (removed)"
     same = next((at for at, pair in enumerate(zip(before, after, strict=False)) if pair[0] != pair[1]), 0)
     if same >= VALUE_CHARACTERS:
         before, after = (f"...{text[same - _CONTEXT_CHARACTERS :]}" for text in (before, after))
-    return f"{what}: {_short(before)} -> {_short(after)}"
+    return f"{what}: {shortened(before)} -> {shortened(after)}"
 
 
-def _short(text: str) -> str:
+def shortened(text: str) -> str:
+    """Return the beginning of a long value."""
     return text if len(text) <= VALUE_CHARACTERS else f"{text[:VALUE_CHARACTERS]}..."
