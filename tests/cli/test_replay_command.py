@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from agent.cli.commands import replay
 from tests.cli.project import SHELL, Prime
 from tests.cli.terminal import prime
 from tests.e2e.agents import AgentProcess
@@ -138,3 +140,16 @@ def test_ids_are_offered_where_one_is_to_be_named(daily: Prime, agent: AgentProc
     words = f"prime replay show {replay_id[:4]}"
     env = {"_PRIME_COMPLETE": "bash_complete", "COMP_WORDS": words, "COMP_CWORD": "3", "PRIME_HOST": agent.url}
     assert f"plain,{replay_id}" in prime(folder=folder, env=env).out.split()
+
+
+@pytest.mark.parametrize("in_terminal", [False, True])
+def test_a_resume_says_that_the_job_has_changed_and_can_use_the_latest(
+    in_terminal: bool, daily: Prime, folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    resume = ("replay", "resume", made(daily, "2024-01-02", "--wait", "-o", "json").json()["replay"]["id"], "--failed")
+    (folder / "jobs/daily/job.yaml").write_text(SHELL.format(name="daily", script="true") + DAILY)
+    assert daily("job", "apply").code == 0
+    monkeypatch.setattr(replay, "sys", SimpleNamespace(stdin=SimpleNamespace(isatty=lambda: in_terminal)))
+    old = daily(*resume, "--wait", stdin="n\n")
+    assert (old.code, "--latest" in old.err) == (1, True)
+    assert daily(*resume, "--wait", *([] if in_terminal else ["--latest"]), stdin="y\n").code == 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 import click
@@ -14,6 +15,7 @@ from agent.cli.common import (
     fail,
     format_option,
     list_format_option,
+    listed,
     online,
     project_name,
     project_option,
@@ -252,14 +254,34 @@ def cancel(client: api.Client, replay_id: str, assume_stopped: bool, wait: bool,
 @replay.command(epilog=IDS)
 @replay_argument
 @click.option("--failed", is_flag=True, help="Run failed ticks again too.")
+@click.option(
+    "--latest", is_flag=True, help="Use the jobs as they are applied now. Default: as they were at its start."
+)
 @click.option("--wait", is_flag=True, help="Wait for the end. The exit code is the replay's result.")
 @reason_option
 @format_option
 @online
-def resume(client: api.Client, replay_id: str, failed: bool, wait: bool, reason: str) -> None:  # noqa: FBT001
-    """Resume a replay that has ended, with the remaining ticks and those that were cancelled."""
+def resume(client: api.Client, replay_id: str, reason: str, *, failed: bool, latest: bool, wait: bool) -> None:
+    """Resume a replay that has ended, with the remaining ticks and those that were cancelled.
+
+    If its jobs have changed since it began, the command says so. In a terminal it asks which version to use.
+    """
     body: api.ResumeReplayBody = {"failed": failed}
-    _after(client, client.post(("replays", replay_id, "resume"), with_reason(body, reason)), wait=wait)
+    wait_for_dev(client)
+    if latest or (sys.stdin.isatty() and _wants_latest(client, replay_id)):
+        body["latest"] = True
+    response = client.post(("replays", replay_id, "resume"), with_reason(body, reason))
+    show_applied(response)
+    _after(client, response, wait=wait)
+
+
+def _wants_latest(client: api.Client, replay_id: str) -> bool:
+    """Ask which version of its jobs a replay is to use, if they have changed."""
+    changed = client.get(("replays", replay_id)).get("changed")  # older agents do not send it
+    if not changed:
+        return False
+    formatting.note(f"these jobs have changed since {replay_id} began: {listed(changed)}")
+    return click.confirm("Use them as they are applied now (--latest)? No: as they were", default=True, err=True)
 
 
 def _after(client: api.Client, response: api.AcceptedReplayAnswer, *, wait: bool, new: bool = False) -> None:
