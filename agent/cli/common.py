@@ -33,6 +33,7 @@ WENT_WELL: Final = frozenset({"success", "skipped"})  # final states of a run wi
 LISTED_MAX: Final = 10  # names shown of a long list
 FOLDER: Final = "prime.folder"  # key in the context that all commands share
 START: Final = "prime.start"
+AWAITS_RENAME: Final = "prime.awaits_rename"  # `prime dev` holds a job back, so an apply is the wrong advice
 TARGET: Final = "prime.target"
 UNAUTHORIZED: Final = 401
 AGO: Final = re.compile(r"(?=.)(?:(?P<days>[0-9]+)d)?(?P<rest>(?:[0-9.]+(?:h|m|s|ms))*)")
@@ -255,7 +256,7 @@ def _token_advice(error: Refused) -> str:
 def _apply_advice(error: Refused) -> str:
     """Return advice if the current project folder has the project or job that the agent does not know."""
     folder = folder_here() if error.code in ("unknown_project", "unknown_job") else None
-    if folder is None or folder.project is None:
+    if folder is None or folder.project is None or click.get_current_context().meta.get(AWAITS_RENAME):
         return ""
     project, missing = folder.project.name, error.detail.partition(";")[0]
     if error.code == "unknown_job":

@@ -84,6 +84,10 @@ def test_a_failed_day_has_one_date_in_every_command(days: Prime, root: Path) -> 
     assert (repaired.code, repaired.out.splitlines()[1].split()[:4]) == (0, [f"{root.name}/load", "1", DAY, DAY])
     assert days("run", "wait", "load", "--day", DAY).code == 0
 
+    assert days("job", "rename", "load", "fetch").code == 0
+    assert f"from {DAY}T" in days("run", "logs", "fetch", "--day", DAY).out
+    assert "`prime run list load`" in days("run", "list", "fetch").err
+
 
 @pytest.mark.e2e
 def test_a_day_selects_its_tick_for_a_run_and_for_an_import(days: Prime) -> None:

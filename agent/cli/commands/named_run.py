@@ -66,6 +66,9 @@ def _of_day(client: api.Client, text: str, day: date) -> str:
         response = client.get(("runs",), **query | {"cursor": response["next_cursor"]})
         runs += response["runs"]
     _refuse_several_projects(runs, name)
+    if not runs and project and not response["notes"]:  # those before a rename have the former name
+        of_day = client.get(("projects", project, "jobs", name, "ticks"), day=str(day), limit=1, next=0)["of_day"]
+        runs = [client.get(("runs", tick["run"]))["run"] for tick in of_day[:SEARCHED] if tick["run"]]
     if not runs:
         none = f"the job {name} has no run with the data of {day}, or none is kept; see `prime job ticks {name}`"
         fail("; ".join(response["notes"]) or none, REFUSED)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 import uuid
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -102,6 +103,11 @@ def list_runs(client: api.Client, of: str | None, pipeline: str | None, **select
     if response.get("notes"):  # older agents send no notes
         fail("; ".join(response["notes"]), REFUSED)
     formatting.output(response, lambda _: _show_runs(response, selection, newest_only=newest_only))
+    if not response["runs"] and selection["project"] and selection["job"] and not formatting.wants_document():
+        with suppress(Refused):  # the job is deleted
+            record = client.get(("projects", selection["project"], "jobs", selection["job"], "record"), limit=1)
+            for name in dict.fromkeys(former["name"] for former in record["former_names"]):
+                formatting.note(f"note: its runs before a rename have the name {name}: `prime run list {name}`")
 
 
 def _show_runs(response: api.RunsAnswer, selection: dict[str, Any], *, newest_only: bool) -> None:

@@ -8,7 +8,9 @@ import socket
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from agent.cli.common import folder_here, listed
+import click
+
+from agent.cli.common import AWAITS_RENAME, folder_here, listed
 from agent.cli.project.apply import plan_jobs
 from agent.cli.terminal import formatting
 from agent.client_errors import Refused
@@ -45,6 +47,7 @@ def wait_for_dev(client: api.Client) -> None:
         return
     for text in answer.get("notes", ()):  # it may be of an older release
         formatting.note(f"note: {text}")
+        click.get_current_context().meta[AWAITS_RENAME] = True
     folder = folder_here()
     if answer["refused"] and folder is not None and str(folder.root) == answer["folder"]:
         formatting.note(f"note: `prime dev` could not apply {listed(answer['refused'])}; it has printed the errors")

@@ -338,6 +338,7 @@ def _instance_rows(instance: api.InstanceView) -> list[list[object]]:
     """Return a row for the instance and one for each attempt."""
     kind, value = instance["hook_type"] or "task", instance.get("item")
     if instance.get("item_of"):
+        value = value["label"] if isinstance(value, dict) and value.keys() == {"position", "label", "hash"} else value
         kind = f"for {value if isinstance(value, str) else inline_json(value)}"
         kind += ", dropped" if instance.get("dropped") else ""
     elif not instance.get("decides", True):
