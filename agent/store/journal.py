@@ -134,7 +134,7 @@ class Journal(Closeable):
     def batch(self) -> Iterator[Self]:
         """Combine several calls into one commit and one sync. If the block raises, none of them has an effect.
 
-        Journaled entries may be acted on, or sent, only after the batch has ended.
+        An intent or a refusal may be acted on only after the batch has ended.
         """
         if self._batching:
             raise JournalError(f"{self._path}: a batch within a batch; end the first one before")

@@ -4,8 +4,8 @@ After each applied command the worker compares the attempts that the table assig
 runs. It starts, stops or reports where they differ. Everything needed to find an attempt again is in the journal and in
 the executor, so a killed agent continues where it was (P3).
 
-`attempt_runner.py` runs an attempt from its start to its end. After that the worker journals `ended`, reports the end
-until the table has it, and cleans up.
+`attempt_runner.py` runs an attempt from its start to its end. After that the worker journals `ended` and reports the end
+at the same time. Either record is enough after a crash. It cleans up when it has both.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from agent.store.logs import LogStore
 from agent.store.values import ValueStore
 from agent.util.ids import AttemptKey
 from agent.util.timestamps import moment, timestamp
-from agent.worker.attempt import LocalAttempt, attempt_name, open_intents
+from agent.worker.attempt import EndNote, LocalAttempt, attempt_name, open_intents
 from agent.worker.attempt_folder import AttemptFolder
 from agent.worker.attempt_records import AttemptRecords, ends_the_agent
 from agent.worker.attempt_runner import AttemptRunner
@@ -361,16 +361,18 @@ class Worker:
         may_have_entry = self.journal.may_know(attempt.name)
         entry = await self._journaled(partial(self.journal.get, attempt.name)) if may_have_entry else None
         note = await self.runner.run(attempt, entry)
-        seq = await self._journaled(partial(self.journal.ended, attempt.name, msgspec.msgpack.encode(note)))
         directory = self._directory(attempt)
-        if not attempt.scrubbed:
-            await asyncio.to_thread(AttemptFolder(directory).scrub)
-        attempt.ended = True
-        await self._lease.release(attempt.name)
-        report = attempt.end_command(self.replica.clock_ms(), self._settings.agent_id, seq, note)
-        self.ended_counts[attempt.executor, report.reason or ""] += 1
-        log.info("attempt ended", extra={**attempt.fields(), "reason": note.reason, "exit_code": note.exit_code})
-        await self.reporter.report(attempt, report, note.outputs)
+        async with asyncio.TaskGroup() as group:  # the log entry is synced beside the journal's, not after it
+            numbered: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+            group.create_task(self._journal_end(attempt, note, numbered), name=f"{attempt.name} ends")
+            seq = await numbered
+            if not attempt.scrubbed:
+                await asyncio.to_thread(AttemptFolder(directory).scrub)
+            attempt.ended = True
+            report = attempt.end_command(self.replica.clock_ms(), self._settings.agent_id, seq, note)
+            self.ended_counts[attempt.executor, report.reason or ""] += 1
+            log.info("attempt ended", extra={**attempt.fields(), "reason": note.reason, "exit_code": note.exit_code})
+            await self.reporter.report(attempt, report, note.outputs)
         if self._is_adoptable(attempt) and await self.orphans.is_adopted_elsewhere(*attempt.key):
             return  # the other agent needs the engine's state; `_hand_over` does the rest
         self.cleanup.add(attempt.name, attempt.executor, directory)
@@ -379,6 +381,20 @@ class Worker:
         self.on_output(attempt.key)
         self._notify_ended()
         await self._forget_output(attempt)
+
+    async def _journal_end(self, attempt: LocalAttempt, note: EndNote, numbered: asyncio.Future[int]) -> None:
+        """Journal an end, and release the attempt from the watchdog. numbered: gets its number before the sync."""
+
+        def number(seq: int) -> None:
+            if not numbered.done():
+                numbered.set_result(seq)
+
+        def write() -> None:
+            seq = self.journal.ended(attempt.name, msgspec.msgpack.encode(note))
+            numbered.get_loop().call_soon_threadsafe(number, seq)
+
+        await self._journaled(write)
+        await self._lease.release(attempt.name)
 
     async def _forget_output(self, attempt: LocalAttempt) -> None:
         """Remove the output of attempts that the table has forgotten, because they have only waited (P12)."""
