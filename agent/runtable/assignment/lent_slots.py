@@ -24,9 +24,9 @@ def lenders_max(agent: Agent) -> int:
 
 
 def set_slot(table: Table, run: Run, instance: Instance, cmd: SetSlot) -> str:
-    """Change what an open attempt holds."""
+    """Change what an open attempt holds. A pod can be open after its agent was removed."""
     attempt = instance.open_attempt
-    if attempt is None or attempt.number != cmd.number:
+    if attempt is None or attempt.number != cmd.number or attempt.agent not in table.rows.agents:
         return "stale"
     agent = table.rows.agents[attempt.agent]
     if cmd.slot is Slot.TAKEN:

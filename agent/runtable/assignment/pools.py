@@ -41,6 +41,8 @@ class PoolCapacity:
         """Return the first pool without room for this need, `ALL_REPLAYS` or `ALL_TESTS`; None = it can be assigned."""
         named = dict(need.pools)
         for key, slots in required_slots(need):
+            if not slots and key in named:  # an attempt that has kept this pool while it waited
+                continue
             most = slots_of(self._table, key)
             if most is None and key in named:
                 return key

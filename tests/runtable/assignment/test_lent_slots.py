@@ -108,3 +108,25 @@ def test_an_attempt_of_a_full_agent_waits_although_another_agent_has_room() -> N
     driver.up("a2", node=2)
     ask(driver, "waits", Slot.WANTED)
     assert served(driver) == []
+
+
+def test_an_attempt_that_has_kept_its_pool_goes_on_although_the_pool_is_gone() -> None:
+    driver = cluster(1)
+    running(driver, "waits", pool="db")
+    ask(driver, "waits", Slot.LENT)
+    driver.say(c.PutProject(START_MS, "p"))
+    ask(driver, "waits", Slot.WANTED)
+    assert served(driver) == ["waits"]
+
+
+def test_a_request_of_a_pod_whose_agent_was_removed_is_stale_and_its_adopter_counts_it() -> None:
+    driver = cluster(1)
+    driver.up(slots=1, adoptable={"mock": "engine"})
+    running(driver, "pod")
+    ask(driver, "pod", Slot.LENT)
+    driver.up("a2", node=2, adoptable={"mock": "engine"})
+    driver.lose("a1")
+    assert driver.say(c.AgentRemoved(START_MS, "a1")).ok
+    assert ask(driver, "pod", Slot.WANTED) == "stale"
+    driver.plan()
+    assert (driver.attempt(run_id="pod").agent, driver.table.busy("a2")) == ("a2", 0)
