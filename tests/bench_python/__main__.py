@@ -1,7 +1,8 @@
 """Measures the CPU time of a warm `python` task, and of the same script in a ready virtual environment.
 
 Both run as jobs of one real agent, whose own CPU time counts too. It exits with 1 if the difference exceeds the limit.
-It also compares a function with the script, and the plan of generated jobs with that of YAML files.
+It also compares a function with the script, the plan of generated jobs with that of YAML files, and a repeated
+validation with that of the previous release.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from typing import Final
 
 from agent.client import path
 from executors import procfs
-from tests.bench_python import planning
+from tests.bench_python import planning, validation
 from tests.e2e.agents import AgentProcess
 from tests.plugins.attempts import write
 
@@ -124,12 +125,16 @@ def main() -> None:
             ratio = plan_ratio(agent, Path(folder), given.jobs)
         finally:
             agent.leave()
+        earlier_s, again_s = validation.measure(Path(folder, "validation"))
     more_s = totals[1] - totals[0]
     print(f"\nthe task `python` costs {more_s:.3f} s more; the limit is {LIMIT_S} s")
     function_s = totals[2] - totals[1]
     print(f"a function costs {function_s:.3f} s more than that; the limit is {FUNCTION_LIMIT_S} s")
     print(f"the plan of generated jobs costs {ratio:.2f} times as much; the limit is {PLAN_LIMIT}")
-    sys.exit(more_s > LIMIT_S or function_s > FUNCTION_LIMIT_S or ratio > PLAN_LIMIT)
+    again = again_s / earlier_s
+    print(f"validating a file with pandas again costs {again_s:.2f} s, and {earlier_s:.2f} s in the previous release")
+    print(f"that is {again:.2f} times as much; the limit is {validation.LIMIT}")
+    sys.exit(more_s > LIMIT_S or function_s > FUNCTION_LIMIT_S or ratio > PLAN_LIMIT or again > validation.LIMIT)
 
 
 if __name__ == "__main__":

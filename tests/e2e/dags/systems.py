@@ -86,9 +86,9 @@ def interpreter(project: DagProject) -> Path:
 
 
 @contextmanager
-def with_agent(project: DagProject) -> Iterator[AgentProcess]:
+def with_agent(project: DagProject, slots: int = SLOTS) -> Iterator[AgentProcess]:
     """Give the project an agent that has its secrets."""
-    agent = AgentProcess(project.root.with_name("agent"), "--executors", "process", "--slots", str(SLOTS), *OPTIONS)
+    agent = AgentProcess(project.root.with_name("agent"), "--executors", "process", "--slots", str(slots), *OPTIONS)
     agent.prefix = ["/usr/bin/env", "PYTHONSAFEPATH=1"]  # a process of its own, whose data folder shadows no package
     agent.start()
     try:

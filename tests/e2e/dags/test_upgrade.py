@@ -1,0 +1,49 @@
+"""A DAG across an upgrade from the previous release, which has no warm starts."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.agents import AgentProcess
+from tests.e2e.dags.dag_project import OPTIONS, PATIENCE_S, VERSIONS, DagProject
+from tests.releases.installations import Installation, unpack_earlier
+from tests.waiting import until
+
+pytestmark = [pytest.mark.timeout(1800), pytest.mark.system]
+DAG = """\
+import os, time, traceback
+from shared import DAG, Variable, mark, task  # of airflow
+
+with DAG("upgraded", schedule=None):
+
+    @task
+    def work():
+        mark("is_warm", "attempts-servers" in traceback.extract_stack()[1].filename)
+        while not os.path.exists(Variable.get("marks") + "/gate"):
+            time.sleep(0.2)
+
+    work() >> work()
+"""
+
+
+def test_a_run_of_the_earlier_release_ends_cold_and_the_next_run_of_its_job_is_warm(tmp_path: Path) -> None:
+    (tmp_path / "earlier").mkdir()
+    agent = AgentProcess(tmp_path / "data", "--executors", "process", *OPTIONS)
+    agent.prefix = Installation(unpack_earlier(tmp_path / "earlier")).prefix()
+    agent.start()
+    try:
+        project = DagProject(tmp_path, agent, VERSIONS[-1], [])
+        (project.root / "dags/upgraded.py").write_text(DAG)
+        project.apply()
+        run = project.start("upgraded")
+        until(lambda: project.marked("is_warm"), "the first task runs", PATIENCE_S)
+        agent.kill()
+        agent.prefix = []
+        agent.start()
+        (project.marks / "gate").touch()
+        assert project.result(run)[0] == project.result(project.start("upgraded"))[0] == "success"
+        assert project.marked("is_warm") == [False, False, True, True]
+    finally:
+        agent.leave()
