@@ -10,10 +10,10 @@ import pytest
 
 from agent.client import path
 from tests.e2e.cluster import Cluster
-from tests.e2e.dags.dag_project import OPTIONS, PATIENCE_S, VERSIONS, DagProject, long
+from tests.e2e.dags.dag_project import OPTIONS, PATIENCE_S, VERSIONS, DagProject
 from tests.waiting import until
 
-pytestmark = [pytest.mark.timeout(1800), long]
+pytestmark = [pytest.mark.timeout(1800), pytest.mark.system]
 
 
 @pytest.fixture(scope="module")

@@ -13,10 +13,10 @@ import pytest
 from agent.client import path
 from tests.e2e.agents import AgentProcess
 from tests.e2e.dags.dag_project import AT, OPTIONS, VERSIONS, DagProject, long
-from tests.effort import effort
 from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(1800)
+system = pytest.mark.system
 MENDED = """\
 from datetime import datetime
 from shared import DAG, mark, task  # for airflow
@@ -39,8 +39,9 @@ def project(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     agent = AgentProcess(root / "agent", "--executors", "process", "--slots", "4", *OPTIONS)
     agent.start()
     try:
-        files = effort(short=["basics.py"], long=["assets.py", "basics.py", "graphs.py", "limits.py", "waits.py"])
-        made = DagProject(root, agent, request.param, [*files, "warm.py"])
+        has_all = any(one.get_closest_marker("system") for one in request.session.items if one.path == request.path)
+        more = ["assets.py", "graphs.py", "limits.py", "waits.py"] if has_all else []  # some of them start at once
+        made = DagProject(root, agent, request.param, ["basics.py", "warm.py", *more])
         made.apply()
         yield made
         until(lambda: all(run["finished_at"] for run in agent.client().get(path("runs"))["runs"]), timeout_s=900)
@@ -102,6 +103,7 @@ def test_a_warm_task_has_the_process_that_a_cold_one_has(project: DagProject) ->
 
 
 @long
+@system
 def test_local_settings_of_the_project_make_its_tasks_start_cold(project: DagProject) -> None:
     (file := project.root / "include/airflow_local_settings.py").write_text("LOADED = True\n")
     try:
@@ -113,7 +115,7 @@ def test_local_settings_of_the_project_make_its_tasks_start_cold(project: DagPro
     assert log[0] == "cold start: the import runs the project's module airflow_local_settings"
 
 
-@long
+@system
 def test_in_a_mapped_group_each_item_follows_its_own_branch(project: DagProject) -> None:
     assert project.result(project.start("groups")) == (
         "failed",
@@ -129,7 +131,7 @@ def test_in_a_mapped_group_each_item_follows_its_own_branch(project: DagProject)
     assert "groups: each.parity: each item of the mapped group follows" in project.prime("job", "validate")
 
 
-@long
+@system
 def test_lists_that_are_mapped_zipped_empty_and_missing(project: DagProject) -> None:
     assert project.result(project.start("lists")) == (
         "success",
@@ -143,7 +145,7 @@ def test_lists_that_are_mapped_zipped_empty_and_missing(project: DagProject) -> 
     assert sorted(project.marked("again")) == [[10, 1], [20, 2]]
 
 
-@long
+@system
 def test_a_teardown_follows_the_work_of_a_setup_that_has_succeeded(project: DagProject) -> None:
     assert project.result(project.start("cleaning")) == (
         "failed",
@@ -157,7 +159,7 @@ def test_a_teardown_follows_the_work_of_a_setup_that_has_succeeded(project: DagP
     assert project.marked("order") == [1, 2, 3]
 
 
-@long
+@system
 def test_short_circuits_and_a_fallback(project: DagProject) -> None:
     run = project.start("circuits")
     states = {"success": "d fallback hard nusual-48802cc0 soft", "failed": "refuse", "skipped": "a b c"}
@@ -165,7 +167,7 @@ def test_short_circuits_and_a_fallback(project: DagProject) -> None:
     assert [len(one["attempts"]) for one in project.agent.run(run)["instances"] if one["name"] == "refuse"] == [1]
 
 
-@long
+@system
 def test_sensors_and_triggers_succeed_time_out_fail_and_skip(project: DagProject) -> None:
     run = project.start("sensors")
     states = {"success": "second", "failed": "broken late", "skipped": "after_never ended never"}
@@ -178,7 +180,7 @@ def test_sensors_and_triggers_succeed_time_out_fail_and_skip(project: DagProject
     assert ("FileAppears" in kept["outputs"]["_"], "k3y" in json.dumps(kept)) == (True, False)
 
 
-@long
+@system
 def test_a_catch_up_runs_in_order_and_other_dags_follow_it(project: DagProject) -> None:
     assert [run["state"] for job in ("daily", "follower", "consumer") for run in project.runs(job, 2)] == [
         "success"
@@ -191,7 +193,7 @@ def test_a_catch_up_runs_in_order_and_other_dags_follow_it(project: DagProject) 
     assert len(project.runs("consumer", 3)) == 3
 
 
-@long
+@system
 def test_a_reference_stands_for_the_asset_that_another_dag_defines(project: DagProject) -> None:
     if project.version.startswith("2."):
         pytest.skip("Airflow 2 has no references")
@@ -200,7 +202,7 @@ def test_a_reference_stands_for_the_asset_that_another_dag_defines(project: DagP
     assert project.marked("clean") == [["s3://lake/clean", "s3://lake/raw"]]
 
 
-@long
+@system
 def test_a_dag_starts_another_once_for_each_run_id_and_waits_for_it(project: DagProject) -> None:
     assert project.result(project.start("parent")) == (
         "failed",
@@ -209,7 +211,7 @@ def test_a_dag_starts_another_once_for_each_run_id_and_waits_for_it(project: Dag
     assert project.marked("child") == [[True, {"fails": False}], [False, {"fails": True}]]
 
 
-@long
+@system
 def test_habits_of_airflow_2(project: DagProject) -> None:
     if not project.version.startswith("2."):
         pytest.skip("Airflow 3 has no database in tasks, and no pickles")
@@ -221,7 +223,7 @@ def test_habits_of_airflow_2(project: DagProject) -> None:
     assert project.marked("habits.failed") == [[["start", 1, 1, True]]]
 
 
-@long
+@system
 def test_what_prime_cannot_store_or_do_fails_the_task_with_the_reason(project: DagProject) -> None:
     run = project.start("limits")
     failed = "changes killed large secret secret_of_env slow tells"
@@ -241,7 +243,7 @@ def test_what_prime_cannot_store_or_do_fails_the_task_with_the_reason(project: D
     assert "the secret AIRFLOW_VAR_API_KEY" in project.prime("run", "logs", run, "--instance", "secret")
 
 
-@long
+@system
 def test_plugins_env_and_the_dates_of_manual_runs(project: DagProject) -> None:
     def said(at: str) -> str:
         run = project.start("setting", at)
@@ -254,6 +256,7 @@ def test_plugins_env_and_the_dates_of_manual_runs(project: DagProject) -> None:
 
 
 @long
+@system
 def test_job_exec_runs_one_item_in_a_debugger(project: DagProject) -> None:
     (project.root / "environments.yaml").write_text("dev: {secrets: {SMTP: unused}}\n")
     (project.root / "given.json").write_text('{"numbers": {"return_value": [4, 5]}}')
@@ -263,6 +266,7 @@ def test_job_exec_runs_one_item_in_a_debugger(project: DagProject) -> None:
 
 
 @long
+@system
 def test_a_repair_runs_the_corrected_item_with_the_values_of_the_kept_tasks(project: DagProject) -> None:
     file = project.root / "dags/mended.py"
     file.write_text(MENDED.replace("WRONG", "2"))
