@@ -29,6 +29,7 @@ programs:
   - lib/prime/__init__.py
   - lib/prime/_client.py
   - lib/prime/_encoding.py
+  - lib/prime/_logs.py
   - lib/prime/_tables.py
   - lib/prime/_task.py
   - lib/prime/_transfer.py

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from agent.jobspec.files.instance import INSTANCE_NAME
 from agent.jobspec.files.job import JOB_NAME
 from agent.jobspec.task_outputs import containing_secret, decode_outputs, encode_outputs, parse_outputs
+from agent.plugins import shipped
 from agent.plugins.programs.airflow import attempt, names, record, rules, runs
 from agent.plugins.programs.airflow.record import Record
 from agent.plugins.programs.reporting import Failure
@@ -72,3 +73,8 @@ def test_every_id_gives_a_valid_name(text: str) -> None:
 def test_the_command_line_and_the_programs_agree_on_the_files() -> None:
     assert (attempt.DAG_FILE, attempt.VALUES_FILE) == (jobs.DAG_ASSET, jobs.VALUES_ASSET)
     assert runs.EARLIER_FILE == jobs.EARLIER_FILE
+
+
+def test_a_task_of_a_dag_gets_the_same_package_prime_as_a_function() -> None:
+    of_dags, of_functions = (shipped()[name].programs for name in ("airflow", "python"))
+    assert {path for path in {*of_dags} ^ {*of_functions} if path.startswith("lib/")} == set()
