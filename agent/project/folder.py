@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Final
 from agent.jobspec.errors import Problem, Severity, has_errors
 from agent.project import jobs_files
 from agent.project.disk import LINK, Reader, entries_in, location, overlap
-from agent.project.followers import Followers
+from agent.project.followers import Followers, WrittenProject
 from agent.project.layout import ASSETS, JOB_FILE, PARENT_FILE, PLUGINS, PROJECT_FILE, find_folder
 from agent.project.plugin_folder import read_plugins
 from agent.project.sent_files import Packer
@@ -132,7 +132,7 @@ class Folder(Reader):
         Reader.__post_init__(self)
         self.packer = Packer(self.root)
         self.importer = jobs_files.Importer(self._real_root, self.packer)
-        self.followers = Followers(lambda: self._without_assets(inherits_windows=False))
+        self.followers = Followers(self._as_written)
 
     def jobs(
         self, below: Path | None = None, *, chosen: Callable[[bytes], object] | None = None
@@ -204,11 +204,16 @@ class Folder(Reader):
         """Return all jobs of the project without their assets. It adds nothing to `problems`."""
         return [job.file for job in self._without_assets(inherits_windows=True).jobs()]
 
+    def _as_written(self) -> WrittenProject:
+        assert self.project is not None
+        plain = self._without_assets(inherits_windows=False)
+        return WrittenProject(self.project.name, self.presets, lambda: (job.file for job in plain.jobs()), plain.unread)
+
     def _without_assets(self, *, inherits_windows: bool) -> Folder:
         """Return a folder with its own `problems`, which shares the results of this one's imports."""
         plain = Folder(self.root, self.is_project, self.project, reads_assets=False, _names=self._names)
         plain.importer, plain.dags, plain.followers = self.importer, self.dags, self.followers
-        plain.presets, plain.inherits_windows = self.presets, inherits_windows
+        plain.inherits_windows = inherits_windows
         return plain
 
     def job_names(self) -> Collection[str]:
@@ -273,7 +278,7 @@ class Folder(Reader):
         )
         jobs = [(JobOnDisk(job.path, job.text, job.assets, parents, names=self.job_names), job) for job in found.jobs]
         self.followers.add(jobs)
-        texts = [self.followers.text_of(*job) if self.inherits_windows else (job[0].text, None) for job in jobs]
+        texts = [self.followers.text_of(job) if self.inherits_windows else (job.text, None) for job in found.jobs]
         problems = [*found.problems, *found.warnings, *(problem for _text, problem in texts if problem is not None)]
         for problem in problems:
             self._add(problem)

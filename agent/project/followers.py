@@ -5,63 +5,71 @@ Any file of the project can define that job. The result is written into the foll
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import asdict, replace
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from agent.jobspec.errors import Problem, Severity
+from agent.project.job_digests import JobTexts
 from agent.project.jobs_files import Defined, as_yaml, file_of
 
 if TYPE_CHECKING:
+    from agent.jobspec.files.project import WindowPreset
     from agent.jobspec.jobspec import JobSpec, WindowSpec
-    from agent.project.folder import Folder, JobOnDisk
 
 CHAIN_MAX: Final = 200  # of jobs with `after` that are resolved in one call (P12)
 _CURE: Final = 'give it the keyword `window`, such as window="1d", or window=None if it needs none'
 
 
+@dataclass(frozen=True, slots=True)
+class WrittenProject:
+    """A project without inherited windows. jobs: reads all of its files, and adds those with errors to `unread`."""
+
+    name: str
+    presets: Mapping[str, WindowPreset]
+    jobs: Callable[[], Iterable[JobTexts]]
+    unread: Sequence[str]
+
+
 class Followers:
     """The resolver for one project folder. It keeps each result."""
 
-    def __init__(self, folder: Callable[[], Folder]) -> None:
-        """folder: returns the project with its jobs as they are written. It is read only if a job needs that."""
-        self._folder = cache(folder)
-        self._written: dict[str, tuple[JobOnDisk, Defined]] = {}  # the jobs in Python that are known, by name
-        self._resolved: dict[str, tuple[JobOnDisk, Problem | None]] = {}
-        self._everything: dict[str, JobOnDisk] | None = None
+    def __init__(self, project: Callable[[], WrittenProject]) -> None:
+        self._project = cache(project)
+        self._in_python: dict[str, tuple[JobTexts, Defined]] = {}  # those that are known, by name
+        self._everything: dict[str, JobTexts] | None = None
+        self._texts: dict[str, tuple[str, Problem | None]] = {}  # by path
+        self._parsed: dict[tuple[str, str], JobSpec | None] = {}  # by path and text
         self._depth = 0
 
-    def add(self, jobs: Iterable[tuple[JobOnDisk, Defined]]) -> None:
+    def add(self, jobs: Iterable[tuple[JobTexts, Defined]]) -> None:
         """Note the jobs of a jobs file."""
-        self._written |= {defined.spec["name"]: (replace(file, names=tuple), defined) for file, defined in jobs}
+        self._in_python |= {defined.spec["name"]: (file, defined) for file, defined in jobs}
 
-    def text_of(self, file: JobOnDisk, job: Defined) -> tuple[str, Problem | None]:
+    def text_of(self, job: Defined) -> tuple[str, Problem | None]:
         """Return the job.yaml of a job with what it inherits, and why that is unknown."""
-        resolved, problem = self._resolve(replace(file, names=tuple), job)
-        return resolved.text, problem
-
-    def _resolve(self, file: JobOnDisk, job: Defined) -> tuple[JobOnDisk, Problem | None]:
-        if not job.lacks or self._depth > CHAIN_MAX:
-            return file, None
-        if job.path not in self._resolved:
-            self._resolved[job.path] = file, None  # for a circle, which other checks report
+        if not job.lacks:
+            return job.text, None
+        if job.path not in self._texts:
+            self._texts[job.path] = job.text, None  # for a circle, which other checks report
             self._depth += 1
             spec, message, severity = self._inherited(job)
             self._depth -= 1
             problem = Problem(file_of(job.path), job.line, 1, "", f"job {job.spec['name']}: {message}", severity)
-            resolved = file if spec is job.spec else replace(file, text=as_yaml(spec))
-            self._resolved[job.path] = resolved, problem if message else None
-        return self._resolved[job.path]
+            self._texts[job.path] = as_yaml(spec), problem if message else None
+        return self._texts[job.path]
 
     def _inherited(self, job: Defined) -> tuple[Mapping[str, Any], str, Severity]:
         """Return the keys of a job with its window and zone, and a message with its severity."""
         from agent.jobspec.intervals import has_length
 
         spec, name = job.spec, job.spec["schedule"]["after"]
+        if self._depth > CHAIN_MAX:
+            return spec, f"more than {CHAIN_MAX} jobs inherit their window in a row; {_CURE}", Severity.ERROR
         upstream = self._job(name)
         if upstream is None:
-            if unread := self._folder().unread:
+            if unread := self._project().unread:
                 return spec, f"the window of {name} is unknown, because {unread[0]} has errors", Severity.ERROR
             lacks = f"{name} is not in this project's folder, so its {' and '.join(job.lacks)} cannot be inherited"
             cure = _CURE if "window" in job.lacks else "give it the keyword `timezone`"
@@ -96,7 +104,7 @@ class Followers:
         if window is not None and window.preset:
             from agent.jobspec.bundle import find_preset
 
-            preset = find_preset(self._folder().presets, window.preset)
+            preset = find_preset(self._project().presets, window.preset)
             window = preset.window if preset is not None else None
         if window is not None and (window.location or window.size):
             return window.location
@@ -109,10 +117,15 @@ class Followers:
     def _job(self, name: str) -> JobSpec | None:
         """Return a job of the project with what it inherits, or None."""
         from agent.jobspec.files.dependency_patterns import written_name
+        from agent.jobspec.files.job import parse_job
 
-        folder = self._folder()
-        name = name.removeprefix(f"{folder.project.name}/") if folder.project is not None else name
-        if name not in self._written and self._everything is None:  # this also adds all jobs in Python
-            self._everything = {written_name(job.file.text): replace(job.file, names=tuple) for job in folder.jobs()}
-        file = self._resolve(*self._written[name])[0] if name in self._written else (self._everything or {}).get(name)
-        return file.parsed.draft if file is not None else None
+        name = name.removeprefix(f"{self._project().name}/")
+        if name not in self._in_python and self._everything is None:  # this also adds all jobs in Python
+            self._everything = {written_name(file.text): file for file in self._project().jobs()}
+        file, defined = self._in_python.get(name) or ((self._everything or {}).get(name), None)
+        if file is None:
+            return None
+        text = file.text if defined is None else self.text_of(defined)[0]
+        if (file.path, text) not in self._parsed:
+            self._parsed[file.path, text] = parse_job(text, file.path, file.parents).draft
+        return self._parsed[file.path, text]

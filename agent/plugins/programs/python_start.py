@@ -78,7 +78,7 @@ def _without_dotenv(inputs: Path) -> Path:
         environment.warn(f"the script can see prime's .env, because in/ cannot be copied ({error}); mount a /tmp")
         return inputs
     os.chdir(folder / "in")
-    return folder / "in"
+    return Path.cwd()  # without links, as Python names the files of modules there
 
 
 def _new_folder(inputs: Path) -> Path:
