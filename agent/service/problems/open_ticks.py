@@ -174,6 +174,8 @@ class OpenTickFinder:
 
     def without_queued(self, ticks: Ticks) -> list[Ticks]:
         """Return those of some ticks that do not wait for their turn in a backfill."""
+        if not self._has_backfills:
+            return [ticks]
         queued, first_ms = self.queued_ticks(*job_of(ticks.key)), ticks.first_ms
         parts = []
         for each in queued:

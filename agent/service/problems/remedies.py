@@ -99,9 +99,10 @@ def remedy_of(
     for place, number in enumerate((*roots, *below)):
         node = graph.nodes[number]
         ticks, is_root = node.ticks, place < len(roots)
-        replay = finder.replay_of(ticks) if is_root or is_stuck(ticks) else None
+        stuck = is_stuck(ticks)
+        replay = finder.replay_of(ticks) if is_root or stuck else None
         remedy.replay = remedy.replay or replay
-        needs_run = is_stuck(ticks) or (ticks.state is TickState.RUNNING and finder.tick(ticks).no_tick is not None)
+        needs_run = stuck or (ticks.state is TickState.RUNNING and finder.tick(ticks).no_tick is not None)
         if node.kind is not None and needs_run and replay is None and (is_root or remedy.replay is None):
             remedy.repairable, starts[number] = True, ticks
             named += [ticks] if ticks.state in _NAMED else []

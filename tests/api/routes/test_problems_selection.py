@@ -48,6 +48,7 @@ async def typed(house: Warehouse, command: str) -> set[str]:
     """Repair as a command says. Return the jobs that have run."""
     options = repair.repair.make_context("repair", shlex.split(command)[2:]).params
     sent = {name: options[name] for name in ("jobs", "project", "namespace", "since", "until", "stale")}
+    sent |= {key: str(options[name]) for key, name in (("from", "first"), ("to", "last")) if options[name]}
     assert (await house.repair(**sent, problems=options["problem"]))["state"] == "success"
     return {line.split()[0] for line in house.written}
 

@@ -246,7 +246,7 @@ def check_limit(model: Model, load: Load) -> None:
         raise Wrong("a job keeps its limit", f"{load} is one of {len(limits)} runs at work", load.table)
 
 
-PLAN: Final = "the plan is what runs"
+PLAN: Final = "a repair is safe and runs only its plan"
 INPUTS: Final = "no task runs before its inputs"
 OF_TICKS: Final[list[Callable[[Start], Awaitable[None]]]] = [
     Start.tick,

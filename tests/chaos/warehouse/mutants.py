@@ -92,7 +92,7 @@ MUTANTS: Final = {
         lambda: [(Places, "is_lent", _nothing), (Places, "is_lent_to", _nothing)], "waits for the place", 182
     ),
     "a backfill starts the jobs after it": Mutant(
-        lambda: [(followers, "is_as_planned", _nothing)], "the plan is what runs", 0
+        lambda: [(followers, "is_as_planned", _nothing)], "a repair is safe", 1
     ),
     "a clear passes over items": Mutant(_downstream_without_items, "is a success", 69),
 }
