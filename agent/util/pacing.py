@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Generator, Iterable
 from itertools import islice
 from typing import Final, TypeAlias, TypeVar
 
-from agent.util.clock import loop_time
+from agent.util.clock import loop_clock
 
 SLICE_S: Final = 0.004  # before other work gets its turn
 
@@ -18,13 +18,14 @@ Steps: TypeAlias = Generator[None, None, T]
 
 async def paced(steps: Steps[T]) -> T:
     """Return the result of a computation, and let the event loop work in between."""
-    until_s = loop_time() + SLICE_S
+    now_s = loop_clock()
+    until_s = now_s() + SLICE_S
     try:
         while True:
             next(steps)
-            if loop_time() > until_s:
+            if now_s() > until_s:
                 await asyncio.sleep(0)
-                until_s = loop_time() + SLICE_S
+                until_s = now_s() + SLICE_S
     except StopIteration as end:
         result: T = end.value
         return result
@@ -32,12 +33,13 @@ async def paced(steps: Steps[T]) -> T:
 
 async def in_slices(items: Iterable[T]) -> AsyncIterator[T]:
     """Yield the items of a long loop, and let the event loop work in between. The run table may change there."""
-    until_s = loop_time() + SLICE_S
+    now_s = loop_clock()
+    until_s = now_s() + SLICE_S
     for item in items:
         yield item
-        if loop_time() > until_s:
+        if now_s() > until_s:
             await asyncio.sleep(0)
-            until_s = loop_time() + SLICE_S
+            until_s = now_s() + SLICE_S
 
 
 async def in_batches(items: Iterable[T], size: int = 500) -> AsyncIterator[list[T]]:
