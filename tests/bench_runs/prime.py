@@ -68,7 +68,7 @@ class Prime(System):
         super().__init__(folder)
         self.name = f"prime, {agents} agent{'s' if agents > 1 else ''}"
         self.how = "fsync, CURVE between agents"
-        self.cluster = Cluster(folder, agents)
+        self.cluster = Cluster(folder, agents, failover=True)  # with the default settings
         for member in self.cluster.members:
             member.prefix = ["/usr/bin/env"]  # a process of its own, as users start it
             member.options = (*member.options, "--executors", "process,mock", "--log-level", "warning")
