@@ -14,9 +14,9 @@ from agent.api.server.routing import Route, Within, context_of
 from agent.jobspec.data_windows import DataDays
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.model import Run
-from agent.service.board.job_board import JobRow, JobState, RecentRun
+from agent.service.board.job_board import JobRow, JobState, seconds_of
 from agent.service.board.job_code import JobCode, code_of
-from agent.service.board.job_search import JobFilter, Traits
+from agent.service.board.job_search import JobFilter, RecentRunView, Traits
 from agent.service.board.overview import FailedJob, Step
 from agent.service.board.troubles import Trouble
 from agent.service.data_days import JobWindows
@@ -34,7 +34,7 @@ async def _list(request: web.Request, sent: b.JobStatesQuery) -> b.JobStatesAnsw
     page = await context.service.job_search.find(wanted, sent.sort, sent.limit, sent.cursor)
     now_ms = context.service.context.now_ms()
     return b.JobStatesAnswer(
-        jobs=[_job(*each, page.windows, now_ms) for each in zip(page.rows, page.traits, page.data, strict=True)],
+        jobs=[_job(*each, page.windows, now_ms) for each in zip(page.rows, page.traits, page.runs, strict=True)],
         counts={state.value: count for state, count in page.counts.items()},
         recently_failed=page.recently_failed,
         namespaces=page.namespaces,
@@ -43,7 +43,7 @@ async def _list(request: web.Request, sent: b.JobStatesQuery) -> b.JobStatesAnsw
     )
 
 
-def _job(row: JobRow, traits: Traits, data: list[DataDays | None], days: JobWindows, now_ms: int) -> b.JobStateView:
+def _job(row: JobRow, traits: Traits, runs: list[RecentRunView], days: JobWindows, now_ms: int) -> b.JobStateView:
     first_ms = row.lacking_ms
     lacking = (
         None if first_ms is None else b.LackingTickView(scheduled_at=moment(first_ms), data=days.of(row.key, first_ms))
@@ -64,27 +64,12 @@ def _job(row: JobRow, traits: Traits, data: list[DataDays | None], days: JobWind
         stale_ticks=row.stale_ticks,
         first_lacking=lacking,
         median_seconds=_seconds(row.median_ms),
-        runs=[
-            b.RecentRunView(
-                id=run.id,
-                scheduled_at=moment(run.scheduled_at_ms),
-                state=run.state,
-                seconds=_duration(run, now_ms),
-                data=own,
-            )
-            for run, own in zip(row.runs, data, strict=True)
-        ],
+        runs=runs,
     )
 
 
 def _seconds(length_ms: int | None) -> float | None:
     return None if length_ms is None else length_ms / 1000
-
-
-def _duration(run: RecentRun | Run, now_ms: int) -> float | None:
-    if run.started_at_ms is None:
-        return None
-    return max(0, (run.finished_at_ms or now_ms) - run.started_at_ms) / 1000
 
 
 async def _overview(request: web.Request, sent: b.OverviewQuery) -> b.OverviewAnswer:
@@ -202,7 +187,7 @@ async def _grid(request: web.Request, sent: b.GridQuery) -> b.GridAnswer:
                 data=data[column.run.id],
                 origin=column.run.origin,
                 state=column.state,
-                seconds=_duration(column.run, now_ms),
+                seconds=seconds_of(column.run, now_ms),
                 why=column.why,
                 cells=[column.cells.get(name) for name in grid.instances],
                 attempts=[column.attempts.get(name, 0) for name in grid.instances],

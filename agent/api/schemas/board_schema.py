@@ -11,7 +11,7 @@ from agent.api.schemas.schedule_schema import ScheduleView
 from agent.api.schemas.schema import MetaView, Name, ReadQuery, View
 from agent.jobspec.data_windows import DataDays
 from agent.service.board.job_board import JobState
-from agent.service.board.job_search import Order
+from agent.service.board.job_search import Order, RecentRunView
 
 
 class JobStatesQuery(ReadQuery, frozen=True):
@@ -37,20 +37,6 @@ class JobStatesQuery(ReadQuery, frozen=True):
     sort: Order = Order.STATE
     limit: Annotated[int, msgspec.Meta(ge=1, le=1000)] = 100
     cursor: str = ""
-
-
-class RecentRunView(View, frozen=True):
-    """A run of a job in short.
-
-    - `state`: that of the run. Of an unfinished one: `waiting` (for inputs or a repair), `queued`, `late` or `running`.
-    - `seconds`: its duration so far, null if it has not begun.
-    """
-
-    id: str
-    scheduled_at: datetime
-    state: str
-    seconds: float | None
-    data: DataDays | None = None
 
 
 class LackingTickView(View, frozen=True):

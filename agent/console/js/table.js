@@ -41,12 +41,9 @@ function lineageOf(table, states) {
   const addTable = (id, name, state, href) => {
     const [look, told] = STATES[state];
     const own = name.replace(/^sql:\/\/[^/]*\//, "");
-    const ends = [
-      own,
-      own.replace(/^.*[/:](?=.)/, "…"),
-      own.replace(own.includes("/") && !/:[^/]*$/.test(own) ? /^.*\/(?=.)/ : /^.*\./, "…"),
-    ]; // a file keeps its name
-    const short = ends.find((one) => one.length <= LETTERS) ?? ends[2];
+    const end = own.replace(/^.*[/:](?=.)/, "…");
+    const isFile = /\/\/.*\//.test(own); // its end after a dot says nothing
+    const short = [own, end].find((one) => one.length <= LETTERS) ?? (isFile ? end : end.replace(/^.*\./, "…"));
     boxes.set(id, { id, lane: "", name: short, title: name, state: look, told, href });
   };
   addTable(HERE, table.name, table.state, null);

@@ -17,6 +17,8 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 from weakref import ref
 
+import msgspec
+
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.model import RUN_FAILED, Origin, Run, RunState
 from agent.runtable.rows.schedule_rows import OffReason
@@ -75,8 +77,7 @@ _UNDONE: Final = RUN_FAILED | {RunState.CANCELLED}
 OFF: Final = frozenset({OffReason.OPERATOR.value, OffReason.NOT_TAKEN_OVER.value})
 
 
-@dataclass(frozen=True, slots=True)
-class RecentRun:
+class RecentRun(msgspec.Struct, frozen=True, gc=False):
     """A run of a job. state: of the run, or `Progress` if it has not ended."""
 
     id: str
@@ -85,6 +86,13 @@ class RecentRun:
     state: str
     started_at_ms: int | None
     finished_at_ms: int | None
+
+
+def seconds_of(run: RecentRun | Run, now_ms: int) -> float | None:
+    """Return the duration of a run so far, or None if it has not begun."""
+    if run.started_at_ms is None:
+        return None
+    return max(0, (run.finished_at_ms or now_ms) - run.started_at_ms) / 1000
 
 
 _BY_TICK: Final = attrgetter("scheduled_at_ms", "created_at_ms", "id")
@@ -140,7 +148,7 @@ Board = Mapping[JobKey, JobRow]
 
 def rows_of(board: Board, project: str | None, reach: Reach) -> list[JobRow]:
     """Return the rows of a project, or of all, that are within a reach."""
-    rows = [row for row in board.values() if project in (None, row.project)]
+    rows = list(board.values()) if project is None else [row for row in board.values() if row.project == project]
     return rows if reach.everywhere else [row for row in rows if reach.has(row.project, row.job.namespace)]
 
 

@@ -8,8 +8,9 @@ import heapq
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from enum import StrEnum
-from operator import itemgetter
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 import msgspec
@@ -17,14 +18,15 @@ import msgspec
 from agent.errors import Refusal
 from agent.jobspec.data_windows import DataDays
 from agent.service.auth.reach import UNLIMITED, Reach
-from agent.service.board.job_board import URGENCY, JobBoard, JobRow, JobState, rows_of
+from agent.service.board.job_board import URGENCY, JobBoard, JobRow, JobState, rows_of, seconds_of
 from agent.service.context import Context
 from agent.service.data_days import DataDayFinder, JobWindows
 from agent.service.jobs.catalog import Catalog
 from agent.util.pacing import in_slices
+from agent.util.timestamps import moment
 
 LABELS_MAX: Final = 20_000  # jobs whose labels are kept in memory
-DATED_MAX: Final = 2000  # jobs for which the days of their runs are kept
+VIEWS_MAX: Final = 2000  # jobs for which the views of their runs are kept
 LAST: Final = 2**62  # the place of jobs without a value
 Place = tuple[int, str, str]
 """Where a job stands in a list: (the value by which it is sorted, name, project)."""
@@ -37,6 +39,20 @@ class Order(StrEnum):
     NAME = "name"
     NEXT = "next"  # by the next tick
     DURATION = "duration"  # the longest first
+
+
+class RecentRunView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """A run of a job in short.
+
+    - `state`: that of the run. Of an unfinished one: `waiting` (for inputs or a repair), `queued`, `late` or `running`.
+    - `seconds`: its duration so far, null if it has not begun.
+    """
+
+    id: str
+    scheduled_at: datetime
+    state: str
+    seconds: float | None
+    data: DataDays | None = None
 
 
 class Traits(NamedTuple):
@@ -76,7 +92,7 @@ class JobPage:
 
     Attributes:
         traits: of each row.
-        data: of the runs of each row.
+        runs: of each row.
         counts: the number of jobs by state that match the filter apart from its state.
         recently_failed: how many of these have failed recently.
         namespaces: those with jobs in the project, whatever else the filter says.
@@ -85,7 +101,7 @@ class JobPage:
     rows: list[JobRow]
     traits: list[Traits]
     windows: JobWindows
-    data: list[list[DataDays | None]]
+    runs: list[list[RecentRunView]]
     counts: Counter[JobState]
     recently_failed: int
     namespaces: list[str]
@@ -97,7 +113,7 @@ class JobSearch:
 
     def __init__(self, context: Context, board: JobBoard, catalog: Catalog, days: DataDayFinder) -> None:
         self._context, self._board, self._catalog, self._days = context, board, catalog, days
-        self._dated: dict[str, tuple[object, object, list[DataDays | None]]] = {}  # with their row and its windows
+        self._views: dict[str, tuple[object, object, list[RecentRunView]]] = {}  # with their row and its windows
         self._traits: dict[str, Traits] = {}  # by `Job.spec`
 
     async def find(self, wanted: JobFilter, order: Order, limit: int, cursor: str = "") -> JobPage:
@@ -105,42 +121,51 @@ class JobSearch:
         after = _place(cursor) if cursor else None
         wanted.reach.require_project(self._context.replica.table, wanted.project)
         rows = rows_of(await self._board.read(), wanted.project, wanted.reach)
-        namespaces = sorted({row.job.namespace for row in rows})
+        namespaces = sorted(set(map(attrgetter("job.namespace"), rows)))
         if wanted.namespace is not None or wanted.names is not None or wanted.text:
             rows = [row for row in rows if _matches(row, wanted)]
         if wanted.label is not None:
             await self._read_traits(rows)
             rows = [row for row in rows if _has(self._traits.get(row.job.spec, _UNKNOWN).labels, wanted.label)]
-        counts = Counter(row.state for row in rows)
-        recently_failed = sum(row.recently_failed for row in rows)
-        rows = [
-            row
-            for row in rows
-            if wanted.state in (None, row.state) and (row.recently_failed or not wanted.recently_failed)
-        ]
-        value = _PLACES[order]
-        found = [((value(row), row.name, row.project), row) for row in rows]
+        counts = Counter(map(attrgetter("state"), rows))
+        recently_failed = sum(map(attrgetter("recently_failed"), rows))
+        if wanted.state is not None:
+            rows = [row for row in rows if row.state is wanted.state]
+        if wanted.recently_failed:
+            rows = [row for row in rows if row.recently_failed]
+        place = _PLACES[order]
         if after is not None:
-            found = [each for each in found if each[0] > after]
-        places = heapq.nsmallest(limit + 1, found, key=itemgetter(0))
-        page = [row for _place, row in places[:limit]]
+            rows = [row for row in rows if place(row) > after]
+        first = heapq.nsmallest(limit + 1, rows, key=place)
+        page = first[:limit]
         await self._read_traits(page)
         traits = [self._traits.get(row.job.spec, _UNKNOWN) for row in page]
         windows = await self._days.of_jobs(row.key for row in page)
-        data = [self._data(row, windows) async for row in in_slices(page)]
-        more = len(places) > limit
-        next_cursor = _cursor(places[limit - 1][0]) if more else None
-        return JobPage(page, traits, windows, data, counts, recently_failed, namespaces, next_cursor)
+        runs = [self._runs(row, windows) async for row in in_slices(page)]
+        next_cursor = _cursor(place(page[-1])) if len(first) > limit else None
+        return JobPage(page, traits, windows, runs, counts, recently_failed, namespaces, next_cursor)
 
-    def _data(self, row: JobRow, windows: JobWindows) -> list[DataDays | None]:
-        """Return the data of a job's runs. A page has a thousand, and is read again every few seconds."""
-        key = row.key
-        known, own = self._dated.get(key), windows.known.get(key)
-        if known is None or known[0] is not row or known[1] is not own:
-            if len(self._dated) > DATED_MAX:
-                self._dated.clear()
-            known = self._dated[key] = row, own, [windows.of(key, run.scheduled_at_ms) for run in row.runs]
-        return known[2]
+    def _runs(self, row: JobRow, windows: JobWindows) -> list[RecentRunView]:
+        """Return the runs of a job. A page has a thousand and is read every few seconds, so they are kept."""
+        key, now_ms = row.key, self._context.now_ms()
+        known, own = self._views.get(key), windows.known.get(key)
+        if known is not None and known[0] is row and known[1] is own:
+            return known[2]
+        views = [
+            RecentRunView(
+                id=run.id,
+                scheduled_at=moment(run.scheduled_at_ms),
+                state=run.state,
+                seconds=seconds_of(run, now_ms),
+                data=windows.of(key, run.scheduled_at_ms),
+            )
+            for run in row.runs
+        ]
+        if len(self._views) > VIEWS_MAX:
+            self._views.clear()
+        if all(run.finished_at_ms or run.started_at_ms is None for run in row.runs):  # else a duration grows
+            self._views[key] = row, own, views
+        return views
 
     async def _read_traits(self, rows: Collection[JobRow]) -> None:
         """Read the specs that are not known yet."""
@@ -173,11 +198,11 @@ def _next_ms(row: JobRow) -> int:
     return LAST if next_ms is None else next_ms
 
 
-_PLACES: Final[Mapping[Order, Callable[[JobRow], int]]] = {
-    Order.STATE: lambda row: 100 * URGENCY[row.state] - len(row.failed),
-    Order.NAME: lambda _row: 0,
-    Order.NEXT: _next_ms,
-    Order.DURATION: lambda row: LAST if row.median_ms is None else -row.median_ms,
+_PLACES: Final[Mapping[Order, Callable[[JobRow], Place]]] = {
+    Order.STATE: lambda row: (100 * URGENCY[row.state] - len(row.failed), row.name, row.project),
+    Order.NAME: lambda row: (0, row.name, row.project),
+    Order.NEXT: lambda row: (_next_ms(row), row.name, row.project),
+    Order.DURATION: lambda row: (LAST if row.median_ms is None else -row.median_ms, row.name, row.project),
 }
 
 
