@@ -1,5 +1,5 @@
 # /// script
-# dependencies = ["duckdb>=1.1", "polars>=1.20", "psycopg[binary]>=3.2", "tabulate>=0.9"]
+# dependencies = ["duckdb>=1.1", "psycopg[binary]>=3.2", "pyarrow>=17", "tabulate>=0.9"]
 # ///
 """The first and the last job of the pipeline. Between them are `load` and `models`."""
 
@@ -9,9 +9,8 @@ from datetime import datetime
 from decimal import Decimal
 from pathlib import Path
 
-import polars as pl
+import pyarrow as pa
 from lib.warehouse import connect
-from tabulate import tabulate
 
 import prime
 
@@ -19,7 +18,7 @@ JUNE = {"end_date": "2025-06-30"}
 DAILY = {"cron": "0 2 * * *", "start": "2025-05-31", "schedule": JUNE, "window": "1d"}
 WEEKLY = {"cron": "0 4 * * MON", "start": "2025-06-02", "schedule": JUNE, "window": "1w"}
 TASK = {"config": {"URL": "{{ .proj.warehouse }}", "REPORTS": "{{ .proj.reports }}"}}
-COLUMNS = {"id": pl.Int64, "day": pl.Date, "station": pl.String, "minutes": pl.Int64, "cents": pl.Int64}
+COLUMNS = pa.schema({"id": "int64", "day": "date32", "station": "string", "minutes": "int64", "cents": "int64"})
 
 
 @prime.job(**DAILY, files=["exports"], writes=["extracted"], task=TASK)
@@ -38,20 +37,24 @@ def extract(run: prime.Run):
     with connect() as database:
         columns = "id int, day date, station text, minutes int, cents int"
         database.execute(f"CREATE TABLE IF NOT EXISTS extracted ({columns})")
+        database.execute("BEGIN")
         database.execute("DELETE FROM extracted WHERE day = $1", [run.day])
         for row in rows:
             database.execute("INSERT INTO extracted VALUES ($1, $2, $3, $4, $5)", row)
+        database.execute("COMMIT")
     print(f"extracted {len(rows)} rentals of {run.day}")
-    return pl.DataFrame(rows, COLUMNS, orient="row")
+    return pa.Table.from_pylist([dict(zip(COLUMNS.names, row, strict=True)) for row in rows], COLUMNS)
 
 
 @prime.job(**WEEKLY, needs=[extract, "models"], reads=["station_weeks"], task=TASK)
-def report(extract: prime.Ticks[pl.DataFrame], run: prime.Run):
+def report(extract: prime.Ticks[pa.Table], run: prime.Run):
     """Writes the rentals and revenue of each station in one week."""
+    from tabulate import tabulate
+
     with connect() as database:
         query = "SELECT station, rentals, minutes, cents FROM station_weeks WHERE week = $1 ORDER BY cents DESC"
         rows = database.execute(query, [run.day]).fetchall()
-    week = pl.concat(extract)
+    week = pa.concat_tables(extract)
     if (counted := sum(row[1] for row in rows)) != len(week):
         raise prime.Fail(f"the models have {counted} rentals, but {len(week)} were extracted")
 
