@@ -202,6 +202,8 @@ def _functions(own: _Function, steps: object, upstreams: Upstreams) -> dict[str,
     functions: dict[str, _Function] = {}
     for function in (*steps, own):
         name = importable(function).partition(":")[2]
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise ValueError(f"{name} has `yield`, so a call would run none of its code; return a value or a list")
         if name in functions:
             raise ValueError(f"steps: there are two steps {name}; each function runs once, and the job's own runs last")
         if function is not own and (name in upstreams or name in ("run", "item")):

@@ -107,7 +107,7 @@ def ends(how: str):
         raise ValueError("one\\ntwo")
     if how in ("Skip", "Fail"):
         raise getattr(prime, how)("on purpose")
-    return {"empty": {}, "nested": {"return_value": 1}}[how]
+    return {"lazy": map(print, "ab"), "empty": {}, "nested": {"return_value": 1}}[how]
 """
 STEPS = """\
 import prime
@@ -181,13 +181,13 @@ def test_an_argument_gets_exactly_the_awaited_ticks(
 def test_each_ending_and_typed_params(ask: Prime, folder: Path, client: package.Client, agent: AgentProcess) -> None:
     write(folder, {"jobs/jobs.py": ENDINGS, "jobs/this.yaml": "behavior: {retry: {count: 1, delay: 0s}}"})
     ok(ask, "job", "apply")
-    hows = ("raise", "lines", "Skip", "Fail", "empty", "nested")
+    hows = ("raise", "lines", "Skip", "Fail", "lazy", "empty", "nested")
     runs = {how: client.run("ends", params={"how": how}) for how in hows}
     typed = client.run("typed", params={"day": date(2025, 3, 4), "size": "m"})
     assert client.result(typed) == ["{{ .secret.X }} \u2028\U0001f600", 1, "m", "1.0", True, 7]
     assert [client.result(runs[how]) for how in ("Skip", "empty", "nested")] == [None, {}, {"return_value": 1}]
-    failed = {how: failure(client, agent, runs[how]) for how in ("raise", "lines", "Fail")}
-    assert [attempts for attempts, _output in failed.values()] == [2, 2, 1]
+    failed = {how: failure(client, agent, runs[how]) for how in ("raise", "lines", "Fail", "lazy")}
+    assert [attempts for attempts, _output in failed.values()] == [2, 2, 1, 1]
     lines = failed["raise"][1].splitlines()
     assert ("jobs/jobs.py" in lines[1], lines[-1]) == (True, "KeyError: 'first'")
     assert [failed[how][1].splitlines()[-1] for how in ("lines", "Fail")] == ["ValueError: one two", "on purpose"]

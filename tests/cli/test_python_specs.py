@@ -138,6 +138,7 @@ def export(): ...
 def test_each_refusal_of_steps_names_its_cause(folder: Path) -> None:
     head = ["import prime", "def one(n: int = 1): ...", "def two(n: str): ...", "def run(): ...", "def takes(one): ..."]
     head += ["def other(): ...", "prime.job(other, name='other')", "def stray(): ...", "prime.step(stray, after=[two])"]
+    head += ["def lazy(): yield"]
     refused = {
         "prime.job(takes, name='abc', steps=[one, one])": "two steps",
         "prime.job(one, name='abc', steps=[two])": "share the param n",
@@ -149,6 +150,7 @@ def test_each_refusal_of_steps_names_its_cause(folder: Path) -> None:
         "prime.job(takes, name='abc', steps=[one], args={'one': 1})": "args",
         "prime.job(one, name='abc', args={'n': object()})": "args: n",
         "prime.job(one, name='abc', config={})": ".proj",
+        "prime.job(one, name='abc', steps=[lazy])": "yield",
         "prime.spec('abc', steps={'a': {'task': one}})": "@prime.job",
     }
     write(folder, {"jobs/jobs.py": "\n".join([*head, *refused])})
