@@ -522,9 +522,6 @@ class GridRunView(TypedDict, closed=True):
     attempts: list[int]
     data: DataDays | None
 
-class HandshakeView(TypedDict, closed=True):
-    challenge: str
-
 class InputsAnswer(TypedDict, closed=True):
     files: dict[str, str]
     values: list[SourceView]

@@ -81,7 +81,7 @@ ROUTES: Final = (
         method="POST",
         path=WEBHOOK,
         name="submitEvent",
-        summary="Run a job for any JSON body, with its webhook's secret in place of a token; supports Idempotency-Key",
+        summary="Run a job for any JSON body, with its webhook's secret in place of a token; a sender's ping gets 200",
         role=None,
         scope=Within.PUBLIC,
         handler=_deliver,
@@ -89,6 +89,5 @@ ROUTES: Final = (
         refusals=(401, 408, 409, 413, 422),
         idempotency_key=True,
         any_body=True,
-        other_successes=((200, HandshakeView),),
     ),
 )

@@ -22,7 +22,7 @@ def document(routes: Iterable[Route], version: str) -> dict[str, Any]:
     routes = tuple(routes)
     kinds: list[type] = [s.ProblemDetails, RunBody]  # no route has RunBody itself, but it is a released name
     for route in routes:
-        kinds += [kind for _name, kind in (*route.events, *route.other_successes)]
+        kinds += [kind for _name, kind in route.events]
         kinds += [kind for kind in (route.response, route.body) if kind not in (None, msgspec.Raw)]
     _schemas, components = msgspec.json.schema_components(kinds, ref_template=REF)
     # The fields of a query are parameters; only their types are schemas.
@@ -50,9 +50,6 @@ def _operation(route: Route) -> dict[str, Any]:
         "parameters": [*_path_parameters(route), *_query_parameters(route)],
         "responses": {str(route.status): _success(route), **_problems(route)},
     }
-    for status, kind in route.other_successes:
-        content = {"application/json": {"schema": {"$ref": REF.format(name=kind.__name__)}}}
-        operation["responses"][str(status)] = {"description": route.summary, "content": content}
     if route.idempotency_key:
         operation["parameters"].append(
             {

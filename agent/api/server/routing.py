@@ -83,7 +83,6 @@ class Route:
         body_optional: whether an empty body means `{}`.
         idempotency_key: whether requests can have the header Idempotency-Key.
         any_body: the body is any JSON value, and the handler reads its bytes.
-        other_successes: statuses and types of JSON responses that the handler makes itself.
     """
 
     method: str
@@ -102,7 +101,6 @@ class Route:
     body_optional: bool = False
     idempotency_key: bool = False
     any_body: bool = False
-    other_successes: tuple[tuple[int, type], ...] = ()
 
     def __post_init__(self) -> None:
         needed = PATH_OF.get(self.scope, "")
