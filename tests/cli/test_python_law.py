@@ -83,7 +83,6 @@ HASHABLE = [
         "''",
         "'{{ .x }} \\u2028\\U0001f600\\0'",
         "'$'",
-        "b'\\xff\\0'",
     ),
     *("float('inf')", "float('nan')", "Decimal('12.50')", "UUID(int=7)", "Path('a/../b')", "date(2026, 3, 1)", "()"),
     *("time(2, 30, fold=1)", "timedelta(-1, 2, 3)", "datetime(2026, 3, 1)", "Colour.RED", "frozenset({1, 'a'})"),
@@ -91,6 +90,7 @@ HASHABLE = [
     "datetime(2026, 3, 1, tzinfo=timezone(timedelta(hours=-3)))",
 ]
 PLAIN = ["{}", "[]", "{'return_value': 1}", "{'$': 'date', 'v': 'x'}", "{'b': 1, 'a': 2}", "file('a b.csv', b'\\0a,b')"]
+PLAIN += ["{b'\\xff\\0': b''}"]
 LARGE = ["b'x' * 1_100_000"]  # above the size of outputs
 OF_PACKAGES = [
     "Order(day='2026-03-01', extra=(1, Decimal(2)))",
@@ -134,7 +134,7 @@ def pipeline(chance: random.Random, leaves: list[str], size: int) -> tuple[str, 
         arguments += ["item"] if name in sources else []
         keys = [f"for_each={sources[name]}"] if name in sources else []
         if chance.random() < 0.5:
-            constant = nested(chance, chance.sample([one for one in HASHABLE if not one.startswith("b'")], 2))
+            constant = nested(chance, chance.sample(HASHABLE, 2))
             arguments, keys = [*arguments, "constant"], [*keys, f"args={{'constant': {constant}}}"]
         own = nested(chance, leaves[number :: len(names)])
         keys += {"first": [f"steps=[{', '.join(chance.sample(names[:size], size))}]"], "second": ["after=first"]}.get(
