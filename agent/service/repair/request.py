@@ -99,6 +99,7 @@ class Selection:
     Attributes:
         times: by job.
         named: by job, the ticks that the operator has named.
+        gone: named ticks whose value is gone. They count as marked as failed (`producers.py`).
         reach: the jobs that may run. The planner treats others as excepted, and the plan does not have them.
         notes: for the plan.
     """
@@ -106,6 +107,7 @@ class Selection:
     times: dict[JobKey, Times] = field(default_factory=dict)
     named: dict[JobKey, set[int]] = field(default_factory=dict)
     excepted: set[JobKey] = field(default_factory=set)
+    gone: set[tuple[JobKey, int]] = field(default_factory=set)
     reach: Reach = UNLIMITED
     notes: list[str] = field(default_factory=list)
 

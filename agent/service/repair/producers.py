@@ -1,0 +1,127 @@
+"""The producers of gone values in the plan of a repair or backfill (docs/design/values.md)."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import Final
+
+from agent.errors import Refusal
+from agent.runtable.rows.model import INSTANCE_SUCCESSFUL, Run
+from agent.runtable.rows.tick_rows import TickState
+from agent.service.actions.run_actions import RunActions
+from agent.service.auth.caller import Caller
+from agent.service.context import Context
+from agent.service.gone_values import gone_steps, gone_tick, wanted_in
+from agent.service.jobs.catalog import Catalog
+from agent.service.repair.inheritance import EarlierRuns
+from agent.service.repair.plan import LeftOut, PlannedJob, PlannedTick, RepairPlan
+from agent.service.repair.request import NamedTick, Rules, Selection
+from agent.service.repair.tick_inputs import inputs_at
+from agent.service.submit.gates import upstreams_of
+from agent.util.pacing import in_slices
+from agent.util.text import listed
+
+REASON: Final = "its value is gone, and a repair runs it again"
+
+
+class Producers:
+    """The successful ticks whose gone values the plans of one request need."""
+
+    def __init__(self, context: Context, catalog: Catalog) -> None:
+        self._context, self._catalog = context, catalog
+        self._seen: set[NamedTick] = set()
+        self._gone: dict[NamedTick, tuple[Run, str]] = {}
+        self._marked: set[NamedTick] = set()
+
+    async def plan(self, make: Callable[[], Awaitable[RepairPlan]], selection: Selection, rules: Rules) -> RepairPlan:
+        """Return the plan that `make` gives for a selection, with notes. With `stale` it has the producers too."""
+        while True:
+            for project, job, tick_ms in self._gone if rules.stale else ():
+                selection.named.setdefault((project, job), set()).add(tick_ms)
+                selection.gone.add(((project, job), tick_ms))
+            plan, known = await make(), len(self._gone)
+            async for job_plan in in_slices([*plan.jobs.values()]):
+                await self._examine(plan, job_plan, rules)
+            if not rules.stale or len(self._gone) == known:
+                break
+        by_cause: dict[str, list[str]] = {}
+        for tick, (_run, cause) in self._gone.items():
+            if (planned := plan.find(*tick)) is not None and planned.runs:
+                planned.why = f"its value is gone, so it is marked as failed and runs again: {cause}"
+            else:
+                by_cause.setdefault(cause, []).append(
+                    f"{tick.job} {plan.words((tick.project, tick.job), tick.tick_ms)}"
+                )
+        cure = "they are left out" if rules.stale else "--stale marks them as failed and runs them first"
+        for cause, names in by_cause.items():
+            plan.notes.append(f"the values of {listed(names)} are gone, so their readers fail: {cause}; {cure}")
+        plan.notes += [note async for note in self._notes_on_steps(plan)]
+        return plan
+
+    async def _examine(self, plan: RepairPlan, job: PlannedJob, rules: Rules) -> None:
+        """Find the gone values among the inputs of a job's ticks that the plan does not run anyway."""
+        if job.prepared is None or not any(one.jobs for one in wanted_in(job.prepared.bundle).values()):
+            return
+        wanted = wanted_in(job.prepared.bundle)
+        upstreams = await upstreams_of(self._catalog, job.prepared.bundle, inputs=True)
+        async for tick in in_slices([tick for tick in job.ticks.values() if _may_run(tick)]):
+            read = {name for step in wanted.keys() - tick.keeps for name in wanted[step].jobs}
+            above = await inputs_at(upstreams, tick.tick_ms, backfill=rules.backfill is not None)
+            gates = (gate for gate in above.reads if gate.project == job.key[0] and gate.job in read)
+            for one in (NamedTick(gate.project, gate.job, at) for gate in gates for at in gate.ticks_ms):
+                planned = plan.find(*one)
+                if one in self._seen or (planned is not None and planned.writes):
+                    continue
+                self._seen.add(one)
+                found = await gone_tick(self._context, *one)
+                if found is not None and found[0].namespace == job.prepared.bundle.namespace:
+                    self._gone[one] = found
+
+    async def _notes_on_steps(self, plan: RepairPlan) -> AsyncIterator[str]:
+        """Yield a note for each cause for which successful steps must run again."""
+        earlier, by_cause = EarlierRuns(self._context, self._catalog), dict[str, list[str]]()
+        for job in plan.jobs.values():
+            if job.prepared is None or len(wanted_in(job.prepared.bundle)) < 2:
+                continue
+            ticks = [one for one in job.ticks.values() if one.is_open and _may_run(one)]
+            async for tick in in_slices(ticks):
+                for run in (await earlier.read([tick.run_id])).values():
+                    unfinished = {one.plan.in_job for one in run.instances if one.state not in INSTANCE_SUCCESSFUL}
+                    done = {one.plan.in_job for one in run.instances} - unfinished
+                    for name, cause in (await gone_steps(self._context, run, job.prepared.bundle, done)).items():
+                        by_cause.setdefault(cause, []).append(
+                            f"{name} of {job.key[1]} {plan.words(job.key, tick.tick_ms)}"
+                        )
+        for cause, names in by_cause.items():
+            yield f"the values of the steps {listed(names)} are gone: {cause}; with --stale these steps run again"
+
+    def unmarked(self, plan: RepairPlan) -> list[NamedTick]:
+        """Return the producers that a plan runs, and that have yet to be marked as failed."""
+        planned = (tick for tick in self._gone if (found := plan.find(*tick)) is not None and found.runs)
+        return [tick for tick in planned if tick not in self._marked]
+
+    async def mark(self, plan: RepairPlan, actions: RunActions, caller: Caller) -> None:
+        """Mark the producers that a plan runs as failed, which outdates the plan. Raises Refusal."""
+        for tick in self.unmarked(plan):
+            await actions.mark(self._gone[tick][0].id, None, "failed", replace(caller, why=REASON))
+            self._marked.add(tick)
+
+    @contextmanager
+    def naming_marks(self) -> Iterator[None]:
+        """Add to a refusal which producers are marked already."""
+        try:
+            yield
+        except Refusal as refusal:
+            if not self._marked:
+                raise
+            jobs = listed(sorted({tick.job for tick in self._marked}))
+            marked = f"ticks of {jobs} whose values are gone are marked as failed; repair these jobs too"
+            text = f"{refusal.message}; {marked}"
+            raise Refusal(refusal.code, text, refusal.status, retry_after_s=refusal.retry_after_s) from refusal
+
+
+def _may_run(tick: PlannedTick) -> bool:
+    """Return whether a plan runs a tick, or would with `stale` although it has no data."""
+    return tick.runs or (tick.left is LeftOut.STALE and tick.is_open and tick.state is not TickState.STALE)
