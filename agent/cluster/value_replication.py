@@ -109,6 +109,7 @@ class Values:
         self._held = {held.id: held for held in stored}
         self._coming: dict[str, Held] = {}  # values that are being written; their room is reserved
         self._pulling: set[str] = set()
+        self.missing_count = 0 if calls is None else 1  # until it has fetched from a majority; a learner waits for that
         self._causes: dict[str, str] = {}
         self._changed, self._evicting, self._reading = Notify(), asyncio.Lock(), asyncio.Semaphore(READING_MAX)
         if calls is not None:
@@ -150,25 +151,27 @@ class Values:
         if held.id not in self._held:
             raise ValueGone(self._causes.get(held.id, UNKNOWN_CAUSE))
         holders, refused = {node}, ""
-        others = (config.voters.incoming | config.voters.outgoing) - {node} if self._calls else set()
-        requests = [asyncio.create_task(self._request_hold(other, held)) for other in sorted(others)]
+        # A learner gets it too, because it may be about to replace a voter.
+        others = {*config.voters.incoming, *config.voters.outgoing, *self._durable()} - {node} if self._calls else ()
+        requests = {asyncio.create_task(self._request_hold(other, held)) for other in sorted(others)}
         try:
-            for request in asyncio.as_completed(requests):
-                other, refusal = await request
-                if refusal is None:
-                    holders.add(other)
-                elif refusal.code == "not_held":
-                    refused = refusal.message
-                if is_majority(config, holders):
-                    return  # the others go on by themselves
+            await asyncio.sleep(0)  # the requests are sent
+            while requests and not is_majority(config, holders):
+                done, requests = await asyncio.wait(requests, return_when=asyncio.FIRST_COMPLETED)
+                for other, refusal in (task.result() for task in done):
+                    if refusal is None:
+                        holders.add(other)
+                    elif refusal.code == "not_held" and other in config.voters:
+                        refused = refusal.message
         finally:
-            for task in requests:
+            for task in requests:  # their agents go on by themselves
                 task.cancel()
+        if is_majority(config, holders) or not others:
+            return
         if refused:
             await self._remove([held], refused)
             raise ValueGone(refused)
-        if requests:
-            raise Refusal("no_majority", "too few agents are reachable to store the value", 503, retry_after_s=1)
+        raise Refusal("no_majority", "too few agents are reachable to store the value", 503, retry_after_s=1)
 
     async def _request_hold(self, node: int, held: Held) -> tuple[int, Refusal | None]:
         assert self._calls is not None
@@ -363,7 +366,10 @@ class Values:
             needs, cause = await self._needs(), "it was deleted to make room"
             await self._remove(evicted(self._held.values(), beyond_max, needs), f"{cause} in values-max")
             lacking = size - await self._spare_bytes()
-            await self._remove(evicted(self._held.values(), lacking, needs), f"{cause} on the disk of an agent")
+            found = evicted(self._held.values(), lacking, needs)
+            if sum(held.size for held in found) < lacking:  # deleting them would not let these bytes fit
+                found = evicted(self._held.values(), lacking - size, needs)
+            await self._remove(found, f"{cause} on the disk of an agent")
             lacking = RESERVE_BYTES[0] - (await asyncio.to_thread(self._store.disk))[0]
             await self._remove(evicted(self._held.values(), lacking, Needs()), f"{cause} on the disk of an agent")
 
@@ -402,20 +408,31 @@ class Values:
                     log.warning("values cannot be deleted", extra={"error": str(error)})
 
     async def _catch_up_forever(self, calls: Calls) -> None:
+        while not self._replica.table.rows.agents:
+            await asyncio.shield(self._replica.changed())
         while True:
-            rows, me = self._replica.table.rows, self._replica.driver.node.id
-            is_ephemeral = any(row.node == me and row.ephemeral for row in rows.agents.values())
-            for node in self._durable() if rows.level >= LEVEL and not is_ephemeral else ():
+            rows, me = self._replica.table.rows, self._replica.driver.node
+            is_ephemeral = any(row.node == me.id and row.ephemeral for row in rows.agents.values())
+            has_none, asked = rows.level < LEVEL or is_ephemeral, {me.id}
+            for node in () if has_none else self._durable():
                 try:
-                    while await self._catch_up(calls, node):
-                        pass
-                except (Refusal, ValueGone, BlobMissing, OSError) as error:
+                    with suppress(ValueGone):  # there is no room, or the other agent has just deleted it
+                        while await self._catch_up(calls, node):
+                            pass
+                    asked.add(node)
+                except (Refusal, BlobMissing, OSError) as error:
                     log.debug("missing values were not fetched", extra={"node": node, "error": str(error)})
-            await asyncio.sleep(CATCH_UP_S)
+            if has_none or is_majority(me.config, asked):  # each value is on a majority
+                self.missing_count = 0
+            await asyncio.sleep(CHECK_S if self.missing_count else CATCH_UP_S)
 
     async def _catch_up(self, calls: Calls, node: int) -> bool:
-        """Copy values of a node, and return whether it may have more. A tenth of the room stays for new values."""
-        room = min(self._limits.bytes_max * 9 // 10 - self.used_bytes, await self._spare_bytes() - RESERVE_BYTES[0])
+        """Copy values of a node, and return whether it may have more.
+
+        After the first pass a tenth of the room stays free, so that evicted values do not come back.
+        """
+        bytes_max = self._limits.bytes_max if self.missing_count else self._limits.bytes_max * 9 // 10
+        room = min(bytes_max - self.used_bytes, await self._spare_bytes() - RESERVE_BYTES[0])
         if room < MIB:
             return False
         request = ListValues((*self._held, *self._coming), self._oldest_ms, room)

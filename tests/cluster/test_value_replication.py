@@ -70,8 +70,9 @@ async def test_a_value_survives_the_loss_of_its_agent_and_a_late_agent_fetches_i
         one.cut([1], [2, 3])
         assert await read(third, held) == LARGE
         assert await read(third, held, 0, (400_000, 5)) == LARGE[-400_005:-5]  # an item across two pieces
+        assert third.missing_count
         one.members[3].go(third.run_forever())
-        await async_until(file_of(one.members[3], held).with_suffix(".json").exists)
+        await async_until(lambda: not third.missing_count)
         assert ValueStore(one.members[3].directory / "values").load() == [held]
         assert second.used_bytes == len(LARGE)
 
@@ -139,6 +140,8 @@ async def test_values_give_way_when_the_disk_fills(tmp_path):
             values = values_of(one.members[1], disk / "values")
             old, new = await put(values, "old", age_ms=1), await put(values, "new")
             assert ("on the disk" in await cause(values, old), await cause(values, new)) == (True, "")
+            await values.give_way(99 * MIB)
+            assert await cause(values, new) == ""  # deleting it would not help
             fill(disk)
             await values.give_way()
             assert "on the disk" in await cause(values, new)
