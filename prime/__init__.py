@@ -9,11 +9,11 @@ from __future__ import annotations
 import sys
 from datetime import date, datetime, time, timedelta, timezone
 
+from prime._basics import Fail, File
+
 TYPE_CHECKING = False  # `typing` takes longer to import than all of this package
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
-    from os import PathLike
-    from pathlib import Path
     from types import FrameType
     from typing import Any, TypeAlias, TypeVar, overload
 
@@ -52,25 +52,6 @@ __all__ = [
 
 class Skip(Exception):
     """There is nothing to do. The task is skipped."""
-
-
-class Fail(Exception):
-    """A failure that a retry cannot mend. The task fails at once."""
-
-
-class File:
-    """A file that a function returns with its bytes. Each reader gets a `File` whose `path` is its own copy."""
-
-    def __init__(self, path: str | PathLike[str]) -> None:
-        from pathlib import Path
-
-        self.path: Path = Path(path).absolute()
-
-    def __fspath__(self) -> str:
-        return str(self.path)
-
-    def __repr__(self) -> str:
-        return f"prime.File({str(self.path)!r})"
 
 
 class Run:

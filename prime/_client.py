@@ -19,8 +19,8 @@ from urllib.error import HTTPError, URLError
 from urllib.parse import quote, urlsplit
 from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
-import prime
 from prime import _values
+from prime._basics import Fail
 
 TEMPORARY: Final = (429, 502, 503, 504)
 WAIT_S: Final = 20  # of one request that waits for a run
@@ -156,7 +156,7 @@ class Client:
             file.seek(0)
             try:
                 return _values.decode(json.load(file)) if about is None else _values.load(file)
-            except prime.Fail as error:
+            except Fail as error:
                 raise RunFailed(f"the value of the run {run['id']} is not available: {error}", run) from error
 
     def _wait(self, path: str, until_s: float) -> dict[str, Any]:

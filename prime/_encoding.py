@@ -17,12 +17,10 @@ from datetime import date, datetime, time, timedelta, timezone, tzinfo
 from pathlib import Path, PosixPath, PurePosixPath, PureWindowsPath
 from typing import IO, Any, Final
 
-import prime
-from prime._values import Packed, dumps
+from prime._basics import Fail, File
+from prime._packed import PACKAGES, Packed, Unsupported, dumps, name_of, pieces
 
-PIECE_BYTES: Final = 1024 * 1024
 WARNINGS_MAX: Final = 3
-PACKAGES: Final = ("numpy", "pandas", "polars", "pyarrow")  # whose types `_tables.py` has
 Tag = dict[str, Any]
 _COLLECTIONS: Final[dict[str, Any]] = {kind.__name__: kind for kind in (tuple, set, frozenset)}
 _MAPPINGS: Final[dict[str, Any]] = {one.__name__: one for one in (dict, collections.OrderedDict, collections.Counter)}
@@ -41,10 +39,6 @@ _BASES: Final[dict[type, Callable[[Any], object]]] = {
 """The types as which instances of their subclasses arrive."""
 
 
-class Unsupported(Exception):
-    """A value cannot be encoded. The message is the rest of a sentence about it."""
-
-
 class _FilePart:
     """The bytes of a file, which are read when the value is written."""
 
@@ -60,15 +54,6 @@ class _FilePart:
     def __iter__(self) -> Iterator[bytes]:
         with self._path.open("rb") as file:
             yield from pieces(file, self._size)
-
-
-def pieces(file: IO[bytes], size: int) -> Iterator[bytes]:
-    """Yield so many bytes of a file. Raises EOFError."""
-    while size > 0:
-        if not (piece := file.read(min(size, PIECE_BYTES))):
-            raise EOFError(f"a file has ended {size} bytes early")
-        size -= len(piece)
-        yield piece
 
 
 def pack(value: object) -> Packed:
@@ -109,7 +94,7 @@ def from_json(tree: Any) -> Any:
     """Return the constant of `to_json`. Raises ValueError."""
     try:
         return unpack(tree, io.BytesIO(), None)
-    except prime.Fail as error:
+    except Fail as error:
         raise ValueError(str(error)) from error
 
 
@@ -129,12 +114,6 @@ def shown(tree: Any) -> Any:
 def as_text(plain: object) -> str:
     """Return a text as it is, and other JSON encoded."""
     return plain if isinstance(plain, str) else dumps(plain).decode()
-
-
-def name_of(kind: type) -> str:
-    """Return the name of a type as users write it."""
-    package = kind.__module__.partition(".")[0]
-    return f"{package}.{kind.__qualname__}" if package in (*PACKAGES, "prime") else kind.__qualname__
 
 
 def _details(value: Any) -> dict[str, Any]:
@@ -198,7 +177,7 @@ class Encoder:
         if kind is str:  # with a lone surrogate, as in the name of a file that is not UTF-8
             shown = value.encode(errors="replace").decode()
             return {"$": "str", "v": shown, "at": self.add(value.encode(errors="surrogatepass"))}
-        if isinstance(value, prime.File):
+        if isinstance(value, File):
             return {"$": "file", "v": self.encode(value.path.name), "at": self.add(_FilePart(value.path))}
         return None
 
@@ -305,11 +284,11 @@ def unpack(tree: Any, file: IO[bytes], folder: Path | None) -> Any:
     try:
         return Decoder(file, folder).decode(tree)
     except ImportError as error:
-        raise prime.Fail(f"it needs the package {error.name}; add that to the packages of this job") from None
-    except (prime.Fail, OSError, MemoryError):
+        raise Fail(f"it needs the package {error.name}; add that to the packages of this job") from None
+    except (Fail, OSError, MemoryError):
         raise
     except Exception as error:
-        raise prime.Fail(f"{type(error).__name__}: {error}") from error
+        raise Fail(f"{type(error).__name__}: {error}") from error
 
 
 class Decoder:
@@ -331,7 +310,7 @@ class Decoder:
 
             return _tables.decode(self, tree)
         if tree["$"] not in _DECODERS:
-            raise prime.Fail(f"it has the type {tree['$']!r}, which this release of prime does not know")
+            raise Fail(f"it has the type {tree['$']!r}, which this release of prime does not know")
         return _DECODERS[tree["$"]](self, tree)
 
     def read(self, at: list[int]) -> bytes:
@@ -349,20 +328,20 @@ class Decoder:
         """Return the content of a mapping."""
         return {self.decode(key): self.decode(inner) for key, inner in tag["pairs"]}
 
-    def file(self, tag: Tag) -> prime.File:
+    def file(self, tag: Tag) -> File:
         """Return a copy of a file, in a new folder of its own."""
         import tempfile
 
         name = self.decode(tag["v"])
         if name in ("", ".", "..") or PurePosixPath(name).name != name or Path(name).name != name:
-            raise prime.Fail(f"expected the name of a file without a folder, got {name!r}")
+            raise Fail(f"expected the name of a file without a folder, got {name!r}")
         path = Path(tempfile.mkdtemp(prefix="prime-file-", dir=self._folder)) / name
         if self._folder is not None:
             path.parent.chmod(0o777)  # the agent deletes it, perhaps as another user
         self._file.seek(self._start + tag["at"][0])
         with path.open("xb") as copy:
             copy.writelines(pieces(self._file, tag["at"][1]))
-        return prime.File(path)
+        return File(path)
 
 
 def _decimal(_decoder: Decoder, tag: Tag) -> object:
@@ -400,9 +379,9 @@ def _class(tag: Tag, is_right: Callable[[type], bool]) -> Any:
         found = next((one for one in models if (one.__module__, one.__qualname__) == (module, name)), None)
     if found is None:
         cure = "define it at the top level of a module" if "<locals>" in name else f"import {module} at its top"
-        raise prime.Fail(f"it has the class {name} of {module}, which the reader's module has not imported; {cure}")
+        raise Fail(f"it has the class {name} of {module}, which the reader's module has not imported; {cure}")
     if not isinstance(found, type) or not is_right(found):
-        raise prime.Fail(f"it has the {tag['$']} {name} of {module}, which is something else here")
+        raise Fail(f"it has the {tag['$']} {name} of {module}, which is something else here")
     return found
 
 
@@ -416,7 +395,7 @@ def _subclasses(kind: type) -> Iterator[type]:
 def _check_fields(tag: Tag, sent: object, known: object) -> None:
     if sent != known:
         change = f"it has the fields {sent} of {tag['class'].partition(':')[2]}, and the class now has {known}"
-        raise prime.Fail(f"{change}; run its producer again")
+        raise Fail(f"{change}; run its producer again")
 
 
 def _enum(decoder: Decoder, tag: Tag) -> object:
@@ -424,7 +403,7 @@ def _enum(decoder: Decoder, tag: Tag) -> object:
     if tag["name"] is None and issubclass(kind, enum.Flag):
         return kind(int(decoder.decode(tag["v"])))
     if tag["name"] not in kind.__members__:
-        raise prime.Fail(f"it has {kind.__name__}.{tag['name']}, which no longer exists; run its producer again")
+        raise Fail(f"it has {kind.__name__}.{tag['name']}, which no longer exists; run its producer again")
     return kind.__members__[tag["name"]]
 
 

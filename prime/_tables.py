@@ -10,15 +10,32 @@ import io
 from collections.abc import Callable
 from datetime import timedelta, timezone
 from importlib import import_module
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
-import prime
-from prime._encoding import Decoder, Encoder, Tag, Unsupported, name_of
-from prime._values import dumps
+from prime._basics import Fail
+from prime._packed import Unsupported, dumps, name_of
 
 COLUMNS_MAX: Final = 100  # in a description
 TEXT_MAX: Final = 100
 _SAFE_ARROW: Final = (14, 0, 1)  # earlier releases unpickle a part of what they read
+Tag = dict[str, Any]
+
+
+class Encoder(Protocol):
+    """See `_encoding.Encoder`."""
+
+    warnings: dict[str, None]
+
+    def add(self, part: Any) -> list[int]: ...
+    def encode(self, value: Any) -> Any: ...
+
+
+class Decoder(Protocol):
+    """See `_encoding.Decoder`."""
+
+    def decode(self, tree: Any) -> Any: ...
+    def read(self, at: list[int]) -> bytes: ...
+    def read_tree(self, at: list[int]) -> Any: ...
 
 
 def details(value: Any) -> dict[str, Any]:
@@ -103,7 +120,7 @@ def _ipc(encoder: Encoder, value: Any) -> list[int]:
 def _stream(decoder: Decoder, at: list[int]) -> Any:
     arrow = import_module("pyarrow")
     if tuple(map(int, arrow.__version__.split(".")[:3])) < _SAFE_ARROW:
-        raise prime.Fail(f"expected pyarrow 14.0.1 or later, which reads data safely, got {arrow.__version__}")
+        raise Fail(f"expected pyarrow 14.0.1 or later, which reads data safely, got {arrow.__version__}")
     return arrow.ipc.open_stream(decoder.read(at))
 
 

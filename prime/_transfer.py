@@ -11,9 +11,8 @@ from importlib import import_module
 from pathlib import Path
 from typing import IO, Any, Final
 
-import prime
-from prime import _values
-from prime._values import BASE64, BYTES_MAX, IDLE, Packed
+from prime._basics import Fail
+from prime._packed import BASE64, BYTES_MAX, IDLE, Packed, dumps, encode, pieces, save
 
 VALUE_BYTES_MAX: Final = 256 * 1024 * 1024  # as in `agent/util/value_file.py`
 ITEMS_BYTES_MAX: Final = 64 * 1024  # as in `agent/jobspec/jobspec.py`
@@ -31,7 +30,7 @@ def leave(folder: Path, packed: Packed) -> Packed:
         packed = packed.gone(f"it has {packed.size} bytes, and agents keep at most {VALUE_BYTES_MAX}; {cure}")
     if room := os.environ.get("PRIME_VALUE_ROOM"):
         return _out_of_pod(folder / "out" / "outputs.json", packed, int(room))
-    _values.save(folder / "out" / "value", packed)
+    save(folder / "out" / "value", packed)
     return packed
 
 
@@ -71,8 +70,6 @@ def downloaded(header: dict[str, Any], folder: Path | None) -> Iterator[IO[bytes
     import tempfile
     from hashlib import sha256
 
-    from prime._encoding import pieces
-
     url, digest, cure = header["url"], sha256(), "run its producer again"
     with tempfile.TemporaryFile(dir=folder) as copy:
         try:
@@ -83,13 +80,13 @@ def downloaded(header: dict[str, Any], folder: Path | None) -> Iterator[IO[bytes
                     copy.write(piece)
         except ImportError as error:
             cure = "add fsspec and its driver to the packages of this job"
-            raise prime.Fail(f"it is in {url}, which needs a package ({error}); {cure}") from None
+            raise Fail(f"it is in {url}, which needs a package ({error}); {cure}") from None
         except FileNotFoundError:
-            raise prime.Fail(f"it is gone from its store, which has no {url}; {cure}") from None
+            raise Fail(f"it is gone from its store, which has no {url}; {cure}") from None
         except EOFError:
-            raise prime.Fail(f"{url} is incomplete; {cure}") from None
+            raise Fail(f"{url} is incomplete; {cure}") from None
         if not digest.hexdigest().startswith(header["hash"]):
-            raise prime.Fail(f"{url} has changed since it was written; {cure}")
+            raise Fail(f"{url} has changed since it was written; {cure}")
         copy.seek(0)
         yield copy
 
@@ -115,7 +112,7 @@ def _message(packed: Packed, room: int) -> bytes | None:
 
     if packed.size > ALWAYS_FITS_BYTES and packed.header.keys() == {"about", "tree"} and len(packed.tree) <= room:
         try:
-            if len(data := _values.encode(json.loads(packed.tree))) <= room:
+            if len(data := encode(json.loads(packed.tree))) <= room:
                 return data
         except ValueError:  # outputs have narrower limits than values
             pass
@@ -155,23 +152,23 @@ def _upload(packed: Packed) -> str:
 # -- items -------------------------------------------------------------------------------------------------------------
 
 
-def pack_items(values: Sequence[object]) -> Packed:
+def pack_items(values: Sequence[Packed]) -> Packed:
     """Return a value whose data has each element as a value of its own, and whose tree lists the items."""
     from hashlib import sha256
 
     about, items, parts, sizes = {"type": "items", "length": len(values)}, [], list[Any](), []
-    for position, value in enumerate(values):
-        packed, digest = _values.pack(value), sha256()
+    for position, packed in enumerate(values):
+        digest = sha256()
         if "gone" in packed.header:
             return Packed({"about": about, "gone": packed.header["gone"]})
         for piece in packed:
             digest.update(piece)
         item = {"position": position, "label": "", "hash": digest.hexdigest()[:12]}
-        room = min(LABEL_MAX, ITEMS_BYTES_MAX // len(values) - len(_values.dumps(item)))
+        room = min(LABEL_MAX, ITEMS_BYTES_MAX // len(values) - len(dumps(item)))
         items.append(item | {"label": _label(packed, room)})
         parts += [packed.head, packed.tree, *packed.parts]
         sizes.append(packed.size)
-    return Packed({"about": about, "items": sizes}, _values.dumps(items or [IDLE]), parts)
+    return Packed({"about": about, "items": sizes}, dumps(items or [IDLE]), parts)
 
 
 def _label(packed: Packed, room: int) -> str:
@@ -180,6 +177,6 @@ def _label(packed: Packed, room: int) -> str:
 
     tree = json.loads(packed.tree)
     text = " ".join(as_text(shown(tree) if packed.header.get("tagged") else tree)[: 4 * room].split())[:room]
-    while len(_values.dumps(text)) - len('""') > room:
+    while len(dumps(text)) - len('""') > room:
         text = text[:-1]
     return text

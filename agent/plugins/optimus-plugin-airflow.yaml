@@ -27,9 +27,11 @@ programs:
   - programs/airflow/version3.py
   - programs/airflow/warm.py
   - lib/prime/__init__.py
+  - lib/prime/_basics.py
   - lib/prime/_client.py
   - lib/prime/_encoding.py
   - lib/prime/_logs.py
+  - lib/prime/_packed.py
   - lib/prime/_tables.py
   - lib/prime/_task.py
   - lib/prime/_transfer.py

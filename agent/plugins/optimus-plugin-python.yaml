@@ -10,9 +10,11 @@ programs:
   - programs/uv_settings.py
   - programs/python_start.py
   - lib/prime/__init__.py
+  - lib/prime/_basics.py
   - lib/prime/_client.py
   - lib/prime/_encoding.py
   - lib/prime/_logs.py
+  - lib/prime/_packed.py
   - lib/prime/_tables.py
   - lib/prime/_task.py
   - lib/prime/_transfer.py

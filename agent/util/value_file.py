@@ -9,8 +9,8 @@ from typing import Annotated, Final
 
 import msgspec
 
-from prime._values import BYTES_MAX as BYTES_MAX
-from prime._values import MAGIC as MAGIC
+from prime._packed import BYTES_MAX as BYTES_MAX
+from prime._packed import MAGIC as MAGIC
 
 VALUE_BYTES_MAX: Final = 256 * 1024 * 1024  # P12
 PIECE_BYTES: Final = 4 * 1024 * 1024

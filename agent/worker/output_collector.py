@@ -30,7 +30,7 @@ from agent.util.value_file import MAGIC, Header, gone_blob
 from agent.worker.value_collector import HEAD_BYTES, LargeValue, collect_value
 from executors.base import ReadsOutputs
 from executors.errors import ExecutorError
-from prime._values import BASE64
+from prime._packed import BASE64
 
 FILES: Final = {"return.json": parse_return, "outputs.json": parse_outputs}  # in `out/`; the later one counts
 VALUE: Final = "value"  # in `out/`; it counts in place of those

@@ -4,8 +4,8 @@ After each applied command the worker compares the attempts that the table assig
 runs. It starts, stops or reports where they differ. Everything needed to find an attempt again is in the journal and in
 the executor, so a killed agent continues where it was (P3).
 
-`attempt_runner.py` runs an attempt from its start to its end. After that the worker journals `ended` and reports the end
-at the same time. Either record is enough after a crash. It cleans up when it has both.
+`attempt_runner.py` runs an attempt from its start to its end. After that the worker journals `ended` and reports the
+end at the same time. Either record is enough after a crash. It cleans up when it has both.
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ def small(token: prime.Secret):
 
 @prime.job(for_each=range(40), **KEYS)
 def forty(item, token: prime.Secret):
-    return [{"id": item * 100_000 + number, "name": "abcdef"} for number in range(34_000)]
+    return [{"id": item * 100_000 + number, "name": "abcdef"} for number in range(33_500)]
 
 
 @prime.job(**KEYS)

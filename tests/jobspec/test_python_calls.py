@@ -14,7 +14,7 @@ from agent.jobspec.files.job import JobSpec, dump_job, parse_job
 from agent.jobspec.files.params import values
 from agent.jobspec.render.compile import render_instance
 from agent.jobspec.render.for_each import items_of
-from prime import _task, _values
+from prime import _packed, _task, _values
 
 JOB = "version: 3\nname: load\nowner: me\ndependencies: [{job: orders}, {job: other/orders}]\n"
 
@@ -43,7 +43,7 @@ def test_a_function_fails_without_a_retry_unless_its_job_has_a_rule(config: str,
 
 def test_the_package_has_the_numbers_of_the_agent() -> None:
     theirs = python_calls.NO_RETRY, task_outputs.OUTPUTS_BYTES_MAX, task_outputs.DEPTH_MAX, task_outputs.RETURN_KEY
-    assert theirs == (_task.NO_RETRY, _values.BYTES_MAX, _values.DEPTH_MAX, _values.RETURN_KEY)
+    assert theirs == (_task.NO_RETRY, _packed.BYTES_MAX, _packed.DEPTH_MAX, _packed.RETURN_KEY)
     assert (python_calls.IDLE, jobspec.ITEMS_MAX) == (_values.IDLE, _task.ITEMS_MAX)
 
 

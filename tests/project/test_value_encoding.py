@@ -22,7 +22,7 @@ import pydantic
 import pytest
 
 import prime
-from prime import _encoding, _transfer, _values
+from prime import _encoding, _packed, _transfer, _values
 
 BERLIN = ZoneInfo("Europe/Berlin")
 T = TypeVar("T")
@@ -84,7 +84,7 @@ def passed(value, folder=None):
 
 
 def forged(tree, data=b"", folder=None):
-    packed = _values.Packed({"tagged": True}, json.dumps(tree).encode(), [data])
+    packed = _packed.Packed({"tagged": True}, json.dumps(tree).encode(), [data])
     return _values.load(io.BytesIO(b"".join(packed)), folder)
 
 
@@ -270,8 +270,8 @@ def test_templates_see_json_with_texts():
 
 
 def test_a_thousand_items_fit_into_the_run_table_and_differ_by_their_hash():
-    packed = _transfer.pack_items([f'"é{"x" * 99}{number}' for number in range(1000)])
+    packed = _transfer.pack_items([_values.pack(f'"é{"x" * 99}{number}') for number in range(1000)])
     items = json.loads(packed.tree)
-    assert sum(len(_values.dumps(item)) for item in items) <= _transfer.ITEMS_BYTES_MAX
+    assert sum(len(_packed.dumps(item)) for item in items) <= _transfer.ITEMS_BYTES_MAX
     assert len({item["hash"] for item in items}) == 1000
     assert json.loads(_transfer.pack_items([]).tree) == [_values.IDLE]

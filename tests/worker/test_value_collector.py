@@ -14,7 +14,7 @@ from agent.jobspec.task_outputs import explained_outputs
 from agent.store.errors import ValueGone
 from agent.util.value_file import PIECE_BYTES, Held, header_of
 from agent.worker.output_collector import collect
-from prime import _values
+from prime import _packed, _values
 
 MIB = 1024 * 1024
 SECRET = 'hunter"2'
@@ -82,7 +82,7 @@ def test_the_syntax_and_the_tags_of_a_value_are_no_secrets(attempt):
     ],
 )
 def test_a_task_cannot_write_a_reference_or_a_false_header(attempt, header):
-    (attempt / "out" / "value").write_bytes(_values.MAGIC + json.dumps(header).encode() + b"\n1")
+    (attempt / "out" / "value").write_bytes(_packed.MAGIC + json.dumps(header).encode() + b"\n1")
     kept = header_of(collect(attempt.parent, attempt, tuple).data)
     assert (kept.held, "format" in kept.gone) == (None, True)
 

@@ -1,0 +1,31 @@
+"""The public classes that the modules for values need too."""
+
+from __future__ import annotations
+
+TYPE_CHECKING = False  # `typing` takes longer to import than all of this package
+if TYPE_CHECKING:
+    from os import PathLike
+    from pathlib import Path
+
+
+class Fail(Exception):
+    """A failure that a retry cannot mend. The task fails at once."""
+
+    __module__ = "prime"
+
+
+class File:
+    """A file that a function returns with its bytes. Each reader gets a `File` whose `path` is its own copy."""
+
+    __module__ = "prime"
+
+    def __init__(self, path: str | PathLike[str]) -> None:
+        from pathlib import Path
+
+        self.path: Path = Path(path).absolute()
+
+    def __fspath__(self) -> str:
+        return str(self.path)
+
+    def __repr__(self) -> str:
+        return f"prime.File({str(self.path)!r})"
