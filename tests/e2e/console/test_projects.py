@@ -60,7 +60,8 @@ def test_the_overview_is_not_healthy_while_runs_wait_for_an_absent_agent(agent: 
 
 def test_a_report_that_is_older_than_its_agent_is_read_again(agent: AgentProcess, page: Page) -> None:
     apply(agent, {"idle": "true"}, project="past", catch_up=False)
-    old = agent.client().get("/api/v1/problems", project="past", consistent=True) | {"index": 0, "notes": ["old"]}
+    old = agent.client().get("/api/v1/problems", project="past", consistent=True) | {"notes": ["old"]}
+    old["meta"]["outdated"] = True
     answers = [old]
     page.route("**/api/v1/problems?*", lambda route: route.fulfill(json=answers.pop()) if answers else route.fallback())
     page.goto(f"{agent.url}/ui/?project=past")
@@ -70,7 +71,8 @@ def test_a_report_that_is_older_than_its_agent_is_read_again(agent: AgentProcess
 
 def test_an_outdated_overview_is_read_again(agent: AgentProcess, page: Page) -> None:
     apply(agent, {"idle": "true"}, project="earlier", catch_up=False)
-    old = agent.client().get("/api/v1/overview", project="earlier", consistent=True) | {"counts": {}, "outdated": True}
+    old = agent.client().get("/api/v1/overview", project="earlier", consistent=True) | {"counts": {}}
+    old["meta"]["outdated"] = True
     answers = [old]
     page.route("**/api/v1/overview?*", lambda route: route.fulfill(json=answers.pop()) if answers else route.fallback())
     page.goto(f"{agent.url}/ui/?project=earlier")
