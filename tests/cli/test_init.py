@@ -87,7 +87,7 @@ def test_jobs_are_added_to_an_existing_project_and_replace_nothing(folder: Path)
     (folder / "jobs").rename(folder / "sales")
     (folder / "optimus.yaml").write_text((folder / "optimus.yaml").read_text().replace("path: jobs", "path: sales"))
     (folder / "sales/hello-python").mkdir()
-    (folder / "sales/hello-python/jobs.py").write_text("mine")
+    (folder / "sales/hello-python/orders_jobs.py").write_text("mine")
     (folder / "plugins/dbt.yaml").write_text(PLUGIN.replace("say", "dbt"))
     assert prime("init", "--with", "sql", folder=folder / "sales/greet").code == 0
     assert prime("job", "validate", "-o", "json", folder=folder).json()["jobs"] == 2

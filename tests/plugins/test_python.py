@@ -103,7 +103,8 @@ def test_what_a_run_does_not_follow_is_a_warning(host: Host, files: Files, confi
 @pytest.mark.parametrize("cache", [True, False])
 def test_the_dotenv_files_stay_in_their_place_and_no_search_finds_them(host: Host, *, cache: bool) -> None:
     script = """import lib.config, pathlib
-found = (file for folder in pathlib.Path(__file__).resolve().parents for file in folder.glob('.[es][ne][vc]*'))
+found = (file for folder in pathlib.Path(__file__).resolve().parents for file in folder.glob('.env*'))
+assert open('.secret').read().startswith('B=')
 open('../out/a', 'w').write(repr(next(found).read_text()))
 """
     module = "import os\nfor name in 'env', 'secret': print(open(f\"{os.environ['JOB_DIR']}/in/.{name}\").read())"

@@ -10,7 +10,7 @@ from typing import Final
 DBT_PACKAGES: Final = "dbt-core==1.10.23 dbt-duckdb==1.12.0"
 
 _PYTHON: Final = {
-    "jobs.py": '''\
+    "orders_jobs.py": '''\
 # For packages, run `uv add NAME`.
 import prime
 
@@ -26,12 +26,8 @@ def orders(run: prime.Run, product: str = "coffee"):
 ''',
     "test_orders.py": """\
 # `uv run pytest` calls the functions directly. `prime test` runs job.test.yaml on an agent.
-import runpy
-from pathlib import Path
-
 import prime
-
-orders = runpy.run_path(str(Path(__file__).with_name("jobs.py")))["orders"]
+from orders_jobs import orders
 
 
 def test_it_counts_the_orders_of_a_day():

@@ -64,9 +64,9 @@ def _sources(inputs: Path, script: Path | None) -> Iterator[Path]:
 
 
 def _without_dotenv(inputs: Path) -> Path:
-    """Change to a copy of the job's files without prime's `.env` and `.secret`, and return its folder.
+    """Change to a copy of the job's files without prime's `.env`, and return its folder.
 
-    Libraries take a `.env` in or above the folder of the code for the user's. `$JOB_DIR/in` keeps both files. A local
+    Libraries take a `.env` in or above the folder of the code for the user's. `$JOB_DIR/in` keeps that file. A local
     task has the copy inside it, so that the agent deletes both together. A container has it among its own files.
     """
     try:
@@ -74,6 +74,7 @@ def _without_dotenv(inputs: Path) -> Path:
         (folder / ".env").touch()  # it ends a search through the folders above
         (folder / "out").symlink_to(inputs.parent / "out")
         _link_tree(str(inputs), str(folder / "in"), (*_LEFT_OUT, folder.name))
+        (folder / "in" / ".secret").symlink_to(inputs / ".secret")  # no library reads it, and a link leaves no secret
     except OSError as error:
         environment.warn(f"the script can see prime's .env, because in/ cannot be copied ({error}); mount a /tmp")
         return inputs
