@@ -33,13 +33,15 @@ async def test_p8_the_log_of_an_attempt_does_not_show_its_capability(tmp_path: P
         start = agent.engine.start
 
         def printing(spec: AttemptSpec) -> Started:
-            return start(replace(spec, environment={"MOCK_OUTPUT": f"{spec.environment['PRIME_API']}\n"}))
+            return start(replace(spec, environment={"MOCK_OUTPUT": f"{spec.environment['OPTIMUS_HOST']}\n"}))
 
         agent.engine.start = printing  # type: ignore[method-assign]
         await apply(agent, "asks", api=True)
-        run = await agent.ended((await agent.submit("asks"))["id"])
-        async with agent.client.get(f"/api/v1/runs/{run['id']}/instances/container/logs") as response:
-            assert f"http://{CALLBACK_HOST}/***" in await response.text()
+        await agent.apply("plain")
+        for job in ("asks", "plain"):
+            run = await agent.ended((await agent.submit(job))["id"])
+            async with agent.client.get(f"/api/v1/runs/{run['id']}/instances/container/logs") as response:
+                assert f"http://{CALLBACK_HOST}/***" in await response.text()
 
 
 @in_loop

@@ -15,11 +15,13 @@ from agent.jobspec.task_outputs import (
     containing_secret,
     decode_outputs,
     encode_outputs,
+    explained_outputs,
     parse_outputs,
     parse_return,
 )
 from agent.jobspec.template import TemplateError, render
 from agent.jobspec.template_lookups import TaskOutputs, Tasks, TemplateAccessLog
+from agent.util.value_file import Header, blob_of, gone_blob
 
 JSON = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False) | st.text(),
@@ -194,3 +196,30 @@ def test_without_a_run_any_output_stands_in_for_itself() -> None:
     assert why("{{ .tasks.extract.outputs.x.y }}", found) == ""
     whole = "{{ range .tasks.extract.outputs }}x{{ end }}{{ .tasks.extract.outputs }}"
     assert render(whole, {"tasks": found}) == "map[]"
+
+
+@pytest.mark.parametrize(
+    ("tree", "outputs"),
+    [
+        (b'{"day":{"$":"date","v":"2026-01-01"}}', {"day": "2026-01-01"}),
+        (b'{"$":"tuple","v":[1]}', {"return_value": [1]}),
+        (b'{"return_value":1}', {"return_value": {"return_value": 1}}),
+        (b"{}", {"return_value": {}}),
+    ],
+)
+def test_the_outputs_of_a_function_are_its_value_as_json(tree: bytes, outputs: object) -> None:
+    assert explained_outputs(blob_of(Header(tagged=b"$" in tree), tree)) == (outputs, "")
+
+
+@pytest.mark.parametrize(
+    ("blob", "why"),
+    [
+        (gone_blob("it has expired"), "it has expired"),
+        (blob_of(Header(url="s3://bucket/a")), "more than"),
+        (blob_of(Header(tagged=True), b'{"$":"date"}'), "as JSON"),
+        (blob_of(Header(tagged=True), b"[" * 40 + b"]" * 40), "deeper"),
+    ],
+)
+def test_a_value_without_json_has_no_outputs_and_a_reason(blob: bytes, why: str) -> None:
+    outputs, reason = explained_outputs(blob)
+    assert (outputs, why in reason) == ({}, True)
