@@ -6,6 +6,7 @@ from typing import Final
 
 import msgspec
 
+from agent.jobspec.python_calls import IDLE
 from agent.runtable.rows.model import Instance, InstanceState, Run
 
 VALUE_MAX: Final = 120  # characters of an item's value
@@ -40,6 +41,8 @@ def _which_item(run: Run, failed: Instance) -> str:
     if not task:
         return ""
     value = msgspec.json.decode(failed.plan.item)
+    if isinstance(value, dict) and value.keys() == IDLE.keys():  # it stands for an element of a step's value
+        value = value["label"]
     text = value if isinstance(value, str) and value else failed.plan.item
     shown = text if len(text) <= VALUE_MAX else f"{text[: VALUE_MAX - 1]}…"
     items = (one for one in run.instances if one.plan.item_of == task and not one.dropped)
