@@ -112,7 +112,8 @@ def gone_blob(cause: str, header: Header | None = None) -> bytes:
 
 def gone_value(cause: str, run_id: str) -> bytes:
     """Return the file that a reader gets for a gone value of a run."""
-    return gone_blob(f"it is gone from the run {run_id}: {cause}; `prime repair --stale` runs its producer again")
+    cure = "run its producer again, for a tick with `prime repair --stale`"
+    return gone_blob(f"it is gone from the run {run_id}: {cause}; {cure}")
 
 
 def size_of(header: Header, blob: bytes) -> int:

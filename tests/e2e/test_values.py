@@ -100,6 +100,7 @@ def test_large_items_and_a_file_pass_between_steps_and_into_job_exec(shop, capfd
     chosen = ("job", "exec", "export", "--from-run", run_id, "--instance")
     assert '["orders", 5242880]' in shop(*chosen, "load", "--item", "0")
     assert "loading orders 5242880" in capfd.readouterr().out
+    assert '["items", 1]' in shop(*chosen, "load.1")
     assert "load.1" in shop(*chosen, "load", code=2)
     assert "sizes.txt" in shop(*chosen, "export")
     assert "--from-run" in shop("job", "exec", "export", "--instance", "export", code=2)
@@ -183,6 +184,7 @@ def test_a_repair_names_expired_values_and_restores_them_with_stale(tmp_path):
         assert "values-keep" in project.values(project.latest("source"))["python"]["gone"]
         plan = prime("--host", project.agent.url, "repair", "target", "--dry-run", folder=project.root).err
         assert all(text in plan for text in ("of source 2025-03-01", "steps doubled", "values-keep", "--stale")), plan
+        assert "target/target runs here" in project("job", "exec", "target", "--from-run", "target", code=65)
         (tmp_path / "mended").touch()
         project("run", "retry", "target")
         assert project.agent.wait_final(project.latest("target"))["state"] == "failed"

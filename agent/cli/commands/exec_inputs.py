@@ -72,6 +72,14 @@ class SourceRun:
         texts = {name: one if isinstance(one, str) else json.dumps(one) for name, one in given.items()}
         return [f"{name}={text}" for name, text in texts.items() if name not in own]
 
+    def chosen(self, instance: str | None, item: str | None) -> tuple[str | None, str | None]:
+        """Return --instance and --item. The former can name an item, and its default is the only step that failed."""
+        tasks = [one for one in self.detail["run"]["instances"] if one["type"] == "task" and not one["dropped"]]
+        if named := [one for one in tasks if one["item_of"] and one["name"] == instance]:
+            return named[0]["item_of"], item or instance
+        failed = [one["name"] for one in tasks if one["state"] == "failed" and not one["item_of"]]
+        return failed[0] if instance is None and len(failed) == 1 else instance, item
+
     def _items(self, instance: str) -> list[api.InstanceView]:
         return [one for one in self.detail["run"]["instances"] if one["item_of"] == instance and not one["dropped"]]
 

@@ -123,6 +123,7 @@ def exec_(
     interval = interval_of(since, until)
     if source is not None:
         interval, param = interval or source.interval, (*source.params(but=param), *param)
+        instance, item = source.chosen(instance, item)
     folder, job, bundle = local_run(name, interval, asset, config, param)
     moment = source.at if source is not None else local_time(bundle, at, day).replace(microsecond=0)
     instance, environment = instance_of(folder, bundle, instance), environment_of(folder)
