@@ -9,6 +9,7 @@ from typing import Any, Final
 import msgspec
 
 from agent.errors import AgentStopped
+from agent.jobspec.python_calls import IDLE
 from agent.runtable.rows.model import Reason
 from agent.store.errors import JournalError
 from agent.store.journal import Journal, JournalEntry
@@ -67,6 +68,8 @@ class AttemptRecords:
         """Record the end of an attempt that has only found the values of a `for_each`."""
         await self._journaled(partial(self._journal.refuse, attempt.name, "it only finds the values of for_each"))
         count = f"{len(items)} value{'' if len(items) == 1 else 's'}"
+        if len(items) == 1 and msgspec.json.decode(items[0]) == IDLE:
+            count = "no values, and one item that does nothing"
         return EndNote(None, None, f"for_each has {count}", None, self._clock_ms(), {}, None, items=items)
 
     async def started(self, attempt: LocalAttempt, started: Started) -> None:
