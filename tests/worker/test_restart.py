@@ -128,7 +128,8 @@ async def test_a_reason_of_a_later_version_is_told_as_an_executors_error(tmp_pat
 @in_loop
 async def test_an_attempt_is_found_again_and_each_line_is_copied_once(tmp_path: Path) -> None:
     async with prime(tmp_path) as agent:
-        run, name = await run_task(agent, MOCK_OUTPUT="one\ntwo\n", MOCK_ERRORS="e\n", MOCK_OUTPUT_AT_END="3\n")
+        # The last lines lose their line breaks. Masking would hold back a letter with which the capability begins.
+        run, name = await run_task(agent, MOCK_OUTPUT="one\ntwo.\n", MOCK_ERRORS="e.\n", MOCK_OUTPUT_AT_END="3\n")
         copied = []
         async with aclosing(follow(agent.logs, run["id"], "container", 1, ended=lambda: False)) as output:
             async for line in output:
@@ -140,7 +141,7 @@ async def test_an_attempt_is_found_again_and_each_line_is_copied_once(tmp_path: 
             await taken_up(start(agent), name)
         agent.engine.release(name)
         assert shown(await agent.ended(run["id"])) == [(1, "success", None)]
-        assert records(agent, run) == ["one", "two", "e", "3"]
+        assert records(agent, run) == ["one", "two.", "e.", "3"]
         assert agent.engine.starts == {name: 1}
 
 

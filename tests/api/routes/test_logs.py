@@ -50,8 +50,8 @@ async def test_output_is_given_byte_for_byte(tmp_path: Path) -> None:
 @in_loop
 async def test_following_begins_before_the_first_attempt_and_ends_with_it(tmp_path: Path) -> None:
     async with prime(tmp_path, slots=1) as agent:
-        await agent.apply(
-            MOCK_DURATION_MS="gate", MOCK_OUTPUT="begin\n", MOCK_OUTPUT_AT_END="end\n", MOCK_EXIT_CODE="3"
+        await agent.apply(  # masking could hold back a letter at the end of the unfinished line
+            MOCK_DURATION_MS="gate", MOCK_OUTPUT="begin.\n", MOCK_OUTPUT_AT_END="end.\n", MOCK_EXIT_CODE="3"
         )
         first, second = await agent.submit(), await agent.submit()
         name = await agent.running(first["id"])
@@ -59,10 +59,10 @@ async def test_following_begins_before_the_first_attempt_and_ends_with_it(tmp_pa
             assert response.content_type == "text/event-stream"
             agent.engine.release(name)
             kind, _id, line = await event(response)
-            assert (kind, line["text"], line["stream"], line["partial"]) == ("line", "begin", "stdout", True)
+            assert (kind, line["text"], line["stream"], line["partial"]) == ("line", "begin.", "stdout", True)
             agent.engine.release(await agent.running(second["id"]))
             found = await rest(response)
-        assert [data.get("text") for _name, _id, data in found] == ["end", None]
+        assert [data.get("text") for _name, _id, data in found] == ["end.", None]
         assert found[-1][2] == {"attempt": 1, "state": "failed", "exit_code": 3, "reason": "exit_code"}
 
 
