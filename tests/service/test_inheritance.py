@@ -1,0 +1,27 @@
+"""What a repair keeps of a run whose plugin has changed since."""
+
+from dataclasses import replace
+
+from agent.jobspec.bundle import Bundle, used_plugins
+from agent.jobspec.files.job import parse_job
+from agent.plugins import shipped
+from agent.runtable.rows.model import Reason
+from agent.runtable.table import unpack_run
+from agent.service.repair.inheritance import kept_instances
+from tests.runtable.builders import Driver, task
+
+JOB = parse_job(
+    "{version: 3, name: job, owner: me, steps: {a: {task: python}, b: {task: python, after: [a]}}}", "j"
+).job
+
+
+def test_an_upgrade_of_prime_repeats_no_finished_step_but_a_change_of_an_own_plugin_does() -> None:
+    driver, plans = Driver().found(), (task("a"), task("b", after=("a",)))
+    driver.submit(*plans)
+    driver.go("a")
+    driver.go("b", Reason.EXIT_CODE, exit_code=1)
+    run = unpack_run(driver.finished[0].record)
+    present = Bundle(job=JOB, project="p", namespace="n", plugins=used_plugins(JOB, shipped()))
+    other = replace(present, plugins={"python": replace(present.plugins["python"], programs={"start.py": "0" * 64})})
+    assert [kept.name for kept in kept_instances(run, other, present, plans, ())] == ["a"]
+    assert kept_instances(run, present, other, plans, ()) == ()
