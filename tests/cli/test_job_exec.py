@@ -89,6 +89,8 @@ def test_the_values_of_a_cluster_need_a_confirmation(project: Project) -> None:
 def test_one_item_runs(project: Project) -> None:
     project.job("echo {{ .item }} $PRIME_INSTANCE", {"for_each": {"values": ["de", "7"]}})
     assert [project.exec("--item", item).out for item in ("de", "7")] == ["de shell.0\n", "7 shell.1\n"]
+    assert project.exec("--instance", "shell.1").out == "7 shell.1\n"
+    assert [project.exec("--instance", *words).code for words in (["shell.2"], ["shell.1", "--item", "de"])] == [2, 2]
     for words in ([], ["--item", "fr"]):
         done = project.exec(*words)
         assert (done.code, "de, 7" in done.err) == (2, True)

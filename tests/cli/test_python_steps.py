@@ -199,5 +199,7 @@ tests:
 
     done = executed("orders")
     assert (done.returncode, '"orders", "2026-03-01"' in done.stdout) == (0, True), done
+    named = prime("job", "exec", "export", "--instance", "load.0", "--at", AT, folder=folder)
+    assert "--instance load --item VALUE" in named.err
     done = executed("flaky", "c\np item * 2\nq\n", "--debug")
     assert (done.returncode, "flakyflaky" in done.stdout) == (1, True), done

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -61,7 +62,9 @@ NOT_GIVEN: Final = (
     help="Take the time, the window, the params and the input values of this run from the cluster, but no secrets.",
     metavar="RUN",
 )
-@click.option("--instance", help="Name of a step, a hook, or a command that the job waits for. Default: the task.")
+@click.option(
+    "--instance", help="Name of a step, an item, a hook, or a command that the job waits for. Default: the task."
+)
 @click.option("--item", help="The value of the task's for_each to run.", metavar="VALUE")
 @click.option(
     "--outputs",
@@ -76,7 +79,7 @@ NOT_GIVEN: Final = (
 @click.option(
     "--debug",
     is_flag=True,
-    help="Stop in pdb at the first line of a DAG's task or a Python function, and at a function's uncaught exception.",
+    help="Stop in pdb at the first line of a DAG's task or a Python function, and at its uncaught exception.",
 )
 @data_options
 @config_option
@@ -126,11 +129,20 @@ def exec_(
         instance, item = source.chosen(instance, item)
     folder, job, bundle = local_run(name, interval, asset, config, param)
     moment = source.at if source is not None else local_time(bundle, at, day).replace(microsecond=0)
+    instance, number = _numbered(bundle, instance, item) if source is None else (instance, None)
     instance, environment = instance_of(folder, bundle, instance), environment_of(folder)
     is_dag = DAG_ROLE in spec_of(bundle.job, instance).config
     earlier = _earlier_outputs(folder, bundle, outputs)
     if source is None:
-        label, value = _item(folder, job, bundle, instance, item, moment, earlier if outputs and not is_dag else None)
+        label, value = _item(
+            folder,
+            job,
+            bundle,
+            instance,
+            item if number is None else number,
+            moment,
+            earlier if outputs and not is_dag else None,
+        )
     else:
         earlier |= source.outputs(bundle, instance)
         label, value = source.item(bundle, instance, item)
@@ -293,16 +305,31 @@ def _with_debugger(bundle: Bundle, compiled: Compiled) -> Compiled:
     return replace(compiled, environment={**compiled.environment, "PRIME_DEBUGGER": "pdb"})
 
 
+def _numbered(bundle: Bundle, name: str | None, item: str | None) -> tuple[str | None, int | None]:
+    """Return the step and the number of an item with a name such as `fetch.1`, and any other name as it is."""
+    from agent.jobspec.instances import has_items, tasks_of
+
+    tasks, found = tasks_of(bundle.job), re.fullmatch(r"(.+)\.([0-9]{1,9})", name or "")
+    if found is None or name in tasks or found[1] not in tasks or not has_items(bundle.job, found[1]):
+        return name, None
+    if item is not None:
+        fail(f"{name} names an item already; use it without --item, or use --instance {found[1]}", USAGE)
+    return found[1], int(found[2])
+
+
 def _item(
     folder: Folder,
     job: FolderJob,
     bundle: Bundle,
     instance: str,
-    text: str | None,
+    text: str | int | None,
     at: datetime,
     outputs: Mapping[str, TaskOutputs] | None,
 ) -> tuple[str, str | None]:
-    """Return the name under which an instance runs, and its value of `for_each` as JSON if it has one."""
+    """Return the name under which an instance runs, and its value of `for_each` as JSON if it has one.
+
+    text: the value of an item, or its number.
+    """
     from agent.jobspec.instances import has_items
     from agent.jobspec.render.for_each import items_of
     from agent.project.checks.offline_checks import placed_problems
@@ -318,12 +345,14 @@ def _item(
 
     items = checked(folder, values)
     if items is None:
-        if text is None:
-            fail(
-                "the values of for_each come from an earlier instance; give one with --item, or add --from-run RUN",
-                USAGE,
-            )
+        if not isinstance(text, str):
+            cure = f"give one with --instance {instance} --item VALUE, or add --from-run RUN"
+            fail(f"the values of for_each come from an earlier instance; {cure}", USAGE)
         return f"{instance}.0", json.dumps(_parsed(text))
+    if isinstance(text, int):
+        if text >= len(items):
+            fail(f"there is no item {instance}.{text}: the numbers begin with 0, and this run has {len(items)}", USAGE)
+        return f"{instance}.{text}", items[text]
     known = [json.loads(item) for item in items]
     wanted = known if text is None else [value for value in known if value in (text, _parsed(text))][:1]
     if len(wanted) != 1:

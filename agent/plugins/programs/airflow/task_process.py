@@ -116,9 +116,9 @@ def call_back(dag: Any, context: Any, result: str, reason: str) -> str:
     return cause
 
 
-def debug(task: Any) -> None:
-    """For `prime job exec --debug`: stop in the task's function, or in `execute` of its operator."""
-    if os.environ.pop("PRIME_DEBUGGER", ""):
+def debug(task: Any) -> bool:
+    """For `prime job exec --debug`: stop in the task's function, or in `execute` of its operator. Return if it does."""
+    if debugs := bool(os.environ.pop("PRIME_DEBUGGER", "")):
         from prime._task import stop_in
 
         given: Mapping[str, Any] = getattr(task, "partial_kwargs", {})
@@ -126,3 +126,12 @@ def debug(task: Any) -> None:
         mapped = getattr(task, "operator_class", None)
         operator: Any = mapped if isinstance(mapped, type) else type(task)
         stop_in(function or operator.execute)
+    return debugs
+
+
+def debug_failure(error: BaseException) -> None:
+    """For `prime job exec --debug`: stop where the task has raised an error, unless the user has left the debugger."""
+    from prime._task import stop_at
+
+    if type(error).__name__ != "BdbQuit" and not isinstance(error, KeyboardInterrupt | SystemExit):
+        stop_at(own_part(error)[1])

@@ -22,7 +22,17 @@ from typing import Any, Final
 
 from . import deferral, home
 from .names import SKIP_KEY
-from .task_process import BOOKKEEPING, Start, call_back, cause_of, debug, import_modules, mask_output, own_part
+from .task_process import (
+    BOOKKEEPING,
+    Start,
+    call_back,
+    cause_of,
+    debug,
+    debug_failure,
+    import_modules,
+    mask_output,
+    own_part,
+)
 
 SUPPORTED: Final = ("2.10", "2.11")
 _PICKLE: Final = "__pickle__"
@@ -319,7 +329,7 @@ class _Task:
         instance = self.instance
         if deferred:
             self._resume(deferred)
-        debug(instance.task)
+        debugs = debug(instance.task)
         handle_failure = instance.handle_failure
 
         def unless_stopped(*arguments: Any, **named: Any) -> None:
@@ -334,6 +344,8 @@ class _Task:
             self._ask("Failed", cause=cause_of(error))
             if instance.state == "running":  # else Airflow has logged it
                 traceback.print_exc()
+            if debugs:
+                debug_failure(error)
         self._report_end()
 
     def _resume(self, deferred: Mapping[str, Any]) -> None:

@@ -10,7 +10,17 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from . import deferral, home
-from .task_process import BOOKKEEPING, Start, call_back, cause_of, debug, import_modules, mask_output, own_part
+from .task_process import (
+    BOOKKEEPING,
+    Start,
+    call_back,
+    cause_of,
+    debug,
+    debug_failure,
+    import_modules,
+    mask_output,
+    own_part,
+)
 
 SUPPORTED: Final = ("3.2", "3.3", "3.4")
 _OF_A_TASK: Final = {
@@ -69,11 +79,13 @@ def run_task(order: Mapping[str, Any], start: Start) -> None:
             return instance.state, None, RuntimeError(order["failure"])
         if order["deferral"]:
             _resume(instance, order["deferral"])
-        debug(instance.task)
+        debugs = debug(instance.task)
         state, message, error = real_run(instance, context, log)
         _ask("Failed", cause=cause_of(error) if error else "")
         if error and _ask("IsStopped").ok:  # a stop is no failure, so it has no callback and no mail
             sys.exit(0)
+        if error and debugs:
+            debug_failure(error)
         return state, message, error
 
     runner.run = run
