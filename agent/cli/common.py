@@ -118,6 +118,9 @@ def refused(error: Refused) -> None:
     """Print why an agent refused a request, with the place of each problem, and exit with code 4."""
     if not error.problems:
         fail(f"{error.detail} ({error.code}){_token_advice(error)}{_apply_advice(error)}", REFUSED)
+    if any("unknown key 'requires_prime'" in problem["message"] for problem in error.problems):
+        what = "the agent is older than 0.23, which Python functions and jobs with requires_prime need"
+        fail(f"{what}; upgrade all agents, or apply with the prime of their release ({error.code})", REFUSED)
     show_problems(error.problems, folder_here())
     errors = sum(problem["severity"] == "error" for problem in error.problems)
     fail(f"the agent refused the request: {count(errors, 'error')} ({error.code})", REFUSED)

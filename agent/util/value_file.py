@@ -110,9 +110,17 @@ def gone_blob(cause: str, header: Header | None = None) -> bytes:
     return blob_of(Header(about=header.about if header else About(), gone=cause))
 
 
-def gone_value(cause: str, run_id: str) -> bytes:
-    """Return the file that a reader gets for a gone value of a run."""
-    cure = "run its producer again, for a tick with `prime repair --stale`"
+def gone_value(cause: str, run_id: str, *, of_tick: bool, for_tick: bool) -> bytes:
+    """Return the file that a reader gets for a gone value of a run. A repair serves only readers that are ticks.
+
+    of_tick, for_tick: whether the producer's run, and the reader's, is that of a tick.
+    """
+    if not of_tick:
+        cure = "start a new run with `prime job run`"
+    elif for_tick:
+        cure = "`prime repair --stale` runs its producer again"
+    else:
+        cure = "run its producer again with `prime backfill JOB --from DAY --to DAY --again`"
     return gone_blob(f"it is gone from the run {run_id}: {cause}; {cure}")
 
 

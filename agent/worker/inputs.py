@@ -28,6 +28,7 @@ from agent.jobspec.timeline import Timeline
 from agent.leader.schedules.timelines import timeline_of
 from agent.rendering.task_outputs import items_of
 from agent.replication.replica import Replica
+from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, TriggerRule
 from agent.runtable.rows.model import AttemptState, Instance, InstanceKind, InstanceState, Origin, Run, RunState
 from agent.runtable.runs.gates import TICKS_MAX
@@ -49,13 +50,18 @@ _Result = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """A value that an attempt gets as a file. blob: its outputs. position: of the element for an item."""
+    """A value that an attempt gets as a file. blob: its outputs. position: of the element for an item.
+
+    of_tick, for_tick: as in `gone_value`.
+    """
 
     run: str
     instance: str
     blob: str
     size: int
     position: int | None = None
+    of_tick: bool = False
+    for_tick: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +132,10 @@ class Inputs:
             found["item"] = await self._item(self._step(wanted.item), msgspec.json.decode(own.plan.item))
         return found
 
+    def _source(self, run: Run, instance: str, blob: str, size: int, position: int | None = None) -> Source:
+        of_tick, for_tick = (one.origin in TICK_ORIGINS for one in (run, self._run))
+        return Source(run.id, instance, blob, size, position, of_tick, for_tick)
+
     def _step(self, name: str) -> Instance:
         if (step := self._run.instance(name)) is None:
             raise NoInput(f"the run has no step {name}")
@@ -140,7 +150,7 @@ class Inputs:
             return {"outputs": {}, "note": f"the list of {split.plan.name} no longer has it; retry that step"}
         position = items.index(item)
         size = 0 if header.url else span_of(header, blob, position)[1]
-        return self._as_file(Source(self._run.id, split.plan.name, split.outputs, size, position))
+        return self._as_file(self._source(self._run, split.plan.name, split.outputs, size, position))
 
     def _as_file(self, source: Source) -> _Result:
         self._sources.append(source)
@@ -265,7 +275,7 @@ class Inputs:
             if (header := header_of(data)) is not None:
                 size = len(data) if header.url else size_of(header, data)
                 return entry | await self._value(
-                    header, data, Source(run.id, instance.plan.name, instance.outputs, size)
+                    header, data, self._source(run, instance.plan.name, instance.outputs, size)
                 )
             self._size += len(data)
             _check_size(self._size)

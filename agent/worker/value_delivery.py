@@ -32,7 +32,7 @@ async def deliver(sources: Sequence[Source], folder: AttemptFolder, blobs: BlobS
             except ValueGone as error:
                 file.seek(0)
                 file.truncate()
-                file.write(gone_value(str(error), source.run))
+                file.write(gone_value(str(error), source.run, of_tick=source.of_tick, for_tick=source.for_tick))
 
 
 async def receive_value(pieces: AsyncIterable[bytes], size: int, folder: AttemptFolder, values: Values) -> None:

@@ -7,6 +7,7 @@ import pytest
 
 import prime as package
 from agent.client_errors import Refused
+from agent.util.value_file import gone_value, header_of
 from tests.cli.terminal import prime
 from tests.e2e.cluster import cluster
 from tests.e2e.value_jobs import Project
@@ -188,7 +189,8 @@ def test_a_repair_names_expired_values_and_restores_them_with_stale(tmp_path):
         (tmp_path / "mended").touch()
         project("run", "retry", "target")
         assert project.agent.wait_final(project.latest("target"))["state"] == "failed"
-        assert "values-keep" in project("run", "logs", "target", "--instance", "target")
+        logs = project("run", "logs", "target", "--instance", "target")
+        assert all(text in logs for text in ("values-keep", "repair --stale")), logs
         project.agent.stop()
         project.start()
         assert "2 ticks of 2 jobs" in project("repair", "target", "--stale", "--dry-run")
@@ -222,6 +224,8 @@ def test_jobs_and_outputs_of_the_previous_release_work_after_an_upgrade(tmp_path
     try:
         project.start(prefix=Installation(unpack_earlier(tmp_path / "packages")).prefix())
         project.apply()
+        refused = prime("--host", project.agent.url, "job", "apply", folder=project.root)
+        assert (refused.code, "upgrade all agents" in refused.err) == (4, True), refused
         project("backfill", "source", "target", *days)
         stored = project.client.result(project.latest("target"))
         project.agent.stop()
@@ -267,3 +271,12 @@ def test_a_large_value_outlives_the_ephemeral_agent_that_has_made_it(tmp_path):
         project.agent = three.leader()
         three.others(project.agent, spot)[0].kill()
         assert project.client.value(source) == bytes(range(256)) * 40_000
+
+
+def test_a_gone_value_suggests_a_repair_only_between_ticks():
+    def cure(**kinds):
+        return header_of(gone_value("it has expired", "a", **kinds)).gone
+
+    assert "prime repair --stale" in cure(of_tick=True, for_tick=True)
+    assert "prime backfill" in cure(of_tick=True, for_tick=False)
+    assert "prime job run" in cure(of_tick=False, for_tick=False)

@@ -149,6 +149,7 @@ class SourceRun:
         return files, [self._value(one) for one in found["values"]]
 
     def _value(self, source: api.SourceView) -> Iterator[bytes]:
+        from agent.runtable.indexes.gate_index import TICK_ORIGINS
         from agent.util.value_file import gone_value
 
         query: api.RunValueQuery = {"instance": source["instance"], "position": source["position"]}
@@ -157,7 +158,8 @@ class SourceRun:
         except Refused as refused:
             if refused.code != "gone":
                 raise
-            yield gone_value(refused.detail, source["run"])
+            origin = self.client.get(("runs", source["run"]))["run"]["origin"]
+            yield gone_value(refused.detail, source["run"], of_tick=origin in TICK_ORIGINS, for_tick=False)
 
 
 def _label(item: object) -> str:
