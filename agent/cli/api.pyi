@@ -833,6 +833,8 @@ class NewTokenAnswer(TypedDict, closed=True):
 class NextTickChangeView(TypedDict, closed=True):
     before: str | None
     after: str | None
+    before_data: DataDays | None
+    after_data: DataDays | None
 
 class NextTickView(TypedDict, closed=True):
     project: str
@@ -1446,6 +1448,8 @@ class ScheduleChangeView(TypedDict, closed=True):
     first_window: FirstWindowView | None
     replays: list[TicksToReplayView]
     notes: list[str]
+    last_old_data: DataDays | None
+    first_new_data: DataDays | None
 
 class ScheduleView(TypedDict, closed=True):
     project: str

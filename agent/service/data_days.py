@@ -19,7 +19,6 @@ from agent.jobspec.data_windows import Bounds, DataDays, DataWindows, data_of, t
 from agent.runtable.rows.model import Run
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
-from agent.service.submit.gates import timing_of
 from agent.store.errors import BlobError
 from agent.util.pacing import in_slices
 from agent.util.timestamps import milliseconds, moment
@@ -137,7 +136,7 @@ class DataDayFinder:
         known = self._of_jobs.get(key)
         if known is None or known[0] != made_of:
             try:
-                known = made_of, DataWindows.of(await timing_of(self._catalog, project, name))
+                known = made_of, DataWindows.of(await self._catalog.timing(project, name))
             except (ValueError, BlobError, Refusal) as error:  # one such job must not hide the others
                 log.debug("the window of a job is unknown", extra={"job": key, "error": str(error)})
                 return None

@@ -60,6 +60,8 @@ def test_a_plan_tells_what_the_next_apply_changes(ask: Prime, folder: Path) -> N
     assert (tick["before"][11:], tick["after"][11:]) == ("00:00:00Z", "05:00:00Z")
     shown = ask("job", "plan")
     assert shown.code == CHANGES
+    assert f"-> {tick['after_data']['label']} (tick " in shown.out
+    assert f"next tick {tick['before_data']['label']} (tick " in shown.out
     assert '    schedule.interval: "@daily" -> "0 5 * * *"\n' in shown.out
     assert "\n      +bye\n" in shown.out
     assert all(f"    {note}\n" in shown.out for note in jobs["greet"]["schedule"]["notes"])

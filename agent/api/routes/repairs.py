@@ -120,9 +120,10 @@ async def _plan_view(plan: RepairPlan) -> r.RepairPlanView:
     )
 
 
-def _view(request: web.Request, whole: Sequence[Replay]) -> r.RepairView:
+async def _view(request: web.Request, whole: Sequence[Replay]) -> r.RepairView:
     """Convert a repair. Its state is that of all its replays, and the numbers are of the caller's jobs."""
     seen, own, first = context_of(request).service.replays.parts, reach(request), whole[0]
+    days = await context_of(request).service.data_days.of_jobs(seen.running_jobs(first))
     state = next(state for state in _STATES if any(part.state is state for part in whole))
     parts = [part for replay in whole if (part := seen.own(replay, own)) is not None]
     return r.RepairView(
@@ -135,7 +136,7 @@ def _view(request: web.Request, whole: Sequence[Replay]) -> r.RepairView:
         blocked=sum(part.blocked for part in parts),
         counts=dict(sum((Counter(part.counts) for part in parts), Counter[str]())),
         runs=[run.id for replay in whole for run in seen.unfinished(replay, own)],
-        why=seen.explain(first, own).why,
+        why=seen.explain(first, own, days).why,
         requested_by=first.who,
         created_at=moment(first.created_at_ms),
         finished_at=None if state is ReplayState.RUNNING else moment(max(part.finished_at_ms or 0 for part in whole)),
@@ -150,7 +151,7 @@ async def _plan(request: web.Request, sent: r.RepairBody) -> r.RepairPlanAnswer:
 
 async def _start(request: web.Request, sent: r.RepairBody) -> r.StartedRepairAnswer:
     done = await context_of(request).service.repairs.start(_repair_request(request, sent), caller(request))
-    repair, plan = _view(request, done.parts) if done.parts else None, await _plan_view(done.plan)
+    repair, plan = await _view(request, done.parts) if done.parts else None, await _plan_view(done.plan)
     return r.StartedRepairAnswer(plan=plan, repair=repair, index=done.index, duplicate=done.duplicate)
 
 
@@ -160,7 +161,7 @@ def _find(request: web.Request) -> list[Replay]:
 
 
 async def _show(request: web.Request, _parameters: s.ReadQuery) -> r.RepairAnswer:
-    return r.RepairAnswer(repair=_view(request, _find(request)), meta=views.meta(context_of(request)))
+    return r.RepairAnswer(repair=await _view(request, _find(request)), meta=views.meta(context_of(request)))
 
 
 async def _wait(request: web.Request, parameters: s.WaitQuery) -> r.RepairAnswer:

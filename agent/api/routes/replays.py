@@ -35,11 +35,12 @@ def _replays(request: web.Request) -> Replays:
 async def _view(request: web.Request, whole: Replay) -> r.ReplayView:
     """Convert the part of a replay that the caller may read, with what it waits for."""
     replays, own = _replays(request), reach(request)
-    days = await context_of(request).service.data_days.of_jobs(f"{job.project}/{job.job}" for job in whole.plan.jobs)
+    keys = {f"{job.project}/{job.job}" for job in whole.plan.jobs} | replays.parts.running_jobs(whole)
+    days = await context_of(request).service.data_days.of_jobs(keys)
     row = replays.parts.own(whole, own)
     if row is None:  # an earlier request with the same key has created it, with grants that the caller has lost
         raise Refusal("unknown_replay", f"there is no replay {whole.id!r}", 404)
-    plan, explanation = row.plan, replays.parts.explain(whole, own)
+    plan, explanation = row.plan, replays.parts.explain(whole, own, days)
     jobs = [_job(job, progress, days) for job, progress in zip(plan.jobs, row.progress, strict=True)]
     return r.ReplayView(
         id=row.id,

@@ -278,7 +278,8 @@ def _short(value: object) -> str:
 def _ticks(tick: api.NextTickChangeView | None) -> str:
     if tick is None or tick["before"] is tick["after"] is None:  # it runs after another job, or has ended
         return ""
-    before, after = (formatting.cell(at or "none") for at in (tick["before"], tick["after"]))
+    before = formatting.tick(tick["before"] or "none", tick.get("before_data"))
+    after = formatting.tick(tick["after"] or "none", tick.get("after_data"))
     return f", next tick {after}" if before in ("none", after) else f", next tick {before} -> {after}"
 
 

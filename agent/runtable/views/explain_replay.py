@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -15,8 +15,13 @@ from agent.runtable.runs.replays import parts_of, unfinished
 from agent.runtable.table import Table
 from agent.runtable.views.explain import why_paused
 from agent.util.text import listed
+from agent.util.timestamps import timestamp
 
 _FULL: Final = "waits for room in the run table, which is full"
+NAMED_MAX: Final = 3  # runs in a sentence, which must fit a line of progress
+
+DayOf = Callable[[Run], str | None]
+"""Returns the day of a run's data, None if it has none. The run table knows no windows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,18 +33,18 @@ class ReplayExplanation:
     until_ms: int | None = None
 
 
-def explain_replay(table: Table, replay: Replay) -> ReplayExplanation:
+def explain_replay(table: Table, replay: Replay, day_of: DayOf = lambda _run: None) -> ReplayExplanation:
     """Explain what a replay waits for. For one that has ended, explain its result."""
     if table.rows.pause is not None and not replay.final:
         return ReplayExplanation(why_paused(table.rows.pause), table.rows.pause.since_ms)
     if replay.plan.repair is not None:
-        return explain_repair(table, parts_of(table, replay))
+        return explain_repair(table, parts_of(table, replay), day_of)
     if replay.final:
         return ReplayExplanation(_why_final(replay), replay.finished_at_ms)
     runs = list(unfinished(table, replay))
     if not runs:
         return ReplayExplanation(_why_no_run(table, replay))
-    awaited = f"{_names(runs)} to end"
+    awaited = f"{named_runs(runs, day_of)} to end"
     if replay.cancelled_by is not None:
         why = f"is being cancelled by {replay.cancelled_by}: waits for {awaited}"
     elif replay.stopped:
@@ -54,7 +59,7 @@ def explain_replay(table: Table, replay: Replay) -> ReplayExplanation:
     return ReplayExplanation(why, runs[0].created_at_ms, max(ends, default=None))
 
 
-def explain_repair(table: Table, parts: Sequence[Replay]) -> ReplayExplanation:
+def explain_repair(table: Table, parts: Sequence[Replay], day_of: DayOf) -> ReplayExplanation:
     """Explain what the replays of a repair wait for, or their result."""
     repair_id = parts[0].parts[0]
     cancelled_by = next((part.cancelled_by for part in parts if part.cancelled_by is not None), None)
@@ -73,7 +78,7 @@ def explain_repair(table: Table, parts: Sequence[Replay]) -> ReplayExplanation:
     if not runs:
         return ReplayExplanation(_FULL if _is_full(table) else "creates its next run when its upstream work has ended")
     cancelled = "" if cancelled_by is None else f"is being cancelled by {cancelled_by}: "
-    why = f"{cancelled}waits for {_names(runs)} to end (at most {parts[0].plan.parallel} at once)"
+    why = f"{cancelled}waits for {named_runs(runs, day_of)} to end (at most {parts[0].plan.parallel} at once)"
     return ReplayExplanation(why, min(run.created_at_ms for run in runs))
 
 
@@ -110,5 +115,7 @@ def _why_final(replay: Replay) -> str:
     return "all its ticks have been run"
 
 
-def _names(runs: list[Run]) -> str:
-    return f"{'runs' if len(runs) > 1 else 'run'} {listed([run.id for run in runs])}"
+def named_runs(runs: Sequence[Run], day_of: DayOf) -> str:
+    """Return runs as `orders 2026-12-14 (run ID)`. One without a day has its time."""
+    first = [f"{run.job} {day_of(run) or timestamp(run.scheduled_at_ms)} (run {run.id})" for run in runs[:NAMED_MAX]]
+    return listed([*first, *(run.id for run in runs[NAMED_MAX:])], NAMED_MAX)

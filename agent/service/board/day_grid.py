@@ -30,7 +30,6 @@ from agent.service.problems.queued_ticks import Backfills
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
 from agent.service.schedules.recorded_ticks import TickRange, ranges_within
 from agent.service.schedules.undecided_ticks import EARLIER
-from agent.service.submit.gates import timing_of
 from agent.store.errors import BlobError
 from agent.util.timestamps import milliseconds, moment
 
@@ -166,7 +165,7 @@ class DayGrids:
         timeline, spans, needs_all, note = finder.timelines.of("/".join(key)), None, True, ""
         latest_ms = timeline.latest_ms(finder.now_ms) or 0
         try:
-            windows = DataWindows.of(await timing_of(self._catalog, *key), timeline)
+            windows = DataWindows.of(await self._catalog.timing(*key), timeline)
             needs_all = not windows.latest
             spans = _data_spans(windows, tuple(day.day for day in days), latest_ms) if wanted.by_data else None
         except (ValueError, BlobError, Refusal) as error:  # one job must not hide the others

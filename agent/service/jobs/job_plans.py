@@ -13,6 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from agent.jobspec.bundle import variables_of
+from agent.jobspec.data_windows import DataDays, data_of
 from agent.jobspec.errors import has_errors
 from agent.jobspec.files.job_dump import plain_job
 from agent.jobspec.files.project import runs_elsewhere
@@ -43,7 +44,7 @@ from agent.service.jobs.job_parser import JobParser, parser_of
 from agent.service.jobs.job_validation import Scope, invalid, scope_of
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.run_diff import NO_TEXT, unified
-from agent.service.schedules.changes import ScheduleChangeView, schedule_changes, ticks_with_data
+from agent.service.schedules.changes import ScheduleChangeView, planned_windows, schedule_changes, ticks_with_data
 from agent.service.schedules.status import TickFinder
 from agent.service.schedules.terms import terms_of
 from agent.store.blobs import name_of
@@ -74,10 +75,15 @@ class PlannedValueView(msgspec.Struct, frozen=True):
 
 
 class NextTickChangeView(msgspec.Struct, frozen=True):
-    """The next tick of a schedule before and after the apply, null if there is none or the schedule is disabled."""
+    """The next tick of a schedule before and after the apply, null if there is none or the schedule is disabled.
+
+    - `before_data`, `after_data`: the days of their data; null without a window.
+    """
 
     before: datetime | None
     after: datetime | None
+    before_data: DataDays | None = None
+    after_data: DataDays | None = None
 
 
 class PlannedJobView(msgspec.Struct, frozen=True):
@@ -167,7 +173,7 @@ class JobPlans:
                 if old is not None:
                     changes += await _changed_files(comparison, old, blob)
                     effect = Effect.CHANGED if changes or edges else effect
-                next_tick = self._next_tick(project, blob, before, external=external)
+                next_tick = await self._next_tick(project, blob, before, scope.presets, external=external)
                 plan = PlannedJobView(blob.job.name, effect, changes, texts, next_tick, draft, dependencies=edges)
                 if effect is Effect.CHANGED:
                     kept = ticks_with_data(self._catalog.table, project, plan.name, terms_of(project, blob.job))
@@ -178,7 +184,7 @@ class JobPlans:
         changed = await schedule_changes(table, project, jobs, scope.presets, self._context.now_ms())
         return [
             msgspec.structs.replace(
-                plan, schedule=changed.get(plan.name), renamed_to=_renamed(table, project, plan.name)
+                _with_change(plan, changed.get(plan.name)), renamed_to=_renamed(table, project, plan.name)
             )
             for plan in plans
         ]
@@ -238,8 +244,14 @@ class JobPlans:
         except BlobError:
             return "(not available)"
 
-    def _next_tick(
-        self, project: str, blob: JobBlob, applied: Job | None, *, external: bool
+    async def _next_tick(
+        self,
+        project: str,
+        blob: JobBlob,
+        applied: Job | None,
+        presets: Mapping[str, Mapping[str, str]],
+        *,
+        external: bool,
     ) -> NextTickChangeView | None:
         """Return the next tick before and after the apply, None if the schedule does not change."""
         rows, name = self._context.replica.table.rows, blob.job.name
@@ -254,7 +266,10 @@ class JobPlans:
         status = self._ticks.status(rows, project, name, now_ms)
         before_ms = None if status is None else status.due_ms or status.next_ms
         after_ms = self._after_ms(rows, key_of(project, name), terms, applied, now_ms, external=external)
-        return NextTickChangeView(*(None if at_ms is None else moment(at_ms) for at_ms in (before_ms, after_ms)))
+        before, after = (None if at_ms is None else moment(at_ms) for at_ms in (before_ms, after_ms))
+        before_data = None if before_ms is None else data_of(await self._catalog.windows(project, name), before_ms)
+        after_data = None if after_ms is None else data_of(planned_windows(project, blob.job, presets), after_ms)
+        return NextTickChangeView(before, after, before_data, after_data)
 
     def _after_ms(
         self, rows: TableImage, key: str, terms: ScheduleTerms, applied: Job | None, now_ms: int, *, external: bool
@@ -269,6 +284,14 @@ class JobPlans:
         if disabled or terms.obstacle:
             return None
         return self._upcoming.next_ms(timetable, 0 if from_start else now_ms)
+
+
+def _with_change(plan: PlannedJobView, change: ScheduleChangeView | None) -> PlannedJobView:
+    """Return a plan with the change of its schedule. The first incremental window begins at the last old tick."""
+    tick = plan.next_tick
+    if change is not None and tick is not None and tick.after == change.first_new_tick:
+        tick = msgspec.structs.replace(tick, after_data=change.first_new_data)
+    return msgspec.structs.replace(plan, schedule=change, next_tick=tick)
 
 
 async def _changed_files(comparison: Comparison, applied: JobBlob, planned: JobBlob) -> list[PlannedValueView]:

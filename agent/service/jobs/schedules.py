@@ -109,7 +109,7 @@ class Schedules:
             by, holders = caller.by(self._context.agent), caller.rights.namespaces(Role.OPERATOR, project)
             command = c.EnableSchedules(self._context.now_ms(), project, terms, by, holders)
             index = (await self._context.propose(command)).index
-        notes = first_ticks(self._context.replica.table, project, list(terms), self._ticks)
+        notes = await first_ticks(self._context.replica.table, project, list(terms), self._ticks, self._catalog.windows)
         if unchanged := [name for name in jobs if name not in terms]:
             notes = (*notes, f"already enabled: {listed(unchanged, NAMED_MAX)}")
         return Accepted(index, names=tuple(terms), notes=notes)

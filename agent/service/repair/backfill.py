@@ -11,7 +11,6 @@ from agent.runtable.indexes.dependencies import JobKey
 from agent.service.auth.reach import Reach
 from agent.service.jobs.catalog import Catalog
 from agent.service.repair.request import Backfill, RepairRequest, Selection, Times
-from agent.service.submit.gates import timing_of
 from agent.util.pacing import in_slices
 from agent.util.text import listed
 
@@ -27,7 +26,7 @@ async def select_days(catalog: Catalog, request: RepairRequest, now_ms: int, rea
     async for key in in_slices(choice.with_excepted(table, readable, reach)):
         if "/".join(key) in table.rows.records:
             try:
-                selection.times[key] = ticks.of(key, DataWindows.of(await timing_of(catalog, *key)))
+                selection.times[key] = ticks.of(key, DataWindows.of(await catalog.timing(*key)))
             except ValueError as error:
                 if key in selection.excepted:
                     continue

@@ -13,11 +13,11 @@ from agent.runtable.rows.model import Run
 from agent.runtable.rows.replay_rows import Replay
 from agent.runtable.runs.replays import parts_of, unfinished
 from agent.runtable.table import Table
-from agent.runtable.views.explain_replay import ReplayExplanation, explain_replay
+from agent.runtable.views.explain_replay import ReplayExplanation, explain_replay, named_runs
 from agent.service.auth.reach import Reach
 from agent.service.auth.rights import Rights
 from agent.service.context import Context
-from agent.util.text import listed
+from agent.service.data_days import JobWindows
 
 
 class ReplayParts:
@@ -73,16 +73,23 @@ class ReplayParts:
         """Return the unfinished runs of a replay that are within a reach, oldest first."""
         return [run for run in unfinished(self._table, replay) if reach.has(run.project, run.namespace)]
 
-    def explain(self, replay: Replay, reach: Reach) -> ReplayExplanation:
+    def running_jobs(self, replay: Replay) -> set[str]:
+        """Return the jobs (`project/job`) with unfinished runs in all parts of a replay."""
+        runs = (run for part in parts_of(self._table, replay) for run in unfinished(self._table, part))
+        return {f"{run.project}/{run.job}" for run in runs}
+
+    def explain(self, replay: Replay, reach: Reach, days: JobWindows) -> ReplayExplanation:
         """Return why a row of the table is in its state, without naming a run beyond the reach (P11)."""
+
+        def day_of(run: Run) -> str | None:
+            return data.label if (data := days.of(f"{run.project}/{run.job}", run.scheduled_at_ms)) else None
+
         if self.is_whole(replay, reach):
-            return explain_replay(self._table, replay)
+            return explain_replay(self._table, replay, day_of)
         parts, others = parts_of(self._table, replay), "it also has jobs of other namespaces"
         if all(part.final for part in parts):
             return ReplayExplanation(f"has ended; {others}, which count for its state", replay.finished_at_ms)
         runs = [run for part in parts for run in self.unfinished(part, reach)]
         if not runs:
             return ReplayExplanation(f"none of its unfinished runs is yours; {others}")
-        return ReplayExplanation(
-            f"waits for {listed([run.id for run in runs])} to end; {others}", runs[0].created_at_ms
-        )
+        return ReplayExplanation(f"waits for {named_runs(runs, day_of)} to end; {others}", runs[0].created_at_ms)

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import islice
 from typing import Final
 
 import msgspec
 
-from agent.jobspec.bundle import find_preset, with_window_rules
+from agent.jobspec.bundle import find_preset, timing_bundle, with_window_rules
+from agent.jobspec.data_windows import DataDays, DataWindows, data_of, labelled
 from agent.jobspec.intervals import is_incremental, window_at
 from agent.jobspec.jobspec import JobSpec, WindowSpec
 from agent.jobspec.timeline import BEGINNING_MS, END_MS, Part, Timeline, reaching_back
@@ -56,6 +57,7 @@ class ScheduleChangeView(msgspec.Struct, frozen=True):
 
     - `last_old_tick`, `first_new_tick`: null if there is none.
     - `first_window`: that of the first new tick; null unless it is incremental and longer or shorter than usual.
+    - `last_old_data`, `first_new_data`: the days of the data of these two ticks; null without a window.
     - `notes`: all this in sentences.
     """
 
@@ -64,6 +66,8 @@ class ScheduleChangeView(msgspec.Struct, frozen=True):
     first_window: FirstWindowView | None
     replays: list[TicksToReplayView]
     notes: list[str]
+    last_old_data: DataDays | None = None
+    first_new_data: DataDays | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,8 +162,26 @@ def _view(
         if start_ms is not None and start_ms != usual_ms:
             window = FirstWindowView(moment(start_ms), moment(first_ms), moment(usual_ms))
     last, first = (None if at_ms is None else moment(at_ms) for at_ms in (last_ms, first_ms))
-    notes = [_boundary(last_ms, first_ms) + _of_window(window) + seam, *map(_of_replay, replays)]
-    return ScheduleChangeView(last, first, window, replays, notes)
+    windows = planned_windows(project, change.job, presets, new)
+    last_data, first_data = (None if at_ms is None else data_of(windows, at_ms) for at_ms in (last_ms, first_ms))
+    old_tick = (
+        "the old schedule had no tick" if last_ms is None else f"the last old tick is {labelled(last_data, last_ms)}"
+    )
+    new_tick = "and no tick follows" if first_ms is None else f"the first new one is {labelled(first_data, first_ms)}"
+    notes = [f"{old_tick}, {new_tick}{_of_window(window)}{seam}", *(_of_replay(one, windows) for one in replays)]
+    return ScheduleChangeView(last, first, window, replays, notes, last_data, first_data)
+
+
+def planned_windows(
+    project: str, job: JobSpec, presets: Mapping[str, Mapping[str, str]], ticks: Timeline | None = None
+) -> DataWindows | None:
+    """Return the windows of a job that need not be applied, None if unknown. ticks: if not those of its schedule."""
+    parts = ticks.parts if ticks is not None else ()
+    job = replace(job, schedule=parts[-1].spec) if parts else job
+    try:
+        return DataWindows.of(replace(timing_bundle(job, project, "", presets), timetables=parts))
+    except ValueError:  # the checks of the job report the reason
+        return None
 
 
 def _replay(
@@ -193,11 +215,6 @@ def _seam(job: JobSpec, spec: WindowSpec | None, last_ms: int, usual_ms: int, fi
     )
 
 
-def _boundary(last_ms: int | None, first_ms: int | None) -> str:
-    old = "the old schedule had no tick" if last_ms is None else f"the last old tick is {timestamp(last_ms)}"
-    return f"{old}, and no tick follows" if first_ms is None else f"{old}, the first new one is {timestamp(first_ms)}"
-
-
 def _of_window(window: FirstWindowView | None) -> str:
     if window is None:
         return ""
@@ -206,8 +223,10 @@ def _of_window(window: FirstWindowView | None) -> str:
     return f"; its incremental window is {length} than usual ({round(own, 3):g}h, not {round(usual, 3):g}h)"
 
 
-def _of_replay(ticks: TicksToReplayView) -> str:
+def _of_replay(ticks: TicksToReplayView, windows: DataWindows | None) -> str:
     number = "1 past tick" if ticks.count == 1 else f"{ticks.count} past ticks"
+    if data := data_of(windows, milliseconds(ticks.first), milliseconds(ticks.last)):
+        number += f" with the data of {data.label}"
     why = "the earlier start_date adds" if ticks.reason == "added" else "the job that it ran after has not ended"
     return f"{why} {number}, which only a replay runs: `{ticks.command}`"
 

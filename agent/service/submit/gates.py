@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from agent.errors import Refusal
 from agent.jobspec.awaited import affected_ticks, awaited_ticks, with_read_ticks
-from agent.jobspec.bundle import Bundle, timing_bundle
+from agent.jobspec.bundle import Bundle
 from agent.jobspec.data_windows import Bounds, DataWindows, read_ticks, reading_ticks
 from agent.jobspec.files.project import POKE_INTERVAL, seconds_of
 from agent.jobspec.given import HTTP
@@ -185,7 +185,7 @@ async def upstreams_of(
         elif not replayed.alone:
             timelines[key] = await catalog.timeline(*key)
             if (inputs or bundle.job.behavior.wait_for_window) and catalog.applied(*key) is not None:
-                windows[key] = DataWindows.of(await timing_of(catalog, *key), timelines[key])
+                windows[key] = DataWindows.of(await catalog.timing(*key), timelines[key])
     every_ms = _every_ms(catalog, bundle)
     return Upstreams(
         bundle=bundle, keys=keys, timelines=timelines, every_ms=every_ms, replayed=replayed, windows=windows
@@ -194,17 +194,9 @@ async def upstreams_of(
 
 async def upstreams_of_job(catalog: Catalog, project: str, name: str) -> Upstreams:
     """Return `upstreams_of` for an applied job, with its inputs. Raises Refusal, BlobError."""
-    bundle = await timing_of(catalog, project, name)
+    bundle = await catalog.timing(project, name)
     bundle = dataclasses.replace(bundle, upstreams=catalog.inferred_upstreams(project, name))
     return await upstreams_of(catalog, bundle, inputs=True)
-
-
-async def timing_of(catalog: Catalog, project: str, name: str) -> Bundle:
-    """Return a bundle of an applied job with only what decides about ticks and windows. Raises Refusal, BlobError."""
-    row = catalog.job(project, name)
-    job = (await catalog.with_ticks(project, await catalog.job_blob(row))).job
-    presets = catalog.table.rows.projects[project].presets
-    return catalog.with_timeline(timing_bundle(job, project, row.namespace, presets))
 
 
 def replayed_timeline(job: ReplayJob, bundle: Bundle) -> Timeline:

@@ -16,7 +16,6 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.problems.open_ticks import OpenTickFinder, had_no_success
 from agent.service.problems.queued_ticks import is_of_backfill
 from agent.service.problems.tick_ranges import Ticks, job_of
-from agent.service.submit.gates import timing_of
 from agent.store.errors import BlobError
 from agent.util.timestamps import moment
 
@@ -133,7 +132,7 @@ class DataEnds:
     async def windows(self, finder: OpenTickFinder, key: str) -> DataWindows | None:
         """Return the windows of a job, None if they are unknown now. One such job must not hide the others."""
         try:
-            return DataWindows.of(await timing_of(self._catalog, *job_of(key)), finder.timelines.of(key))
+            return DataWindows.of(await self._catalog.timing(*job_of(key)), finder.timelines.of(key))
         except (ValueError, BlobError, Refusal) as error:
             log.debug("the window of a job is unknown", extra={"job": key, "error": str(error)})
             return None

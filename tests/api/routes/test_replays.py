@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 from datetime import UTC, datetime, timedelta
 from itertools import pairwise
 from pathlib import Path
@@ -193,7 +194,7 @@ async def test_r24_it_is_cancelled_with_its_runs_and_resumed_where_it_was(tmp_pa
         await agent.until(lambda: len(agent.worker.attempts) == 2)
         shown = (await agent.ok("GET", f"{REPLAYS}/{made['id']}"))["replay"]
         assert len(shown["runs"]) == 2
-        assert shown["why"].startswith("waits for runs ")
+        assert re.match(r"waits for \S+ \d{4}-\d\d-\d\d\S* \(run \w+\), ", shown["why"]), shown["why"]
         assert await agent.refused("POST", f"{REPLAYS}/{made['id']}/resume") == (409, "replay_not_final")
         await agent.ok("POST", f"{REPLAYS}/{made['id'][:7]}/cancel", headers={"Prime-User": "bert"})
         done = await ended(agent, made["id"])

@@ -530,8 +530,9 @@ def test_what_a_replay_waits_for_is_told_p11(driver: Replaying) -> None:
     driver.say(c.SetLimits(START_MS, Limits()))
     driver.lead()
     told = explain_replay(driver.table, driver.replay())
-    ids = ", ".join(sorted([driver.run_id(0), driver.run_id(1)], key=[driver.run_id(0), driver.run_id(1)].index))
-    assert mentions(told.why, ids, 2)
+    assert mentions(told.why, driver.run_id(0), driver.run_id(1), 2)
+    dated = explain_replay(driver.table, driver.replay(), lambda _run: "2026-12-14").why
+    assert f"{driver.replay().plan.jobs[0].job} 2026-12-14 (run {driver.run_id(0)})" in dated
     assert (told.since_ms, told.until_ms) == (driver.now_ms, driver.now_ms + HOUR_MS)
     driver.end_tick(0)
     driver.lead()
@@ -557,7 +558,7 @@ def test_a_stop_after_a_failure_is_told_and_of_many_runs_the_first(driver: Repla
     driver.create(plan_of(8, parallel=7, stop=True))
     driver.lead()
     driver.end_tick(0, Reason.EXIT_CODE)
-    assert mentions(why(driver), "failure", "1 more")
+    assert mentions(why(driver), "failure", "3 more")
     for number in range(1, 7):
         driver.end_tick(number)
     assert mentions(why(driver), "failure", "replay resume")

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from agent.jobspec.files.job import parse_job
 from agent.service import Caller, JobFile
+from agent.service.context import RunRequest
 from agent.service.jobs.schedule_notes import NAMED_MAX, schedule_notes
 from agent.service.schedules.changes import FirstWindowView, ScheduleChangeView, schedule_changes
 from agent.service.schedules.status import TickFinder
@@ -108,7 +109,18 @@ def test_the_notes_of_an_apply_do_not_grow_with_the_number_of_jobs() -> None:
     for name in names:
         line.apply(name, DAILY, start_date="2026-03-01")
     found = changes(line, **{name: timetable(f"{number} 5 * * *", "2026-02-01") for number, name in enumerate(names)})
-    assert len(schedule_notes(line.driver.table, "p", {}, TickFinder(), found)) == 2 * (NAMED_MAX + 1)
+
+    async def no_windows(_project: str, name: str) -> None:
+        raise AssertionError(f"no note needs the windows of {name}")
+
+    notes = asyncio.run(schedule_notes(line.driver.table, "p", {}, TickFinder(), found, no_windows))
+    assert len(notes) == 2 * (NAMED_MAX + 1)
+
+
+def test_the_notes_of_a_change_name_the_day_of_the_data_first() -> None:
+    ticks, added = changes(daily(), job=timetable("0 5 * * *", "2026-02-26"))["job"].notes
+    assert mentions(ticks, "2026-03-02 (tick 2026-03-03T02:00:00Z)", "2026-03-03 (tick 2026-03-04T05:00:00Z)")
+    assert mentions(added, "2026-02-26..2026-02-28", "job 2026-02-27T02:00:00Z 2026-03-01T02:00:00Z")
 
 
 @in_loop
@@ -130,3 +142,19 @@ async def test_an_apply_reports_what_its_plan_did_and_the_command_replays_the_ad
         await agent.ok("GET", f"/api/v1/replays/{made['replay']['id']}/wait?timeout=30")
         ranges = (await agent.ok("GET", "/api/v1/projects/p/jobs/hello/record"))["ranges"]
         assert (ranges[-1]["state"], ranges[-1]["count"]) == ("success", 2)
+
+
+@in_loop
+async def test_the_note_about_waiting_runs_has_the_day_of_their_own_window(tmp_path: Path) -> None:
+    def files(size: str) -> list[JobFile]:
+        text = JOB.format(name="job", window=f"size: {size}")
+        return [JobFile("job/job.yaml", text + "dependencies: [{job: other}]\n" + ended)]
+
+    ended = 'schedule: {interval: "0 2 * * *", start_date: "2024-01-01", end_date: "2024-02-01"}\n'
+    other = JobFile("other/job.yaml", JOB.format(name="other", window="size: 1d") + ended)
+    async with prime(tmp_path) as agent:
+        await agent.service.catalog.put_jobs("p", "n", [other, *files("1d")], Caller())
+        request = RunRequest(scheduled_at=datetime.fromisoformat("2024-01-10T02:00:00Z"), check_dependencies=True)
+        await agent.service.runs.submit("p", "job", request, Caller())
+        notes = (await agent.service.catalog.put_jobs("p", "n", files("2d"), Caller())).notes
+        assert any("of job for 2024-01-09 (tick 2024-01-10T02:00:00Z)" in note for note in notes), notes
