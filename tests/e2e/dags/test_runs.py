@@ -264,7 +264,7 @@ def test_job_exec_runs_one_item_in_a_debugger(project: DagProject) -> None:
     output = project.prime(*words, "--outputs", "given.json", "--debug", text="p left + 1\nc\n")
     assert ("(Pdb) 51" in output, 'outputs: {"return_value": 50}' in output) == (True, True)
     (project.root / "given.json").write_text('{"numbers": {"return_value": [4, "x"]}}')
-    output = project.prime(*words, "--outputs", "given.json", "--debug", text="c\np left.upper()\nq\n", code=65)
+    output = project.prime(*words, "--outputs", "given.json", "--debug", text="c\np left.upper()\nq\n", code=98)
     assert "(Pdb) 'XXXXXXXXXX'" in output, output
 
 
