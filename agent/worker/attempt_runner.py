@@ -52,6 +52,9 @@ T = TypeVar("T")
 
 UNPREPARED: Final = (SpecError, PluginError, StoreError, ValueError, OSError)  # why an attempt cannot be prepared
 LOG_DRAIN_S: Final = 60.0  # how long the end of an attempt waits for the rest of its output
+# The mask holds back the end of an unfinished line while it can be the beginning of a secret. With these letters, every
+# form of a capability begins with U or V, and not with a random letter.
+CAPABILITY_START: Final = "UEE"
 NOT_COPIED: Final = "output is missing, because the secrets to mask in it cannot be read; see the agent's log"
 
 
@@ -303,7 +306,7 @@ class AttemptRunner:
         """
         table = self.replica.table
         run = table.rows.runs[attempt.run_id]
-        attempt.capability = secrets.token_urlsafe(24)
+        attempt.capability = CAPABILITY_START + secrets.token_urlsafe(24)
         attempt.sealed, attempt.masks = self._preparer.secrets(table, run), table.rows.limits.mask_secrets
         attempt.policy = policy_of(table.rows, run.project, run.namespace)
         executor, access = self._executors.get(attempt.executor), table.rows.access
