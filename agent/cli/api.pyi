@@ -850,6 +850,7 @@ class NodeView(TypedDict, closed=True):
     namespace: str
     state: str
     run: str | None
+    latest_run: str | None
     owner: str
 
 class NoteBody(TypedDict):

@@ -119,12 +119,17 @@ def _with_states(nodes: list[NodeView], board: Board, then: Mapping[JobKey, Rece
         key = _job_key(node.id)
         row = board.get(key)
         if row is not None:
-            run, state = row.runs[-1] if row.runs else None, row.state.value
+            state, newest, latest = row.state.value, row.newest_id, row.runs[-1].id if row.runs else None
             if then is not None:
                 run = then.get(key)
-                state = JobState.NONE.value if run is None else run.state
-            run_id = run.id if run is not None and node.owner is msgspec.UNSET else None
-            node = msgspec.structs.replace(node, namespace=row.job.namespace, state=state, run=run_id)
+                state, newest, latest = (
+                    (JobState.NONE.value, None, None) if run is None else (run.state, run.id, run.id)
+                )
+            if node.owner is not msgspec.UNSET:
+                newest = latest = None
+            node = msgspec.structs.replace(
+                node, namespace=row.job.namespace, state=state, run=newest, latest_run=latest
+            )
         found.append(node)
         yield
     return found

@@ -320,7 +320,7 @@ function itemOf(node, project) {
     project: owner,
     job: name,
     state: node.state || "none",
-    run: node.run ?? null,
+    run: node.latest_run ?? null,
     lane: owner === project ? lane : `${owner}: ${lane}`,
     name:
       node.kind !== "job" ? node.id.split(" of ")[0] : name.startsWith(`${lane}.`) ? name.slice(lane.length + 1) : name,

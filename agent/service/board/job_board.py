@@ -121,6 +121,7 @@ class JobRow:
         recently_failed: one of its newest runs has failed, whatever came afterwards.
         open_ticks, stale_ticks: their numbers.
         lacking_ms: the first open tick, or else the first stale one; None = it has neither.
+        newest_id: the newest run that no replay has created.
     """
 
     project: str
@@ -136,6 +137,7 @@ class JobRow:
     open_ticks: int = 0
     stale_ticks: int = 0
     lacking_ms: int | None = None
+    newest_id: str | None = None
 
     @property
     def key(self) -> str:
@@ -359,6 +361,7 @@ class JobBoard:
             open_ticks,
             stale_ticks,
             lacking_ms,
+            next((run.id for run in open_runs if run.origin is not Origin.REPLAY), ended[-1].id if ended else None),
         )
 
 

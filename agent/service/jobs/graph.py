@@ -29,7 +29,8 @@ class NodeView(msgspec.Struct, frozen=True, gc=False):
     - `id`: `project/job`, or `http NAME of project/job`.
     - `applied`: false for a job that others depend on but that is not applied.
     - `namespace`, `state`: of an applied job. `state` is as in `JobStateView`, or that of a run if `at` is given.
-    - `run`: the newest run, null if there is none.
+    - `run`: the newest run that is no part of a replay or backfill, null if there is none.
+    - `latest_run`: the run with the latest tick, of any origin.
     - `owner`: only of a job that the caller may not read. Such a job has no `run`, and the graph ends at it.
     """
 
@@ -39,6 +40,7 @@ class NodeView(msgspec.Struct, frozen=True, gc=False):
     namespace: str = ""
     state: str = ""
     run: str | None = None
+    latest_run: str | None = None
     owner: str | msgspec.UnsetType = msgspec.UNSET
 
 
