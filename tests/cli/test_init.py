@@ -36,7 +36,9 @@ def test_a_new_project_is_valid_and_its_tests_pass(tmp_path: Path) -> None:
 def test_uv_runs_the_unit_tests_of_a_new_project_without_a_package_prime(tmp_path: Path) -> None:
     assert prime("init", "prime", "--with", "python", folder=tmp_path).code == 0
     project, programs = tmp_path / "prime", Path(sys.executable).parent
-    variables = {name: value for name, value in os.environ.items() if name not in ("VIRTUAL_ENV", "PYTHONPATH")}
+    variables = {
+        name: value for name, value in os.environ.items() if name not in ("VIRTUAL_ENV", "PYTHONPATH", "PYTEST_ADDOPTS")
+    }
     variables = with_pip_settings(variables) | {"PATH": f"{programs}:{os.defpath}"}
     command = ["uv", "run", "--python", sys.executable, "pytest"]
     done = subprocess.run(command, cwd=project, env=variables, capture_output=True, text=True, check=False)

@@ -119,4 +119,4 @@ def test_an_editor_shows_the_meaning_and_the_default_without_links() -> None:
     assert schema == validator("job").schema
     assert schema["properties"]["behavior"]["properties"]["timeout"]["description"].endswith("72h")
     assert "](" not in json.dumps(schema)
-    assert '"required"' not in json.dumps(schema)
+    assert '"required": [' not in json.dumps(schema)

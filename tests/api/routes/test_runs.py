@@ -40,6 +40,7 @@ async def test_a_run_has_the_documented_shape(tmp_path: Path) -> None:
             "leader": AGENT,
             "applied_index": agent.replica.applied_index,
             "age_ms": 0,
+            "outdated": False,
         }
 
 

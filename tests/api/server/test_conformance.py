@@ -126,7 +126,15 @@ async def test_what_watches_an_agent_may_ask_for_the_head_alone(tmp_path: Path) 
 def test_schemas_have_names_that_a_generated_client_can_use_for_its_types() -> None:
     schemas = document(ROUTES, "1")["components"]["schemas"]
     assert [name for name, schema in schemas.items() if not name.isidentifier() or schema["title"] != name] == []
-    assert list(schemas["PlannedTickView"]["properties"]) == ["project", "job", "scheduled_at", "window", "run", "why"]
+    assert list(schemas["PlannedTickView"]["properties"]) == [
+        "project",
+        "job",
+        "scheduled_at",
+        "window",
+        "run",
+        "why",
+        "data",
+    ]
     assert schemas["PlannedTickView"]["properties"]["window"] == {"$ref": "#/components/schemas/WindowView"}
 
 
