@@ -71,14 +71,14 @@ def run(row: Run, reports: Iterable[Report] = ()) -> r.RunView:
 
 async def runs(context: ApiContext, rows: Sequence[Run], *, provisional: bool = False) -> list[r.RunView]:
     """Convert runs, with the days of their data. provisional: also with their workers' newest reports."""
+    # The rows change in place, so they are read first. The response to a write then has the state of that moment.
+    found = [run(row, context.gossip.provisional(row.id) if provisional else ()) async for row in in_slices(rows)]
     data, replays = await context.service.data_days.of_runs(rows), context.service.context.replica.table.rows.replays
     return [
         msgspec.structs.replace(
-            run(row, context.gossip.provisional(row.id) if provisional else ()),
-            data=data[row.id],
-            replay_kind=replays[row.replay].kind if row.replay in replays else None,
+            view, data=data[row.id], replay_kind=replays[row.replay].kind if row.replay in replays else None
         )
-        async for row in in_slices(rows)
+        async for row, view in in_slices(zip(rows, found, strict=True))
     ]
 
 

@@ -27,8 +27,8 @@ from agent.util.timestamps import milliseconds
 
 
 async def _view(pipeline: Pipeline, request: web.Request) -> p.PipelineView:
-    runs = await views.runs(context_of(request), pipeline.runs, provisional=True)
-    return p.PipelineView(id=pipeline.id, state=pipeline.state, runs=runs, forgotten=list(pipeline.forgotten))
+    state, runs = pipeline.state, await views.runs(context_of(request), pipeline.runs, provisional=True)
+    return p.PipelineView(id=pipeline.id, state=state, runs=runs, forgotten=list(pipeline.forgotten))
 
 
 async def _accepted(done: AcceptedPipeline, request: web.Request) -> p.AcceptedPipelineAnswer:
