@@ -221,7 +221,7 @@ def _arguments(function: Callable[..., Any]) -> dict[str, tuple[inspect.Paramete
 
 
 class _Names(dict[str, Any]):
-    """The names of a module. One that is imported only for type checkers stands for any type."""
+    """The global names of a module. A missing name, such as an import for type checkers, gives `object`."""
 
     def __missing__(self, _name: str) -> object:
         return object

@@ -1,4 +1,4 @@
-"""Who founds, who joins, who waits: the rules of `agent.cluster.bootstrap.protocol`, one at a time."""
+"""The rules by which agents found a cluster, join one or wait (`agent.cluster.bootstrap.protocol`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A whole agent reports its election time, and does not start with one that is too long for its cluster's leases."""
+"""An agent reports its election time. It refuses to start if that time is too long for the cluster's leases."""
 
 from __future__ import annotations
 

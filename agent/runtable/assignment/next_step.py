@@ -13,7 +13,8 @@ def next_step(table: Table, ended: InstanceEnded) -> Assign | None:
     It must be all that waits in the cluster, so that no order or share of the planner applies. `apply` checks it like
     any other assignment, and leaves a refused one to the planner.
     """
-    if len(table.ready) != 1 or table.wanting or table.rows.hold_ms or table.rows.pause is not None:
+    waits_alone = len(table.ready) == 1 and not table.wanting
+    if not waits_alone or table.rows.hold_ms or table.rows.pause is not None:
         return None
     ((run_id, name),) = table.ready
     run = table.rows.runs[run_id]

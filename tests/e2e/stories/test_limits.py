@@ -1,4 +1,4 @@
-"""R2: a job that may have one run at a time has one, whoever asks where, and whoever leads."""
+"""A job's limit of one run at a time holds for requests to any agent, and across a change of leader (R2)."""
 
 from __future__ import annotations
 

@@ -72,7 +72,8 @@ class StandIn:
         if attempt.is_stopped and responder.state not in ("success", "skipped", WAITING):
             attempt.save("")  # if prime repeats the attempt, it has used up no try
             return STOPPED
-        if record.deferral and code < 0 and not (responder.state or responder.resumed):
+        was_in_trigger = record.deferral and not (responder.state or responder.resumed)
+        if was_in_trigger and code < 0:
             warn(f"the process of the trigger was killed by {signal.Signals(-code).name}; the trigger is made again")
             responder.still_deferred({"until": None})
         failure = RETRY if attempt.may_retry else "failed"
