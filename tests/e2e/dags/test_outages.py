@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import signal
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -78,7 +80,7 @@ def test_cancelling_calls_on_kill_but_no_callback_and_ends_the_command(project: 
     assert [one["exit_code"] for one in attempts(project, run, "bash")] == [143]  # it has needed no SIGKILL
 
 
-def test_a_trigger_holds_no_slot_and_is_made_again_only_when_its_agent_drains(project: DagProject) -> None:
+def test_a_trigger_holds_no_slot_and_is_made_again_only_after_a_drain_or_a_kill(project: DagProject) -> None:
     run, client = project.start("patient"), project.agent.client()
 
     def waiting(number: int) -> str | None:
@@ -91,7 +93,9 @@ def test_a_trigger_holds_no_slot_and_is_made_again_only_when_its_agent_drains(pr
         assert until(lambda: waiting(3), "the trigger runs on another agent", PATIENCE_S) != first
     finally:
         client.post(path("cluster", "agents", first, "drain"), {"on": False})
+    os.kill(int((project.marks / "late_gate.watched").read_text()), signal.SIGKILL)  # the task has no retry
+    until(lambda: waiting(4), "the trigger runs in a new process", PATIENCE_S)
     (project.marks / "late_gate").touch()
     assert project.result(run) == ("success", {"success": "patient"})
     assert (project.marked("patient.submitted"), project.marked("patient.done")) == ([True], [["rows", True, 7]])
-    assert len(attempts(project, run, "patient")) == 3
+    assert len(attempts(project, run, "patient")) == 4

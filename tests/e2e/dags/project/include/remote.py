@@ -18,8 +18,8 @@ class FileAppears(BaseTrigger):
     async def run(self):
         if self.ending == "raise":
             raise OSError("the service is gone")
-        with open(f"{self.path}.watched", "w"):
-            pass
+        with open(f"{self.path}.watched", "w") as watched:
+            watched.write(str(os.getpid()))
         while not os.path.exists(self.path):
             await asyncio.sleep(0.2)
         yield TaskSkippedEvent() if self.ending == "skip" else TriggerEvent({"key": self.key})
