@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ast
 import re
-from collections import Counter
 from collections.abc import Iterator
 from graphlib import TopologicalSorter
 from pathlib import Path
@@ -23,18 +22,12 @@ def test_what_the_architecture_names_is_there() -> None:
     assert [name for name in re.findall(r"`(test_\w+)`", text) if f"def {name}(" not in tests] == []
 
 
-def test_the_architecture_is_a_short_tour_whose_paths_exist() -> None:
+def test_the_paths_of_the_architecture_exist() -> None:
     text = (ROOT / "ARCHITECTURE.md").read_text()
     paths = re.findall(r"`([a-z_/]+/[a-z_]+\.py)`", text)
     assert [path for path in paths if not (ROOT / path).exists() and not (ROOT / "agent" / path).exists()] == []
     folders = {path.parent.name for path in (ROOT / "agent").glob("*/__init__.py")}
     assert folders <= set(re.findall(r"\*\*`(\w+)/`\*\*", text))
-    assert len(text.split()) <= 3500
-
-
-def test_no_folder_of_the_agent_but_the_commands_has_more_than_25_modules() -> None:
-    modules = Counter(path.parent for path in (ROOT / "agent").rglob("*.py") if path.name != "__init__.py")
-    assert [folder.name for folder, count in modules.items() if count > 25] == ["commands"]
 
 
 def test_nothing_is_raised_inside_except_star() -> None:

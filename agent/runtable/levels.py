@@ -7,5 +7,5 @@ from __future__ import annotations
 
 from typing import Final
 
-PREVIOUS: Final = 18  # 0.22.0, from which a cluster can be upgraded agent by agent
-NEWEST: Final = 19  # this release
+PREVIOUS: Final = 19  # 0.23.0, from which a cluster can be upgraded agent by agent
+NEWEST: Final = 20  # this release

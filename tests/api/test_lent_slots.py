@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from agent.runtable import commands as c
-from agent.runtable import levels
 from agent.runtable.assignment import lent_slots
 from tests.api.harness import AGENT, Prime, in_loop, prime
 from tests.api.tasks import Task, apply, running
@@ -38,16 +37,11 @@ async def test_a_waiting_task_goes_on_when_the_work_in_its_slot_has_ended(tmp_pa
 
 
 @in_loop
-async def test_the_limit_a_drain_and_a_mixed_cluster_are_refusals(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_the_limit_and_a_drain_are_refusals(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lent_slots, "LENDERS_PER_SLOT", 1)
     async with prime(tmp_path, slots=1) as agent:
         await apply(agent, "asks", api=True)
         first = await running(agent, "asks")
-        agent.replica.table.rows.level = levels.PREVIOUS
-        assert (await slot(first, "waiting"), await slot(first, "working")) == ((409, "feature_level"), (200, True))
-        agent.replica.table.rows.level = levels.NEWEST
         assert await slot(first, "deferred") == (200, False)
         second = await running(agent, "asks")
         assert await slot(second, "waiting") == (409, "too_many_waiting")

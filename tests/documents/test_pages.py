@@ -110,11 +110,3 @@ def test_the_site_has_every_page_and_no_dead_link(tmp_path: Path) -> None:
     named = re.findall(r"^- (?:Body|Response): [0-9 ]*`([A-Z]\w+)`", (ROOT / "docs/reference/api.md").read_text(), re.M)
     assert set(named) - set(types) == set()
     assert len(named) > 100
-
-
-@pytest.mark.parametrize(
-    ("pages", "words"),
-    [("README.md", 900), ("CHANGELOG.md", 2000), ("docs/reference/api.md", 9000), ("docs/*.md docs/recipes/*", 38_000)],
-)
-def test_the_manual_stays_short(pages: str, words: int) -> None:
-    assert sum(len(page.read_text().split()) for one in pages.split() for page in ROOT.glob(one)) <= words

@@ -14,13 +14,10 @@ from functools import cache
 
 import msgspec
 
-from agent.jobspec.instances import tasks_of
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.python_calls import DAG_ROLE
 from agent.jobspec.template.functions import FUNCTIONS
 from agent.runtable import levels
 from agent.service.context import Context
-from agent.util.kept_names import KEEP
 
 
 async def refuse_newer_keys(context: Context, blobs: Iterable[JobBlob]) -> None:
@@ -62,10 +59,6 @@ def _newer_keys(value: object, key: str) -> Iterator[str]:
 def _newer_values(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
     """Yield the texts in a job to which only this release gives a meaning. These checks are written by hand."""
     texts = (msgspec.json.encode(blob.job), *assets)
-    if any(KEEP in task.config for task in tasks_of(blob.job).values()):
-        yield "airflow.keep"
-    if any(task.config.get(DAG_ROLE, "").startswith("sets ") for task in tasks_of(blob.job).values()):
-        yield "an outlet for a DAG that runs on several assets"
     for function in FUNCTIONS:
         if f"function.{function}" not in released_keys() and any(function.encode() in text for text in texts):
             yield f"the template function {function}"

@@ -166,7 +166,6 @@ class Schedules:
             return jobs
         text = f"without schedule.interval: {listed(missing, NAMED_MAX)}"
         if is_dag((await self._catalog.job_blob(jobs[missing[0]])).job):
-            self._context.replica.refuse_newer(levels.NEWEST, f"the pause of the DAG {missing[0]}")
             text += "; a DAG from before the upgrade can be paused after its next `prime job apply`"
         raise Refusal("no_schedule", text, 422)
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.leader.replay_scheduler import ReplayPlanner
-from agent.runtable import codec, levels
+from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS
 from agent.runtable.rows.catalog_rows import Role
@@ -260,7 +260,6 @@ class Replays:
         return AcceptedReplay(applied.index, self._row(replay.id), notes=notes)
 
     async def _renewed(self, replay: Replay, caller: Caller) -> tuple[ReplayJob, ...]:
-        self._context.replica.refuse_newer(levels.NEWEST, "resuming with --latest")
         parts = parts_of(self._context.replica.table, replay)
         return await self._latest.renewed(await self._latest.changed(parts, UNLIMITED), caller)
 

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from agent.runtable import levels
 from agent.runtable.rows.model import NEVER, Origin, tick_key
 from agent.runtable.table import Table
 from agent.runtable.ticks.schedule_ticks import mark_ms
@@ -20,7 +19,7 @@ NAMED_MAX: Final = 10  # jobs that a note names
 
 
 async def continues_after(context: Context, queries: Queries, project: str, names: Sequence[str]) -> dict[str, int]:
-    """Return the newest reported tick of each job that has one. Raises Refusal("feature_level").
+    """Return the newest reported tick of each job that has one.
 
     A report counts only if this cluster has not run the job since. The other scheduler may have stopped reporting.
     """
@@ -33,7 +32,6 @@ async def continues_after(context: Context, queries: Queries, project: str, name
             page = await queries.page(RunFilter(project=project, job=name, origin=Origin.EXTERNAL.value), REPORTS_MAX)
             tick_ms = max((run.scheduled_at_ms for run in page.runs if run.scheduled_at_ms <= now_ms), default=None)
         if tick_ms is not None and tick_ms >= mark_ms(context.replica.table.rows, project, name):
-            context.replica.refuse_newer(levels.NEWEST, f"the take-over of {name} after its newest reported run")
             found[name] = tick_ms
     return found
 

@@ -1,17 +1,12 @@
 """What an agent refuses while the cluster still has agents of an earlier release."""
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from agent.jobspec.files.project import AirflowConfig
-from agent.project.airflow.consumers import Consumer
-from agent.project.airflow.facts import Dag
-from agent.project.airflow.jobs import defaults_of
 from agent.runtable import levels
 from agent.service.jobs import newer_keys
-from tests.api.harness import dag_yaml, in_loop, job_yaml, prime
+from tests.api.harness import in_loop, job_yaml, prime
 from tests.releases.keys import job_keys
 
 JOBS = "/api/v1/projects/p/namespaces/n/jobs"
@@ -45,42 +40,6 @@ async def test_a_job_with_a_key_that_the_previous_release_lacks_waits_for_the_la
         assert named in refusal["detail"]
         agent.replica.table.rows.level = levels.NEWEST
         await agent.ok("POST", JOBS, sent)
-
-
-@in_loop
-async def test_a_dag_is_paused_only_after_the_last_upgrade_and_another_apply(tmp_path: Path) -> None:
-    apply = ("POST", JOBS, {"specs": [{"path": "job.yaml", "yaml": dag_yaml()}]})
-    disable = ("POST", "/api/v1/projects/p/schedules/disable", {"jobs": ["dag"], "reason": "wrong prices"})
-    async with prime(tmp_path) as agent:
-        agent.replica.table.rows.level = levels.PREVIOUS
-        await agent.ok(*apply)
-        assert await agent.refused(*disable) == REFUSED
-        agent.replica.table.rows.level = levels.NEWEST
-        assert await agent.refused(*disable) == (422, "no_schedule")
-        await agent.ok(*apply)
-        assert (await agent.ok(*disable))["names"] == ["dag"]
-
-
-@pytest.mark.parametrize("config", ["PRIME_AIRFLOW: sets load", "PRIME_KEEP: 'true'"])
-@in_loop
-async def test_a_step_that_earlier_programs_would_misread_waits_for_the_last_upgrade(
-    tmp_path: Path, config: str
-) -> None:
-    text = f"{{version: 3, name: dag, owner: me, steps: {{load: {{task: shell, config: {{SCRIPT: ls, {config}}}}}}}}}"
-    apply = ("POST", JOBS, {"specs": [{"path": "job.yaml", "yaml": text}]})
-    async with prime(tmp_path) as agent:
-        agent.replica.table.rows.level = levels.PREVIOUS
-        assert await agent.refused(*apply) == REFUSED
-        agent.replica.table.rows.level = levels.NEWEST
-        await agent.ok(*apply)
-
-
-def test_only_a_dag_with_kept_folders_or_sets_has_a_key_that_the_previous_release_refuses() -> None:
-    dag, source = Dag(dag_id="a", job="a", file="a.py", tasks={}), AirflowConfig(dags="dags", requirements="r.txt")
-    sets = {"c": Consumer(["all", "x", "y"], ("x", "y"), (("a", "load"),))}
-    texts = [defaults_of(dag, replace(source, keep=keep), more) for keep, more in (((), {}), (("d",), {}), ((), sets))]
-    assert ["starts_disabled" in text for text in texts] == [False, True, True]
-    assert "BehaviorSpec.starts_disabled" not in newer_keys.released_keys()
 
 
 def test_the_record_names_only_keys_that_jobs_still_have() -> None:
