@@ -1,9 +1,16 @@
 # Each target is one command that can be typed without make.
 MAKEFLAGS += --no-print-directory # else `make pages` finds other output of make than the pages show
 INSTALL = .venv/bin/python scripts/install --editable --no-compile --extras
-.PHONY: lock release check check-all stalls setup search long future style types imports test cover demo bench bench-runs bench-records bench-problems bench-tables bench-backfill bench-shop bench-python bench-values bench-pods bench-airflow bench-masking bench-consensus kill soak chaos simulate chaos-sim warehouse warehouse-mutants mutants gossip scenarios reference interface binary binary-check audit airflow airflow-examples helm format docs pages release-data pictures
-.PHONY: dist dist-version dist-wheel dist-binary dist-image dist-chart dist-site dist-sums publish bench-image
+PEERS = bench,fast
+FIRST_FIGURES = --runs 100 --alone 10 --rounds 1 --agents 1 --peers --ticks 0 --finished 0
+# Only the command line names a benchmark. WSL has the host's name in this variable.
+NAME =
+.PHONY: $(shell sed -n 's/^\([a-z-]*\):.*/\1/p' Makefile)
 
+help:    ## this list
+	@awk -F ':[^#]*## ' '/^[a-z-]+:.*## / { printf "%-18s %s\n", $$1, $$2 }' Makefile
+	@printf '\nBenchmarks:\n'
+	@awk -F '"""' 'FNR == 1 { split(FILENAME, path, "/"); printf "%-18s %s\n", path[3], $$2 }' tests/bench/*/__init__.py
 check:   ## the static checks and most tests
 	scripts/check
 check-all: ## everything CI runs
@@ -17,53 +24,26 @@ long: setup ## the tests of which CI runs a short form, with more seeds, example
 	LONG=1 .venv/bin/pytest -q $$(grep -rl --include='test_*.py' -e tests.effort -e tests.e2e.dags -e 'from hypothesis' tests)
 future:  ## the tests, examples and pages with the clock 2, 40 and 800 days ahead; as root: DAYS="2 40"
 	for days in $${DAYS:-2 40 800}; do scripts/future $$days || exit; done
-setup:
+setup: ## make .venv, with the tools for development
 	scripts/setup dev
-style: setup
+style: setup ## check the formatting and the rules of ruff
 	.venv/bin/ruff format --check . && .venv/bin/ruff check . && scripts/prettier --check
-format: setup
+format: setup ## format the code, and apply the fixes of ruff
 	.venv/bin/ruff format . && .venv/bin/ruff check --fix . && scripts/prettier --write
-types: setup
+types: setup ## check the types
 	.venv/bin/mypy
-imports: setup
+imports: setup ## check the direction of imports
 	.venv/bin/lint-imports --no-logo
-test: setup
+test: setup ## all tests, in one process
 	.venv/bin/pytest
 cover: setup ## how much of all code the tests run; coverage cannot measure the supervisor and the watchdog (-I -S)
 	.venv/bin/coverage erase && .venv/bin/pytest --cov --cov-report= -m "not walk"
 	.venv/bin/coverage report --omit='executors/supervisor.py,executors/watchdog*.py' --fail-under=95 --skip-covered --sort=cover
 demo:    ## the README's first command
 	scripts/demo
-bench: setup ## first figures of one agent
-	.venv/bin/python -m tests.bench_runs --runs 100 --alone 10 --rounds 1 --agents 1 --peers --ticks 0 --finished 0
-bench-runs: setup ## short runs beside Celery and procrastinate; with ARGS="--peers airflow dagster prefect" also pipelines beside these
-	$(INSTALL) bench
-	.venv/bin/python -m tests.bench_runs $(ARGS)
-bench-records: setup ## the memory of tick records, and the CPU time of runs that wait for many ticks: ARGS="--jobs 1000"
-	.venv/bin/python -m tests.bench_records $(ARGS)
-bench-problems: setup ## `prime problems` with 5,000 jobs and 10,000 open ticks: ARGS="--jobs 500"
-	.venv/bin/python -m tests.bench_problems $(ARGS)
-bench-tables: setup ## the first page of `prime table list` beside `prime job list`, with 5,000 jobs: ARGS="--jobs 500"
-	.venv/bin/python -m tests.bench_tables $(ARGS)
-bench-backfill: setup ## the CPU time for each run of a backfill of 100 jobs, over 10 and 100 days: ARGS="--jobs 20"
-	.venv/bin/python -m tests.bench_backfill $(ARGS)
-bench-shop: setup ## stalls, applies, disk and costs with 5,000 jobs, beside an earlier release: ARGS="--jobs 500 --only stalls"
-	.venv/bin/python -m tests.bench_shop $(ARGS)
-bench-python: setup ## the CPU time that the task `python` adds to a script; asks PyPI: ARGS="--package pandas"
-	.venv/bin/python -m tests.bench_python $(ARGS)
-bench-values: setup ## what the values of functions cost an agent and a task, beside the previous release
-	.venv/bin/python -m tests.bench_values $(ARGS)
-bench-pods: setup ## requests and an agent's CPU time for each of 100 and of 1,000 pods, on a real Kubernetes; as root: ARGS="--items"
-	.venv/bin/python -m tests.bench_pods $(ARGS)
-bench-airflow: setup ## a short task of a DAG on prime and with Airflow's LocalExecutor; asks PyPI: ARGS="--versions 3.3.2"
-	.venv/bin/python -m tests.bench_airflow $(ARGS)
-bench-image: setup ## an empty task of a DAG in a built image, and in one that installs; as root, asks PyPI: ARGS="--rounds 1"
-	.venv/bin/python -m tests.bench_image $(ARGS)
-bench-masking: setup ## the CPU time that masking secrets adds to storing output: ARGS="--lines 20000"
-	.venv/bin/python -m tests.bench_masking $(ARGS)
-bench-consensus: setup ## the consensus core beside PySyncObj and etcd (apt-get install etcd-server): ARGS="--help"
-	$(INSTALL) bench,fast
-	.venv/bin/python -m scripts.bench_consensus $(ARGS)
+bench: setup ## a benchmark from the list below: NAME=runs ARGS=--help; without NAME, first figures of one agent
+	$(if $(filter runs consensus,$(NAME)),$(INSTALL) $(PEERS))
+	.venv/bin/python -m tests.bench.$(or $(NAME),runs $(FIRST_FIGURES)) $(ARGS)
 kill: setup ## SIGKILL agents at random moments, many times: KILLS=100
 	KILLS=$${KILLS:-100} .venv/bin/pytest -q tests/e2e/test_kill.py
 soak: setup ## 200 schedules on three agents whose leader is killed every 40 s: SOAK=1800 seconds

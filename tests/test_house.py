@@ -63,7 +63,7 @@ def test_no_file_imports_from_a_file_of_tests() -> None:
 
 
 def test_scripts_import_nothing_from_the_tests() -> None:
-    """A program that needs their harnesses lives among them, as `tests/bench_runs` does."""
+    """A program that needs their harnesses lives among them, as `tests/bench/runs` does."""
     assert importers("scripts", r"tests\b") == []
 
 

@@ -26,5 +26,5 @@ def test_a_tool_does_what_its_page_shows(page: str) -> None:
 @pytest.mark.walk
 def test_the_benchmark_of_consensus_gives_a_row() -> None:
     words = ["--only=prime", "--loop=asyncio", "--seconds=0.2", "--repeats=1", "--kills=1"]
-    command = [sys.executable, "-m", "scripts.bench_consensus", *words]
+    command = [sys.executable, "-m", "tests.bench.consensus", *words]
     assert "fsync, CURVE; asyncio |" in subprocess.check_output(command, cwd=ROOT, text=True)

@@ -1,0 +1,1 @@
+"""The CPU time that masking secrets adds to storing output."""

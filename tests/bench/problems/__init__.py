@@ -1,0 +1,1 @@
+"""`prime problems` with 5,000 jobs and 10,000 open ticks."""

@@ -1,0 +1,1 @@
+"""The memory of tick records, and the CPU time of runs that wait for many ticks."""

@@ -1,0 +1,1 @@
+"""Short runs and pipelines, beside Celery, procrastinate, Airflow, Dagster and Prefect."""

@@ -1,0 +1,1 @@
+"""Stalls, applies, disk and costs with 5,000 jobs, beside an earlier release."""

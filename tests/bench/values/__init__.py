@@ -1,0 +1,1 @@
+"""What the values of functions cost an agent and a task, beside the previous release."""

@@ -1,1 +1,0 @@
-"""`make bench-airflow`: what a short task of a DAG costs."""

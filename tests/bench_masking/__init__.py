@@ -1,1 +1,0 @@
-"""`make bench-masking`: what the masking of secrets adds to the CPU time of storing output."""

@@ -1,1 +1,0 @@
-"""The benchmark of many pods: `make bench-pods`."""

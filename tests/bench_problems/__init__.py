@@ -1,1 +1,0 @@
-"""The cost of `prime problems` in a large cluster: `make bench-problems`."""

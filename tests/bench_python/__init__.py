@@ -1,1 +1,0 @@
-"""`make bench-python`: what the task `python` adds to the CPU time of a script."""

@@ -1,1 +1,0 @@
-"""The benchmark of tick records (`make bench-records`)."""

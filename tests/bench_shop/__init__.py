@@ -1,1 +1,0 @@
-"""`make bench-shop`: what a project of thousands of jobs costs."""
