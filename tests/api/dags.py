@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from agent.jobspec.files.project import AirflowConfig
+from agent.jobspec.files.airflow import AirflowConfig
 from agent.plugins.programs.airflow.names import job_name, step_name
 from agent.project.airflow.facts import Dag
 from agent.project.airflow.jobs import Translation

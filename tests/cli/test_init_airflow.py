@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.jobspec.files.project import AirflowConfig, ProjectConfig
+from agent.jobspec.files.airflow import AirflowConfig
+from agent.jobspec.files.project import ProjectConfig
 from agent.plugins.programs.airflow import version2, version3
 from agent.project import children
 from agent.project.airflow.versions import RELEASES

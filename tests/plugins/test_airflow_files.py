@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.jobspec.files.project import AirflowConfig
+from agent.jobspec.files.airflow import AirflowConfig
 from agent.plugins.programs.airflow import kept
 from agent.plugins.programs.airflow.changes import ProjectCopy
 from agent.plugins.programs.reporting import Failure

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.jobspec.files.project import AirflowConfig
+from agent.jobspec.files.airflow import AirflowConfig
 from agent.project.airflow.settings import setting_warnings
 from tests.plugins.attempts import write
 

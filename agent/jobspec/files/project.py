@@ -8,8 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from agent.jobspec.errors import Position, Problem, Severity
-from agent.jobspec.file_entries import normal_entry, place_of
-from agent.jobspec.files.kept_folders import is_within, read_folders
+from agent.jobspec.files.airflow import AirflowConfig, read_airflow
 from agent.jobspec.files.node_reader import CHARACTERS, RETRIES_MAX, Reader, Reading
 from agent.jobspec.files.pools import POOL_PREFIX, pools_of
 from agent.jobspec.files.unexpanded import plain_values
@@ -34,38 +33,6 @@ _NOTES: Final = {"namespaces[].datastore": "has no effect; prime runs jobs and m
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class AirflowConfig:
-    """The DAG files of a namespace, and what they need. Paths start at the folder of `optimus.yaml`.
-
-    Attributes:
-        keep: the folders that last between tasks and runs; None = the project does not have the key.
-        scratch: patterns of the files that a task may change although they do not last.
-    """
-
-    dags: str
-    requirements: str
-    python: str = ""
-    plugins: str = ""
-    files: tuple[str, ...] = ()
-    env: dict[str, str] = field(default_factory=dict)
-    keep: tuple[str, ...] | None = None
-    scratch: tuple[str, ...] = ()
-
-    @property
-    def entries(self) -> tuple[str, ...]:
-        """The `files` of its jobs. None of them is inside another."""
-        paths = dict.fromkeys(filter(None, (self.dags, self.requirements, self.plugins, *self.files)))
-        if "." in paths:
-            return (".",)
-        return tuple(path for path in paths if not any(path.startswith(f"{other}/") for other in paths))
-
-    @property
-    def packages(self) -> dict[str, str]:
-        """The config that decides the environment of its tasks."""
-        return {"REQUIREMENTS": self.requirements, **({"PYTHON": self.python} if self.python else {})}
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class NamespaceConfig:
     """A namespace with its config and variables. job_path: relative to `optimus.yaml`; "" = it has only DAG files."""
 
@@ -78,7 +45,7 @@ class NamespaceConfig:
     @property
     def paths(self) -> tuple[str, ...]:
         """The folders that define its jobs."""
-        return tuple(filter(None, (self.job_path, self.airflow.dags if self.airflow else "")))
+        return tuple(filter(None, (self.job_path, *(self.airflow.dag_sources if self.airflow else ()))))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -251,33 +218,7 @@ def _airflow(namespace: Reader) -> AirflowConfig | None:
     if not namespace.has("airflow"):
         namespace.find("airflow")
         return None
-    from agent.jobspec.files.instance import read_config  # imported late: most commands need no reader of jobs
-
-    reader = namespace.child("airflow")
-
-    def place(key: str, text: str) -> str:
-        try:
-            return (place_of(normal_entry(text)) or ".") if text else ""
-        except ValueError:
-            reader.problem(key, f"expected a path below the folder of optimus.yaml, got {shorten(text)}")
-            return ""
-
-    config = AirflowConfig(
-        dags=place("dags", reader.required("dags", "the folder of the DAG files")),
-        requirements=place("requirements", reader.required("requirements", "the file that names Airflow's version")),
-        python=reader.string("python", ""),
-        plugins=place("plugins", reader.string("plugins", "")),
-        files=tuple(place("files", text) for text in reader.strings("files")),
-        env=read_config(reader, "env"),
-        keep=read_folders(reader, "keep") if reader.has("keep") else None,
-        scratch=reader.strings("scratch"),
-    )
-    for folder in config.keep or ():
-        if code := [path for path in (config.dags, config.plugins, config.requirements) if is_within(path, folder)]:
-            why = f"{folder} would include {code[0]}, which each run gets as it was applied"
-            reader.problem("keep", f"{why}; name a folder for data, such as {folder}/data")
-    reader.close()
-    return config
+    return read_airflow(namespace.child("airflow"))
 
 
 def parse_presets(text: str, file: str) -> tuple[dict[str, WindowPreset] | None, tuple[Problem, ...]]:

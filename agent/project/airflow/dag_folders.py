@@ -15,8 +15,8 @@ from typing import Final
 import msgspec
 
 from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.files.job import parse_job
-from agent.jobspec.files.project import AirflowConfig
 from agent.project import children
 from agent.project.airflow import findings
 from agent.project.airflow.consumers import Consumer, consumers_of

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from agent.jobspec.errors import Problem, Severity
+from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.files.kept_folders import is_within
-from agent.jobspec.files.project import AirflowConfig
 from agent.project.airflow.setups import Mount, joined, mounts_of
 from agent.project.sent_files import Packer
 

@@ -11,8 +11,8 @@ from typing import Any, Final
 
 import msgspec
 
+from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.files.pools import DEFAULT_POOL
-from agent.jobspec.files.project import AirflowConfig
 from agent.jobspec.guarded_secrets import SENSITIVE
 from agent.jobspec.python_calls import DAG_ROLE, DAG_SETS
 from agent.jobspec.template.reads import paths_read

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from agent.jobspec.errors import Problem, Severity
-from agent.jobspec.files.project import AirflowConfig
+from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.guarded_secrets import is_sensitive
 from agent.project.airflow.secrets import VARIABLE
 from agent.project.airflow.versions import AIRFLOW

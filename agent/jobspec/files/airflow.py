@@ -1,0 +1,171 @@
+"""The reader of the key `airflow` of a namespace (docs/design/mounts.md)."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Final
+
+from agent.jobspec.file_entries import normal_entry, place_of
+from agent.jobspec.files.kept_folders import is_within, read_folders
+from agent.jobspec.files.node_reader import Reader
+from agent.jobspec.yaml_document import shorten
+from agent.util.mount_paths import MOUNTS_MAX, target_problem
+
+HOME: Final = "/opt/airflow"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AirflowConfig:
+    """The DAG files of a namespace, and what they need. Relative paths start at the folder of `optimus.yaml`.
+
+    Attributes:
+        dags, plugins: with mounts these are absolute paths, as tasks see them.
+        keep: the folders that last between tasks and runs; None = the project does not have the key.
+        scratch: patterns of the files that a task may change although they do not last.
+        mounts: for each path that tasks see, its source in the project. A mount comes before those inside it.
+            Empty: the project does not have the key.
+        home: AIRFLOW_HOME, if there are mounts.
+        image: has Airflow and all packages, and runs the import and the tasks.
+    """
+
+    dags: str
+    requirements: str
+    python: str = ""
+    plugins: str = ""
+    files: tuple[str, ...] = ()
+    env: dict[str, str] = field(default_factory=dict)
+    keep: tuple[str, ...] | None = None
+    scratch: tuple[str, ...] = ()
+    mounts: dict[str, str] = field(default_factory=dict)
+    home: str = HOME
+    image: str = ""
+
+    @property
+    def entries(self) -> tuple[str, ...]:
+        """The `files` of its jobs. None of them is inside another."""
+        if not self.mounts:
+            return outermost((self.dags, self.requirements, self.plugins, *self.files))
+        sent = (source for source in self.mounts.values() if source not in (self.keep or ()))
+        return outermost((*sent, self.requirements, *self.files))
+
+    @property
+    def packages(self) -> dict[str, str]:
+        """The config with which its requirements are installed."""
+        return {"REQUIREMENTS": self.requirements, **({"PYTHON": self.python} if self.python else {})}
+
+    @property
+    def dag_sources(self) -> tuple[str, ...]:
+        """The paths of the project that make up the folder of the DAGs."""
+        inside = (source for target, source in self.mounts.items() if is_within(target, self.dags))
+        return outermost((self.source_of(self.dags), *(one for one in inside if not self.is_kept(one))))
+
+    def source_of(self, path: str) -> str:
+        """Return where the project has a path that tasks see; "" = no mount has it."""
+        for target, source in reversed(self.mounts.items()):
+            if is_within(path, target):
+                return posixpath.normpath(source + path.removeprefix(target))
+        return "" if self.mounts else path
+
+    def is_kept(self, source: str) -> bool:
+        """Return whether a path of the project is in a folder that lasts."""
+        return any(is_within(source, folder) for folder in self.keep or ())
+
+
+def outermost(given: Iterable[str]) -> tuple[str, ...]:
+    """Return the paths that are neither empty nor inside another."""
+    paths = dict.fromkeys(filter(None, given))
+    if "." in paths:
+        return (".",)
+    return tuple(path for path in paths if not any(path.startswith(f"{other}/") for other in paths))
+
+
+def read_airflow(reader: Reader) -> AirflowConfig:
+    """Read the keys below `airflow`."""
+    from agent.jobspec.files.instance import read_config  # imported late: most commands need no reader of jobs
+
+    home, image = _target(reader, "home", reader.string("home", HOME)), reader.string("image", "")
+
+    def folder(key: str, text: str) -> str:
+        if text and reader.has("mounts"):
+            return posixpath.normpath(posixpath.join(home, text))
+        return _place(reader, key, text)
+
+    if image:
+        requirements = reader.string("requirements", "")
+    else:
+        requirements = reader.required("requirements", "the file that names Airflow's version")
+    config = AirflowConfig(
+        dags=folder("dags", reader.required("dags", "the folder of the DAG files")),
+        requirements=_place(reader, "requirements", requirements),
+        python=reader.string("python", ""),
+        plugins=folder("plugins", reader.string("plugins", "")),
+        files=tuple(_place(reader, "files", text) for text in reader.strings("files")),
+        env=read_config(reader, "env"),
+        keep=read_folders(reader, "keep") if reader.has("keep") else None,
+        scratch=reader.strings("scratch"),
+        mounts=_mounts(reader),
+        home=home,
+        image=image,
+    )
+    _check_kept_code(reader, config)
+    if reader.has("mounts"):
+        _check_mounts(reader, config)
+    else:
+        for key in filter(reader.has, ("home", "image")):
+            reader.problem(key, f"needs the key mounts, such as {{{home}/dags: dags}}")
+    reader.close()
+    return config
+
+
+def _place(reader: Reader, key: str, text: str) -> str:
+    try:
+        return (place_of(normal_entry(text)) or ".") if text else ""
+    except ValueError:
+        reader.problem(key, f"expected a path below the folder of optimus.yaml, got {shorten(text)}")
+        return ""
+
+
+def _target(reader: Reader, key: str, text: str) -> str:
+    if problem := target_problem(path := text.rstrip("/")):
+        reader.problem(key, problem)
+    return path
+
+
+def _mounts(airflow: Reader) -> dict[str, str]:
+    given, mounts = airflow.string_map("mounts"), dict[str, str]()
+    if len(given) > MOUNTS_MAX:
+        airflow.problem("mounts", f"expected at most {MOUNTS_MAX} mounts, got {len(given)}; mount a folder above them")
+        given = dict([*given.items()][:MOUNTS_MAX])
+    for key, source in given.items():
+        reader = airflow.child("mounts")
+        if (target := _target(reader, key, key)) in mounts:
+            reader.problem(key, f"{target} is given twice")
+        if not source:
+            reader.problem(key, "expected a file or folder of the project, or a folder of airflow.keep")
+        mounts[target] = _place(reader, key, source)
+    return dict(sorted(mounts.items()))
+
+
+def _check_kept_code(reader: Reader, config: AirflowConfig) -> None:
+    paths = (config.source_of(config.dags), config.source_of(config.plugins), config.requirements)
+    for folder in config.keep or ():
+        if code := [path for path in paths if is_within(path, folder)]:
+            why = f"{folder} would include {code[0]}, which each run gets as it was applied"
+            reader.problem("keep", f"{why}; name a folder for data, such as {folder}/data")
+
+
+def _check_mounts(reader: Reader, config: AirflowConfig) -> None:
+    for key, path in (("dags", config.dags), ("plugins", config.plugins)):
+        if path and not any(is_within(path, target) or is_within(target, path) for target in config.mounts):
+            reader.problem(key, f"nothing is mounted at {path}; add it to mounts")
+    for folder in config.keep or ():
+        if not any(source == "." or is_within(folder, source) for source in config.mounts.values()):
+            reader.problem("keep", f"no mount shows {folder}; add `{config.home}/{folder}: {folder}` to mounts")
+    if config.is_kept(config.source_of(config.home)):
+        reader.problem("keep", f"{config.home} is Airflow's home, which cannot last; keep folders inside it")
+    for target, source in config.mounts.items():
+        above = config.source_of(posixpath.dirname(target))
+        if config.is_kept(above) and source != f"{above}/{posixpath.basename(target)}":
+            reader.problem("mounts", f"{target} is inside the kept folder {above}; move {source} into that folder")

@@ -1,0 +1,22 @@
+"""The paths at which a job may have its files (docs/design/mounts.md)."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+MOUNTS_MAX: Final = 200  # P12
+_PATH: Final = re.compile(r"(/(?!\.\.?(/|$))[^/:\x00-\x1f]{1,255}){1,32}")
+_OF_THE_SYSTEM: Final = re.compile(
+    r"/(bin|boot|dev|etc|lib\w{0,3}|prime|proc|run|sbin|sys|var/run|usr(/local)?/(s?bin|etc|lib|lib64|libexec))(/.*)?"
+    r"|/(home|opt|root|tmp|usr|usr/local|usr/share|var|var/lib|var/tmp)"
+)
+
+
+def target_problem(path: str) -> str:
+    """Return why nothing can be mounted at a path; "" = it can."""
+    if not _PATH.fullmatch(path):
+        return "expected an absolute path without '..' or ':', such as /opt/airflow/dags"
+    if _OF_THE_SYSTEM.fullmatch(path):
+        return f"{path} belongs to the system; choose a folder of its own, such as one below /opt/airflow"
+    return ""
