@@ -11,8 +11,7 @@ from typing import Any, Final
 
 import prime
 from prime._arguments import Source, as_template, escaped, is_json, params_of, sources_of, unrendered
-from prime._task import SECRET, SKIPPED
-from prime._values import IDLE
+from prime._contract import CALL, IDLE, SECRET, SKIPPED, STORE, VALUES, call_text
 
 Spec = dict[str, Any]
 Upstreams = Mapping[str, "str | list[str]"]  # the names of upstream jobs, by the argument that would get their values
@@ -153,13 +152,12 @@ class Calls:
         steps = [one["step"] for one in sources.values() if "step" in one]
         self._inputs += jobs
         reads = {"jobs": [*dict.fromkeys(jobs)], "steps": steps, **reads}
-        head = {"function": importable(function), **({"split": split} if split else {})}
-        lines = ",".join(f"\n{escaped(name)}: {as_template(source)}" for name, source in sources.items())
+        templates = [(escaped(name), as_template(source)) for name, source in sources.items()]
         config = {
             "FILE": "-m prime._task",
-            "PRIME_CALL": f'{json.dumps(head)[:-1]}, "sources": {{{lines}\n}}}}',  # a plan shows the changed lines
-            "PRIME_VALUES": json.dumps({key: value for key, value in reads.items() if value}),
-            **({"PRIME_STORE": self._keys["store"]} if "store" in self._keys else {}),
+            CALL: call_text(importable(function), split, templates),
+            VALUES: json.dumps({key: value for key, value in reads.items() if value}),
+            **({STORE: self._keys["store"]} if "store" in self._keys else {}),
             **{
                 SECRET + name: f"{{{{ toJson .secret.{one['secret']} }}}}"
                 for name, one in sources.items()

@@ -21,6 +21,7 @@ from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
 from prime import _values
 from prime._basics import Fail
+from prime._contract import IDLE
 
 TEMPORARY: Final = (429, 502, 503, 504)
 WAIT_S: Final = 20  # of one request that waits for a run
@@ -131,7 +132,7 @@ class Client:
         query = f"consistent=true&instance={quote(task['name'], safe='')}{'&brief=true' if exact else ''}"
         found = {one["instance"]: one for one in self.request(f"{path}/outputs?{query}")["outputs"]}
         items = [one for one in run["instances"] if one["item_of"] == task["name"] and not one["dropped"]]
-        instances = [one for one in items if one["item"] != _values.IDLE] if task["for_each"] else [task]
+        instances = [one for one in items if one["item"] != IDLE] if task["for_each"] else [task]
         values = [self._value(run, one, found.get(one["name"]), exact=exact) for one in instances]
         return values if task["for_each"] else values[0]
 

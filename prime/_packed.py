@@ -6,19 +6,18 @@ import json
 import os
 import sys
 
+from prime._contract import DEPTH_MAX, OUTPUTS_BYTES_MAX, RETURN_KEY
+
 TYPE_CHECKING = False  # `typing` takes longer to import than all of this module
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
     from pathlib import Path
     from typing import IO, Any, Final
 
-RETURN_KEY: Final = "return_value"
-BYTES_MAX: Final = 1024 * 1024  # the limits of `agent/jobspec/task_outputs.py`
-DEPTH_MAX: Final = 32
+BYTES_MAX: Final = OUTPUTS_BYTES_MAX  # a value up to this size is a small one
 MAGIC: Final = b"#prime-value "
 BASE64: Final = b"#prime-base64 "  # before a value with data, in the message of a pod
 SENT: Final = "its pod has sent it to an agent that was lost then"  # in that message, in place of a larger value
-IDLE: Final = {"position": -1, "label": "no items", "hash": ""}  # the only item of an empty list
 PIECE_BYTES: Final = 1024 * 1024
 PACKAGES: Final = ("numpy", "pandas", "polars", "pyarrow")  # whose types `_tables.py` has
 

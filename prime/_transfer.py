@@ -12,23 +12,22 @@ from pathlib import Path
 from typing import IO, Any, Final
 
 from prime._basics import Fail
-from prime._packed import BASE64, BYTES_MAX, IDLE, SENT, Packed, dumps, encode, pieces, save
+from prime._contract import IDLE, ITEMS_BYTES_MAX, OUTPUTS_FILE, STORE, VALUE_BYTES_MAX, VALUE_ROOM
+from prime._packed import BASE64, BYTES_MAX, SENT, Packed, dumps, encode, pieces, save
 
-VALUE_BYTES_MAX: Final = 256 * 1024 * 1024  # as in `agent/util/value_file.py`
-ITEMS_BYTES_MAX: Final = 64 * 1024  # as in `agent/jobspec/jobspec.py`
 LABEL_MAX: Final = 60
 UPLOAD_S: Final = 300.0  # by then its agent has restarted, or another one has adopted the pod
 
 
 def leave(folder: Path, packed: Packed) -> Packed:
     """Leave a value for the agent, and return what it gets. Raises prime.Fail, OSError."""
-    if packed.size > BYTES_MAX and (store := os.environ.get("PRIME_STORE")):
+    if packed.size > BYTES_MAX and (store := os.environ.get(STORE)):
         packed = _stored(packed, store)
     elif packed.size > VALUE_BYTES_MAX:
         cure = 'give the job a store, such as store="s3://bucket/team"'
         packed = packed.gone(f"it has {packed.size} bytes, and agents keep at most {VALUE_BYTES_MAX}; {cure}")
-    if room := os.environ.get("PRIME_VALUE_ROOM"):
-        _out_of_pod(folder / "out" / "outputs.json", packed, int(room))
+    if room := os.environ.get(VALUE_ROOM):
+        _out_of_pod(folder / "out" / OUTPUTS_FILE, packed, int(room))
     else:
         save(folder / "out" / "value", packed)
     return packed

@@ -10,7 +10,8 @@ import os
 import sys
 
 from prime._basics import Fail
-from prime._packed import BYTES_MAX, IDLE, MAGIC, Packed, decode, dumps, encode, save
+from prime._contract import INPUTS_FILE, RUN_FILE, VALUE_ROOM, VALUES_FOLDER
+from prime._packed import BYTES_MAX, MAGIC, Packed, decode, dumps, encode, save
 
 TYPE_CHECKING = False  # `typing` takes longer to import than all of this module
 if TYPE_CHECKING:
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 
     _Entry = dict[str, Any]
 
-__all__ = ["IDLE", "Inputs", "decode", "encode", "load", "pack", "write", "write_items"]
+__all__ = ["Inputs", "decode", "encode", "load", "pack", "write", "write_items"]
 
 
 def pack(value: object) -> Packed:
@@ -85,7 +86,7 @@ def write_items(folder: Path, values: Sequence[object]) -> None:
 
 def _leave(folder: Path, packed: Packed) -> Packed:
     """Write a value, and return what has reached the agent."""
-    if packed.size > BYTES_MAX or packed.parts or "PRIME_VALUE_ROOM" in os.environ:
+    if packed.size > BYTES_MAX or packed.parts or VALUE_ROOM in os.environ:
         from prime import _transfer
 
         return _transfer.leave(folder, packed)
@@ -102,15 +103,15 @@ class Inputs:
 
     def ticks(self, job: str) -> list[_Entry]:
         """Return the entries for the ticks of an upstream job."""
-        return list(self._json(".inputs.json")[job])
+        return list(self._json(INPUTS_FILE)[job])
 
     def step(self, name: str) -> Any:
         """Return the value of a step of this run."""
-        return self.value(self._json(".values/run.json")["steps"][name], f"the step {name}")
+        return self.value(self._json(RUN_FILE)["steps"][name], f"the step {name}")
 
     def item(self) -> Any:
         """Return the element of the list that this item is for."""
-        return self.value(self._json(".values/run.json")["item"], "this item")
+        return self.value(self._json(RUN_FILE)["item"], "this item")
 
     def value(self, entry: _Entry, producer: str) -> Any:
         """Return the value of a tick, a step or an item: None unless it has succeeded, and a list for a `for_each`."""
@@ -120,7 +121,7 @@ class Inputs:
             return [self.value(item, producer) for item in entry["results"]]
         if "value" in entry:
             try:
-                with (self._folder / "in" / ".values" / entry["value"]).open("rb") as file:
+                with (self._folder / "in" / VALUES_FOLDER / entry["value"]).open("rb") as file:
                     return load(file, self._folder / "out")
             except Fail as error:
                 raise Fail(f"the value of {producer} is not available: {error}") from error.__cause__

@@ -22,14 +22,12 @@ import msgspec
 from agent.jobspec.errors import ArchiveError, ArchiveTooLarge
 from agent.jobspec.file_entries import place_of
 from agent.jobspec.limits import ARCHIVE_BYTES_MAX, FILES_BYTES_MAX, FILES_MAX, RESERVED, leaves_folder, name_problem
-from agent.jobspec.python_calls import CALL_FILE
 from agent.jobspec.yaml_document import shorten
+from prime._contract import CALL_FILE, LEFT_FILE, VALUES_FOLDER
 
 MARK: Final = b"prime files 1\n"
 PIECE_BYTES: Final = 256 * 1024
 LISTING_BYTES_MAX: Final = 8 * 1024 * 1024
-LEFT_FILE: Final = ".outputs.json"  # in `in/`: the outputs that an attempt has left for the next one
-INPUTS_FILE: Final = ".inputs.json"  # in `in/` of a job with `inputs`: the outputs of its upstream jobs
 OWN_PREFIX: Final = ".prime-"  # of the scripts and programs that prime writes into `in/`
 LEAVE_OUT: Final = "list what no task needs in .primeignore"
 _LEVEL: Final = 6
@@ -249,7 +247,7 @@ def _entry_problems(place: str, listing: Listing, assets: Collection[str]) -> It
     elif place and not f"{listing.common}/".startswith(f"{place}/"):
         yield f"expected only files at or below {shorten(place)} in its archive"
     for name in sorted(listing.tops):
-        if name in (*RESERVED, LEFT_FILE, CALL_FILE, ".values") or name.startswith(OWN_PREFIX):
+        if name in (*RESERVED, LEFT_FILE, CALL_FILE, VALUES_FOLDER) or name.startswith(OWN_PREFIX):
             yield f"prime itself writes {shorten(f'in/{name}')}; rename the file, or {LEAVE_OUT}"
     for asset in sorted(assets):
         if path := listing.collision("/".join(part for part in asset.split("/") if part not in ("", "."))):

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from agent.jobspec.python_calls import DAG_ROLE
+from agent.jobspec.python_calls import step_kind
 
 SENSITIVE: Final = (
     r"(?i)^(?!AIRFLOW_VAR_)|pass|pwd|secret|token|key|auth|bearer|cred|cert|private|salt|prox(y|ies)|hook|dsn"
@@ -22,4 +22,5 @@ def is_sensitive(name: str, value: str) -> bool:
 
 def guarded(secrets: Mapping[str, str], config: Mapping[str, str]) -> frozenset[str]:
     """Return the values that an instance with this config must keep out of its log and its outputs."""
-    return frozenset(value for name, value in secrets.items() if DAG_ROLE not in config or is_sensitive(name, value))
+    of_dag = step_kind(config).of_dag
+    return frozenset(value for name, value in secrets.items() if not of_dag or is_sensitive(name, value))

@@ -29,8 +29,6 @@ RETRY_DELAY_S: Final = 300.0
 START_WITHIN_S_MIN: Final = 60.0
 COMMAND_EVERY_S: Final = 60.0
 WAIT_S_MIN: Final = 5.0  # between two tries that use up no retry: each is some entries in the log
-ITEMS_MAX: Final = 1_000  # values of a `for_each` (P12)
-ITEMS_BYTES_MAX: Final = 64 * 1024  # of all of them: the run table keeps them
 
 
 class HookType(StrEnum):

@@ -2,23 +2,60 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from enum import StrEnum
 from typing import Any, Final
 
 import msgspec
 
 from agent.jobspec.jobspec import JobSpec, ParamType, RetryAction, RetryRule, RetrySpec, TaskSpec
+from prime._contract import CALL, DAG_ROLE, IDLE, NO_RETRY, VALUES, call_head
 
-CALL: Final = "PRIME_CALL"  # the config that names the function, and the source of each argument
-VALUES: Final = "PRIME_VALUES"  # the config that names the values which it reads. Jobs of 0.22.0 lack it
-CALL_FILE: Final = ".call.json"  # in `in/`: the call, with the sources that the agent has resolved
-DAG_SETS: Final = "--sets"  # ends the name of the step that follows each success of a DAG's task, for `A & B`
-DAG_ROLE: Final = "PRIME_AIRFLOW"  # the config with the role of a DAG's step, and its task
-NO_RETRY: Final = 65  # the exit code after `prime.Fail`
-IDLE: Final = {"position": -1, "label": "no items", "hash": ""}  # the only item of an empty list
-_FUNCTION: Final = re.compile(r'\{"function": "([^"]+)"')
+
+class Kind(StrEnum):
+    """What a task, a step or a hook does. The values for DAGs are the roles in the config DAG_ROLE."""
+
+    OTHER = "other"
+    FUNCTION = "function"
+    SPLIT = "split"  # a generated step, which splits a list into the items of a `for_each`
+    DAG_TASK = "task"
+    DAG_EXPAND = "expand"  # counts the items of a mapped task
+    DAG_SETS = "sets"  # starts the DAGs for which a task completes `A & B`
+    DAG_CALLBACKS = "callbacks"
+
+
+_ROLES: Final = {kind.value: kind for kind in (Kind.DAG_TASK, Kind.DAG_EXPAND, Kind.DAG_SETS, Kind.DAG_CALLBACKS)}
+
+
+@dataclass(frozen=True, slots=True)
+class StepKind:
+    """The kind of a task, a step or a hook.
+
+    Attributes:
+        function: `module:name` of the function that it imports.
+        task_id: of the DAG's task that it belongs to.
+        values: which values it reads, as JSON. None = it gets none, like a function that 0.22.0 has applied.
+    """
+
+    kind: Kind = Kind.OTHER
+    function: str = ""
+    task_id: str = ""
+    values: str | None = None
+
+    @property
+    def of_dag(self) -> bool:
+        """Whether it is a part of a DAG."""
+        return self.kind in _ROLES
+
+
+def step_kind(config: Mapping[str, str]) -> StepKind:
+    """Return the kind of the task, step or hook with this config, which can be rendered or not."""
+    if CALL in config or VALUES in config:
+        function, split = call_head(config.get(CALL, ""))
+        return StepKind(Kind.SPLIT if split else Kind.FUNCTION, function, values=config.get(VALUES))
+    role, _, task_id = config.get(DAG_ROLE, "").partition(" ")
+    return StepKind(_ROLES.get(role, Kind.OTHER), task_id=task_id)
 
 
 class _Call(msgspec.Struct):
@@ -34,25 +71,15 @@ def has_sources(job: JobSpec) -> bool:
     return VALUES in (job.steps[-1] if job.steps else job.task).config
 
 
-def is_split(task: TaskSpec) -> bool:
-    """Return whether a step is a generated one, which splits a list into the items of a `for_each`."""
-    return '"split": ' in task.config.get(CALL, "").partition("\n")[0] and VALUES in task.config
-
-
-def function_of(task: TaskSpec) -> str:
-    """Return `module:name` of the function that a task or a step calls, "" if it calls none."""
-    found = _FUNCTION.match(task.config.get(CALL, ""))
-    return str(msgspec.json.decode(f'"{found[1]}"')) if found and not is_split(task) else ""
-
-
 def is_dag(job: JobSpec) -> bool:
     """Return whether a job runs a DAG of Airflow."""
-    return any(DAG_ROLE in step.config for step in job.steps or ())
+    return any(step_kind(step.config).of_dag for step in job.steps or ())
 
 
 def module_files(task: TaskSpec) -> tuple[str, ...]:
     """Return the paths in `in/` that the module of a task's function can have."""
-    stem = function_of(task).partition(":")[0].replace(".", "/")
+    step = step_kind(task.config)
+    stem = step.function.partition(":")[0].replace(".", "/") if step.kind is Kind.FUNCTION else ""
     return tuple(f"{base}{stem}{end}" for base in ("", "src/") for end in (".py", "/__init__.py") if stem)
 
 

@@ -10,11 +10,9 @@ from typing import Final, TypeGuard
 import msgspec
 
 from agent.util.value_file import body_of, header_of
+from prime._contract import DEPTH_MAX, OUTPUTS_BYTES_MAX, RETURN_KEY
 
-OUTPUTS_BYTES_MAX: Final = 1024 * 1024  # per file, and for all outputs of an attempt
-DEPTH_MAX: Final = 32  # of nested lists and maps; templates print no deeper than `gofmt.DEPTH_MAX`
 TOO_DEEP: Final = f"nests lists and maps deeper than {DEPTH_MAX} levels"
-RETURN_KEY: Final = "return_value"  # Airflow's name for the return value of a task
 SHORT_SECRET: Final = 4
 """Characters. A shorter secret counts only as a whole value, because other values contain it by chance."""
 

@@ -33,6 +33,8 @@ programs:
   - lib/prime/__init__.py
   - lib/prime/_basics.py
   - lib/prime/_client.py
+  - lib/prime/_contract.py
+  - lib/prime/_dag_contract.py
   - lib/prime/_encoding.py
   - lib/prime/_logs.py
   - lib/prime/_packed.py

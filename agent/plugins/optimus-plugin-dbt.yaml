@@ -16,6 +16,9 @@ programs:
   - programs/dbt/results.py
   - programs/dbt/start.py
   - programs/dbt/task.py
+  - lib/prime/__init__.py
+  - lib/prime/_basics.py
+  - lib/prime/_contract.py
 plugin_versions:
   default:
     image: ghcr.io/astral-sh/uv

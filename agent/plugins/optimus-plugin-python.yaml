@@ -12,6 +12,7 @@ programs:
   - lib/prime/__init__.py
   - lib/prime/_basics.py
   - lib/prime/_client.py
+  - lib/prime/_contract.py
   - lib/prime/_encoding.py
   - lib/prime/_logs.py
   - lib/prime/_packed.py

@@ -21,6 +21,9 @@ programs:
   - programs/sql/task.py
   - programs/sql/transaction.py
   - programs/sql/url.py
+  - lib/prime/__init__.py
+  - lib/prime/_basics.py
+  - lib/prime/_contract.py
 plugin_versions:
   default:
     image: ghcr.io/astral-sh/uv

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from agent.errors import PrimeError
 from agent.project.sent_files import Packed, Packer
+from prime._contract import CACHE_BYTES
 
 if TYPE_CHECKING:
     from executors.local.python_tools import PythonCache
@@ -97,7 +98,7 @@ def _bare(scratch: Path) -> tuple[list[str], dict[str, str], PythonCache]:
     except ImportError:  # on Windows
         raise ChildFailed("prime installs none on this system") from None
     cache = PythonCache(Path(shared_python_cache(os.environ) or scratch / "cache").absolute(), 0)
-    tools = {name: value for name, value in cache.variables(None).items() if name != "PRIME_CACHE_BYTES"}
+    tools = {name: value for name, value in cache.variables(None).items() if name != CACHE_BYTES}
     return [tools.get("PRIME_PYTHON", sys.executable), "-S"], tools, cache
 
 

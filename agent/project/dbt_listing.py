@@ -34,6 +34,7 @@ from agent.project import children
 from agent.project.children import ChildFailed
 from agent.project.folder import Folder, FolderJob
 from agent.project.sent_files import Packed
+from prime._contract import CACHE
 
 AT: Final = datetime(2026, 1, 1, tzinfo=UTC)  # the scheduled time; always the same, so that the cache serves
 LIST_S: Final = 900.0  # with `dbt deps`
@@ -135,7 +136,7 @@ def _from_disk(
     with tempfile.TemporaryDirectory(prefix="prime-dbt-", ignore_cleanup_errors=True) as name:
         scratch = Path(name).resolve()
         machine = _of_this_machine(scratch)
-        cached = Path(machine["PRIME_CACHE"], "dbt-models", f"{key}.json")
+        cached = Path(machine[CACHE], "dbt-models", f"{key}.json")
         with suppress(OSError, ValueError):  # the file is missing, or incomplete after a crash
             dbt_models.decode(data := cached.read_bytes())
             cached.touch()

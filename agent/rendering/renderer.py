@@ -21,7 +21,6 @@ from agent.errors import AgentStopped
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.errors import Problem, SecretsNeeded, SpecError
-from agent.jobspec.file_archive import LEFT_FILE
 from agent.jobspec.guarded_secrets import guarded
 from agent.jobspec.render.compile import Compiled, compile_instance, with_secrets_apart
 from agent.jobspec.render.for_each import items_of
@@ -38,6 +37,7 @@ from agent.security.keyring import Keyring, SecretError
 from agent.store.blobs import BlobStore, name_of
 from agent.util.shares import Shares
 from agent.util.timestamps import moment
+from prime._contract import LEFT_FILE
 
 STOPPING: Final = "the agent is stopping"
 THREADS: Final = 4  # for templates: only one of them computes at a time, and each of the others delays the event loop

@@ -9,11 +9,11 @@ from typing import Final
 
 import msgspec
 
-from agent.jobspec.python_calls import IDLE
 from agent.jobspec.task_outputs import explained_outputs
 from agent.jobspec.template_lookups import TaskOutputs
 from agent.runtable.rows.model import Instance, InstanceState, Run
 from agent.store.blobs import BlobStore
+from prime._contract import IDLE
 
 KEPT_MAX: Final = 64  # decoded blobs of one rendering (P12)
 

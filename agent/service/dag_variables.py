@@ -6,8 +6,7 @@ import asyncio
 from typing import Final
 
 from agent.errors import Refusal
-from agent.jobspec.instances import tasks_of
-from agent.jobspec.python_calls import DAG_ROLE
+from agent.jobspec.python_calls import is_dag
 from agent.rendering.external_secrets import ExternalSecret
 from agent.runtable import commands as c
 from agent.runtable.rows.catalog_rows import secret_key
@@ -15,8 +14,8 @@ from agent.runtable.rows.model import Run
 from agent.security.keyring import SecretError
 from agent.service.context import Context
 from agent.service.jobs.catalog import sealed_secret
+from prime._dag_contract import VARIABLE
 
-PREFIX: Final = "AIRFLOW_VAR_"
 COUNT_MAX: Final = 1000  # of a namespace's Variables (P12): each task has all of them in its environment
 BYTES_MAX: Final = 512 * 1024
 
@@ -27,7 +26,7 @@ async def read(context: Context, run: Run, name: str) -> str | None:
     renderer = context.renderer
     opened = renderer.opened(renderer.secrets(context.replica.table, run.project, run.namespace))
     try:
-        return await renderer.in_thread(run.project, opened.get, PREFIX + name)
+        return await renderer.in_thread(run.project, opened.get, VARIABLE + name)
     except SecretError as error:
         raise Refusal("not_compilable", str(error), 409) from error
 
@@ -38,7 +37,7 @@ async def write(context: Context, run: Run, name: str, value: str | None) -> Non
     A DAG can write in every run. So the audit list gets no entry, and blocked instances do not use up their attempts.
     """
     await _require_dag(context, run)
-    table, name = context.replica.table, PREFIX + name
+    table, name = context.replica.table, VARIABLE + name
     if isinstance(context.renderer.secrets(table, run.project, run.namespace).get(name), ExternalSecret):
         text = f"{name} has an external source, which prime cannot change; use another Variable"
         raise Refusal("not_allowed", text, 403)
@@ -63,13 +62,13 @@ async def _require_dag(context: Context, run: Run) -> None:
     """Raise Refusal unless a run is that of a DAG, whose tasks get all Variables at their start anyway."""
     await context.fetch_missing([run.bundle])
     job = (await asyncio.to_thread(context.renderer.bundle, run.bundle)).job
-    if not any(DAG_ROLE in task.config for task in tasks_of(job).values()):
+    if not is_dag(job):
         raise Refusal("not_allowed", f"only the tasks of Airflow's DAGs have Variables, and {run.job} is no DAG", 403)
 
 
 def _check_room(context: Context, run: Run, name: str, size: int) -> None:
     """Raise Refusal if a value would take the Variables of a namespace beyond their limits."""
-    secrets, prefix = context.replica.table.rows.secrets, secret_key(run.project, run.namespace, PREFIX)
+    secrets, prefix = context.replica.table.rows.secrets, secret_key(run.project, run.namespace, VARIABLE)
     sizes = {key: len(secret.ciphertext) for key, secret in secrets.items() if key.startswith(prefix)}
     before = sizes.pop(secret_key(run.project, run.namespace, name), 0)
     is_too_large = size > before and sum(sizes.values()) + size > BYTES_MAX

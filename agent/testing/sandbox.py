@@ -15,7 +15,7 @@ from agent.client import Client, Refused
 from agent.errors import PrimeError
 from agent.jobspec.given import INPUT
 from agent.jobspec.instances import tasks_of
-from agent.jobspec.python_calls import is_split
+from agent.jobspec.python_calls import Kind, step_kind
 from agent.project.environments import Secret
 from agent.project.folder import Folder
 from agent.project.requests import job_body, project_body, send_jobs
@@ -60,7 +60,8 @@ def given_for(index: JobIndex, jobs: Iterable[IndexedJob], case: Case) -> dict[A
         names += [f"{HTTP}{one.http.name}" for one in job.spec.dependencies if one.http is not None]
         inputs = (Address(job.spec.name, INPUT + name) for name in job.spec.inputs or ())
         found |= {address: case.given[address] for address in inputs if address in case.given}
-        splits = {name for name, task in tasks_of(job.spec).items() if is_split(task)}  # they follow their producers
+        # A step that splits a list follows its producer.
+        splits = {name for name, task in tasks_of(job.spec).items() if step_kind(task.config).kind is Kind.SPLIT}
         for name in names:
             addresses = [Address(job.spec.name, name), Address("", name)]
             addresses += [] if name.startswith(HTTP) or name in splits else [Address(job.spec.name), Address("")]

@@ -8,7 +8,6 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 KEEP: Final = "PRIME_KEEP"  # the config of each step that needs the kept folder of its namespace
-KEPT: Final = "PRIME_KEPT"  # the variable by which its attempts find and check that folder
 OFFERED: Final = "yes"  # any other value of a label is the reason why its agent cannot make the folder
 _FOLDER: Final = "keep/"
 _VOLUME: Final = "keep-volume/"

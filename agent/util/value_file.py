@@ -12,10 +12,8 @@ import msgspec
 from prime._packed import BYTES_MAX as BYTES_MAX
 from prime._packed import MAGIC as MAGIC
 
-VALUE_BYTES_MAX: Final = 256 * 1024 * 1024  # P12
 PIECE_BYTES: Final = 4 * 1024 * 1024
 HEADER_BYTES_MAX: Final = 256 * 1024
-VALUES_FOLDER: Final = ".values"  # in `in/` of an attempt
 _Count = Annotated[int, msgspec.Meta(ge=0, le=2**62)]
 
 

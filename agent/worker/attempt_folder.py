@@ -12,12 +12,11 @@ from typing import IO, Final
 
 from agent.jobspec.errors import ArchiveError
 from agent.jobspec.file_archive import Unpacker, files_problems
-from agent.jobspec.files.plugin_programs import FOLDER as PROGRAMS_FOLDER
 from agent.jobspec.limits import leaves_folder
 from agent.jobspec.render.compile import Compiled
 from agent.jobspec.render.launch import SCRIPT_FILE
 from agent.util.files import remove_tree, write_all
-from agent.util.value_file import VALUES_FOLDER
+from prime._contract import PLUGIN_FOLDER, VALUES_FOLDER
 
 PIECE_BYTES: Final = 256 * 1024
 _PARENTS: Final = threading.Lock()  # a removal must not take the empty parent that a new attempt has just found
@@ -46,7 +45,7 @@ class AttemptFolder:
         for folder, mode in ((self.directory, 0o700 if closed else 0o755), (into, 0o755), (out, 0o777)):
             folder.mkdir(exist_ok=True)
             folder.chmod(mode)  # independent of the agent's umask
-        programs = {f"{PROGRAMS_FOLDER}/{path}": data for path, data in compiled.programs.items()}
+        programs = {f"{PLUGIN_FOLDER}/{path}": data for path, data in compiled.programs.items()}
         for path, data in (compiled.files | programs).items():
             target = into / safe_path(path)
             if target.parent != into:

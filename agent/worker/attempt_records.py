@@ -9,12 +9,12 @@ from typing import Any, Final
 import msgspec
 
 from agent.errors import AgentStopped
-from agent.jobspec.python_calls import IDLE
 from agent.runtable.rows.model import Reason
 from agent.store.errors import JournalError
 from agent.store.journal import Journal, JournalEntry
 from agent.worker.attempt import EndNote, Intent, LocalAttempt, StartNote
 from executors.base import Outcome, Started
+from prime._contract import IDLE
 
 MESSAGE_MAX: Final = 2000
 NOT_FOUND: Final = 127  # exit code of a shell that does not find a program

@@ -20,10 +20,9 @@ from agent.jobspec import bundle as bundles
 from agent.jobspec.awaited import awaited_ticks, with_read_ticks
 from agent.jobspec.bundle import Bundle, timing_bundle
 from agent.jobspec.data_windows import DataWindows
-from agent.jobspec.file_archive import INPUTS_FILE
 from agent.jobspec.given import INPUT, GivenResult
 from agent.jobspec.job_blob import JobBlob
-from agent.jobspec.task_outputs import RETURN_KEY, decode_outputs, explained_outputs, is_own_outputs
+from agent.jobspec.task_outputs import decode_outputs, explained_outputs, is_own_outputs
 from agent.jobspec.timeline import Timeline
 from agent.leader.schedules.timelines import timeline_of
 from agent.rendering.task_outputs import items_of
@@ -41,7 +40,8 @@ from agent.store.run_records import run_of
 from agent.util.timestamps import timestamp
 from agent.util.value_file import Header, body_of, header_of, items_in, size_of, span_of
 from agent.worker.reporter import Network
-from agent.worker.wanted import RUN_FILE, NoInput, Wanted, jobs_read, wanted_by
+from agent.worker.wanted import NoInput, Wanted, jobs_read, wanted_by
+from prime._contract import INPUTS_FILE, RETURN_KEY, RUN_FILE
 
 BYTES_MAX: Final = 4 * 1024 * 1024  # P12
 VALUES_BYTES_MAX: Final = 2 * 1024**3  # of the files of an attempt's values

@@ -33,16 +33,16 @@ from agent.runtable.rows.kept_rows import KeptFolder
 from agent.runtable.rows.model import Run, policy_of
 from agent.store.errors import BlobMissing
 from agent.util.files import ignore_umasks, remove_tree, sync_file_system, write_all
-from agent.util.kept_names import KEEP, KEPT, folder_label, folder_name, keys_in, terms_of, uses_folder, volume_label
+from agent.util.kept_names import KEEP, folder_label, folder_name, keys_in, terms_of, uses_folder, volume_label
 from agent.worker.attempt import LocalAttempt
 from agent.worker.preparation import Blocked
 from agent.worker.reporter import Network
 from executors.base import AttemptSpec, Executor, Keeping
 from executors.container_paths import KEEP_DIRECTORY
+from prime._contract import KEPT, KEPT_MARK
 
 log = logging.getLogger(__name__)
 
-MARK: Final = ".prime-mark"
 CHECK_S: Final = 5.0  # between two looks at the marks: mounts come and go
 HEAD_START_S: Final = 2.0  # of an agent that already has a folder which the table does not know
 _MARK: Final = re.compile(r"[0-9a-f]{32}")
@@ -251,7 +251,7 @@ def _with_marks(folders: Mapping[str, Path], rows: Mapping[str, KeptFolder]) -> 
 def _read_mark(files: Path) -> str:
     """Return the mark of a folder; "" = it has none that can be read."""
     with suppress(OSError):
-        fd = os.open(files / MARK, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+        fd = os.open(files / KEPT_MARK, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
         try:
             text = os.read(fd, 64).decode(errors="replace")
         finally:
@@ -274,24 +274,24 @@ def _write_mark(files: Path, mark: str) -> str:
         write_all(fd, (mark or secrets.token_hex(16)).encode())
         os.fsync(fd)
         if mark:
-            new.replace(files / MARK)
+            new.replace(files / KEPT_MARK)
         else:
             with suppress(FileExistsError):  # of an earlier cluster, or of another agent on a shared mount
-                os.link(new, files / MARK)
+                os.link(new, files / KEPT_MARK)
     finally:
         os.close(fd)
         new.unlink(missing_ok=True)
     sync_file_system(files.parent)
     if not (found := _read_mark(files)):
-        raise OSError(f"{files / MARK} is damaged; remove it")
+        raise OSError(f"{files / KEPT_MARK} is damaged; remove it")
     return found
 
 
 def _remove_unused(files: Path) -> None:
     """Remove a folder that has nothing but its mark."""
     with suppress(OSError):
-        if [file.name for file in files.iterdir()] == [MARK]:
-            (files / MARK).unlink()
+        if [file.name for file in files.iterdir()] == [KEPT_MARK]:
+            (files / KEPT_MARK).unlink()
             files.rmdir()
             files.parent.rmdir()
 

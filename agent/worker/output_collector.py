@@ -17,22 +17,16 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Final
 
-from agent.jobspec.task_outputs import (
-    OUTPUTS_BYTES_MAX,
-    OutputsRefused,
-    containing_secret,
-    encode_outputs,
-    parse_outputs,
-    parse_return,
-)
+from agent.jobspec.task_outputs import OutputsRefused, containing_secret, encode_outputs, parse_outputs, parse_return
 from agent.jobspec.yaml_document import shorten
 from agent.util.value_file import MAGIC, Header, gone_blob
 from agent.worker.value_collector import HEAD_BYTES, LargeValue, collect_value
 from executors.base import ReadsOutputs
 from executors.errors import ExecutorError
+from prime._contract import OUTPUTS_BYTES_MAX, OUTPUTS_FILE
 from prime._packed import BASE64, SENT
 
-FILES: Final = {"return.json": parse_return, "outputs.json": parse_outputs}  # in `out/`; the later one counts
+FILES: Final = {"return.json": parse_return, OUTPUTS_FILE: parse_outputs}  # in `out/`; the later one counts
 VALUE: Final = "value"  # in `out/`; it counts in place of those
 NAMES_MAX: Final = 10
 _FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC

@@ -22,7 +22,6 @@ from agent.jobspec.errors import PluginError, Problem, SecretsNeeded, SpecError
 from agent.jobspec.given import result_of, results_of
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import KubernetesSpec, Pull
-from agent.jobspec.python_calls import CALL_FILE
 from agent.jobspec.quantity import cores, size_bytes
 from agent.jobspec.render.compile import Compiled, spec_file
 from agent.jobspec.render.launch import Launch, attempt_environment, image_of, launch
@@ -51,6 +50,7 @@ from executors.container_paths import WORKSPACE_DIRECTORY
 from executors.given import NAME as GIVEN
 from executors.given import RESULT
 from executors.masking import maskable
+from prime._contract import CALL_FILE
 
 log = logging.getLogger(__name__)
 

@@ -14,17 +14,8 @@ from msgspec.structs import replace
 
 from agent.jobspec.task_outputs import SHORT_SECRET, OutputsRefused, contains_secret, shown_value, sought_secrets
 from agent.store.errors import ValueGone
-from agent.util.value_file import (
-    BYTES_MAX,
-    HEADER_BYTES_MAX,
-    PIECE_BYTES,
-    VALUE_BYTES_MAX,
-    Header,
-    Held,
-    blob_of,
-    body_of,
-    header_of,
-)
+from agent.util.value_file import BYTES_MAX, HEADER_BYTES_MAX, PIECE_BYTES, Header, Held, blob_of, body_of, header_of
+from prime._contract import VALUE_BYTES_MAX
 
 if TYPE_CHECKING:  # `prime job exec` imports this module on systems on which no agent runs
     from agent.cluster.value_replication import Values

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 import msgspec
 
 from agent.jobspec.instances import task_called
 from agent.jobspec.jobspec import JobSpec
-from agent.jobspec.python_calls import VALUES
-from agent.util.value_file import VALUES_FOLDER
-
-RUN_FILE: Final = f"{VALUES_FOLDER}/run.json"
+from agent.jobspec.python_calls import step_kind
+from prime._contract import VALUES
 
 
 class NoInput(ValueError):
@@ -28,14 +24,15 @@ class Wanted(msgspec.Struct, frozen=True):
 
 def has_inputs(job: JobSpec) -> bool:
     """Return whether an instance of a job can have inputs."""
-    return bool(job.inputs) or any(VALUES in step.config for step in job.steps or ())
+    return bool(job.inputs) or any(step_kind(step.config).values is not None for step in job.steps or ())
 
 
 def wanted_by(job: JobSpec, name: str) -> Wanted | None:
     """Return the values that an instance reads; None if it is no function. Raises NoInput."""
     task = task_called(job, name)
+    values = step_kind(task.config).values if task else None
     try:
-        return msgspec.json.decode(task.config[VALUES], type=Wanted) if task and VALUES in task.config else None
+        return None if values is None else msgspec.json.decode(values, type=Wanted)
     except msgspec.DecodeError as error:
         raise NoInput(f"the config {VALUES} is invalid: {error}; apply the job again") from error
 

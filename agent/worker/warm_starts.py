@@ -8,15 +8,15 @@ from typing import Final
 
 import msgspec
 
-from agent.jobspec.python_calls import DAG_ROLE
 from agent.jobspec.render.compile import Compiled
 from agent.jobspec.render.config_names import COMPUTED
 from agent.jobspec.render.launch import LABELS
 from executors.base import WarmStart
+from prime._contract import DAG_INDEX, DAG_ROLE, PARAMS_JSON, WARM_START
+from prime._dag_contract import DAG_FILE
 
 SERVER: Final = "programs/airflow/warm.py"  # the programs in the bundle of a run can be of an earlier release
-LAYOUT: Final = "prime-airflow.json"  # the only asset that a server reads
-_OF_ONE_TASK: Final = COMPUTED | {LABELS, DAG_ROLE, f"{DAG_ROLE}_INDEX", "PRIME_PARAMS"}
+_OF_ONE_TASK: Final = COMPUTED | {LABELS, DAG_ROLE, DAG_INDEX, PARAMS_JSON}
 
 
 def warm_start(project: str, namespace: str, compiled: Compiled, variables: Iterable[str]) -> WarmStart | None:
@@ -24,9 +24,9 @@ def warm_start(project: str, namespace: str, compiled: Compiled, variables: Iter
     if SERVER not in compiled.programs:
         return None
     config = {**compiled.environment, **compiled.secrets}
-    if config.get("WARM_START", "").strip().lower() not in ("", "true"):  # its program reports an invalid value
+    if config.get(WARM_START, "").strip().lower() not in ("", "true"):  # its program reports an invalid value
         return None
     shared = (config.keys() - _OF_ONE_TASK) | {"PYTHONUNBUFFERED"}
     key = hashlib.sha256(msgspec.msgpack.encode((project, namespace, compiled.archives, compiled.programs)))
-    files = sorted({".env", ".secret", *compiled.files} - {LAYOUT})
+    files = sorted({".env", ".secret", *compiled.files} - {DAG_FILE})  # the only asset that a server reads
     return WarmStart(key.hexdigest(), sorted({*variables} - shared), files)

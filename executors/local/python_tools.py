@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from executors.privileges import User
+from prime._contract import CACHE, CACHE_BYTES, UV
 
 _log = logging.getLogger(__name__)
 
@@ -46,15 +47,15 @@ class PythonCache:
         scope: the namespace, if it must have a cache of its own. Its attempts create that in the part of their user.
         """
         cache = self.folder(user) / "namespaces" / scope if scope else self.folder(user)
-        programs = {"PRIME_PYTHON": _python(), "PRIME_UV": _uv()}
+        programs = {"PRIME_PYTHON": _python(), UV: _uv()}
         return {
             **{
                 name: str(path)
                 for name, path in programs.items()
                 if path is not None and (user is None or all(map(user.passes, path.parents)))
             },
-            "PRIME_CACHE": str(cache),
-            "PRIME_CACHE_BYTES": str(self.limit_bytes),
+            CACHE: str(cache),
+            CACHE_BYTES: str(self.limit_bytes),
         }
 
 

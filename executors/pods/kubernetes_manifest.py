@@ -19,6 +19,7 @@ from executors.container_common import NAME_LABEL
 from executors.container_paths import DATA_DIRECTORY, XCOM_DIRECTORY
 from executors.errors import ExecutorError
 from executors.pods.kubernetes_keep import confine_keep
+from prime._contract import VALUE_ROOM
 
 KIND_LABEL: Final = "io.prime.pod"
 ATTEMPT, TOMBSTONE = "attempt", "tombstone"  # values of KIND_LABEL
@@ -32,7 +33,6 @@ RETURNER: Final = "prime-outputs"  # the sidecar that prints the task's outputs 
 RETURNED: Final = "-end-"  # the last line of that log
 OUTPUTS_FILE: Final = "out/outputs.json"
 RETURNED_BYTES_MAX: Final = 1024 * 1024 + 1  # one more than outputs may have, so that the agent notices an excess
-ROOM_VARIABLE: Final = "PRIME_VALUE_ROOM"  # how many bytes of outputs come back; also its key in the Secret
 NOBODY_UID: Final = 65534
 NO_SCHEDULER: Final = "io.prime.never"  # a scheduler that does not exist, so a tombstone never gets a node
 
@@ -92,7 +92,7 @@ class Manifests:
 
     def values_with_room(self, room_bytes: int) -> dict[str, bytes]:
         """Return the values with the room for outputs. Only the created Pod shows it: a cluster can add containers."""
-        return {**self.values, ROOM_VARIABLE: b"%d" % room_bytes}
+        return {**self.values, VALUE_ROOM: b"%d" % room_bytes}
 
 
 def object_name(name: str) -> str:
@@ -165,7 +165,7 @@ def manifests(
     if spec.confinement is not None:
         _refuse_overrides(spec.pod, template.get("spec") or {})
     values = {f"env.{i}": value.encode() for i, value in enumerate(spec.environment.values())}
-    values[ROOM_VARIABLE] = b"%d" % RETURNED_BYTES_MAX  # reserves its space, see `values_with_room`
+    values[VALUE_ROOM] = b"%d" % RETURNED_BYTES_MAX  # reserves its space, see `values_with_room`
     mounted = not unread and _fits(values, files)
     if mounted:
         values |= {f"file.{i}": file.data for i, file in enumerate(files.values())}
@@ -261,7 +261,7 @@ def _placement(spec: AttemptSpec) -> dict[str, Any]:
 
 
 def _container(spec: AttemptSpec, secret: str, files: Mapping[str, File]) -> dict[str, Any]:
-    keys = {name: f"env.{i}" for i, name in enumerate(spec.environment)} | {ROOM_VARIABLE: ROOM_VARIABLE}
+    keys = {name: f"env.{i}" for i, name in enumerate(spec.environment)} | {VALUE_ROOM: VALUE_ROOM}
     container: dict[str, Any] = {
         "name": CONTAINER,
         "image": spec.image,

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from agent.client import path
-from agent.plugins.programs.airflow.names import EXPAND, SETS, job_name, step_name
+from prime._dag_contract import EXPAND, SETS, job_name, step_name
 from tests.e2e.dags import systems
 from tests.e2e.dags.dag_project import DagProject
 

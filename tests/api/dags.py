@@ -9,9 +9,9 @@ from typing import Any
 import msgspec
 
 from agent.jobspec.files.airflow import AirflowConfig
-from agent.plugins.programs.airflow.names import job_name, step_name
 from agent.project.airflow.facts import Dag
 from agent.project.airflow.jobs import Translation
+from prime._dag_contract import job_name, step_name
 
 DAILY = {"timetable": "CronDataIntervalTimetable", "crons": ["0 2 * * *"], "start": "2024-01-01T00:00:00Z"}
 PAST = {**DAILY, "end": "2024-01-05T00:00:00Z"}

@@ -6,7 +6,7 @@ import json
 from typing import Final
 
 from agent.client import path
-from agent.jobspec.task_outputs import OUTPUTS_BYTES_MAX
+from prime._contract import OUTPUTS_BYTES_MAX
 from tests.e2e.agents import AgentProcess
 
 LENGTH: Final = OUTPUTS_BYTES_MAX - len('{"text":""}')

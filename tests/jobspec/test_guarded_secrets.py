@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.jobspec.guarded_secrets import guarded
-from agent.jobspec.python_calls import DAG_ROLE
+from prime._contract import DAG_ROLE
 
 
 @pytest.mark.parametrize(

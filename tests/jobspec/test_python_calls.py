@@ -8,13 +8,14 @@ from datetime import UTC, datetime
 import pytest
 
 from agent.jobspec import bundle as bundles
-from agent.jobspec import intervals, jobspec, python_calls, task_outputs
+from agent.jobspec import intervals, python_calls
 from agent.jobspec.checks.job_checks import check_job
 from agent.jobspec.files.job import JobSpec, dump_job, parse_job
 from agent.jobspec.files.params import values
+from agent.jobspec.python_calls import Kind, StepKind, step_kind
 from agent.jobspec.render.compile import render_instance
 from agent.jobspec.render.for_each import items_of
-from prime import _packed, _task, _values
+from prime._contract import CALL_FILE, IDLE, call_text
 
 JOB = "version: 3\nname: load\nowner: me\ndependencies: [{job: orders}, {job: other/orders}]\n"
 
@@ -41,10 +42,26 @@ def test_a_function_fails_without_a_retry_unless_its_job_has_a_rule(config: str,
     assert [rule.action for rule in python_calls.with_no_retry(job.task, job.behavior.retry).rules] == actions
 
 
-def test_the_package_has_the_numbers_of_the_agent() -> None:
-    theirs = python_calls.NO_RETRY, task_outputs.OUTPUTS_BYTES_MAX, task_outputs.DEPTH_MAX, task_outputs.RETURN_KEY
-    assert theirs == (_task.NO_RETRY, _packed.BYTES_MAX, _packed.DEPTH_MAX, _packed.RETURN_KEY)
-    assert (python_calls.IDLE, jobspec.ITEMS_MAX) == (_values.IDLE, _task.ITEMS_MAX)
+@pytest.mark.parametrize(
+    ("config", "expected"),
+    [
+        ({"FILE": "main.py"}, StepKind()),
+        ({"PRIME_CALL": '{"function": "m:f", "args": {"split": "a"}}'}, StepKind(Kind.FUNCTION, "m:f")),
+        ({"PRIME_CALL": '{"function": "m:f'}, StepKind(Kind.FUNCTION)),
+        (
+            {"PRIME_CALL": call_text("m:größe", "a", []), "PRIME_VALUES": "{}"},
+            StepKind(Kind.SPLIT, "m:größe", "", "{}"),
+        ),
+        ({"PRIME_AIRFLOW": "expand group.load"}, StepKind(Kind.DAG_EXPAND, task_id="group.load")),
+    ],
+)
+def test_the_config_of_a_step_tells_its_kind(config: dict[str, str], expected: StepKind) -> None:
+    assert step_kind(config) == expected
+
+
+def test_a_call_has_the_text_that_stored_jobs_have() -> None:
+    text = call_text("m:f", "a", [('"x"', "1"), ('"y"', "{{ 2 }}")])
+    assert text == '{"function": "m:f", "split": "a", "sources": {\n"x": 1,\n"y": {{ 2 }}\n}}'
 
 
 AT = datetime(2026, 3, 1, 17, tzinfo=UTC)
@@ -67,7 +84,7 @@ def resolved(sources: dict, item: object = None, *, head: dict | None = None, **
     made = render_instance(
         bundle, "shell", scheduled_at=AT, started_at=AT, secrets={}, assets={}, item=json.dumps(item)
     )
-    return json.loads(made.compiled.files[python_calls.CALL_FILE])
+    return json.loads(made.compiled.files[CALL_FILE])
 
 
 def test_a_param_is_in_the_call_only_if_the_run_has_a_value() -> None:
@@ -90,7 +107,7 @@ def test_an_item_is_a_value_or_an_element_of_a_list(form: str, item: object, sou
 
 
 def test_an_idle_item_and_a_split_do_not_call_the_function() -> None:
-    assert (resolved({}, python_calls.IDLE)["idle"], resolved({}, head={"split": "a"})["split"]) == (True, "a")
+    assert (resolved({}, IDLE)["idle"], resolved({}, head={"split": "a"})["split"]) == (True, "a")
     calls = ('{"function": "a.b:f", "sources": {}}', '{"function": "a.b:f", "split": "a", "sources": {}}')
     files = [python_calls.module_files(bundle_of(call).job.task) for call in calls]
     assert files == [("a/b.py", "a/b/__init__.py", "src/a/b.py", "src/a/b/__init__.py"), ()]

@@ -9,8 +9,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.jobspec.task_outputs import (
-    DEPTH_MAX,
-    OUTPUTS_BYTES_MAX,
     OutputsRefused,
     containing_secret,
     decode_outputs,
@@ -22,6 +20,7 @@ from agent.jobspec.task_outputs import (
 from agent.jobspec.template import TemplateError, render
 from agent.jobspec.template_lookups import TaskOutputs, Tasks, TemplateAccessLog
 from agent.util.value_file import Header, blob_of, gone_blob
+from prime._contract import DEPTH_MAX, OUTPUTS_BYTES_MAX
 
 JSON = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False) | st.text(),

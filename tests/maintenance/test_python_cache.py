@@ -8,7 +8,7 @@ from pathlib import Path
 
 from agent.maintenance.disk_space import DiskSpaceMonitor, shortage
 from agent.maintenance.python_cache import make_room
-from agent.plugins.programs.environment import NOT_INSTALLED
+from prime._contract import NOT_INSTALLED
 from tests.plugins.attempts import Host, finish, wheel, write
 from tests.small_disk import fill, small_disk
 from tests.waiting import async_until

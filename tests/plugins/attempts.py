@@ -9,9 +9,9 @@ import zipfile
 from collections.abc import Mapping
 from pathlib import Path
 
-from agent.jobspec.files.plugin_programs import FOLDER
 from agent.plugins import shipped
 from executors.local.python_tools import PythonCache
+from prime._contract import PLUGIN_FOLDER
 
 Files = Mapping[str, str | bytes]
 
@@ -36,7 +36,7 @@ class Host:
         (folder / "out").mkdir(parents=True)
         assert plugin.programs
         assert plugin.sources
-        programs = {f"{FOLDER}/{path}": plugin.sources[digest] for path, digest in plugin.programs.items()}
+        programs = {f"{PLUGIN_FOLDER}/{path}": plugin.sources[digest] for path, digest in plugin.programs.items()}
         write(folder / "in", {**files, **programs})
         environment = {
             "PATH": os.defpath,

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from agent.jobspec.python_calls import DAG_SETS
 from agent.plugins.programs.airflow import assets, names
 from agent.plugins.programs.airflow.stand_in import retry_delay
 from agent.project.airflow.consumers import consumers_of
@@ -63,7 +62,6 @@ def test_only_a_condition_with_and_needs_its_producers() -> None:
         "either": (),
         "nested": (("writes", "t"),),
     }
-    assert names.SETS == DAG_SETS
 
 
 @pytest.mark.parametrize(

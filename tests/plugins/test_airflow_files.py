@@ -15,7 +15,8 @@ from agent.plugins.programs.airflow.changes import ProjectCopy
 from agent.plugins.programs.reporting import Failure
 from agent.project.airflow.image_paths import path_warnings
 from agent.project.sent_files import Packer
-from agent.util.kept_names import KEPT, folder_name, terms_of
+from agent.util.kept_names import folder_name, terms_of
+from prime._contract import KEPT
 
 Attempt = Callable[[int, Mapping[str, str]], Path]
 DAG = {"keep": ["data"], "exit_codes": {"failed": 98}}

@@ -12,7 +12,8 @@ import pytest
 from agent.plugins.programs.dbt.arguments import with_utc_times
 from agent.plugins.programs.dbt.packages import install_packages
 from agent.plugins.programs.dbt.task import find_project
-from agent.plugins.programs.reporting import FAILED, WRONG_CONFIG, Failure
+from agent.plugins.programs.reporting import FAILED, Failure
+from prime._contract import WRONG_CONFIG
 from tests.plugins.attempts import Host, write
 from tests.plugins.real_packages import DBT_DUCKDB, online, online_host, outputs_of
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.plugins.programs.environment import NOT_INSTALLED, WRONG_CONFIG
+from prime._contract import NOT_INSTALLED, WRONG_CONFIG
 from tests.plugins.attempts import Files, Host, finish, wheel, write
 
 SHOW = "import tiny\nprint(tiny.VERSION)\n"

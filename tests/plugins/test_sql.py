@@ -13,7 +13,8 @@ import psycopg
 import pytest
 
 from agent.jobspec.template import render
-from agent.plugins.programs.reporting import BAD_DATA, FAILED, STOPPED, WRONG_CONFIG
+from agent.plugins.programs.reporting import BAD_DATA, FAILED
+from prime._contract import STOPPED, WRONG_CONFIG
 from tests.plugins.attempts import Files, Host, finish
 from tests.plugins.real_packages import online, online_host, outputs_of
 from tests.plugins.sql_texts import HARD_TEXTS

@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 
 from agent.jobspec.template import render
-from agent.plugins.programs.reporting import BAD_DATA, FAILED, STOPPED
+from agent.plugins.programs.reporting import BAD_DATA, FAILED
 from agent.plugins.programs.sql.dialects import MYSQL
+from prime._contract import STOPPED
 from tests.mariadb import MariaDB, mariadb
 from tests.plugins.attempts import Files, Host, finish
 from tests.plugins.real_packages import online, online_host

@@ -6,7 +6,7 @@ import pytest
 import sqlglot
 
 from agent.jobspec.template import render
-from agent.plugins.programs.reporting import WRONG_CONFIG, Failure, masked
+from agent.plugins.programs.reporting import Failure, masked
 from agent.plugins.programs.sql import script as sql_script
 from agent.plugins.programs.sql.dialects import DIALECTS, OTHER, dialect_of
 from agent.plugins.programs.sql.start import packages
@@ -18,6 +18,7 @@ from agent.plugins.programs.sql.transaction import (
     rollback_warning,
 )
 from agent.plugins.programs.sql.url import parse_url
+from prime._contract import WRONG_CONFIG
 
 
 def split(text: str, file: str, backend: str) -> list[sql_script.Statement]:

@@ -12,12 +12,12 @@ from typing import Any
 import pytest
 
 from agent.errors import Refusal
-from agent.jobspec.task_outputs import OUTPUTS_BYTES_MAX
 from agent.store.errors import BlobError
 from agent.worker import reporter
 from agent.worker.attempt_runner import AttemptRunner
 from agent.worker.output_collector import Fetched, collect
 from executors.errors import ExecutorError
+from prime._contract import OUTPUTS_BYTES_MAX
 from tests.api.harness import Prime, in_loop, job_yaml, prime
 from tests.blobs import grow_old, lose, stored
 from tests.maintenance.housekeeping import housekeeper

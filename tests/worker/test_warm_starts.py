@@ -6,8 +6,8 @@ from dataclasses import replace
 
 from agent.jobspec.render.compile import Compiled
 from agent.plugins import shipped
-from agent.project.airflow.jobs import DAG_ASSET, VALUES_ASSET
 from agent.worker.warm_starts import warm_start
+from prime._dag_contract import DAG_FILE, VALUES_FILE
 
 CONFIG = {"REQUIREMENTS": "requirements.txt", "DSTART": "today", "PRIME_AIRFLOW": "task load", "PRIME_PARAMS": "{}"}
 TASK = Compiled(
@@ -15,7 +15,7 @@ TASK = Compiled(
     window=None,
     environment=CONFIG,
     secrets={"PASSWORD": "of airflow.env"},
-    files={DAG_ASSET: b"graph", VALUES_ASSET: b"secrets", ".outputs.json": b"progress"},
+    files={DAG_FILE: b"graph", VALUES_FILE: b"secrets", ".outputs.json": b"progress"},
     programs=dict.fromkeys(shipped()["airflow"].programs, b""),
     archives={"dags": "digest"},
 )
@@ -24,12 +24,12 @@ TASK = Compiled(
 def test_a_server_gets_only_the_config_and_the_layout() -> None:
     warm = warm_start("p", "n", TASK, [*CONFIG, "PASSWORD", "PYTHONUNBUFFERED", "PRIME_API", "OF_A_LATER_FEATURE"])
     assert warm.own_variables == ["DSTART", "OF_A_LATER_FEATURE", "PRIME_AIRFLOW", "PRIME_API", "PRIME_PARAMS"]
-    assert warm.own_files == [".env", ".outputs.json", ".secret", VALUES_ASSET]
+    assert warm.own_files == [".env", ".outputs.json", ".secret", VALUES_FILE]
 
 
 def test_dags_share_a_server_only_with_the_same_namespace_files_and_programs() -> None:
     key = warm_start("p", "n", TASK, ()).key
-    assert warm_start("p", "n", replace(TASK, instance="other", files={DAG_ASSET: b"other"}), ()).key == key
+    assert warm_start("p", "n", replace(TASK, instance="other", files={DAG_FILE: b"other"}), ()).key == key
     changed = replace(TASK, archives={"dags": "new"}), replace(TASK, programs=dict.fromkeys(TASK.programs, b"new"))
     others = [("q", "n", TASK), ("p", "m", TASK), *(("p", "n", task) for task in changed)]
     assert key not in {warm_start(*one, ()).key for one in others}

@@ -10,7 +10,7 @@ from aiohttp import web
 
 from agent.api.server import problems
 from agent.api.server.auth import AIRFLOW
-from agent.service.dags.dags import job_name
+from prime._dag_contract import job_name
 
 _WITHOUT_PREFIX: Final = re.compile(r"/api/v[12]/dags(/.*)?|/auth/token")
 _NO_ROUTE: Final = frozenset({"not_found", "method_not_allowed"})

@@ -13,6 +13,7 @@ from agent.cli.commands.submission import params_of
 from agent.cli.common import REFUSED, USAGE, client_errors, fail, listed, make_client
 from agent.cli.terminal.streams import plain
 from agent.client_errors import Refused
+from prime._contract import INPUTS_FILE
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -105,14 +106,14 @@ class SourceRun:
     def outputs(self, bundle: Bundle, instance: str) -> dict[str, TaskOutputs]:
         """Return the outputs of the instances before one, for its templates. A function gets their values instead."""
         from agent.jobspec.bundle import before, plan, spec_of
-        from agent.jobspec.python_calls import VALUES
+        from agent.jobspec.python_calls import step_kind
         from agent.jobspec.template_lookups import TaskOutputs
 
         config, known = (
             spec_of(bundle.job, instance).config,
             {one["name"]: one for one in self.detail["run"]["instances"]},
         )
-        if VALUES in config and not any(".tasks" in text for text in config.values()):
+        if step_kind(config).values is not None and not any(".tasks" in text for text in config.values()):
             return {}
         found = {}
         for name in before(plan(bundle), instance) & known.keys():
@@ -130,7 +131,7 @@ class SourceRun:
     def inputs(self, bundle: Bundle, instance: str, name: str) -> tuple[dict[str, bytes], list[Iterator[bytes]]]:
         """Return the files with the inputs of an instance, and those of its values. name: that of its item."""
         from agent.jobspec.instances import tasks_of
-        from agent.jobspec.python_calls import VALUES
+        from agent.jobspec.python_calls import step_kind
         from agent.worker.wanted import jobs_read, wanted_by
 
         wanted, task = wanted_by(bundle.job, instance), tasks_of(bundle.job).get(instance)
@@ -141,10 +142,10 @@ class SourceRun:
         if lacking := [step for step in steps if states.get(step) not in ("success", "skipped", "failed")]:
             fail(plain(f"the run {self.id} has no values of {listed(lacking)}; choose a run that has"), REFUSED)
         with client_errors():
-            values = task.config.get(VALUES) if task is not None else None
+            values = step_kind(task.config).values if task is not None else None
             found = self.client.get(("runs", self.id, "inputs"), instance=name, values=values)
         files = {path: text.encode() for path, text in found["files"].items()}
-        if lacking := [*{*jobs_read(bundle.job, wanted)} - json.loads(files.get(".inputs.json", b"{}")).keys()]:
+        if lacking := [*{*jobs_read(bundle.job, wanted)} - json.loads(files.get(INPUTS_FILE, b"{}")).keys()]:
             fail(plain(f"the run {self.id} has not read {listed(lacking)}; apply the job, and run it first"), REFUSED)
         return files, [self._value(one) for one in found["values"]]
 
@@ -163,7 +164,7 @@ class SourceRun:
 
 
 def _label(item: object) -> str:
-    from agent.jobspec.python_calls import IDLE
+    from prime._contract import IDLE
 
     item = item["label"] if isinstance(item, dict) and item.keys() == IDLE.keys() else item
     return item if isinstance(item, str) else json.dumps(item)

@@ -34,6 +34,7 @@ from agent.cli.lazy import Command
 from agent.cli.project.environment import environment_option, take_dev_environment
 from agent.cli.terminal import formatting
 from agent.cli.terminal.streams import plain
+from prime._contract import DEBUGGER, RETURN_KEY
 
 if TYPE_CHECKING:
     from datetime import date, datetime
@@ -114,10 +115,10 @@ def exec_(
     """
     from agent.cli.project.foreground import Execution, execute
     from agent.jobspec.bundle import spec_of
-    from agent.jobspec.python_calls import DAG_ROLE
+    from agent.jobspec.python_calls import step_kind
     from agent.jobspec.render.template_context import rfc3339
-    from agent.project.airflow.jobs import EARLIER_FILE
     from agent.project.checks.offline_checks import packed_files
+    from prime._dag_contract import EARLIER_FILE
 
     if from_run and (at or day or outputs or inputs):
         fail("--from-run gives the time and the inputs; use it without --at, --day, --inputs and --outputs", USAGE)
@@ -131,7 +132,7 @@ def exec_(
     moment = source.at if source is not None else local_time(bundle, at, day).replace(microsecond=0)
     instance, number = _numbered(bundle, instance, item) if source is None else (instance, None)
     instance, environment = instance_of(folder, bundle, instance), environment_of(folder)
-    is_dag = DAG_ROLE in spec_of(bundle.job, instance).config
+    is_dag = step_kind(spec_of(bundle.job, instance).config).of_dag
     earlier = _earlier_outputs(folder, bundle, outputs)
     if source is None:
         label, value = _item(
@@ -249,10 +250,10 @@ def _with_inputs(bundle: Bundle, compiled: Compiled, file: Path | None, at: date
     """Return an instance with the `.inputs.json` that --inputs gives. An object is the outputs of a single tick."""
     import msgspec
 
-    from agent.jobspec.file_archive import INPUTS_FILE
     from agent.jobspec.instances import tasks_of
     from agent.util.timestamps import milliseconds, timestamp
     from agent.worker.wanted import jobs_read, wanted_by
+    from prime._contract import INPUTS_FILE
 
     known, wanted = bundle.job.inputs or (), jobs_read(bundle.job, wanted_by(bundle.job, compiled.instance))
     if file is None and not (wanted and compiled.instance in tasks_of(bundle.job)):
@@ -281,13 +282,14 @@ def _with_steps(bundle: Bundle, compiled: Compiled, earlier: Mapping[str, TaskOu
     """Return a function with the values of the steps that it reads, from --outputs."""
     import msgspec
 
-    from agent.worker.wanted import RUN_FILE, wanted_by
+    from agent.worker.wanted import wanted_by
+    from prime._contract import RUN_FILE
 
     wanted = wanted_by(bundle.job, compiled.instance)
     if wanted is None or not wanted.steps:
         return compiled
     if lacking := [name for name in wanted.steps if earlier[name].note == NOT_GIVEN]:
-        example = json.dumps({lacking[0]: {"return_value": 1}})
+        example = json.dumps({lacking[0]: {RETURN_KEY: 1}})
         cure = f"add --from-run RUN, or --outputs FILE with JSON such as {example}"
         fail(plain(f"{compiled.instance} reads the values of {listed(lacking)}; {cure}"), USAGE)
     steps = {
@@ -298,12 +300,12 @@ def _with_steps(bundle: Bundle, compiled: Compiled, earlier: Mapping[str, TaskOu
 
 
 def _with_debugger(bundle: Bundle, compiled: Compiled) -> Compiled:
-    from agent.jobspec.python_calls import CALL, DAG_ROLE
+    from agent.jobspec.python_calls import Kind, step_kind
 
-    if compiled.environment.keys().isdisjoint((CALL, DAG_ROLE)):
+    if step_kind(compiled.environment).kind is Kind.OTHER:
         what = "a Python function or the task of a DAG"
         fail(f"--debug is for {what}, and {compiled.instance} of {bundle.job.name} is neither", USAGE)
-    return replace(compiled, environment={**compiled.environment, "PRIME_DEBUGGER": "pdb"})
+    return replace(compiled, environment={**compiled.environment, DEBUGGER: "pdb"})
 
 
 def _numbered(bundle: Bundle, name: str | None, item: str | None) -> tuple[str | None, int | None]:

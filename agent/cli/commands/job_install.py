@@ -19,13 +19,13 @@ from agent.cli.common import RUN_FAILED, USAGE, count, fail, open_folder, proble
 from agent.cli.lazy import Command
 from agent.cli.project.environment import environment_option
 from agent.cli.terminal import formatting
+from prime._contract import CACHE, CACHE_BYTES, WRONG_CONFIG
 
 if TYPE_CHECKING:
     from agent.jobspec.bundle import Bundle
     from agent.jobspec.render.compile import Compiled
     from agent.project.folder import Folder, FolderJob
 
-_WRONG_CONFIG: Final = 2  # the exit code of a plugin's programs
 _SCHEMES: Final = ("postgresql", "duckdb", "sqlite", "other")  # one for each set of drivers of the task `sql`
 
 
@@ -83,7 +83,7 @@ def _install_job(folder: Folder, job: FolderJob, bundle: Bundle, target: Path, s
     """Install the environments of a job. seen: describes the instances so far, so that their like is skipped."""
     from agent.cli.project.foreground import Execution, execute
     from agent.jobspec.bundle import plan, spec_of
-    from agent.jobspec.python_calls import DAG_ROLE
+    from agent.jobspec.python_calls import Kind, step_kind
     from agent.jobspec.render.launch import installs_packages
     from agent.project.checks.offline_checks import TRIAL_AT, packed_files
 
@@ -91,11 +91,12 @@ def _install_job(folder: Folder, job: FolderJob, bundle: Bundle, target: Path, s
     files = hash(tuple(archives.items()))
     for name in (planned.name for planned in checked(folder, lambda: plan(bundle))):
         spec = spec_of(bundle.job, name)
-        role = spec.config.get(DAG_ROLE, "task")  # the other steps of a DAG have the same packages, or none
-        if not installs_packages(bundle.plugins[spec.name]) or not role.startswith("task"):
+        step = step_kind(spec.config)
+        is_added = step.of_dag and step.kind is not Kind.DAG_TASK  # it has the packages of the tasks, or none
+        if not installs_packages(bundle.plugins[spec.name]) or is_added:
             continue
         config = {key: value for key, value in spec.config.items() if not key.startswith("PRIME_")}
-        likeness = repr((spec.name, config, files, job.namespace if DAG_ROLE in spec.config else job.file.path))
+        likeness = repr((spec.name, config, files, job.namespace if step.of_dag else job.file.path))
         if likeness in seen:
             continue
         seen.add(likeness)
@@ -110,7 +111,7 @@ def _install_job(folder: Folder, job: FolderJob, bundle: Bundle, target: Path, s
                 command=("python", "-c", ""),
             )
             code, _outputs = execute(execution)
-            if code == _WRONG_CONFIG:  # such as a FILE that only a run knows
+            if code == WRONG_CONFIG:  # such as a FILE that only a run knows
                 formatting.note(f"warning: {bundle.job.name}/{name} is left out, for the reason above")
             elif code:
                 fail(f"the packages of {bundle.job.name}/{name} cannot be installed, for the reason above", RUN_FAILED)
@@ -130,7 +131,7 @@ def _starts(folder: Folder, job: FolderJob, bundle: Bundle, name: str, target: P
 
     render = partial(render_instance, bundle, name, scheduled_at=TRIAL_AT, started_at=TRIAL_AT, secrets=Masked())
     made = checked(folder, lambda: render(assets=job.file.assets)).compiled
-    tools = {"PRIME_CACHE": str(target), "PRIME_CACHE_BYTES": "", "PRIME_PYTHON": ""}  # python3 is that of the PATH
+    tools = {CACHE: str(target), CACHE_BYTES: "", "PRIME_PYTHON": ""}  # python3 is that of the PATH
     variables = own_variables() | made.environment | tools
     if variables.get("INSTALL", "").strip().lower() == "false":
         return

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from agent.cli.common import count
 from agent.cli.terminal.streams import plain
 from agent.jobspec.errors import Problem, Severity
-from agent.project.airflow.secrets import CONNECTION, VARIABLE, secret_name
+from prime._dag_contract import CONNECTION, VARIABLE, secret_name
 
 if TYPE_CHECKING:
     from agent.project.folder import Folder, FolderJob

@@ -24,16 +24,15 @@ from agent.config.task_environment import for_development, passed, shared_python
 from agent.jobspec.bundle import Bundle, SensorSpec, spec_of
 from agent.jobspec.render.compile import Compiled
 from agent.jobspec.render.launch import Launch, attempt_environment, launch
-from agent.jobspec.task_outputs import OUTPUTS_BYTES_MAX
-from agent.util.kept_names import KEEP, KEPT, folder_name, terms_of
+from agent.util.kept_names import KEEP, folder_name, terms_of
 from agent.worker.attempt_folder import AttemptFolder
 from agent.worker.output_collector import FILES, VALUE, CollectedOutputs, collect, read_value
 from executors.container_paths import DATA_DIRECTORY, KEEP_DIRECTORY, WORKSPACE_DIRECTORY, XCOM_DIRECTORY
 from executors.errors import ExecutorError
 from executors.local.python_tools import PythonCache
+from prime._contract import COMMAND, KEPT, OUTPUTS_BYTES_MAX
 
 PROCESS: Final = "process"
-COMMAND: Final = "PRIME_COMMAND"  # programs of plugins that know it install the packages, and then run this command
 NOT_EXECUTABLE, NOT_FOUND, SIGNALLED = 126, 127, 128  # as in a shell
 _OF_TERMINAL: Final = (
     *("HOME", "USER", "LOGNAME", "SHELL", "TMPDIR", "LANG", "LC_*"),

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from agent.cli.project.init_packages import OWN_FILE, choose_packages
-from agent.project.airflow.secrets import CONNECTION, VARIABLE, pool_lines
+from agent.project.airflow.secrets import pool_lines
 from agent.project.airflow.settings import CONFIG_FILE, is_for_tasks, is_secret
 from agent.project.airflow.setups import (
     HOMES,
@@ -28,6 +28,7 @@ from agent.project.airflow.setups import (
 )
 from agent.project.sent_files import IGNORE_FILE
 from agent.util.text import listed
+from prime._dag_contract import CONNECTION, VARIABLE
 
 SEEDS_BYTES_MAX: Final = 4 * 2**20  # of a folder with data that is also sent with the jobs
 _NOT_FOR_TASKS: Final = frozenset({"logs", "tests", "test", "requirements", "startup", "startup_script", "docker"})

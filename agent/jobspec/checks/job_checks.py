@@ -11,7 +11,6 @@ from agent.jobspec.errors import PluginError, Position, Problem, Severity
 from agent.jobspec.file_archive import Listing, files_problems
 from agent.jobspec.files.asset_parsers import IN_FOLDER
 from agent.jobspec.files.plugin import BUILTIN, CONTAINER, SHELL, Plugin, PluginKind, script_asset
-from agent.jobspec.files.plugin_programs import FOLDER as PROGRAMS_FOLDER
 from agent.jobspec.files.pools import DEFAULT_QUEUE, QUEUE_LABEL, pool_of
 from agent.jobspec.files.unexpanded import IN_JOB, unexpanded
 from agent.jobspec.instances import item_of, plugin_key, task_path, tasks_of, written_instances
@@ -32,6 +31,7 @@ from agent.jobspec.render import notifications
 from agent.jobspec.render.launch import OWN_VARIABLES
 from agent.jobspec.render.text_assets import encoding_warnings
 from agent.jobspec.yaml_document import Problems, nearest
+from prime._contract import PLUGIN_FOLDER
 
 _START: Final = (1, 1)
 HOOKS_MAX: Final = 100  # each hook gets all variables and assets of the job (P12)
@@ -268,10 +268,8 @@ def _check_instance(
     config = {**plugin.default_config, **instance.config}
     if plugin is CONTAINER and not config.get(CONTAINER.image_key, "").strip():
         report(f"{path}.config", "the plugin container needs the config IMAGE: the image to run")
-    if plugin.programs and any(path.partition("/")[0] == PROGRAMS_FOLDER for path in assets or ()):
-        report(
-            "assets", f"{PROGRAMS_FOLDER} is the folder of the programs of the plugin {plugin.name}; rename the asset"
-        )
+    if plugin.programs and any(path.partition("/")[0] == PLUGIN_FOLDER for path in assets or ()):
+        report("assets", f"{PLUGIN_FOLDER} is the folder of the programs of the plugin {plugin.name}; rename the asset")
     if plugin.executor == "process" and not instance.executor and instance.config.get(plugin.image_key):
         message = "has no effect, because the plugin runs as a local process; set executor to docker or kubernetes"
         report(f"{path}.config.{plugin.image_key}", message, Severity.WARNING)

@@ -20,9 +20,9 @@ from functools import lru_cache
 from typing import Final
 
 from agent.jobspec.errors import Problem, Severity
-from agent.jobspec.python_calls import VALUES
 from agent.jobspec.yaml_document import Entry, MappingNode, Node, Problems, Scalar, compose, is_null
 from agent.jobspec.yaml_document import Sequence as SequenceNode
+from prime._contract import VALUES
 
 LIST_KEYS: Final = {
     "behavior.notify": ("on",),

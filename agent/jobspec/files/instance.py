@@ -10,7 +10,6 @@ from agent.jobspec.files.item_lists import listed
 from agent.jobspec.files.node_reader import CHARACTERS, Reader
 from agent.jobspec.files.retry import read_hook_retry
 from agent.jobspec.jobspec import (
-    ITEMS_MAX,
     AlertSpec,
     ForEachSpec,
     HookSpec,
@@ -23,6 +22,7 @@ from agent.jobspec.jobspec import (
 from agent.jobspec.template.literals import go_quote
 from agent.jobspec.timing import cron, window
 from agent.jobspec.yaml_document import is_null, shorten
+from prime._contract import ITEMS_MAX
 
 VERSIONS: Final = (1, 2, 3)
 INSTANCE_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_\-.]{0,99}")

@@ -17,7 +17,6 @@ from agent.jobspec.limits import asset_problems, leaves_folder
 from agent.jobspec.yaml_document import Problems, compose, shorten
 
 KEY: Final = "programs"
-FOLDER: Final = ".prime-plugin"
 SEPARATOR: Final = "\n--- # programs\n"
 BYTES_MAX: Final = 512 * 1024  # of all programs of a plugin (P12)
 

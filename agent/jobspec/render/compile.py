@@ -23,7 +23,7 @@ from agent.jobspec.instances import has_items, plugin_key, task_called, task_pat
 from agent.jobspec.intervals import interval_of
 from agent.jobspec.jobspec import HookSpec, JobSpec, TaskSpec, WindowSpec
 from agent.jobspec.limits import ENVIRONMENT_BYTES_MAX, JOB_ASSETS_BYTES_MAX, argument_problem, asset_problems
-from agent.jobspec.python_calls import CALL, CALL_FILE, VALUES, call_file
+from agent.jobspec.python_calls import call_file, step_kind
 from agent.jobspec.render.launch import LABELS, OWN_VARIABLES, job_labels, script_file
 from agent.jobspec.render.template_context import fixed_context, system_variables
 from agent.jobspec.render.text_assets import BYTE_ORDER_MARK, UNRENDERED, as_tasks_read, not_included
@@ -35,6 +35,7 @@ from agent.jobspec.timing import window
 from agent.jobspec.timing.cron import load_location
 from agent.jobspec.timing.window import Interval
 from agent.jobspec.yaml_document import nearest
+from prime._contract import CALL, CALL_FILE
 
 BREAK_MARKER: Final = "\n--*--optimus-break-marker--*--\n"
 QUERY_ASSET: Final = "query.sql"
@@ -351,7 +352,7 @@ class _Compiler:
             self.siblings.common = _Common(
                 self.interval, system, task_config, files, config_steps, left - self.budget.left
             )
-        if VALUES in config and config.get(CALL):
+        if config.get(CALL) and step_kind(config).values is not None:
             files = {**files, CALL_FILE: self._call(config[CALL], path)}
         labels = job_labels(self.bundle)
         self._check_environment(config, system, labels, path)

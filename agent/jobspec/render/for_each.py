@@ -13,7 +13,7 @@ from agent.jobspec.errors import Problem, SpecError
 from agent.jobspec.files.item_lists import listed, without_null
 from agent.jobspec.instances import has_items, task_called, task_path
 from agent.jobspec.intervals import interval_of
-from agent.jobspec.jobspec import ITEMS_BYTES_MAX, ITEMS_MAX, TaskSpec
+from agent.jobspec.jobspec import TaskSpec
 from agent.jobspec.python_calls import has_sources
 from agent.jobspec.render.compile import STEPS_MAX, spec_file
 from agent.jobspec.render.template_context import fixed_context, system_variables
@@ -21,6 +21,7 @@ from agent.jobspec.template import Budget, TemplateError, evaluate
 from agent.jobspec.template.literals import printable
 from agent.jobspec.template.reads import paths_read
 from agent.jobspec.template_lookups import TaskOutputs, Tasks
+from prime._contract import ITEMS_BYTES_MAX, ITEMS_MAX
 
 
 def key_of(task: TaskSpec) -> str:

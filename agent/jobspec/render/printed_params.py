@@ -11,8 +11,8 @@ from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.render.compile import STEPS_MAX
 from agent.jobspec.template import Budget, join, parse_or_empty
 from agent.jobspec.template.flow import printed
+from prime._contract import PARAMS_JSON
 
-AS_DATA: Final = "PRIME_PARAMS"  # the config value in which a program gets params as JSON
 _QUOTES: Final = frozenset({"shellQuote", "sqlQuote"})
 _VALUE: Final = ""  # the name of a template that is no asset
 
@@ -37,7 +37,7 @@ def unquoted(job: JobSpec, assets: Mapping[str, bytes], names: Collection[str]) 
 def _texts(value: object) -> Iterator[str]:
     """Yield the texts with actions in a part of a job."""
     if isinstance(value, dict):
-        value = [inner for key, inner in value.items() if key != AS_DATA]
+        value = [inner for key, inner in value.items() if key != PARAMS_JSON]
     if isinstance(value, list | tuple):
         for inner in value:
             yield from _texts(inner)

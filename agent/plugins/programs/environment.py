@@ -29,16 +29,26 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final, NoReturn
 
+from prime._contract import (
+    CACHE,
+    CACHE_BYTES,
+    COMMAND,
+    INPUTS_FILE,
+    LEFT_FILE,
+    NOT_INSTALLED,
+    PLUGIN_FOLDER,
+    UV,
+    WRONG_CONFIG,
+)
+
 from .packages import Request, RequestError, request_of, unused, unused_version
 from .uv_settings import build_variables, with_pip_settings
 
-WRONG_CONFIG: Final = 2
-NOT_INSTALLED: Final = 69  # EX_UNAVAILABLE of sysexits.h, so that a retry rule can tell it from a failure of the task
 READY: Final = "ready"
 BUILT: Final = "PRIME_BUILT"
 SOURCES: Final = "PRIME_SOURCES"
 """The variable with folders that an environment searches after its packages, as it would an editable install."""
-OWN_FILES: Final = (".prime-plugin", ".env", ".secret", ".outputs.json", ".inputs.json")  # prime's, in `in/`
+OWN_FILES: Final = (PLUGIN_FOLDER, ".env", ".secret", LEFT_FILE, INPUTS_FILE)  # prime's, in `in/`
 _ADD_SOURCES: Final = f"import os, sys; sys.path += filter(None, os.environ.get('{SOURCES}', '').split(os.pathsep))\n"
 _ROOM_BYTES: Final = 256 * 2**20  # with less free space, the cache keeps no downloads
 
@@ -141,7 +151,7 @@ def prepare(packages: Sequence[str] = (), *, script: Path | None = None, may_bui
 
 def execute(program: Path, *arguments: str) -> NoReturn:
     """Replace this process by a program, or by the command that `prime job exec` runs in its place."""
-    if instead := shlex.split(os.environ.pop("PRIME_COMMAND", "")):
+    if instead := shlex.split(os.environ.pop(COMMAND, "")):
         program, arguments = Path("/bin/sh"), ("-c", 'exec "$@"', "sh", *instead)
     sys.stdout.flush()
     for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them, and the program would inherit that
@@ -186,7 +196,7 @@ def _of_image(request: Request) -> Path | None:
 
 def _environment(request: Request, settings: dict[str, str], *, may_build: bool) -> Path:
     """Return the folder of an environment, which is built if no attempt has done that."""
-    cache = Path(settings.get("PRIME_CACHE") or _own_cache())
+    cache = Path(settings.get(CACHE) or _own_cache())
     folder = cache / "environments" / request.key
     folder.parent.mkdir(parents=True, exist_ok=True)
     os.set_inheritable(_lock(folder.with_suffix(".use"), fcntl.LOCK_SH), True)
@@ -201,7 +211,7 @@ def _environment(request: Request, settings: dict[str, str], *, may_build: bool)
                     _remove(folder)
                     raise
                 finally:
-                    if limit := settings.get("PRIME_CACHE_BYTES"):
+                    if limit := settings.get(CACHE_BYTES):
                         _prune(cache, int(limit))
     (folder / READY).touch()
     return folder
@@ -252,9 +262,9 @@ def _build(request: Request, settings: dict[str, str], cache: Path, folder: Path
     import shutil
     import subprocess
 
-    uv = shutil.which(settings.get("PRIME_UV") or "uv")
+    uv = shutil.which(settings.get(UV) or "uv")
     if uv is None:
-        where = settings.get("PRIME_UV") or "uv on the PATH"
+        where = settings.get(UV) or "uv on the PATH"
         fail(
             f'this task cannot run {where}; install uv, or install the packages and set INSTALL: "false"', NOT_INSTALLED
         )
@@ -279,7 +289,7 @@ def _build(request: Request, settings: dict[str, str], cache: Path, folder: Path
             run_uv(*request.install, *target, failure=f"the packages of {request.source} cannot be installed")
     for packages in folder.glob("lib/*/site-packages"):
         (packages / "prime-sources.pth").write_text(_ADD_SOURCES)
-    if "PRIME_CACHE" in settings:
+    if CACHE in settings:
         _sync(folder)
     (folder / READY).touch()
 

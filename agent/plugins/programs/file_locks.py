@@ -6,7 +6,9 @@ import threading
 from collections.abc import Callable
 from typing import Final, TypeVar
 
-from .reporting import STOPPED, Failure, say
+from prime._contract import STOPPED
+
+from .reporting import Failure, say
 
 T = TypeVar("T")
 

@@ -7,6 +7,8 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
+from prime._contract import CACHE, UV
+
 from . import environment
 from .uv_settings import build_variables, with_pip_settings
 
@@ -14,8 +16,8 @@ LIMIT_S: Final = 300
 
 if __name__ == "__main__":
     python, settings = environment.prepare(), with_pip_settings(os.environ)
-    variables = build_variables(settings, Path(settings["PRIME_CACHE"]), python.parents[1], locked=False)
-    command = [settings.get("PRIME_UV") or "uv", "pip", "compile", "wanted.txt", "--output-file", "pins.txt", "--quiet"]
+    variables = build_variables(settings, Path(settings[CACHE]), python.parents[1], locked=False)
+    command = [settings.get(UV) or "uv", "pip", "compile", "wanted.txt", "--output-file", "pins.txt", "--quiet"]
     try:
         subprocess.run([*command, "--python", str(python)], env=variables, check=True, timeout=LIMIT_S)
     except subprocess.TimeoutExpired:

@@ -8,10 +8,12 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final
 
-from . import environment
+from prime._contract import CACHE, CALL, PLUGIN_FOLDER, VALUES_FOLDER
+
+from . import LIBRARY, environment
 
 _COPY: Final = ".prime-job"
-_LEFT_OUT: Final = (".env", ".secret", ".prime-plugin", ".values", _COPY)
+_LEFT_OUT: Final = (".env", ".secret", PLUGIN_FOLDER, VALUES_FOLDER, _COPY)
 
 
 def main() -> None:
@@ -29,7 +31,7 @@ def main() -> None:
     inputs = _without_dotenv(inputs)
     os.environ[environment.SOURCES] = os.pathsep.join(dict.fromkeys(map(str, _sources(inputs, script))))
     # A function gets the package `prime`, and finds its modules where the apply has found them.
-    own = (Path(__file__).parents[1] / "lib", inputs, inputs / "src") if "PRIME_CALL" in os.environ else (inputs,)
+    own = (LIBRARY, inputs, inputs / "src") if CALL in os.environ else (inputs,)
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (*map(str, own), os.environ.get("PYTHONPATH"))))
     environment.execute(python, *((str(inputs / script),) if script else ("-m", module)), *arguments)
 
@@ -83,7 +85,7 @@ def _without_dotenv(inputs: Path) -> Path:
 
 
 def _new_folder(inputs: Path) -> Path:
-    if os.environ.get("PRIME_CACHE") and os.access(inputs, os.W_OK) and not (inputs / _COPY).exists():
+    if os.environ.get(CACHE) and os.access(inputs, os.W_OK) and not (inputs / _COPY).exists():
         (inputs / _COPY).mkdir()  # `tempfile` is slow to import
         return inputs / _COPY
     import tempfile

@@ -9,10 +9,10 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
+from prime._contract import OUTPUTS_FILE
+
 FAILED: Final = 1
-WRONG_CONFIG: Final = 2
 BAD_DATA: Final = 65  # EX_DATAERR
-STOPPED: Final = 143  # as after SIGTERM
 MASK: Final = "***"
 
 
@@ -61,4 +61,4 @@ def encode_outputs(outputs: Mapping[str, object]) -> str:
 
 def write_outputs(outputs: Mapping[str, object]) -> None:
     """Leave the outputs of the attempt."""
-    (job_folder("out") / "outputs.json").write_text(encode_outputs(outputs), encoding="ascii")
+    (job_folder("out") / OUTPUTS_FILE).write_text(encode_outputs(outputs), encoding="ascii")

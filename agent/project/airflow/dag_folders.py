@@ -23,11 +23,11 @@ from agent.project.airflow.consumers import Consumer, consumers_of
 from agent.project.airflow.facts import Dag, Facts
 from agent.project.airflow.image_paths import path_warnings
 from agent.project.airflow.jobs import PLUGIN, Translation, defaults_of
-from agent.project.airflow.secrets import CONNECTION, VARIABLE, secret_name
 from agent.project.airflow.settings import setting_warnings
 from agent.project.children import ChildFailed
 from agent.project.jobs_files import Defined, as_yaml
 from agent.project.sent_files import Packer
+from prime._dag_contract import CONNECTION, VARIABLE, secret_name
 
 IMPORT_S: Final = 900.0  # of a whole folder; Airflow limits each file
 _START: Final = "import sys; sys.path[0] = sys.argv.pop(1); from programs.airflow.reader import main; main()"

@@ -14,22 +14,30 @@ import msgspec
 from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.files.pools import DEFAULT_POOL
 from agent.jobspec.guarded_secrets import SENSITIVE
-from agent.jobspec.python_calls import DAG_ROLE, DAG_SETS
+from agent.jobspec.python_calls import Kind
 from agent.jobspec.template.reads import paths_read
 from agent.project.airflow import schedules
 from agent.project.airflow.consumers import Consumer
 from agent.project.airflow.facts import Dag, Task
 from agent.project.airflow.findings import RETRIES_MAX
 from agent.util.kept_names import KEEP
+from prime._contract import DAG_INDEX, DAG_ROLE, SKIPPED
+from prime._dag_contract import (
+    CALLBACKS,
+    CONNECTION,
+    DAG_FILE,
+    EXPAND,
+    SETS,
+    VALUES_FILE,
+    VARIABLE,
+    DagDescription,
+    TaskDescription,
+)
 
 PLUGIN: Final = "airflow"
-DAG_ASSET: Final = "prime-airflow.json"
-VALUES_ASSET: Final = "prime-airflow-values.json"
-EARLIER_FILE: Final = ".earlier.json"  # what `prime job exec --outputs` gives
-EXIT_CODES: Final = {"success": 0, "up_for_retry": 1, "upstream_failed": 97, "failed": 98, "skipped": 99}
+EXIT_CODES: Final = {"success": 0, "up_for_retry": 1, "upstream_failed": 97, "failed": 98, "skipped": SKIPPED}
 PAUSES: Final = ((5, 75), (30, 76), (300, 77))  # seconds, and the exit code with which an attempt asks for them
 _LIMITS: Final = "timeout: 720h, queue_timeout: 720h"  # Airflow has no such limits
-_EXPAND: Final = "-expand"
 _EVENTS: Final = {"type": "json", "default": {}, "description": "the events of assets that have started the run"}
 _SETS_RETRY: Final = {"count": 8, "delay": "10s", "exponential_backoff": True}
 _INTERVAL: Final = {"default": "", "description": "START/END of the run that has written the dataset"}
@@ -38,11 +46,11 @@ _INTERVAL: Final = {"default": "", "description": "START/END of the run that has
 def defaults_of(dag: Dag, source: AirflowConfig, consumers: Mapping[str, Consumer]) -> str:
     """Return the keys of a DAG's job that a this.yaml can change.
 
-    An agent of 0.22.0 would ignore kept folders, and run a task again in place of its step for sets. So such a job has
-    a key without an effect, for which that agent refuses it.
+    An agent of 0.22.0 would ignore kept folders, and run a task again in place of its step for sets. It must refuse
+    such a job.
     """
     has_sets = any(dag_id == dag.dag_id for one in consumers.values() for dag_id, _task_id in one.producers)
-    return f"behavior: {{{_LIMITS}{', starts_disabled: false' if source.keep or has_sets else ''}}}\n"
+    return f"behavior: {{{_LIMITS}}}\n" + ('requires_prime: "0.23"\n' if source.keep or has_sets else "")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -75,7 +83,12 @@ class Translation:
             **_given(timeout=dag.timeout_s and f"{dag.timeout_s:.3f}s"),
             **_given(disable_after=dag.disable_after if dag.schedule.crons or dag.schedule.every_s else 0),
         }
-        hook = {"name": PLUGIN, "instance": "dag-callbacks", "hooktype": "teardown", **self._running("callbacks")}
+        hook = {
+            "name": PLUGIN,
+            "instance": CALLBACKS,
+            "hooktype": "teardown",
+            **self._running(Kind.DAG_CALLBACKS.value),
+        }
         return {
             "version": 3,
             "name": dag.job,
@@ -99,7 +112,7 @@ class Translation:
     def assets(self) -> dict[str, bytes]:
         """Return the assets of the job."""
         dag, source = self.dag, self.source
-        graph = {
+        graph: DagDescription = {
             "dag_id": dag.dag_id,
             "file": dag.file,
             "tags": dag.tags,
@@ -119,7 +132,7 @@ class Translation:
             "tasks": {task_id: self._for_attempts(task_id, task) for task_id, task in dag.tasks.items()},
         }
         text = json.dumps(graph).replace("{{", "{\\u007b")  # an asset is a template
-        return {DAG_ASSET: text.encode(), VALUES_ASSET: self._values().encode()}
+        return {DAG_FILE: text.encode(), VALUES_FILE: self._values().encode()}
 
     def _values(self) -> str:
         """Return the template that gives an attempt the Variables and Connections, and the secrets of its config."""
@@ -127,7 +140,7 @@ class Translation:
             path[1] for text in self.config.values() for path in paths_read(text) if path[0] == "secret" and path[1:]
         }
         others = ", ".join(f'"{name}": {{{{ toJson .secret.{name} }}}}' for name in sorted(read))
-        found = [f'{{{{ toJson (withPrefix "AIRFLOW_{kind}_" .secret) }}}}' for kind in ("VAR", "CONN")]
+        found = [f'{{{{ toJson (withPrefix "{prefix}" .secret) }}}}' for prefix in (VARIABLE, CONNECTION)]
         return f'{{"variables": {{{{ toJson .proj }}}}, "secrets": [{", ".join(found)}], "hidden": {{ {others} }} }}\n'
 
     def _running(self, role: str, **more: str) -> dict[str, Any]:
@@ -146,22 +159,22 @@ class Translation:
                 "skip_exit_code": EXIT_CODES["skipped"],
                 "upstream_failed_exit_code": EXIT_CODES["upstream_failed"],
             }
-            running = self._running(f"task {task_id}")
+            running = self._running(f"{Kind.DAG_TASK} {task_id}")
             if task.length is not None:
-                expand = task.step + _EXPAND
-                yield expand, {**common, **order, **self._running(f"expand {task_id}"), "decides": False}
+                expand = task.step + EXPAND
+                yield expand, {**common, **order, **self._running(f"{Kind.DAG_EXPAND} {task_id}"), "decides": False}
                 items = {
                     "values": f'{{{{ index .tasks "{expand}" "outputs" "indexes" }}}}',
                     **_given(at_once=task.at_once),
                 }
                 order = {"after": [expand], "for_each": items}
-                running = self._running(f"task {task_id}", PRIME_AIRFLOW_INDEX="{{ .item }}")
+                running = self._running(f"{Kind.DAG_TASK} {task_id}", **{DAG_INDEX: "{{ .item }}"})
             yield task.step, {**common, **order, **running, **_own_keys(task), "decides": task_id in self._leaves}
             if any(self.consumers[one].producers for one in self._started(task)):
                 order = {"after": [task.step], "trigger_rule": "all_done"}  # each successful item is an update
                 yield (
-                    task.step + DAG_SETS,
-                    {**common, **order, **self._running(f"sets {task_id}"), "retry": _SETS_RETRY},
+                    task.step + SETS,
+                    {**common, **order, **self._running(f"{Kind.DAG_SETS} {task_id}"), "retry": _SETS_RETRY},
                 )
 
     def _started(self, *tasks: Task) -> list[str]:
@@ -215,10 +228,18 @@ class Translation:
             return not {*task.setups} <= {*task.after}
         return bool(task.setups)
 
-    def _for_attempts(self, task_id: str, task: Task) -> dict[str, Any]:
-        kept = ("after", "rule", "length", "group", "empty", "setup", "setups", "past", "reports", "assets")
+    def _for_attempts(self, task_id: str, task: Task) -> TaskDescription:
         return {
-            **{name: getattr(task, name) for name in kept},
+            "after": task.after,
+            "rule": task.rule,
+            "length": task.length,
+            "group": task.group,
+            "empty": task.empty,
+            "setup": task.setup,
+            "setups": task.setups,
+            "past": task.past,
+            "reports": task.reports,
+            "assets": task.assets,
             "operator": task.classes[0] if task.classes else None,
             "retries": min(task.retries, RETRIES_MAX),
             "judges": self._judges(task),
@@ -226,7 +247,7 @@ class Translation:
             "skippers": sorted(one for one in self._above[task_id] if self.dag.tasks[one].skips),
             "consumers": self._started(task),
             "outlets": list(dict.fromkeys(task.outlets)),
-            "backoff": None if task.backoff in (1, 2) else [task.delay_s, task.backoff, task.max_delay_s],
+            "backoff": None if task.backoff in (1, 2) else (task.delay_s, task.backoff, task.max_delay_s),
         }
 
 

@@ -9,9 +9,8 @@ from typing import Any, Final
 
 from agent.errors import PrimeError
 from agent.jobspec.files.pools import POOL_PREFIX
+from prime._dag_contract import CONNECTION, VARIABLE, secret_name
 
-VARIABLE: Final = "AIRFLOW_VAR_"
-CONNECTION: Final = "AIRFLOW_CONN_"
 _FIELDS: Final = ("conn_type", "host", "login", "password", "schema", "port", "extra")
 _OF_POOLS: Final = frozenset({"slots", "description", "include_deferred", "team_name"})
 _UNLIMITED: Final = 999_999_999
@@ -23,11 +22,6 @@ class HasPools(PrimeError):
     def __init__(self, lines: list[str]) -> None:
         super().__init__("has pools, which are not secrets; add the lines above to project.config in optimus.yaml")
         self.lines = lines
-
-
-def secret_name(prefix: str, key: str) -> str:
-    """Return the secret for a Variable or a Connection, as `plugins/programs/airflow/names.py` looks it up."""
-    return prefix + re.sub(r"\W", "_", key.upper(), flags=re.ASCII)
 
 
 def read_export(text: str) -> tuple[dict[str, str], list[str], list[str]]:

@@ -12,9 +12,9 @@ from typing import Final
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.guarded_secrets import is_sensitive
-from agent.project.airflow.secrets import VARIABLE
 from agent.project.airflow.versions import AIRFLOW
 from agent.util.text import listed
+from prime._dag_contract import VARIABLE
 
 CONFIG_FILE: Final = "airflow.cfg"
 _OF_SERVICES: Final = re.compile(

@@ -6,7 +6,6 @@ from collections.abc import Collection
 from typing import Final, NamedTuple
 
 from agent.errors import Refusal
-from agent.jobspec.python_calls import DAG_SETS
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.model import (
     INSTANCE_UNSUCCESSFUL,
@@ -25,6 +24,7 @@ from agent.runtable.table import Table
 from agent.runtable.ticks.tick_runs import counting_run
 from agent.service.context import Context
 from agent.util.text import listed
+from prime._dag_contract import SETS
 
 LATER_MAX: Final = 200  # runs that one retry brings back besides its own (P12)
 NAMES_SHOWN: Final = 20  # instances in one message
@@ -187,8 +187,8 @@ def with_companions(run: Run, selected: Collection[str]) -> tuple[str, ...]:
     kinds = {*SIDE_KINDS, *({InstanceKind.SETUP} if torn_down else ())}
     hooks = [i.plan.name for i in run.instances if i.plan.kind in kinds and i.final]
     chosen = {*_with_tasks(run, selected), *hooks}
-    sets = (i for i in run.instances if i.final and i.plan.name.endswith(DAG_SETS))
-    chosen.update([i.plan.name for i in sets if i.plan.name.removesuffix(DAG_SETS) in chosen])
+    sets = (i for i in run.instances if i.final and i.plan.name.endswith(SETS))
+    chosen.update([i.plan.name for i in sets if i.plan.name.removesuffix(SETS) in chosen])
     return tuple(i.plan.name for i in run.instances if i.plan.name in chosen)
 
 

@@ -14,17 +14,18 @@ from agent.jobspec.files.plugin import SHELL, Plugin, script_asset
 from agent.jobspec.instances import task_path, tasks_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import TaskSpec
-from agent.jobspec.python_calls import CALL, DAG_ROLE, function_of, module_files
+from agent.jobspec.python_calls import Kind, module_files, step_kind
 from agent.service.context import Context
+from agent.service.dags.dags import description_of
 from agent.service.file_archives import FileArchives
 from agent.store.errors import BlobError
+from prime._dag_contract import DAG_FILE, VALUES_FILE
 
 LISTED_MAX: Final = 2000  # paths (P12)
 TEXT_BYTES_MAX: Final = 512 * 1024
 LANGUAGES: Final = {".py": "python", ".sql": "sql", ".sh": "shell", ".yaml": "yaml", ".yml": "yaml"}
 _INLINE: Final = {"SCRIPT": "shell", "COMMAND": "shell", "QUERY": "sql"}  # keys of a config whose value is code
-_DAG_ASSET: Final = "prime-airflow.json"
-_GENERATED: Final = ("prime-airflow", ".")  # how the names of prime's own assets begin
+_GENERATED: Final = (DAG_FILE, VALUES_FILE, ".")  # how the names of prime's own assets begin
 
 
 class CodeEntry(msgspec.Struct, frozen=True):
@@ -63,11 +64,6 @@ class JobCode(msgspec.Struct, frozen=True):
     file: CodeFile | None
 
 
-class _Dag(msgspec.Struct):
-    dags: str
-    file: str
-
-
 async def code_of(
     context: Context, archives: FileArchives, source: JobBlob | Bundle, plugins: Mapping[str, Plugin], path: str | None
 ) -> JobCode:
@@ -86,7 +82,8 @@ async def _read(
     listings = {digest: await archives.listing(digest) for digest in (source.files or {}).values()}
     packed = {name: digest for digest, listing in listings.items() for name in listing.files}
     known = {*inline, *packed, *(name for name in source.assets if not name.startswith(_GENERATED))}
-    dag = _dag_file(await context.load(source.assets[_DAG_ASSET])) if _DAG_ASSET in source.assets else ""
+    description = await description_of(context, source)
+    dag = PurePosixPath(description["dags"], description["file"]).as_posix() if description else ""
     found = (_entry(name, task, plugins.get(task.name), known, source.assets, dag) for name, task in tasks.items())
     entries = [entry for entry in found if entry is not None]
     first = dict.fromkeys(entry.path for entry in entries)
@@ -120,23 +117,15 @@ def _entry(
 ) -> CodeEntry | None:
     """Return where a task begins, or None if none of the known paths says so. dag: the file of the job's DAG."""
     name, config = "", {**(plugin.default_config if plugin else {}), **task.config}
-    if CALL in config:
-        name, wanted = function_of(task).partition(":")[2], list(module_files(task))
-    elif DAG_ROLE in config:
-        name, wanted = config[DAG_ROLE].partition(" ")[2], [dag]
+    step = step_kind(config)
+    if step.kind in (Kind.FUNCTION, Kind.SPLIT):
+        name, wanted = step.function.partition(":")[2], list(module_files(task))
+    elif step.of_dag:
+        name, wanted = step.task_id, [dag]
     else:
         script = script_asset(assets) if task.name == SHELL.name else None
         wanted = [*(_key_path(task, key) for key in _inline_keys(task)), script or config.get("FILE", "")]
     return next((CodeEntry(instance, path, name) for path in wanted if path in known), None)
-
-
-def _dag_file(asset: bytes) -> str:
-    """Return the path of a DAG's file, or "": any job can have an asset of that name."""
-    try:
-        dag = msgspec.json.decode(asset, type=_Dag)
-    except (msgspec.DecodeError, UnicodeDecodeError):
-        return ""
-    return PurePosixPath(dag.dags, dag.file).as_posix()
 
 
 def _file(path: str, data: bytes, *, template: bool, language: str = "") -> CodeFile:

@@ -3,35 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-import re
-import zlib
 from dataclasses import dataclass
 from typing import Final
 
 import msgspec
 
-from agent.project.airflow.jobs import DAG_ASSET
+from agent.jobspec.bundle import Bundle
+from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.python_calls import is_dag
 from agent.runtable.rows.catalog_rows import Job
 from agent.service.auth.reach import Reach
 from agent.service.context import Context, not_found
 from agent.service.jobs.catalog import Catalog
 from agent.util.pacing import in_slices
+from prime._dag_contract import DAG_FILE, DagDescription, described, job_name
 
 CACHED_MAX: Final = 10_000  # jobs with steps (P12)
-
-
-class _Task(msgspec.Struct, frozen=True):
-    operator: str | None = None
-
-
-class _Asset(msgspec.Struct, frozen=True):
-    """The part of DAG_ASSET that callers see."""
-
-    dag_id: str
-    file: str
-    major: int
-    tasks: dict[str, _Task]
-    tags: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,12 +47,15 @@ class Dag:
     disable_after: int
 
 
-def job_name(dag_id: str) -> str:
-    """Return the name of a DAG's job. Attempts have the same rule in `plugins/programs/airflow/names.py`."""
-    plain = re.sub(r"[^\w.-]", "_", dag_id, flags=re.ASCII).lstrip("_.-")
-    if plain == dag_id and 3 <= len(dag_id) <= 220:
-        return dag_id
-    return f"{plain[:211]}-{zlib.crc32(dag_id.encode(errors='replace')):08x}".lstrip("-")
+async def description_of(context: Context, source: JobBlob | Bundle) -> DagDescription | None:
+    """Return the description of a DAG, None for another kind of job. Raises BlobError."""
+    if not is_dag(source.job) or DAG_FILE not in source.assets:
+        return None
+    data = await context.load(source.assets[DAG_FILE])
+    try:
+        return await asyncio.to_thread(lambda: msgspec.convert(described(msgspec.json.decode(data)), DagDescription))
+    except (msgspec.DecodeError, ValueError, LookupError, TypeError, AttributeError):  # a user has written the asset
+        return None
 
 
 class Dags:
@@ -103,22 +93,18 @@ class Dags:
 
     async def _load(self, project: str, name: str, row: Job) -> Dag | None:
         blob = await self._catalog.job_blob(row)
-        if DAG_ASSET not in blob.assets:
+        if (asset := await description_of(self._context, blob)) is None:
             return None
-        data, behavior = await self._context.load(blob.assets[DAG_ASSET]), blob.job.behavior
-        try:
-            asset = await asyncio.to_thread(msgspec.json.decode, data, type=_Asset)
-        except msgspec.DecodeError:  # a job of the user's own has an asset with this name
-            return None
+        behavior = blob.job.behavior
         return Dag(
-            id=asset.dag_id if job_name(asset.dag_id) == name else name,  # else the job was renamed
+            id=asset["dag_id"] if job_name(asset["dag_id"]) == name else name,  # else the job was renamed
             project=project,
             name=name,
             row=row,
-            major=asset.major,
-            file=asset.file,
-            tags=asset.tags,
-            operators={task_id: task.operator for task_id, task in asset.tasks.items()},
+            major=asset["major"],
+            file=asset["file"],
+            tags=tuple(asset["tags"]),
+            operators={task_id: task["operator"] for task_id, task in asset["tasks"].items()},
             params=frozenset(blob.job.params),
             description=blob.job.description,
             max_active_runs=behavior.max_active_runs or 0,

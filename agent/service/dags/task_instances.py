@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from agent.jobspec.jobspec import JobSpec
-from agent.jobspec.python_calls import DAG_ROLE
+from agent.jobspec.python_calls import Kind, StepKind, step_kind
 from agent.runtable.rows.model import Attempt, Instance, InstanceState, Reason, Run, Slot
 
 _STATES: Final = {InstanceState.PENDING: None, InstanceState.CANCELLED: "failed", InstanceState.UNKNOWN: "running"}
@@ -25,15 +25,15 @@ class TaskInstance:
 
 def task_instances(run: Run, job: JobSpec) -> Iterator[TaskInstance]:
     """Yield the task instances of a run. job: from its bundle. A mapped task without items has the index -1."""
-    roles = {step.instance: step.config.get(DAG_ROLE, "").partition(" ") for step in job.steps or ()}
+    kinds = {step.instance: step_kind(step.config) for step in job.steps or ()}
     items: dict[str, list[Instance]] = {}
     for one in (one for one in run.instances if not one.dropped):
         items.setdefault(one.plan.item_of, []).append(one)
     for whole in items.get("", ()):
-        role, _, task_id = roles.get(whole.plan.name, ("", "", ""))
-        for one in items.get(whole.plan.name, [whole]) if role == "task" else ():
+        step = kinds.get(whole.plan.name, StepKind())
+        for one in items.get(whole.plan.name, [whole]) if step.kind is Kind.DAG_TASK else ():
             state = _state(whole if whole.reason is Reason.MARKED else one)
-            yield TaskInstance(task_id, int(one.plan.item) if one.plan.item_of else -1, state, one)
+            yield TaskInstance(step.task_id, int(one.plan.item) if one.plan.item_of else -1, state, one)
 
 
 def tries(instance: Instance) -> list[Attempt]:

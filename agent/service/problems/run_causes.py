@@ -6,8 +6,8 @@ from typing import Final
 
 import msgspec
 
-from agent.jobspec.python_calls import IDLE
 from agent.runtable.rows.model import Instance, InstanceState, Run
+from prime._contract import IDLE
 
 VALUE_MAX: Final = 120  # characters of an item's value
 

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from agent.plugins.programs.airflow import names
 from agent.project.airflow.facts import Dag
 from agent.project.airflow.findings import hazards
-from agent.service.dags import dag_runs, dags
+from agent.service.dags import dag_runs
+from prime._dag_contract import EXPAND, step_name
 from tests.api.dags import PAST, dag_file
 from tests.api.harness import Prime, in_loop, prime
 from tests.api.tasks import apply, running
@@ -39,11 +39,6 @@ async def ids(agent: Prime, query: str = "", api: str = V1) -> list[str]:
 
 def basic(password: str) -> dict[str, str]:
     return {"Authorization": "Basic " + base64.b64encode(f"airflow:{password}".encode()).decode()}
-
-
-@pytest.mark.parametrize("dag_id", ["orders", "a", "_private", "größe", "x" * 250, "a.b-c", "--"])
-def test_the_agent_and_the_attempts_give_a_dag_the_same_job(dag_id: str) -> None:
-    assert dags.job_name(dag_id) == names.job_name(dag_id)
 
 
 @in_loop
@@ -267,13 +262,13 @@ async def test_task_instances_have_the_ids_and_indexes_of_airflow_and_no_helpers
             found = await agent.ok("GET", f"{V2}/{RUNS}/a/taskInstances?{query}")
             return [[one[key] for key in ("task_id", "map_index", "state")] for one in found["task_instances"]]
 
-        counting = await agent.running(run, names.step_name(step) + names.EXPAND)
+        counting = await agent.running(run, step_name(step) + EXPAND)
         assert await shown() == [[step, -1, None], ["report", -1, None]]
         (folder,) = (tmp_path / "attempts" / run).glob("*/*/out")
         (folder / "outputs.json").write_text(json.dumps({"indexes": "[0, 1]"}))
         agent.engine.release(counting)
         for index in (0, 1):
-            await agent.running(run, f"{names.step_name(step)}.{index}")
+            await agent.running(run, f"{step_name(step)}.{index}")
         assert await shown("order_by=task_id") == [[step, 0, "running"], [step, 1, "running"], ["report", -1, None]]
         assert await shown("state=none") == [["report", -1, None]]
         (item,) = (await agent.ok("GET", f"{V2}/{RUNS}/a/taskInstances?map_index=1"))["task_instances"]

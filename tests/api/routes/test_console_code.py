@@ -8,7 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from agent.service.board.job_code import TEXT_BYTES_MAX
+from prime._dag_contract import DAG_FILE
 from tests.api.asking import JOBS
+from tests.api.dags import dag_file
 from tests.api.harness import Prime, in_loop, prime
 from tests.project.trees import lib
 
@@ -38,7 +40,8 @@ async def test_each_step_begins_at_its_function_query_or_dag_file(tmp_path: Path
         "image": {},
         "inline": {"QUERY": "SELECT '{{ .secret.KEY }}'"},
     }
-    assets = {"query.sql": b"SELECT 1", "prime-airflow.json": b'{"dags": "lib", "file": "dag.py"}'}
+    dag = json.loads(base64.b64decode(dag_file("load")["assets"][DAG_FILE])) | {"dags": "lib"}
+    assets = {"query.sql": b"SELECT 1", DAG_FILE: json.dumps(dag).encode()}
     async with prime(tmp_path) as agent:
         await agent.ok("PUT", "/api/v1/projects/p", {})
         await agent.ok("PUT", "/api/v1/projects/p/secrets/KEY", {"value": "hidden-value"})

@@ -17,10 +17,11 @@ from agent.jobspec.files.job import parse_job
 from agent.jobspec.files.job_dump import dump_job
 from agent.jobspec.files.params import defaults
 from agent.jobspec.files.plugin import BUILTIN
-from agent.jobspec.jobspec import ITEMS_MAX, ForEachSpec, HookType
+from agent.jobspec.jobspec import ForEachSpec, HookType
 from agent.jobspec.render.compile import compile_instance
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.template_lookups import Masked, TaskOutputs
+from prime._contract import ITEMS_MAX
 
 AT = datetime(2026, 3, 2, 2, tzinfo=UTC)
 HEAD = "version: 2\nname: job\nowner: me\nparams: {countries: {default: 'DE, FR'}, days: {type: integer}}\n"

@@ -37,7 +37,7 @@ def events_of(attempt: Attempt, extras: Mapping[str, Any]) -> list[dict[str, Any
         warn(f"warning: the extra of {uri} is dropped, because the apply has found only the outlets {found}")
     defined = {one["uri"]: one for one in attempt.task["assets"]}  # Airflow 2 has only the URI
     source = [attempt.dag["dag_id"], attempt.runs.own.run_id, attempt.task_id, attempt.index]
-    events = []
+    events: list[dict[str, Any]] = []
     for uri in attempt.task["outlets"]:
         asset, extra = defined.get(uri, {}), extras.get(uri) or {}
         record.refuse_secrets(f"the extra of the event of {uri}", extra, attempt.hidden)

@@ -6,25 +6,18 @@ import json
 import os
 import re
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Final
+
+from prime._contract import DAG_INDEX, DAG_ROLE, LEFT_FILE
+from prime._dag_contract import DAG_FILE, VALUES_FILE, described
 
 from ..reporting import job_folder
 from . import record
 from .record import Record
 from .runs import Runs, now, time_of
 
-DAG_FILE: Final = "prime-airflow.json"  # both assets are written by `agent/project/airflow/jobs.py`
-VALUES_FILE: Final = "prime-airflow-values.json"
-LEFT_FILE: Final = ".outputs.json"
 WAITING: Final = "waiting"
 RETRY: Final = "up_for_retry"
-
-
-def _completed(dag: dict[str, Any]) -> dict[str, Any]:
-    """Return the asset of a DAG with the keys that 0.22.0 did not write. Its job can run with these programs."""
-    tasks = {name: {"outlets": [], "backoff": None, "operator": None, **task} for name, task in dag["tasks"].items()}
-    started = {one: {"producers": (), "assets": ()} for task in tasks.values() for one in task["consumers"]}
-    return {"consumers": started, **dag, "tasks": tasks}
 
 
 class Attempt:
@@ -41,14 +34,14 @@ class Attempt:
 
     def __init__(self) -> None:
         inputs = job_folder("in")
-        self.dag: dict[str, Any] = _completed(json.loads((inputs / DAG_FILE).read_bytes()))
+        self.dag = described(json.loads((inputs / DAG_FILE).read_bytes()))
         values = json.loads((inputs / VALUES_FILE).read_bytes())
         self.variables: dict[str, str] = values["variables"]
         self.secrets: dict[str, str] = {name: value for found in values["secrets"] for name, value in found.items()}
-        self.role, _, task_id = os.environ["PRIME_AIRFLOW"].partition(" ")
+        self.role, _, task_id = os.environ[DAG_ROLE].partition(" ")
         self.task_id: str = task_id or self.dag["leaves"][-1]
-        self.task: dict[str, Any] = self.dag["tasks"][self.task_id]
-        self.index = int(os.environ.get("PRIME_AIRFLOW_INDEX", "-1"))
+        self.task = self.dag["tasks"][self.task_id]
+        self.index = int(os.environ.get(DAG_INDEX, "-1"))
         found = (pair for pair in self.secrets.items() if re.search(self.dag["sensitive"], "=".join(pair)))
         self.hidden = {**dict(found), **values["hidden"], "PRIME_API": os.environ.get("PRIME_API", "")}
         self.is_stopped = False
@@ -77,7 +70,7 @@ class Attempt:
         """Write the record, and return the exit code with the longest pause that ends before a time."""
         self.record.not_before = until.isoformat()
         self.save(WAITING)
-        pauses: list[list[int]] = self.dag["pauses"]  # seconds and exit code, the shortest first
+        pauses = self.dag["pauses"]
         left_s = (until - now()).total_seconds() + 1
         return next((code for pause_s, code in reversed(pauses) if pause_s <= left_s), pauses[0][1])
 

@@ -12,7 +12,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-from .names import CONNECTION, VARIABLE, secret_name
+from prime._dag_contract import CONNECTION, VARIABLE, secret_name
 
 BUNDLE: Final = "dags"
 SCRATCH_FILE: Final = ".scratch.db"  # in AIRFLOW_HOME

@@ -16,11 +16,12 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from prime._contract import CACHE, KEPT, KEPT_MARK
+from prime._dag_contract import DagDescription
+
 from .. import environment
 from ..reporting import Failure, job_folder, say, warn
 
-TERMS: Final = "PRIME_KEPT"  # set by `agent/worker/kept_folders.py`
-MARK: Final = ".prime-mark"
 STATE: Final = ".prime-applied.json"  # {"times": {folder: its apply}, "files": {path: digest of the applied file}}
 LOCK: Final = ".prime-lock"
 REPLACED: Final = ".prime-replaced"  # the last version of a task of each file that an apply has replaced
@@ -28,13 +29,13 @@ PICKLE: Final = "__pickle__"  # the key of a value that Airflow 2 has pickled
 _NEW: Final = ".prime-new"
 
 
-def check_mark(dag: Mapping[str, Any]) -> None:
+def check_mark(dag: DagDescription) -> None:
     """Raise Failure unless the attempt has the folder that earlier ones had. The first pod writes the mark."""
-    if TERMS not in os.environ:
+    if KEPT not in os.environ:
         return
     code = dag["exit_codes"]["failed"]
-    terms = json.loads(os.environ[TERMS])
-    mark = Path(terms["folder"], MARK)
+    terms = json.loads(os.environ[KEPT])
+    mark = Path(terms["folder"], KEPT_MARK)
     try:
         if terms["is_new"]:
             _write(mark, terms["mark"])
@@ -50,12 +51,12 @@ def link_folders(home: Path, folders: Sequence[str]) -> Path:
     inputs = job_folder("in")
     if not folders:
         return inputs
-    if TERMS not in os.environ:
+    if KEPT not in os.environ:
         raise Failure("airflow.keep: this attempt has got no folder that lasts; apply the job again")
-    terms = json.loads(os.environ[TERMS])
+    terms = json.loads(os.environ[KEPT])
     root = Path(terms["folder"])
     try:
-        if "PRIME_CACHE" not in os.environ:  # a container, whose `in/` can belong to another user or consist of mounts
+        if CACHE not in os.environ:  # a container, whose `in/` can belong to another user or consist of mounts
             environment.copy_inputs(inputs := home / ".project")
             os.chdir(inputs)
         with (root / LOCK).open("a") as lock:

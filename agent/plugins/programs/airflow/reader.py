@@ -19,8 +19,10 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
+from prime._dag_contract import CONNECTION, VARIABLE, job_name, secret_name, step_name
+
 from . import home, version2, version3
-from .names import CONNECTION, VARIABLE, AssetNames, job_name, secret_name, step_name
+from .names import AssetNames
 
 _SKIPPERS: Final = frozenset({"SkipMixin", "BranchMixIn"})
 _USES: Final = {

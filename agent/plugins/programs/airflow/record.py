@@ -10,6 +10,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any, Final
 
+from prime._contract import OUTPUTS_FILE
+
 from ..reporting import Failure, job_folder
 
 PROGRESS: Final = "_"
@@ -104,7 +106,7 @@ def refuse_secrets(what: str, value: object, secrets: Mapping[str, str]) -> None
 
 def write(record: Record, secrets: Mapping[str, str]) -> None:
     """Leave a record as the outputs of this attempt. Raises Failure."""
-    (job_folder("out") / "outputs.json").write_bytes(encode(record, secrets))
+    (job_folder("out") / OUTPUTS_FILE).write_bytes(encode(record, secrets))
 
 
 def _is_plain(value: object, depth: int) -> bool:

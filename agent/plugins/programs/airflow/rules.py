@@ -6,13 +6,15 @@ import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from prime._dag_contract import TaskDescription
+
 from .runs import Run
 
 SUCCESS, FAILED, SKIPPED, UPSTREAM_FAILED = "success", "failed", "skipped", "upstream_failed"
 BAD: Final = frozenset({FAILED, UPSTREAM_FAILED})
 _COMBINED: Final[dict[str, Callable[[list[int]], int]]] = {"min": min, "max": max, "sum": sum, "product": math.prod}
 
-Tasks = Mapping[str, Mapping[str, Any]]
+Tasks = Mapping[str, TaskDescription]
 
 
 def by_rule(rule: str, states: Iterable[str | None]) -> str | None:

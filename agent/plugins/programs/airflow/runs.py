@@ -12,11 +12,12 @@ from itertools import islice
 from typing import Any, Final
 from urllib.parse import urlencode
 
+from prime._contract import PARAMS_JSON
+from prime._dag_contract import CALLBACKS, EARLIER_FILE, EXPAND, SETS, job_name, step_name
+
 from ..reporting import Failure, job_folder
-from .names import CALLBACKS, EXPAND, SETS, job_name, step_name
 from .record import Record, decode
 
-EARLIER_FILE: Final = ".earlier.json"  # in `in/`: what `prime job exec --outputs` gives
 EVENTS: Final = "asset_events"  # the param
 SEARCHED_MAX: Final = 200  # the newest runs that a query without ids or dates sees
 _SPANS: Final = tuple(timedelta(hours=32**power) for power in range(5))  # of searches by time; the last has 120 years
@@ -333,4 +334,4 @@ def _without_agent() -> tuple[dict[str, Any], dict[str, dict[str, Any]]]:
     run = {"id": variables["PRIME_RUN_ID"], "scheduled_at": variables["SCHEDULED_AT"], "origin": "manual"}
     view = {**run, "requested_by": "", "started_at": None, "finished_at": None, "instances": instances}
     window = {"start": variables["DSTART"], "end": variables["DEND"]}
-    return {"run": view, "params": json.loads(variables["PRIME_PARAMS"]), "window": window}, outputs
+    return {"run": view, "params": json.loads(variables[PARAMS_JSON]), "window": window}, outputs

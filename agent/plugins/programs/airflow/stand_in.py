@@ -19,7 +19,9 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final, Protocol
 
-from ..reporting import STOPPED, WRONG_CONFIG, Failure, warn
+from prime._contract import CACHE, STOPPED, WRONG_CONFIG
+
+from ..reporting import Failure, warn
 from . import assets, changes, home, kept
 from .attempt import RETRY, WAITING, Attempt
 from .names import AssetNames
@@ -53,8 +55,8 @@ class StandIn:
 
     def __init__(self, attempt: Attempt, inputs: Path, variables: Mapping[str, str], start_child: StartChild) -> None:
         self._attempt, self._variables, self._start_child = attempt, variables, start_child
-        self._files = changes.ProjectCopy(inputs, Path(variables["AIRFLOW_HOME"]), attempt.dag.get("scratch", ()))
-        self._lasting = kept.lasting_paths(Path(variables["AIRFLOW_HOME"]), inputs, attempt.dag.get("keep") or ())
+        self._files = changes.ProjectCopy(inputs, Path(variables["AIRFLOW_HOME"]), attempt.dag["scratch"])
+        self._lasting = kept.lasting_paths(Path(variables["AIRFLOW_HOME"]), inputs, attempt.dag["keep"] or ())
         self._assets = AssetNames(Path(variables["AIRFLOW_HOME"]), inputs)
         self._child: Child | None = None
         signal.signal(signal.SIGTERM, self._stop)
@@ -62,7 +64,7 @@ class StandIn:
 
     def _stop(self, _number: int, _frame: object) -> None:
         self._attempt.is_stopped = True
-        reaches_all = "PRIME_CACHE" in os.environ and self._attempt.runs.has_agent  # the process executor
+        reaches_all = CACHE in os.environ and self._attempt.runs.has_agent  # the process executor
         if self._child is not None and not reaches_all:
             self._child.terminate()
 
@@ -111,7 +113,7 @@ class StandIn:
         if not changed:
             return ""
         is_followed = any(attempt.task_id in task["after"] for task in attempt.dag["tasks"].values())
-        if may_fail and is_followed and attempt.dag.get("keep") is not None:
+        if may_fail and is_followed and attempt.dag["keep"] is not None:
             return changes.sentence("changed", changed)
         warn(f"warning: {changes.sentence('changed', changed)}")
         return ""
@@ -235,7 +237,7 @@ def run_in(folder: Path, attempt: Attempt, start_child: StartChild) -> int:
     if not (version := home.installed_version()).startswith(f"{attempt.dag['major']}."):
         found = f"{sys.executable} has {f'Airflow {version}' if version else 'none'}"
         raise Failure(f"the DAG was applied with Airflow {attempt.dag['major']}, and {found}", WRONG_CONFIG)
-    inputs = kept.link_folders(folder, attempt.dag.get("keep") or ())
+    inputs = kept.link_folders(folder, attempt.dag["keep"] or ())
     variables = home.make_home(folder, inputs, attempt.dag, attempt.variables)
     return StandIn(attempt, inputs, {**variables, **attempt.secrets}, start_child).run()
 

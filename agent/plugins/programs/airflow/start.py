@@ -11,19 +11,21 @@ from contextlib import redirect_stderr
 from pathlib import Path
 from typing import Final, NoReturn
 
+from prime._contract import CACHE, ITEMS_MAX, WARM_START
+from prime._dag_contract import DAG_FILE
+
 from .. import environment
 from ..reporting import Failure, say
 from . import assets, kept, rules
-from .attempt import DAG_FILE, Attempt
+from .attempt import Attempt
 from .runs import now, time_of
 
-ITEMS_MAX: Final = 1000
 WARM_HOME: Final = "airflow-home"  # in JOB_DIR, of a fork server and of its copies
 
 
 def main() -> None:
     """End this process, or replace it by the stand-in."""
-    if environment.flag("WARM_START", default=True) and "PRIME_FORK_SERVER" in os.environ:
+    if environment.flag(WARM_START, default=True) and "PRIME_FORK_SERVER" in os.environ:
         _become_fork_server()
     attempt = Attempt()
     try:
@@ -36,7 +38,7 @@ def main() -> None:
 
 
 def _interpreter(*, may_build: bool) -> Path:
-    if os.environ.keys().isdisjoint(("PRIME_CACHE", environment.BUILT)) and shutil.which("airflow"):  # the image has it
+    if os.environ.keys().isdisjoint((CACHE, environment.BUILT)) and shutil.which("airflow"):  # the image has it
         os.environ.setdefault("INSTALL", "false")
     os.environ["UV_COMPILE_BYTECODE"] = "1"  # else every start of Airflow would compile it, or race to store that
     return environment.prepare(may_build=may_build)

@@ -14,6 +14,8 @@ from contextlib import suppress
 from types import TracebackType
 from typing import Any, Final, TextIO
 
+from prime._contract import DEBUGGER
+
 BOOKKEEPING: Final = (
     "::group::",
     "::endgroup::",
@@ -118,7 +120,7 @@ def call_back(dag: Any, context: Any, result: str, reason: str) -> str:
 
 def debug(task: Any) -> bool:
     """For `prime job exec --debug`: stop in the task's function, or in `execute` of its operator. Return if it does."""
-    if debugs := bool(os.environ.pop("PRIME_DEBUGGER", "")):
+    if debugs := bool(os.environ.pop(DEBUGGER, "")):
         from prime._task import stop_in
 
         given: Mapping[str, Any] = getattr(task, "partial_kwargs", {})

@@ -8,9 +8,10 @@ import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from prime._dag_contract import VARIABLE, secret_name
+
 from ..reporting import Failure, warn
 from .home import Note
-from .names import VARIABLE, secret_name
 
 if TYPE_CHECKING:
     from .attempt import Attempt

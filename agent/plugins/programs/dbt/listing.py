@@ -13,8 +13,10 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from prime._contract import WRONG_CONFIG
+
 from .. import environment
-from ..reporting import WRONG_CONFIG, Failure, job_folder
+from ..reporting import Failure, job_folder
 from .results import digest
 from .task import find_project, install_declared, set_defaults
 

@@ -13,7 +13,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from ..environment import NOT_INSTALLED
+from prime._contract import NOT_INSTALLED
+
 from ..reporting import Failure, say, warn
 
 PROJECT_FILE: Final = "dbt_project.yml"

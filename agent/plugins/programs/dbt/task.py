@@ -21,9 +21,11 @@ from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any, Final
 
+from prime._contract import LEFT_FILE, STOPPED, VALUE_ROOM, WRONG_CONFIG
+
 from .. import environment
 from ..file_locks import when_unlocked
-from ..reporting import STOPPED, WRONG_CONFIG, Failure, job_folder, masked, say, warn, write_outputs
+from ..reporting import Failure, job_folder, masked, say, warn, write_outputs
 from .arguments import option, with_utc_times
 from .packages import PROJECT_FILE, install_packages
 from .results import Progress, Result, digest, failure_of, outputs_of, progress_of, result_of, with_unreached
@@ -238,7 +240,7 @@ class Attempt:
 
     def _write_outputs(self, results: Sequence[Result], *, resumable: bool) -> None:
         in_pod = "KUBERNETES_SERVICE_HOST" in os.environ  # agents before 0.23.0 do not state the room
-        room = int(os.environ.get("PRIME_VALUE_ROOM") or (POD_OUTPUTS_BYTES_MAX if in_pod else OUTPUTS_BYTES_MAX))
+        room = int(os.environ.get(VALUE_ROOM) or (POD_OUTPUTS_BYTES_MAX if in_pod else OUTPUTS_BYTES_MAX))
         outputs = outputs_of(
             results,
             self._before,
@@ -315,7 +317,7 @@ def main() -> int:
     gc.set_threshold(50_000, 20, 100)  # with the defaults, the collector takes a fifth of dbt's start
     arguments = environment.words("ARGS")
     arguments = (arguments[1:] if arguments[:1] == ["dbt"] else arguments) or ["build"]
-    left = job_folder("in") / ".outputs.json"
+    left = job_folder("in") / LEFT_FILE
     before = progress_of(json.loads(left.read_bytes()) if left.exists() else {}, socket.gethostname())
     try:
         project = find_project(job_folder("in"), os.environ.get("DIR", "").strip())

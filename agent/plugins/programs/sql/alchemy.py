@@ -9,7 +9,9 @@ from contextlib import closing, suppress
 from itertools import takewhile
 from typing import Any, Final
 
-from ..reporting import WRONG_CONFIG, Failure, masked
+from prime._contract import WRONG_CONFIG
+
+from ..reporting import Failure, masked
 from .databases import WRITES, Count, Database, Explanation, Sample, drain, sample_of, window_ends
 from .script import Statement
 from .transaction import commits

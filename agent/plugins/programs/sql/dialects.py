@@ -7,7 +7,9 @@ from collections.abc import Callable
 from enum import Enum
 from typing import Final, NamedTuple
 
-from ..reporting import WRONG_CONFIG, Failure
+from prime._contract import WRONG_CONFIG
+
+from ..reporting import Failure
 
 # A quote without an end reaches to the end of the text. The database then reports it.
 _STRING: Final = r"'[^']*'?"

@@ -10,7 +10,9 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final
 
-from ..reporting import WRONG_CONFIG, Failure, warn
+from prime._contract import WRONG_CONFIG
+
+from ..reporting import Failure, warn
 from .script import Statement
 
 _STRING: Final = re.compile(r"'([^'\n]*)'|\"([^\"\n]*)\"")

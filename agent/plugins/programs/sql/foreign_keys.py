@@ -8,7 +8,9 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
-from ..reporting import WRONG_CONFIG, Failure, warn
+from prime._contract import WRONG_CONFIG
+
+from ..reporting import Failure, warn
 from .script import Statement
 
 _PRAGMA: Final = re.compile(r"PRAGMA\s+(?:\w+\.)?foreign_keys\s*[=(]\s*['\"]?(\w+)", re.IGNORECASE)

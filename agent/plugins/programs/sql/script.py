@@ -13,7 +13,9 @@ from collections.abc import Iterator
 from functools import cache
 from typing import Final, NamedTuple
 
-from ..reporting import WRONG_CONFIG, Failure
+from prime._contract import WRONG_CONFIG
+
+from ..reporting import Failure
 from .dialects import Dialect
 
 WHOLE: Final = "SCRIPT"  # the verb of a text that is not split

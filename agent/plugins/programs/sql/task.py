@@ -16,8 +16,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from prime._contract import STOPPED, WRONG_CONFIG
+
 from .. import environment
-from ..reporting import BAD_DATA, FAILED, STOPPED, WRONG_CONFIG, Failure, job_folder, masked, say, warn, write_outputs
+from ..reporting import BAD_DATA, FAILED, Failure, job_folder, masked, say, warn, write_outputs
 from . import alchemy as sql_alchemy
 from . import databases as sql_databases
 from . import script as sql_script

@@ -7,7 +7,9 @@ from collections.abc import Sequence
 from itertools import takewhile
 from typing import Final
 
-from ..reporting import WRONG_CONFIG, Failure
+from prime._contract import WRONG_CONFIG
+
+from ..reporting import Failure
 from .dialects import Dialect
 from .script import WHOLE, Statement
 

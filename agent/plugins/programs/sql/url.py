@@ -12,7 +12,9 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 from urllib.parse import parse_qsl, quote, quote_plus, unquote, unquote_plus
 
-from ..reporting import WRONG_CONFIG, Failure
+from prime._contract import WRONG_CONFIG
+
+from ..reporting import Failure
 from .dialects import REDSHIFT, Dialect, dialect_of
 
 POSTGRESQL: Final = "postgresql"

@@ -1,0 +1,96 @@
+"""The names, exit codes, limits and shapes that an agent and its tasks share (docs/design/functions.md).
+
+Stored jobs and copied plugins have these values, so a released one never changes. Every task compiles this module,
+which therefore imports nothing. `_dag_contract.py` has what only DAGs need. The variables that the manual promises to
+all tasks, such as JOB_DIR, are written out where they are used.
+"""
+
+from __future__ import annotations
+
+TYPE_CHECKING = False  # `typing` takes longer to import than a short function runs
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+    from typing import Final
+
+# -- the config of a step. Agents read CALL, VALUES and DAG_ROLE through `agent/jobspec/python_calls.py` ---------------
+
+CALL: Final = "PRIME_CALL"  # the function, and the source of each argument
+VALUES: Final = "PRIME_VALUES"  # the values that the function reads. Jobs of 0.22.0 lack it
+STORE: Final = "PRIME_STORE"  # the URL of a folder for large values
+SECRET: Final = "PRIME_SECRET_"  # noqa: S105  before the name of an argument that gets a secret
+PARAMS_JSON: Final = "PRIME_PARAMS"  # the params of the run
+DAG_ROLE: Final = "PRIME_AIRFLOW"  # the role of a DAG's step, a space, and the id of its task
+DAG_INDEX: Final = "PRIME_AIRFLOW_INDEX"  # the map index of an item
+WARM_START: Final = "WARM_START"
+
+# -- variables that an agent, an executor or `prime job exec` sets -----------------------------------------------------
+
+CACHE: Final = "PRIME_CACHE"  # the folder of a host's environments. A container lacks it
+CACHE_BYTES: Final = "PRIME_CACHE_BYTES"
+UV: Final = "PRIME_UV"
+KEPT: Final = "PRIME_KEPT"  # how an attempt finds and checks the kept folder of its namespace
+VALUE_ROOM: Final = "PRIME_VALUE_ROOM"  # how many bytes of outputs a pod can return by itself
+COMMAND: Final = "PRIME_COMMAND"  # runs in place of the task, with its packages
+DEBUGGER: Final = "PRIME_DEBUGGER"
+
+# -- files -------------------------------------------------------------------------------------------------------------
+
+PLUGIN_FOLDER: Final = ".prime-plugin"  # in `in/`: the programs of the plugin
+CALL_FILE: Final = ".call.json"  # in `in/`: the call, with the sources that the agent has resolved
+INPUTS_FILE: Final = ".inputs.json"  # in `in/` of a job with `inputs`: the outputs of its upstream jobs
+LEFT_FILE: Final = ".outputs.json"  # in `in/`: the outputs that an attempt has left for the next one
+VALUES_FOLDER: Final = ".values"  # in `in/`: the values that a function reads
+RUN_FILE: Final = f"{VALUES_FOLDER}/run.json"  # which of them belong to the steps of its run, and to its item
+OUTPUTS_FILE: Final = "outputs.json"  # in `out/`
+KEPT_MARK: Final = ".prime-mark"  # in a kept folder
+
+# -- exit codes --------------------------------------------------------------------------------------------------------
+
+WRONG_CONFIG: Final = 2
+NO_RETRY: Final = 65  # after `prime.Fail`
+NOT_INSTALLED: Final = 69  # EX_UNAVAILABLE of sysexits.h, so that a retry rule can tell it from a failure of the task
+SKIPPED: Final = 99
+STOPPED: Final = 143  # as after SIGTERM
+
+# -- limits (P12) ------------------------------------------------------------------------------------------------------
+
+ITEMS_MAX: Final = 1000  # values of a `for_each`
+ITEMS_BYTES_MAX: Final = 64 * 1024  # of all of them: the run table keeps them
+OUTPUTS_BYTES_MAX: Final = 1024 * 1024  # per file, and for all outputs of an attempt
+DEPTH_MAX: Final = 32  # of nested lists and maps in outputs
+VALUE_BYTES_MAX: Final = 256 * 1024 * 1024  # of a value that the agents keep
+
+# -- shapes ------------------------------------------------------------------------------------------------------------
+
+RETURN_KEY: Final = "return_value"  # the output with a value that is no mapping. The name is Airflow's
+IDLE: Final = {"position": -1, "label": "no items", "hash": ""}  # the only item of an empty list
+_HEAD: Final = ('{"function": ', ', "split": ')
+
+
+def call_text(function: str, split: str, sources: Iterable[tuple[str, str]]) -> str:
+    """Return the config CALL: a template that gives JSON. Each source has a line, so a plan shows the changed ones.
+
+    Args:
+        function: `module:name`.
+        split: the producer of the list that a generated step splits into items; "" = the step calls the function.
+        sources: the name of each argument and its source, both as templates that give JSON.
+    """
+    import json
+
+    head = "".join(key + json.dumps(text) for key, text in zip(_HEAD, (function, split), strict=True) if text)
+    lines = ",".join(f"\n{name}: {source}" for name, source in sources)
+    return f'{head}, "sources": {{{lines}\n}}}}'
+
+
+def call_head(text: str) -> tuple[str, str]:
+    """Return `function` and `split` of a config CALL that is not rendered yet; "" for one that it lacks."""
+    import json
+
+    found, at = ["", ""], 0
+    for position, key in enumerate(_HEAD):
+        if text.startswith(f'{key}"', at):
+            try:
+                found[position], at = json.JSONDecoder().raw_decode(text, at + len(key))
+            except ValueError:  # written by hand; rendering reports that
+                break
+    return found[0], found[1]

@@ -1,0 +1,94 @@
+"""The part of `_contract.py` that only DAGs need: their names in prime, and their description (docs/design/dags.md)."""
+
+from __future__ import annotations
+
+import re
+import zlib
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, TypedDict, cast
+
+DAG_FILE: Final = "prime-airflow.json"  # the asset with a `DagDescription`
+VALUES_FILE: Final = "prime-airflow-values.json"  # the asset with Variables and Connections
+EARLIER_FILE: Final = ".earlier.json"  # in `in/`: what `prime job exec --outputs` gives
+VARIABLE: Final = "AIRFLOW_VAR_"
+CONNECTION: Final = "AIRFLOW_CONN_"
+EXPAND: Final = "-expand"  # ends the name of the step that counts the items of a mapped task
+SETS: Final = "--sets"  # ends the name of the step that starts the DAGs for which a task completes `A & B`
+CALLBACKS: Final = "dag-callbacks"  # the hook
+
+
+class TaskDescription(TypedDict):
+    """What attempts know of a task. `Task` in `agent/project/airflow/facts.py` describes the keys that it has too."""
+
+    after: Sequence[str]
+    rule: str
+    length: Any
+    group: str | None
+    empty: bool
+    setup: bool
+    setups: Sequence[str]
+    past: bool
+    reports: bool
+    assets: Sequence[dict[str, Any]]
+    operator: str | None
+    retries: int
+    judges: bool  # the attempt applies the trigger rule, and not the run table
+    lists: Sequence[str]  # the tasks whose results `length` counts
+    skippers: Sequence[str]  # the tasks before it that can skip it
+    consumers: Sequence[str]  # the DAGs that run on its outlets
+    outlets: Sequence[str]
+    backoff: tuple[float, float, float | None] | None  # delay, factor and longest delay, if the attempt waits itself
+
+
+class DagDescription(TypedDict):
+    """The content of DAG_FILE. `dags` to `scratch` are from the key `airflow` of the namespace."""
+
+    dag_id: str
+    file: str  # below `dags`
+    tags: Sequence[str]
+    major: int  # the version of Airflow
+    dags: str
+    plugins: str
+    files: Sequence[str]
+    keep: Sequence[str] | None
+    scratch: Sequence[str]
+    catchup: bool
+    callbacks: Sequence[str]  # the results of a run for which the DAG has one
+    leaves: Sequence[str]  # the tasks that decide the state of a run
+    exit_codes: Mapping[str, int]  # by Airflow's states
+    pauses: Sequence[tuple[int, int]]  # seconds, and the exit code that asks for them; the shortest first
+    sensitive: str  # matches `NAME=VALUE` of the secrets that outputs must not contain
+    consumers: Mapping[str, dict[str, Any]]
+    tasks: Mapping[str, TaskDescription]
+
+
+def described(written: dict[str, Any]) -> DagDescription:
+    """Return the JSON of DAG_FILE with the keys that an earlier release did not write. New keys need a default."""
+    tasks = {name: {"outlets": [], "backoff": None, "operator": None, **one} for name, one in written["tasks"].items()}
+    started = {one: {"producers": (), "assets": ()} for task in tasks.values() for one in task["consumers"]}
+    return cast(
+        DagDescription, {"consumers": started, "tags": [], "keep": None, "scratch": [], **written, "tasks": tasks}
+    )
+
+
+def job_name(dag_id: str) -> str:
+    """Return the name of a DAG's job."""
+    return _valid(dag_id, 3, 220)
+
+
+def step_name(task_id: str) -> str:
+    """Return the name of a task's step."""
+    return _valid(task_id, 1, 100 - len(EXPAND))
+
+
+def _valid(name: str, shortest: int, longest: int) -> str:
+    """Return a name unchanged if prime allows it, else a similar one that ends with its checksum."""
+    plain = re.sub(r"[^\w.-]", "_", name, flags=re.ASCII).lstrip("_.-")
+    if plain == name and shortest <= len(name) <= longest:
+        return name
+    return f"{plain[: longest - 9]}-{zlib.crc32(name.encode(errors='replace')):08x}".lstrip("-")
+
+
+def secret_name(prefix: str, key: str) -> str:
+    """Return the name of the secret with a Variable or a Connection. Such a name has no `-` and no `.`."""
+    return prefix + re.sub(r"\W", "_", key.upper(), flags=re.ASCII)
