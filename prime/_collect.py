@@ -20,6 +20,7 @@ from types import FrameType, ModuleType
 from typing import Any, Final
 
 import prime
+from prime._sources import Sources
 from prime._specs import lacking, plain, spec_of
 
 JOBS_FILE: Final = re.compile(r"(.+_)?jobs\.py")
@@ -40,6 +41,7 @@ def main(result: str, target: str, *namespaces: str) -> None:
     opened: set[tuple[str, str]] = set()
     sys.addaudithook(lambda event, values: _note_read(opened, event, values) if event in _READS else None)
     _store_bytecode()
+    sources = Sources()
     jobs: list[dict[str, Any]] = []
     errors: list[_Error] = []
     try:
@@ -58,7 +60,7 @@ def main(result: str, target: str, *namespaces: str) -> None:
     paths = {_inside(root, path) for path in (*files, *(path for _, path in [*opened])) if isinstance(path, str)}
     warnings = [(job["line"], f"job {job['spec']['name']}: {text}") for job in jobs for text in job.pop("warnings")]
     found = {"jobs": jobs, "errors": errors, "warnings": warnings, "read": sorted(path for path in paths if path)}
-    Path(result).write_text(json.dumps(found), encoding="ascii")
+    Path(result).write_text(json.dumps({**found, "sources": sources.paths()}), encoding="ascii")
     os._exit(0)  # a thread that the import has started must not hold up the command
 
 
@@ -185,7 +187,7 @@ def _files_of(module: str) -> list[tuple[Path, Path]]:
         return []
     stems = [(base, base.joinpath(*parts[:depth])) for base in _BASES for depth in range(1, len(parts) + 1)]
     paths = ((base, path) for base, stem in stems for path in (stem.with_suffix(".py"), stem / "__init__.py"))
-    return [(base, path) for base, path in paths if path.is_file()]
+    return [(base, path) for base, path in paths if os.path.isfile(path)]  # noqa: PTH113  for `Sources` in 3.10
 
 
 def _imports(path: Path, package: tuple[str, ...]) -> Iterator[str]:

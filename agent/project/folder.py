@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
@@ -27,6 +27,7 @@ from agent.jobspec.errors import Problem, Severity, has_errors
 from agent.project import jobs_files
 from agent.project.disk import LINK, Reader, entries_in, location, overlap
 from agent.project.followers import Followers, WrittenProject
+from agent.project.kept_imports import KeptImports
 from agent.project.layout import ASSETS, JOB_FILE, PARENT_FILE, PLUGINS, PROJECT_FILE, find_folder
 from agent.project.plugin_folder import read_plugins
 from agent.project.sent_files import Packer
@@ -154,13 +155,42 @@ class Folder(Reader):
             return
         if self.project is None:
             if not self.is_project:
-                yield from self._jobs_in(UNNAMED, (below or self.root).resolve())
+                base = (below or self.root).resolve()
+                yield from self._jobs_in(UNNAMED, base, self._job_files(base, (), None))
             return
-        bases = self._bases()
+        bases, files = self._bases(), {}
         for name, base in bases.items():
             others = frozenset(str(other) for other in bases.values() if other != base)
-            yield from self._jobs_in(name, base, others, below and below.resolve(), chosen)
+            files[name] = self._job_files(base, others, below and below.resolve())
+        if chosen is None:
+            self._read_ahead(Path(path) for found in files.values() for path, _ in found if path.endswith(".py"))
+        for name, base in bases.items():
+            yield from self._jobs_in(name, base, files[name], chosen)
         yield from dags
+
+    def keep_imports(self, named: Collection[str] = (), *, is_read: bool = True) -> None:
+        """From now on, import only the jobs files that have changed. For the arguments see `KeptImports`."""
+        lines = self.importer.lines if self.importer is not None else {}
+        kept = KeptImports(self._real_root, named, is_read=is_read)
+        self.importer = jobs_files.Importer(self._real_root, self.packer, kept)
+        self.importer.lines, self.followers, self._names = lines, Followers(self._as_written), None
+
+    def drop_kept_imports(self) -> bool:
+        """Let all jobs files be imported again if a kept result was used, and return whether that is so."""
+        if was_used := bool(self.importer and self.importer.kept and self.importer.kept.was_used):
+            self.keep_imports(is_read=False)
+        return was_used
+
+    def _read_ahead(self, paths: Iterable[Path]) -> None:
+        if self.importer is not None:
+            quiet = Reader(self.root)  # `_defined` reports what cannot be read
+            texts = {name: quiet.read(path) for path in paths if (name := self.name(path)) not in self.importer.results}
+            files = {name: text for name, text in texts.items() if jobs_files.imports_prime(text)}
+            self.importer.read_ahead(files, self._job_folders())
+
+    def _job_folders(self) -> list[str]:
+        assert self.project is not None
+        return [os.path.normpath(space.job_path) for space in self.project.namespaces if space.job_path]
 
     def dag_problems(self, below: Path | None = None) -> list[Problem]:
         """Return the refusals and warnings of the DAG files that have been read. below: only those that concern it."""
@@ -228,17 +258,16 @@ class Folder(Reader):
         self,
         namespace: str,
         base: Path,
-        others: Collection[str] = (),
-        below: Path | None = None,
+        files: Iterable[tuple[str, bool]],
         chosen: Callable[[bytes], object] | None = None,
     ) -> Iterator[FolderJob]:
         """Yield the jobs of one namespace. There can be thousands, so paths are texts, and each this.yaml is read once.
 
-        For the arguments see `_job_files` and `jobs`.
+        files: the result of `_job_files`. chosen: see `jobs`.
         """
         inherited: dict[str, _Parents] = {}  # by the folder above a job's
         tops = str(base), str(self._real_root)
-        for path, is_usual in self._job_files(base, others, below):
+        for path, is_usual in files:
             if path.endswith(".py"):
                 yield from self._defined(namespace, Path(path)) if chosen is None else ()
                 continue
@@ -272,9 +301,8 @@ class Folder(Reader):
             self.unread += [name] if len(self.problems) > known else []
             return
         parents = (*self._parents(self._above(path.parent, namespace)), (name, f'owner: "{namespace}"\n'))
-        folders = [os.path.normpath(space.job_path) for space in self.project.namespaces if space.job_path]
         found = self.importer.load(
-            name, text, folders, lambda job: entries_of(JobOnDisk(job.path, job.text, {}, parents))
+            name, text, self._job_folders(), lambda job: entries_of(JobOnDisk(job.path, job.text, {}, parents))
         )
         jobs = [(JobOnDisk(job.path, job.text, job.assets, parents, names=self.job_names), job) for job in found.jobs]
         self.followers.add(jobs)

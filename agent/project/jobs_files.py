@@ -9,7 +9,10 @@ import json
 import os
 import re
 import shutil
+import threading
+import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
@@ -17,7 +20,8 @@ from typing import Any, Final
 from agent.jobspec.errors import Problem, Severity
 from agent.project import children
 from agent.project.children import ChildFailed
-from agent.project.sent_files import Packer
+from agent.project.kept_imports import Found, KeptImports
+from agent.project.sent_files import Packed, Packer
 from agent.util.text import listed
 
 NAME: Final = re.compile(r"([^.].*_)?jobs\.py")
@@ -30,6 +34,7 @@ _PATH: Final = re.compile(r"(.*\.(?:py|zip))#[^/]*")  # also of a DAG
 _NO_DATA: Final = re.compile(r"\..*|.*\.py|(job|this|.*\.test)\.yaml")
 _ANY_PYTHON: Final = ">=3.10"  # as every task has
 _ADD_FILES: Final = "add what it lacks to the keyword `files`"
+_FAILURES: Final = (ChildFailed, OSError, UnicodeError)
 _HOME: Final = Path(__file__).parents[2]  # of prime's packages
 
 
@@ -97,13 +102,50 @@ class Importer:
     Attributes:
         results: by the name of the file.
         lines: the line that defines each job, by its path.
+        kept: the results of earlier commands; None = all files are imported.
     """
 
-    def __init__(self, root: Path, packer: Packer) -> None:
-        self._root, self._packer = root, packer
+    def __init__(self, root: Path, packer: Packer, kept: KeptImports | None = None) -> None:
+        self._root, self._packer, self.kept = root, packer, kept
+        self._ahead: dict[object, Found | None] = {}  # by `_key`
+        self._installing = threading.Lock()
         self._pythons: dict[tuple[str, ...], list[str]] = {}
         self.results: dict[str, Imported] = {}
         self.lines: dict[str, int] = {}
+
+    def read_ahead(self, texts: Mapping[str, str], namespaces: Sequence[str]) -> None:
+        """Import jobs files on all cores, for `load`. texts: by the name of the file. Raises nothing.
+
+        `load` repeats an import that has failed, because two files can get in each other's way, as with a DuckDB file.
+        """
+        pending: list[tuple[object, str, _Packages]] = []
+        for file, text in texts.items():
+            with suppress(*_FAILURES):
+                key = _key(file, text, namespaces, packages := self._packages(file, text))
+                pending += [(key, file, packages)] if self._known(key) is None else []
+        if len(pending) < 2:
+            return
+        from concurrent.futures import ThreadPoolExecutor
+
+        def run(key: object, file: str, packages: _Packages) -> None:
+            with suppress(*_FAILURES):
+                found = self._import(file, packages, namespaces)
+                self._ahead[key] = None if found.result["errors"] else found
+
+        with ThreadPoolExecutor(_cores()) as pool:
+            list(pool.map(lambda one: run(*one), pending))
+
+    def _known(self, key: object) -> Found | None:
+        if key not in self._ahead and self.kept is not None:
+            self._ahead[key] = self.kept.get(key)
+        return self._ahead.get(key)
+
+    def _import(self, file: str, packages: _Packages, namespaces: Sequence[str]) -> Found:
+        if "." in file.removesuffix(".py"):
+            raise ChildFailed("Python cannot import it: it must be below optimus.yaml, with no other dot in its path")
+        with _scratch() as scratch:
+            python, begin_ns = self._python(packages, scratch), time.time_ns()
+            return Found(_collect(python, self._root, scratch, file, *namespaces), begin_ns)
 
     def load(
         self, file: str, text: str, namespaces: Sequence[str], entries: Callable[[Defined], Iterable[str]]
@@ -116,13 +158,10 @@ class Importer:
             entries: returns the `files` of a job, with the inherited ones.
         """
         if file not in self.results:
-            import tempfile
-
             result = self.results[file] = Imported(read=["pyproject.toml", "uv.lock", "uv.toml", f"{file}.lock"])
             try:
-                with tempfile.TemporaryDirectory(prefix="prime-jobs-") as scratch:
-                    self._load(result, file, text, namespaces, entries, Path(scratch))
-            except (ChildFailed, OSError, UnicodeError) as error:
+                self._load(result, file, text, namespaces, entries)
+            except _FAILURES as error:
                 result.problems.append(Problem(file, 1, 1, "", str(error)))
             result.jobs = [] if result.problems else result.jobs
             self.lines.update({job.path: job.line for job in result.jobs})
@@ -135,22 +174,20 @@ class Importer:
         text: str,
         namespaces: Sequence[str],
         entries: Callable[[Defined], Iterable[str]],
-        scratch: Path,
     ) -> None:
-        if "." in file.removesuffix(".py"):
-            raise ChildFailed("Python cannot import it: it must be below optimus.yaml, with no other dot in its path")
-        packages = self._packages(file, text)
-        python = self._python(packages, scratch)
-        shutil.copytree(_HOME / "prime", scratch / "lib" / "prime")  # without the packages beside it
-        found = _collect(python, self._root, scratch, file, *namespaces)
-        result.read += found["read"]
-        result.problems += [Problem(name, line, 1, "", message) for name, line, message in found["errors"]]
-        result.jobs = [_defined(file, job, packages) for job in found["jobs"]]
-        result.warnings = [Problem(file, line, 1, "", text, Severity.WARNING) for line, text in found["warnings"]]
+        key = _key(file, text, namespaces, packages := self._packages(file, text))
+        found = self._known(key) or self._import(file, packages, namespaces)
+        child, proven = found.result, len(found.importable)
+        result.read += child["read"]
+        result.problems += [Problem(name, line, 1, "", message) for name, line, message in child["errors"]]
+        jobs = json.loads(json.dumps(child["jobs"])) if self.kept else child["jobs"]  # `_defined` changes them
+        result.jobs = [_defined(file, job, packages) for job in jobs]
+        result.warnings = [Problem(file, line, 1, "", text, Severity.WARNING) for line, text in child["warnings"]]
         if not result.problems:
-            read = {name for name in found["read"] if (self._root / name).exists()}
-            for problem in self._lacking(file, result.jobs, read, entries, python, scratch):
+            for problem in self._lacking(file, result.jobs, found, entries, packages):
                 (result.problems if problem.severity is Severity.ERROR else result.warnings).append(problem)
+        if self.kept is not None and (not found.state or len(found.importable) > proven):
+            self.kept.put(key, None if result.problems else found)
 
     def _packages(self, file: str, text: str) -> _Packages:
         """Return the packages of a jobs file: those of its block, else those of the project."""
@@ -173,22 +210,26 @@ class Importer:
 
     def _python(self, packages: _Packages, scratch: Path) -> list[str]:
         """Return the command of an interpreter that has these packages, and no others."""
-        if (key := tuple(packages.texts.values())) not in self._pythons or not Path(self._pythons[key][0]).exists():
+        key = tuple(packages.texts.values())
+        with self._installing:
+            if key in self._pythons:
+                return self._pythons[key]
             (scratch / "in").mkdir()
             for name, text in packages.texts.items():
                 (scratch / "in" / name).write_text(text, "utf-8")
             config = {"REQUIREMENTS": packages.requirements} if packages.requirements else {}
-            self._pythons[key] = children.interpreter(scratch, config)
-        return self._pythons[key]
+            python = children.interpreter(scratch, config)
+            if not Path(python[0]).is_relative_to(scratch):  # it is there if the user has no cache
+                self._pythons[key] = python
+            return python
 
     def _lacking(
         self,
         file: str,
         jobs: Sequence[Defined],
-        read: set[str],
+        found: Found,
         entries: Callable[[Defined], Iterable[str]],
-        python: list[str],
-        scratch: Path,
+        packages: _Packages,
     ) -> Iterator[Problem]:
         """Yield a problem for each module that needs files which the task of a job does not get.
 
@@ -196,7 +237,8 @@ class Importer:
         """
         enough: dict[str, list[set[str]]] = {}  # by module: entries with which it can be imported
         failed: set[str] = set()
-        for number, job in enumerate(sorted(jobs, key=lambda job: len(job.files))):
+        read = {name for name in found.result["read"] if (self._root / name).exists()}
+        for job in sorted(jobs, key=lambda job: len(job.files)):
             unknown = (module for module in job.modules if module not in failed)
             modules = [one for one in unknown if not any(some <= {*job.files} for some in enough.get(one, ()))]
             if not modules:
@@ -206,19 +248,27 @@ class Importer:
                 continue  # the checks of the job report it
             sent = {name for archive in packed.values() for name in archive.listing.files} | job.assets.keys()
             for module in modules:
-                folder, errors = scratch / f"task-{number}", []
-                if not read <= sent:
-                    children.copy_files(self._packer, job.path, packed, folder)
-                    errors = _collect(python, folder, scratch, module)["errors"]
-                if errors:
+                if not read <= sent and (error := self._import_error(module, job, packed, found, packages)):
                     failed.add(module)
-                    error = errors[0][2].replace(f"{folder}/", "")
                     yield Problem(file, job.line, 1, "", f"the task could not import {module}: {error}; {_ADD_FILES}")
                 else:
                     enough.setdefault(module, []).append({*job.files})
             if failed.isdisjoint(modules) and (unsent := [name for name in job.found if self._is_unsent(name, sent)]):
                 message = f"job {job.spec['name']}: the import reads {listed(unsent, 5)}, which its task does not get"
                 yield Problem(file, job.line, 1, "", f"{message}; {_ADD_FILES}", Severity.WARNING)
+
+    def _import_error(
+        self, module: str, job: Defined, packed: Mapping[str, Packed], found: Found, packages: _Packages
+    ) -> str:
+        """Return why a module cannot be imported from the files of a job's task; "" = it can."""
+        proof = " ".join((module, *(archive.digest for archive in packed.values())))
+        if proof not in found.importable:
+            with _scratch() as scratch:
+                children.copy_files(self._packer, job.path, packed, folder := scratch / "task")
+                if errors := _collect(self._python(packages, scratch), folder, scratch, module)["errors"]:
+                    return str(errors[0][2]).replace(f"{folder}/", "")
+            found.importable.append(proof)
+        return ""
 
     def _is_unsent(self, name: str, sent: Collection[str]) -> bool:
         """Return whether a task lacks a file, or all data files below a folder that has some."""
@@ -227,6 +277,26 @@ class Importer:
             return path.is_file() and name not in sent
         data = [f"{name}/{one.name}" for one in path.iterdir() if one.is_file() and not _NO_DATA.fullmatch(one.name)]
         return bool(data) and not any(one in sent for one in data)
+
+
+def _key(file: str, text: str, namespaces: Sequence[str], packages: _Packages) -> object:
+    """Return what decides the result of an import, beside the variables and the files that it reads."""
+    return file, text, tuple(namespaces), tuple(packages.texts.items())
+
+
+def _cores() -> int:
+    own = getattr(os, "sched_getaffinity", None)  # only Linux has it
+    return len(own(0)) if own else os.cpu_count() or 1
+
+
+@contextmanager
+def _scratch() -> Iterator[Path]:
+    """Yield a temporary folder for a child."""
+    import tempfile
+
+    with tempfile.TemporaryDirectory(prefix="prime-jobs-") as name:
+        shutil.copytree(_HOME / "prime", Path(name, "lib", "prime"))  # without the packages beside it
+        yield Path(name).resolve()
 
 
 def _declared(file: str, declaration: str) -> Mapping[str, Any]:

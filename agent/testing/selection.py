@@ -49,6 +49,8 @@ def select(folder: Folder, selection: Selection) -> Selected:
     jobs = {word for word in selection.words if not Path(word).exists()}
     suite = read_tests(folder, paths if paths and not jobs else (None,))  # a test of a job can be in any file
     for word in jobs.difference(suite.index.names):
+        if folder.drop_kept_imports():
+            return select(folder, selection)
         raise NothingNamed(f"there is no job, file or folder {shorten(word)}{nearest(word, suite.index.names)}")
     below = [folder.name(path) for path in paths]
 

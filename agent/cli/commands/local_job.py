@@ -30,14 +30,20 @@ T = TypeVar("T")
 
 
 def local_run(
-    name: str, interval: Interval | None, asset: tuple[str, ...], config: tuple[str, ...], param: tuple[str, ...]
+    name: str,
+    interval: Interval | None,
+    asset: tuple[str, ...],
+    config: tuple[str, ...],
+    param: tuple[str, ...],
+    *,
+    keeps_imports: bool = False,
 ) -> tuple[Folder, FolderJob, Bundle]:
     """Return a job of the current folder, and the bundle that `job run` would make of it with these options."""
     from agent.jobspec.files import params
     from agent.jobspec.intervals import on_clock_of_window
     from agent.project.checks import offline_checks
 
-    folder, job, spec = find(name)
+    folder, job, spec = find(name, keeps_imports=keeps_imports)
     job, spec = _changed(job, spec, config, assets_of(asset))
     spec = _with_ticks(folder, spec)
     values, invalid = params.values(spec.params, params_of(param))
@@ -81,7 +87,7 @@ def _changed(
     return replace(job, file=replace(job.file, assets={**job.file.assets, **assets})), with_config(spec, changes)
 
 
-def find(name: str) -> tuple[Folder, FolderJob, JobSpec]:
+def find(name: str, *, keeps_imports: bool = False) -> tuple[Folder, FolderJob, JobSpec]:
     """Return a job of the current project folder. Errors elsewhere in the folder do not matter."""
     from agent.project.checks.offline_checks import NoSuchJob, find_job
     from agent.project.folder import load_folder
@@ -89,6 +95,8 @@ def find(name: str) -> tuple[Folder, FolderJob, JobSpec]:
     folder = in_environment(load_folder(Path()))
     if folder.project is None:
         folder = open_folder()  # exits with the reason
+    if keeps_imports:
+        folder.keep_imports([name])
     try:
         job, spec = checked(folder, lambda: find_job(folder, name))
     except NoSuchJob as error:

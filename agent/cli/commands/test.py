@@ -95,6 +95,7 @@ def test(
 
     folder = _folder_of(what)
     place = _environment(folder, environment or environment_name())
+    folder.keep_imports(what)
     chosen = _select(folder, Selection(what, text, level == "render"), changed_since)
     if place.host and not listing and running(place, chosen.cases):
         chosen = _without_other_teams(chosen, place)

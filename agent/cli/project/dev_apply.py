@@ -106,6 +106,7 @@ class Applier:
                 formatting.note(f"note: the project {self.project} stays applied, with its jobs")
             self._applied, self.warned, self.renamed = _Applied(), {}, {}
         is_first = not self.project
+        folder.keep_imports(is_read=not is_first)  # a restart imports all
         changed = self._settings(folder)
         if not self.project:
             return

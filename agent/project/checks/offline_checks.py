@@ -419,6 +419,8 @@ def find_job(folder: Folder, name: str) -> tuple[FolderJob, JobSpec]:
             names.append(known)
         else:
             nameless[folder.shown(job.file.path)] = _reading_problems(folder, job.file, parsed)
+    if folder.drop_kept_imports():
+        return find_job(folder, name)
     message = f"there is no job {name!r} in {folder.root}{nearest(name, names)}"
     if unknown := [*nameless, *map(folder.shown, folder.unread)]:
         message += f"; it may be in what cannot be read: {listed(unknown)}"
