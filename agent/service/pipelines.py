@@ -13,6 +13,7 @@ from typing import Final
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
 from agent.jobspec.data_windows import data_of
+from agent.lineage import job_links
 from agent.runtable import commands as c
 from agent.runtable.apply import REFUSALS
 from agent.runtable.handlers.submission import PIPELINE_RUNS_MAX
@@ -26,7 +27,6 @@ from agent.service.auth.caller import Caller
 from agent.service.auth.reach import UNLIMITED, Reach, stopped_at
 from agent.service.auth.rights import ALL, Rights
 from agent.service.context import Context, RunRequest, naming_job, new_id, one_line, refuse_large
-from agent.service.jobs import job_links
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import Scope as NamespaceScope

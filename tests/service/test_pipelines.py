@@ -8,13 +8,13 @@ from unittest import mock
 
 import pytest
 
+from agent.lineage import job_links
 from agent.runtable import commands as c
 from agent.runtable.handlers.submission import PIPELINE_RUNS_MAX
 from agent.runtable.rows.model import Limits
 from agent.service import context
 from agent.service import pipelines as service
 from agent.service.auth.caller import Caller
-from agent.service.jobs import job_links
 from agent.service.jobs.catalog import JOB_BLOBS_MAX
 from tests.api.harness import Prime, in_loop, prime
 

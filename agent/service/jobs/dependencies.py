@@ -13,13 +13,13 @@ from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import DependencySpec, JobSpec
 from agent.jobspec.render.compile import spec_file
 from agent.jobspec.yaml_document import nearest_to_few
+from agent.lineage import job_links
 from agent.runtable.indexes.dependencies import JobKey, awaited_jobs, circle, edges_of
 from agent.runtable.indexes.job_graph import Circle, JobGraph
 from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job, tested_project
 from agent.runtable.runs.gates import GATES_MAX
 from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
-from agent.service.jobs import job_links
 from agent.service.jobs.job_validation import invalid, placed
 from agent.service.schedules.terms import followed_key
 

@@ -11,12 +11,12 @@ from weakref import ref
 
 import msgspec
 
+from agent.lineage import job_links
 from agent.runtable.indexes.dependencies import Edges, JobKey
 from agent.runtable.rows.catalog_rows import DependencyKind
 from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context
-from agent.service.jobs import job_links
 from agent.util.pacing import Steps, paced
 
 NODES_MAX: Final = 20_000  # P12

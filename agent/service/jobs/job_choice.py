@@ -8,11 +8,11 @@ from functools import partial
 
 from agent.errors import Refusal
 from agent.jobspec.job_patterns import is_pattern, matching
+from agent.lineage import job_links
 from agent.runtable.indexes.dependencies import Edges, JobKey
 from agent.runtable.table import Table
 from agent.service.auth.reach import Reach, namespace_of
 from agent.service.context import not_found
-from agent.service.jobs import job_links
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,8 +7,8 @@ from typing import Final
 
 import msgspec
 
+from agent.lineage import job_links
 from agent.runtable.ticks import job_names
-from agent.service.jobs import job_links
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.tick_ranges import UNFINISHED, job_of
 from agent.service.problems.wait_graph import WaitGraph

@@ -13,13 +13,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from agent.lineage import job_links
 from agent.runtable.rows.model import Run
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.table import Table
 from agent.runtable.views.explain import explain
 from agent.service.auth.reach import namespace_of
 from agent.service.data_days import DataDayFinder, JobWindows
-from agent.service.jobs import job_links
 from agent.service.problems import problem_views as v
 from agent.service.problems.cause_patterns import differ_in_words
 from agent.service.problems.changed_jobs import ChangedJobs

@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 
+from agent.lineage import job_links
 from agent.runtable.rows.gate_rows import GateKind
 from agent.runtable.rows.model import Run
 from agent.runtable.rows.tick_rows import TickState
@@ -19,7 +20,6 @@ from agent.runtable.ticks.tick_record import state_of
 from agent.runtable.ticks.tick_runs import ENDED_AS, tick_run
 from agent.runtable.views.run_progress import Progress, progress_of
 from agent.service.auth.reach import UNLIMITED, Reach, ask_owner
-from agent.service.jobs import job_links
 from agent.service.problems.endings import MOVED, EndedRun, Ending, Endings
 from agent.service.problems.job_needs import ON_PURPOSE
 from agent.service.problems.open_ticks import KINDS, OpenKind, OpenTickFinder, OpenTicks

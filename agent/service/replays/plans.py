@@ -21,6 +21,7 @@ from agent.jobspec.data_windows import DataWindows, reading_ticks
 from agent.jobspec.intervals import interval_of
 from agent.leader.replay_scheduler import ticks_after
 from agent.leader.schedules.timelines import previous_ms
+from agent.lineage import job_links
 from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.gate_rows import GatePlan
@@ -42,7 +43,6 @@ from agent.runtable.ticks.tick_runs import ENDED_AS, tick_run
 from agent.service.auth.reach import Reach, stopped_at
 from agent.service.auth.rights import Rights
 from agent.service.context import Context, RunRequest, naming_job
-from agent.service.jobs import job_links
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import Scope

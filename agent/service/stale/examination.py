@@ -16,14 +16,8 @@ from typing import Final
 
 from agent.jobspec.needed_ticks import needed_ticks
 from agent.jobspec.revisions import kept_through_ms
-from agent.runtable.rows.model import NEVER, FinishedRow, Origin
-from agent.runtable.rows.tick_rows import FOR_EVER, WROTE, Ranges, Span, StaleEdit, TickRecord, TickResult, TickState
-from agent.runtable.runs import past
-from agent.runtable.table import Table
-from agent.runtable.ticks import job_names, stale_ticks
-from agent.runtable.ticks.tick_runs import counting_run
-from agent.service.jobs import job_links
-from agent.service.stale.changes import (
+from agent.lineage import job_links
+from agent.lineage.changes import (
     PARTLY_WRITTEN,
     can_be_stale,
     changed_at,
@@ -31,6 +25,12 @@ from agent.service.stale.changes import (
     is_undated,
     may_have_forgotten,
 )
+from agent.runtable.rows.model import NEVER, FinishedRow, Origin
+from agent.runtable.rows.tick_rows import FOR_EVER, WROTE, Ranges, Span, StaleEdit, TickRecord, TickResult, TickState
+from agent.runtable.runs import past
+from agent.runtable.table import Table
+from agent.runtable.ticks import job_names, stale_ticks
+from agent.runtable.ticks.tick_runs import counting_run
 from agent.service.stale.tick_links import JobSpan, Read, TickLinks, job_of, parts
 
 log = logging.getLogger(__name__)

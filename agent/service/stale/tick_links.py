@@ -11,12 +11,12 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator
 from typing import NamedTuple
 
+from agent.lineage import job_links
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import NEVER
 from agent.runtable.rows.tick_rows import FOR_EVER, Ranges, Span, TickState
 from agent.runtable.runs import past
 from agent.runtable.table import Table
-from agent.service.jobs import job_links
 from agent.service.submit.gates import Upstreams
 
 log = logging.getLogger(__name__)

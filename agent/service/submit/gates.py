@@ -21,13 +21,13 @@ from agent.jobspec.files.project import POKE_INTERVAL, seconds_of
 from agent.jobspec.given import HTTP
 from agent.jobspec.jobspec import DependencySpec
 from agent.jobspec.timeline import Part, Timeline
+from agent.lineage import job_links
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Project
 from agent.runtable.rows.gate_rows import POKE_MS, GateKind, GatePlan
 from agent.runtable.rows.replay_rows import ReplayJob
 from agent.runtable.runs.gates import GATES_MAX, TICKS_MAX
 from agent.runtable.table import Table
-from agent.service.jobs import job_links
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import job_key
 from agent.util.timestamps import milliseconds

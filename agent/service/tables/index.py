@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
+from agent.lineage.job_links import written_by
 from agent.runtable.indexes.writers import Writers, loosest
 from agent.runtable.rows.catalog_rows import JobResources, TableRead
 from agent.runtable.table import Table
 from agent.service.auth.reach import Reach
-from agent.service.jobs.job_links import written_by
 from agent.service.problems.tick_ranges import job_of
 from agent.util.pacing import Steps
 from agent.util.table_names import SQL, WILDCARD

@@ -9,13 +9,13 @@ from msgspec.structs import replace
 
 from agent.jobspec.bundle import Bundle
 from agent.leader.schedules.timelines import timeline_of
+from agent.lineage import job_links
 from agent.runtable import commands as c
 from agent.runtable.apply import Applied
 from agent.runtable.codec import AnyCommand
 from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job
 from agent.runtable.rows.model import InstanceKind, tick_key
 from agent.runtable.ticks.stale_ticks import examined
-from agent.service.jobs import job_links
 from agent.service.stale.examination import Examination
 from agent.service.submit.gates import Replayed, Upstreams
 from tests.jobspec.specs import job as spec_of

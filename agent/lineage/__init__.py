@@ -1,0 +1,1 @@
+"""What the ticks of applied jobs read, and whether it has changed since (docs/design/reads.md)."""
