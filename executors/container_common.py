@@ -11,7 +11,7 @@ from typing import Final
 
 from executors.base import LogLine, Stream
 from executors.errors import ExecutorError, StartRefused
-from executors.procfs import boottime_s
+from executors.host import boottime_s
 
 NAME_LABEL: Final = "io.prime.name"
 REORDER_NS: Final = 250_000_000  # how far records may be out of order: two streams get their times before they queue

@@ -19,7 +19,7 @@ from executors.mock import MockExecutor
 
 NAME: Final = "given"
 RESULT: Final = "PRIME_TEST_RESULT"
-_FOLDER: Final = os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW
+_FOLDER: Final = getattr(os, "O_PATH", os.O_RDONLY) | os.O_DIRECTORY | os.O_NOFOLLOW
 
 
 class GivenExecutor(MockExecutor):

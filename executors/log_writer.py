@@ -12,6 +12,7 @@ from typing import Final, Self
 
 from executors.base import LogLine, Stream
 from executors.errors import ExecutorError
+from executors.host import sync_data
 from executors.log_segments import (
     PREFIX_BYTES,
     RECORD_BYTES,
@@ -153,7 +154,7 @@ class SegmentWriter:
             finally:
                 self._show_loss()
             if self._size or self._number != self._first:  # else the log is empty
-                os.fdatasync(self._fd)
+                sync_data(self._fd)
         finally:
             os.close(self._fd)
             fcntl.flock(self._lock_fd, fcntl.LOCK_UN)  # a process that is being forked may have a copy

@@ -23,6 +23,7 @@ from pathlib import Path
 
 from executors.base import AttemptSpec, LogLine, Outcome, Started, Stream
 from executors.errors import EngineUnreachable, ExecutorError, ImageError, StartRefused, StateLost
+from executors.host import boottime_s
 
 _START_ERRORS = {"image": ImageError, "executor_error": ExecutorError, "unreachable": EngineUnreachable}
 _KILLED, _TERMINATED = 128 + signal.SIGKILL, 128 + signal.SIGTERM
@@ -67,7 +68,7 @@ class MockEngine:
         return Started(spec.name, attempt.started_at_ms)
 
     def _check(self, spec: AttemptSpec) -> None:
-        if time.clock_gettime(time.CLOCK_BOOTTIME) > spec.not_after_s:
+        if boottime_s() > spec.not_after_s:
             why = f"the start came after its not-after ({spec.not_after_s:.3f} s after boot)"
             self._never.setdefault(spec.name, why)
         if spec.name in self._never:

@@ -16,19 +16,15 @@ import hashlib
 import json
 import logging
 import os
-import re
-import shutil
 import signal
-import time
 from collections import defaultdict
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Final, Self
 
 from executors import procfs
-from executors.base import AttemptSpec, LogLine, Outcome, Started
+from executors.base import AttemptSpec, Outcome, Started
 from executors.errors import (
     DiskFull,
     EngineUnreachable,
@@ -36,38 +32,35 @@ from executors.errors import (
     LaterFormat,
     NoSupervisor,
     NoUser,
-    StartRefused,
     StateLost,
 )
 from executors.exit_waiters import Waiters, readable
+from executors.host import boot_id
 from executors.local import confinement
 from executors.local.cgroups import CgroupParent, NoCgroups, find_parent, remove_cgroup
+from executors.local.executor import LocalExecutor, remove_state, start_of, write_stop_file
 from executors.local.fork_servers import remove_left_folders
 from executors.local.process_records import End, Record, as_executor_errors, load, load_if_valid
 from executors.local.python_tools import PythonCache
 from executors.local.supervisor_checks import CHECK_S, connection, until_hung
 from executors.local.supervisor_order import Order
-from executors.log_segments import Cursor
 from executors.pidfd import open_pidfd, send_signal
-from executors.privileges import PASSABLE, User, check_capabilities, check_way, look_up, share, user_of_namespace
-from executors.process_state import EXIT, RECORD, STOP, write_json
+from executors.privileges import User, check_capabilities, look_up, share, user_of_namespace
+from executors.process_state import RECORD, STOP
 from executors.supervisor import DECIDED, DISK_FULL, UNABLE
 from executors.supervisor_client import SupervisorClient
 
 _log = logging.getLogger(__name__)
 
 _STARTS_IN_FLIGHT_MAX = 32
-_FOLLOW_INTERVAL_S = 0.1
 _STOP_SLACK_S = 10.0  # a supervisor that has not ended its attempt this long after the grace is stuck and is killed too
-_DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,239}")  # a valid file name
 
 
 @contextlib.contextmanager
 def _pidfd(record: Record) -> Iterator[int | None]:
     """Yield a handle on the supervisor of `record`; None if it is gone, even if its pid has been reused."""
     fd = None
-    if record.boot_id == procfs.boot_id():
+    if record.boot_id == boot_id():
         with contextlib.suppress(ProcessLookupError):
             fd = open_pidfd(record.pid)
     try:
@@ -78,7 +71,7 @@ def _pidfd(record: Record) -> Iterator[int | None]:
             os.close(fd)
 
 
-class ProcessExecutor:
+class ProcessExecutor(LocalExecutor):
     """`executors.base.Executor`, `Confining` and `Troubled` for local processes.
 
     An attempt's environment is the one of its spec, with defaults for PATH, HOME, LANG and those of `environment`, and
@@ -96,10 +89,6 @@ class ProcessExecutor:
         warm_starts: whether attempts may start as copies of fork servers, if their specs allow that.
     """
 
-    kind = "process"
-    fenceable = True
-    captures_logs = True
-    start_window_s = 10.0
     check_s = CHECK_S
     absence_is_proof = False  # a supervisor may have an order and not have written its record yet
 
@@ -113,14 +102,8 @@ class ProcessExecutor:
         *,
         warm_starts: bool = True,
     ) -> None:
-        root = attempts_root.absolute()
-        self._environment = dict(environment or {})
-        folders = f"{self._environment.get('PATH', '')}:{_DEFAULT_PATH}".split(":")
-        self._environment["PATH"] = ":".join(dict.fromkeys(filter(None, folders)))
-        self._tools = python.variables(user) if python is not None else {}
-        self._root, self._user, self._python, self._nice = root, user, python, nice
+        super().__init__(attempts_root, user, environment, python, nice)
         self._warm_starts = warm_starts
-        self._states = root.with_name(f"{root.name}-state")
         # By the user of a namespace. A supervisor counts an orphan without marks as part of each of its attempts.
         self._supervisors: defaultdict[str, SupervisorClient] = defaultdict(SupervisorClient)
         self._cgroups: CgroupParent | None = None
@@ -129,23 +112,9 @@ class ProcessExecutor:
         self._troubles: dict[str, str] = {}
         self._starts = asyncio.Semaphore(_STARTS_IN_FLIGHT_MAX)
 
-    def state(self, name: str) -> Path:
-        """Return the directory of an attempt's files (`process_state.py`). Raises ExecutorError for a bad name."""
-        if not _NAME.fullmatch(name):
-            raise ExecutorError(f"{name!r} cannot be an attempt's name: letters, digits, '_', '.' and '-', 240 at most")
-        return self._states / name
-
     async def open(self) -> None:
         """Create the state directory. The first start launches the supervisor. Raises EngineUnreachable."""
-        try:
-            self._states.mkdir(mode=0o700, parents=True, exist_ok=True)
-            self._states.chmod(0o700)
-            if self._user is not None:
-                self._let_through(self._user)
-        except OSError as error:
-            raise EngineUnreachable(f"the state of attempts cannot be stored in {self._states}: {error}") from error
-        if self._python is not None:
-            self._python.create(self._user)
+        await super().open()
         await asyncio.to_thread(remove_left_folders, self._root)
         if procfs.limit_mark(0) == procfs.NO_LIMIT_MARK:
             _log.info("RLIMIT_RTTIME is too small to mark local tasks; their session and JOB_DIR identify them")
@@ -155,14 +124,6 @@ class ProcessExecutor:
             _log.info("memory limits of local tasks are enforced by their supervisors", extra={"why": str(error)})
         else:
             _log.info("memory limits of local tasks are enforced by cgroups", extra={"below": self._cgroups.directory})
-
-    def _let_through(self, user: User) -> None:
-        """Let the user reach the attempts. Raises EngineUnreachable if a folder further up is closed to the user."""
-        self._root.mkdir(mode=0o700, exist_ok=True)
-        self._root.chmod(PASSABLE)
-        if not user.passes(self._root.parent):
-            self._root.parent.chmod(self._root.parent.stat().st_mode | 0o011)  # its files have their own closed modes
-        check_way(user, self._root, self._root.parents)
 
     async def check_user(self, user: str) -> str:
         """See `Confining.check_user`."""
@@ -183,9 +144,6 @@ class ProcessExecutor:
         return user
 
     # -- start and attach --------------------------------------------------------------------------------------------
-
-    async def fetch(self, spec: AttemptSpec) -> None:
-        """Do nothing: a process needs no image."""
 
     async def start(self, spec: AttemptSpec) -> Started:
         """See `Executor.start`. An attempt that did not start raises the same refusal or failure again."""
@@ -240,42 +198,13 @@ class ProcessExecutor:
             share(spec.workspace, user, alone=bool(own_user))
         if user is not None and spec.keep is not None:
             share(spec.keep, user, alone=bool(own_user))
-        order = self._order(spec, user)
-        return replace(order, umask=confinement.UMASK, processes_max=confinement.processes_max()) if own_user else order
-
-    def _order(self, spec: AttemptSpec, user: User | None) -> Order:
-        command = [*(spec.entrypoint or ()), *spec.command]
-        if not command:
-            raise ExecutorError(f"{spec.name}: no command; only images have a default command")
-        marks = self.marks(spec.name, spec.directory)
-        defaults = {"HOME": str(Path("~").expanduser()), "LANG": "C.UTF-8"}
-        if user is not None:
-            defaults |= {"HOME": user.home, "USER": user.name, "LOGNAME": user.name}
-        if spec.confinement is None:
-            defaults |= self._environment | self._tools
-        else:
-            defaults |= confinement.environment(self._environment, user, marks.directory)
-            defaults |= self._python.variables(user, spec.confinement.scope) if self._python is not None else {}
-        return Order(
-            name=spec.name,
-            state=str(self.state(spec.name)),
-            limit_us=marks.limit_us,
-            directory=marks.directory,
-            log_directory=str(spec.log_directory.absolute()),
-            command=command,
-            environment=defaults | dict(spec.environment) | {procfs.DIRECTORY_VARIABLE: marks.directory},
-            labels=dict(spec.labels),
-            memory_bytes=spec.resources.memory_bytes,
-            not_after_s=spec.not_after_s,
-            stop_grace_s=spec.stop_grace_s,
-            log_limit_bytes=spec.log_limit_bytes,
-            root=str(self._root),
-            user=user,
+        order = replace(
+            self._order(spec, user),
+            limit_us=self.marks(spec.name, spec.directory).limit_us,
             cgroups=self._cgroups,
-            masked=list(spec.masked),
-            nice=self._nice,
             warm=spec.warm if self._warm_starts else None,
         )
+        return replace(order, umask=confinement.UMASK, processes_max=confinement.processes_max()) if own_user else order
 
     async def _request_start(self, supervisors: SupervisorClient, name: str, order: bytes) -> bytes:
         try:
@@ -284,19 +213,6 @@ class ProcessExecutor:
         except TimeoutError:
             supervisors.leave()
             raise EngineUnreachable(f"{name}: its supervisor did not respond within {self.start_window_s} s") from None
-
-    def _find(self, name: str) -> Started | None:
-        """Return the attempt if there was a start. Raises the error of that start if it failed."""
-        end, record = self._load(name)
-        if end is not None and end.refused:
-            raise StartRefused(f"{name}: {end.message}")
-        if end is not None and end.reason == "executor_error":
-            raise ExecutorError(f"{name}: {end.message}")
-        return _started(end, record)
-
-    def _load(self, name: str) -> tuple[End | None, Record | None]:
-        state = self.state(name)
-        return load(End, state, name), load(Record, state, name)
 
     def marks(self, name: str, directory: Path, record: Record | None = None) -> procfs.Marks:
         """Return the marks of the attempt's processes. Without a record they follow from its name and directory.
@@ -321,7 +237,7 @@ class ProcessExecutor:
                 end, record = self._load(name)  # it may have been started during the search
                 if pids and end is None and record is None:
                     raise StateLost(f"{name}: it is running, but its state in {self.state(name)} is missing")
-            return None if end is not None and end.refused else _started(end, record)
+            return None if end is not None and end.refused else start_of(end, record)
 
     # -- the end -----------------------------------------------------------------------------------------------------
 
@@ -382,20 +298,12 @@ class ProcessExecutor:
 
     async def _end(self, record: Record, marks: procfs.Marks, message: str) -> End:
         """Kill what a supervisor has left, and record the end unless it is recorded already."""
-        name = record.name
-        if record.boot_id == procfs.boot_id():
+        if record.boot_id == boot_id():
             await asyncio.to_thread(procfs.end_marked, marks)
         else:
             message = "the machine was restarted while it ran"
         remove_cgroup(record.cgroup)
-        state = self.state(name)
-        end = load(End, state, name)  # another call may have recorded it
-        if end is None:
-            ended_at_ms = max(record.started_at_ms, time.time_ns() // 10**6)  # the clock may have been set back
-            end = End(name, None, "agent_lost", message, False, record.started_at_ms, ended_at_ms, {})
-            state.mkdir(mode=0o700, exist_ok=True)
-            write_json(state / EXIT, end.as_json())
-        return end
+        return self._record_lost(record, message)
 
     async def stop(self, name: str, directory: Path, grace_s: float) -> None:
         """See `Executor.stop`. For an attempt that was never started, the stop file prevents any later start.
@@ -406,7 +314,7 @@ class ProcessExecutor:
             state = self.state(name)
             if load_if_valid(End, state, name) is not None:
                 return
-            write_error = _write_stop_file(state, name, grace_s)
+            write_error = write_stop_file(state, name, grace_s)
             record = load_if_valid(Record, state, name)  # read after writing the stop file; a start does the reverse
             if record is not None:
                 await self._end_supervised(record, self.marks(name, directory, record), grace_s)
@@ -427,7 +335,7 @@ class ProcessExecutor:
             async with asyncio.timeout(grace_s + _STOP_SLACK_S):
                 await self._attempt_end(record, stop_s=grace_s)
         except TimeoutError:
-            write_error = _write_stop_file(self.state(record.name), record.name, grace_s)
+            write_error = write_stop_file(self.state(record.name), record.name, grace_s)
             if write_error is not None and set(await asyncio.to_thread(procfs.marked, marks)) <= {record.pid}:
                 raise write_error from None
             if not record.shared:
@@ -468,116 +376,20 @@ class ProcessExecutor:
                 record = load_if_valid(Record, state, name)
                 if await asyncio.to_thread(self._is_running, record, self.marks(name, directory, record)):
                     raise ExecutorError(f"{name} is running; stop it before it is removed")
-            await asyncio.to_thread(_remove, state)
+            await asyncio.to_thread(remove_state, state)
 
     def _is_running(self, record: Record | None, marks: procfs.Marks) -> bool:
         if record is not None:
             with connection(self.state(record.name)) if record.shared else _pidfd(record) as fd:
                 if fd is not None:
                     return True
-            if record.boot_id != procfs.boot_id():
+            if record.boot_id != boot_id():
                 return False
         return bool(procfs.marked(marks))
-
-    async def logs(
-        self,
-        name: str,
-        directory: Path,  # noqa: ARG002  part of the contract; the name is enough
-        since_ns: int = 0,
-        *,
-        follow: bool = False,
-    ) -> AsyncIterator[LogLine]:
-        """See `Executor.logs`. Gaps are left out here; `log_segments.read` shows them.
-
-        Raises StateLost if no start is on record.
-        """
-        record = load(Record, self.state(name), name)
-        if record is None:
-            raise StateLost(f"{name}: it was never started, or {self.state(name)} is missing")
-        ended = asyncio.ensure_future(self._attempt_end(record))
-        try:
-            with Cursor(Path(record.log_directory), since_ns=since_ns) as cursor:
-                while True:
-                    last = ended.done() or not follow  # checked before reading, so that the last lines are not missed
-                    batch = await asyncio.to_thread(cursor.poll)
-                    for line in batch:
-                        if isinstance(line, LogLine):
-                            yield line
-                    if not batch:
-                        if last:
-                            return
-                        await asyncio.wait({ended}, timeout=_FOLLOW_INTERVAL_S)
-        finally:
-            ended.cancel()
-            with contextlib.suppress(asyncio.CancelledError):
-                await ended
-
-    # -- the rest ----------------------------------------------------------------------------------------------------
-
-    async def list_names(self, labels: Mapping[str, str]) -> frozenset[str]:
-        """See `Executor.list_names`. Includes damaged attempts, and refused starts until they are removed."""
-        with as_executor_errors(str(self._states)):
-            return await asyncio.to_thread(_names_in, self._states, labels)
-
-    async def callback_host(self) -> str | None:
-        """See `Executor.callback_host`."""
-        return "127.0.0.1"
 
     async def close(self) -> None:
         """Leave the supervisors. Running attempts continue."""
         await asyncio.gather(*(supervisors.close() for supervisors in self._supervisors.values()))
-
-    async def __aenter__(self) -> Self:
-        await self.open()
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
-
-
-def _started(end: End | None, record: Record | None) -> Started | None:
-    """Return the start, from whichever of the two files exists."""
-    return record.started() if record is not None else end.started() if end is not None else None
-
-
-def _write_stop_file(state: Path, name: str, grace_s: float) -> OSError | None:
-    """Write the stop file. Returns the error if that fails: a running attempt is also stopped by a signal."""
-    try:
-        state.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_json(state / STOP, {"name": name, "grace_s": grace_s})
-    except OSError as error:
-        return error
-    return None
-
-
-def _remove(state: Path) -> None:
-    """Remove the directory. It is renamed first, because a half removed state would look damaged."""
-    removed = state.with_name(f".{state.name}.removed")
-    if removed.exists():  # left by an interrupted removal
-        shutil.rmtree(removed)
-    with contextlib.suppress(FileNotFoundError):  # removed already
-        state.rename(removed)
-        shutil.rmtree(removed)
-
-
-def _names_in(states: Path, labels: Mapping[str, str]) -> frozenset[str]:
-    names = set()
-    with contextlib.suppress(FileNotFoundError):  # nothing was started yet
-        for entry in os.scandir(states):
-            if _NAME.fullmatch(entry.name) and _has_labels(states / entry.name, entry.name, labels):
-                names.add(entry.name)
-    return frozenset(names)
-
-
-def _has_labels(state: Path, name: str, labels: Mapping[str, str]) -> bool:
-    """Return whether there was a start with these labels. A start with unreadable labels always counts."""
-    try:
-        record = load(Record, state, name)
-    except (StateLost, LaterFormat):
-        return True
-    if record is None:
-        return (state / EXIT).exists()
-    return labels.items() <= record.labels.items()
 
 
 def create(config: Mapping[str, str]) -> ProcessExecutor:

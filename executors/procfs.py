@@ -17,12 +17,10 @@ The supervisor imports this file, so it uses the standard library only.
 from __future__ import annotations
 
 import contextlib
-import functools
 import os
 import resource
 import select
 import signal
-import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -32,7 +30,7 @@ from executors.errors import StillRunning
 from executors.pidfd import open_pidfd, send_signal
 
 DIRECTORY_VARIABLE: Final = "JOB_DIR"
-_LIMIT: Final = resource.RLIMIT_RTTIME
+_LIMIT: Final = getattr(resource, "RLIMIT_RTTIME", -1)  # macOS imports this file, but sets no marks
 _LIMIT_LINE: Final = b"Max realtime timeout"
 _LIMIT_US_MIN: Final = 2**40  # twelve days: a smaller limit could have an effect
 _LIMIT_US_MAX: Final = 2**62
@@ -86,17 +84,6 @@ def limit_marked(limit_us: int) -> Iterator[None]:
         yield
     finally:
         resource.setrlimit(_LIMIT, own)
-
-
-@functools.cache
-def boot_id() -> str:
-    """Return the kernel's id of this boot. Pids and deadlines of another boot have no meaning."""
-    return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
-
-
-def boottime_s() -> float:
-    """Return CLOCK_BOOTTIME: the seconds since the boot, including time asleep."""
-    return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,12 +29,12 @@ from typing import Final
 if __name__ == "__main__":  # isolated mode leaves this file's package out of the path
     sys.path.append(str(Path(__file__).resolve().parents[1]))
 
+from executors.host import boot_id
 from executors.local.fork_servers import ForkServers
 from executors.local.reaper import Reaper
 from executors.local.supervised_attempt import SupervisedAttempt
 from executors.local.supervisor_order import Order, UnknownOrder, receive_order
 from executors.process_state import EXIT, LOCK, NO_SPACE, RECORD
-from executors.procfs import boot_id
 
 # Answers to an order. Any other answer is the reason why the start failed.
 # Their format is that of the order.

@@ -68,8 +68,9 @@ from typing import Any, Final
 if __name__ == "__main__":  # isolated mode leaves this file's package out of the path
     sys.path.append(str(Path(__file__).resolve().parents[1]))
 
+from executors.host import boot_id, boottime_s
 from executors.process_state import NO_SPACE
-from executors.procfs import boot_id, boottime_s, start_ticks
+from executors.procfs import start_ticks
 from executors.watchdog_kill import Ends, problem_of
 from executors.watchdog_processes import send
 from executors.watchdog_state import FOREVER, LINES_MAX, NEVER, Guard, StateFile

@@ -22,7 +22,7 @@ from collections.abc import Callable, Collection, Iterable
 from typing import TYPE_CHECKING, Any, Final
 
 from executors import watchdog_processes
-from executors.procfs import boot_id, boottime_s
+from executors.host import boot_id, boottime_s
 from executors.watchdog_state import Guard
 
 if TYPE_CHECKING:

@@ -21,6 +21,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from executors.host import sync_data
 from executors.process_state import sync_directory
 
 FILE: Final = "watchdog.state"
@@ -237,7 +238,7 @@ class StateFile:
             os.ftruncate(self._fd, length)  # half a line would spoil the next one
             raise
         if sync:
-            os.fdatasync(self._fd)
+            sync_data(self._fd)
 
     def close(self) -> None:
         """Close the file."""

@@ -44,7 +44,7 @@ from agent.security import cluster_keys
 from agent.store.identity import save_identity
 from agent.worker.capabilities import POD_EXECUTOR
 from executors.errors import ExecutorError
-from executors.procfs import boot_id
+from executors.host import boot_id
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")

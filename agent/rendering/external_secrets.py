@@ -222,7 +222,7 @@ async def _output(command: tuple[str, ...]) -> bytes:
     finally:
         process.close()
         if not output.ended.is_set():
-            with suppress(ProcessLookupError):
+            with suppress(ProcessLookupError, PermissionError):  # macOS: the group has only zombies
                 os.killpg(process.get_pid(), signal.SIGKILL)
             await output.ended.wait()
     if code := process.get_returncode():

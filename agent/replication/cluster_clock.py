@@ -17,6 +17,7 @@ from agent.replication.divergence import SKEW_MS
 from agent.runtable import codec
 from agent.runtable import commands as c
 from agent.util.notify import Notify
+from executors.host import STEADY_CLOCK
 
 log: Final = logging.getLogger(__name__)
 
@@ -28,7 +29,7 @@ TABLE_AHEAD_MS: Final = 3 * SKEW_MS  # the tolerated errors of a proposer, the l
 
 def boottime_ms() -> int:
     """Return the steady clock: the time since the boot, including time asleep."""
-    return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1_000_000
+    return time.clock_gettime_ns(STEADY_CLOCK) // 1_000_000
 
 
 class Reading(msgspec.Struct, frozen=True):

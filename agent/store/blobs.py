@@ -34,6 +34,7 @@ from agent.store.errors import BlobDamaged, BlobError, BlobMissing, BlobTooLarge
 from agent.store.packs.blob_pack import BlobPack
 from agent.store.packs.pack_file import PackDamaged, SyncFailed
 from agent.util.files import write_all
+from executors.host import sync_data
 
 log = logging.getLogger(__name__)
 
@@ -74,7 +75,7 @@ class BlobStore:
         *,
         packs: Callable[[], bool] = lambda: False,
         max_bytes: int = BLOB_BYTES_MAX,
-        fsync: Callable[[int], None] = os.fdatasync,
+        fsync: Callable[[int], None] = sync_data,
     ) -> None:
         """Create the store.
 

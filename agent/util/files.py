@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import stat
 import struct
+import sys
 from codecs import BOM_UTF8
 from collections.abc import Iterable
 from contextlib import suppress
@@ -112,7 +114,9 @@ def sync_file_system(path: Path) -> None:
 
     fd = os.open(path, os.O_RDONLY)
     try:
-        if ctypes.CDLL(None, use_errno=True).syncfs(fd) != 0:
+        if sys.platform != "linux":
+            os.sync()
+        elif ctypes.CDLL(None, use_errno=True).syncfs(fd) != 0:
             raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     finally:
         os.close(fd)
@@ -175,16 +179,20 @@ def _opened_up(name: str, above: int | None) -> int:
 
 def ignore_umasks(folder: Path) -> None:
     """Open all that is created in a folder to each user who can reach it. Raises OSError, as without ACLs."""
-    os.setxattr(folder, "system.posix_acl_default", _acl((tag, _RWX, -1) for tag in (_OWNER, _GROUP, _OTHERS)))
+    _set_acl(folder, "default", ((tag, _RWX, -1) for tag in (_OWNER, _GROUP, _OTHERS)))
 
 
 def open_only_to(folder: Path, uids: Iterable[int]) -> None:
     """Close a folder to all but its owner and these users. Raises OSError, as without ACLs."""
     users = ((_USER, _RWX, uid) for uid in sorted(set(uids)))
     entries = [(_OWNER, _RWX, -1), *users, (_GROUP, 0, -1), (_MASK, _RWX, -1), (_OTHERS, 0, -1)]
-    os.setxattr(folder, "system.posix_acl_access", _acl(entries))
+    _set_acl(folder, "access", entries)
 
 
-def _acl(entries: Iterable[tuple[int, int, int]]) -> bytes:
-    """Return an ACL in the kernel's format. entries: tag, rights and user id, sorted."""
-    return struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
+def _set_acl(folder: Path, kind: str, entries: Iterable[tuple[int, int, int]]) -> None:
+    """Set an ACL in the kernel's format. entries: tag, rights and user id, sorted."""
+    if sys.platform == "linux":
+        packed = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
+        os.setxattr(folder, f"system.posix_acl_{kind}", packed)
+    else:
+        raise OSError(errno.ENOTSUP, "POSIX ACLs need Linux")

@@ -8,6 +8,7 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -20,6 +21,7 @@ from consensus.errors import LogFailed, LogFull, LogLocked
 TEMPORARY: Final = ".tmp"  # suffix of an unfinished file's name
 
 _T = TypeVar("_T")
+_ZEROS_BYTES: Final = 1024 * 1024
 _FULL: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
 
 
@@ -128,10 +130,22 @@ class RealFileSystem:
         return data
 
     def fallocate(self, file: int, length: int) -> None:
-        os.posix_fallocate(file, 0, length)
+        if sys.platform == "linux":
+            os.posix_fallocate(file, 0, length)
+        else:
+            for offset in range(self.size(file), length, _ZEROS_BYTES):
+                self.pwrite(file, bytes(min(_ZEROS_BYTES, length - offset)), offset)
 
     def fdatasync(self, file: int) -> None:
-        os.fdatasync(file)
+        if sys.platform == "darwin":
+            try:
+                fcntl.fcntl(file, fcntl.F_FULLFSYNC)  # fsync leaves the data in the cache of the drive
+            except OSError as error:
+                if error.errno not in (errno.ENOTSUP, errno.ENOTTY, errno.EINVAL):  # of network volumes
+                    raise
+                os.fsync(file)
+        else:
+            os.fdatasync(file)
 
     def fsync_dir(self, path: Path) -> None:
         directory = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)

@@ -101,7 +101,7 @@ def _run(program: str, server: str) -> tuple[int, str, str]:
             try:
                 process.communicate(server.encode(), HELPER_S)
             except subprocess.TimeoutExpired:
-                with suppress(ProcessLookupError):
+                with suppress(ProcessLookupError, PermissionError):  # macOS: the group has only zombies
                     os.killpg(process.pid, signal.SIGKILL)
                 raise RegistryAway(f"the credential helper {program} has not ended within {HELPER_S:g} s") from None
             output.seek(0)

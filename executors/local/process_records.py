@@ -13,8 +13,8 @@ import msgspec
 
 from executors.base import Outcome, Started
 from executors.errors import LaterFormat, StateLost, Unsettled
+from executors.host import boot_id
 from executors.process_state import EXIT, FORMAT, NO_SPACE, RECORD, noted_task
-from executors.procfs import boot_id
 
 TimeMs = Annotated[int, msgspec.Meta(ge=0, lt=2**62)]
 Pid = Annotated[int, msgspec.Meta(gt=0, lt=2**31)]

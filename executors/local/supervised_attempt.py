@@ -27,6 +27,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from executors.host import boot_id
 from executors.local.attempt_socket import AttemptSocket
 from executors.local.awaited_copy import AwaitedCopy
 from executors.local.cgroups import Cgroup
@@ -40,7 +41,7 @@ from executors.local.task_start import NotInCgroup, TooLate, start_task, why_not
 from executors.log_writer import SegmentWriter
 from executors.pidfd import open_pidfd
 from executors.process_state import EXIT, NO_SPACE, RECORD, STOP, note_task, sync_files, write_json
-from executors.procfs import Marks, boot_id, program_of, start_ticks, start_ticks_of_child, trees
+from executors.procfs import Marks, program_of, start_ticks, start_ticks_of_child, trees
 
 _KILLED_S: Final = 0.01  # after a failure: the time until killed processes are looked for again
 _LONG_MS: Final = 1000  # the end of work that took this long is synced; for shorter work that would be a main cost

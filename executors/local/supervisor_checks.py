@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from executors import procfs
 from executors.exit_waiters import readable
+from executors.host import boot_id
 from executors.local.attempt_socket import address
 from executors.local.process_records import Record
 from executors.watchdog_processes import send
@@ -75,6 +75,6 @@ async def _responds(sock: socket.socket, record: Record, report: Callable[[str],
             f"its supervisor (process {record.pid}) has not responded for {missed * check_s:.0f} s; check the agent's "
             f"disk. After {MISSED_MAX * check_s:.0f} s the attempt is stopped and counts as lost"
         )
-        if record.boot_id == procfs.boot_id():
+        if record.boot_id == boot_id():
             send(record.pid, record.start_ticks, signal.SIGCONT)  # if it was only stopped, no work is lost
     return False

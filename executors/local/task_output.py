@@ -24,17 +24,15 @@ from collections.abc import Sequence
 from typing import Final
 
 from executors.base import Stream
+from executors.local.task_log import TaskLog
 from executors.log_writer import SegmentWriter
-from executors.masking import Masker
 
 _SMALL_BYTES: Final = 4096  # the kernel makes it one page, which holds one write
 _LARGE_BYTES: Final = 256 * 1024
 _READ_BYTES: Final = 64 * 1024  # from a small pipe, at least a page
 _STREAK_READS: Final = 64  # reads of one stream alone, without a pause, that earn it a large pipe
 _PAUSE_S: Final = 0.02
-_LINE_S: Final = 0.5  # then a line without its end is recorded as it is
 _CHECK_S: Final = 0.25
-_EVENTS: Final = select.EPOLLIN | select.EPOLLET  # without EPOLLET, a stream keeps its place in the order once read
 
 
 class _Pipe:
@@ -73,8 +71,8 @@ class _Pipe:
         return os.get_blocking(self.task_fd)
 
 
-class TaskOutput:
-    """Copies the task's output to its log. On a full disk it counts the lost bytes instead of blocking the task.
+class TaskOutput(TaskLog):
+    """Copies the task's output to its log.
 
     Args:
         writer: of the log; closed by `finish`.
@@ -83,17 +81,15 @@ class TaskOutput:
     """
 
     def __init__(self, writer: SegmentWriter, poll: select.epoll, masked: Sequence[str] = ()) -> None:
-        self._writer, self._poll = writer, poll
-        self._maskers = {stream: Masker(masked) for stream in Stream} if masked else {}
-        self._time_ns = 0
+        super().__init__(writer, masked)
+        self._poll = poll
+        self._events = select.EPOLLIN | select.EPOLLET  # else a stream keeps its place in the order once read
         self._latest = -1  # the descriptor that was read last
         self._streak = 0
         self._flush_at_s: float | None = None
         self._pipes = {pipe.read_fd: pipe for pipe in map(_Pipe, Stream)}
-        self.dropped_bytes = 0
-        self.error = ""
         for fd in self._pipes:
-            poll.register(fd, _EVENTS)
+            poll.register(fd, self._events)
 
     @property
     def task_fds(self) -> tuple[int, int]:
@@ -107,26 +103,12 @@ class TaskOutput:
         data = pipe.read()
         if not data:
             return False
-        now_ns = time.time_ns()
-        self._choose_size(pipe, paused=now_ns - self._time_ns > _PAUSE_S * 1e9)
-        self._time_ns = max(self._time_ns, now_ns)  # keep the order, though the clock may be set back
-        self._write(pipe.stream, self._maskers[pipe.stream].feed(data) if self._maskers else data)
+        self._choose_size(pipe, paused=time.time_ns() - self._time_ns > _PAUSE_S * 1e9)
+        self.add(pipe.stream, data)
         if self._flush_at_s is None and (pipe.is_large or self._writer.unfinished_bytes):
             self._flush_at_s = time.monotonic() + _CHECK_S
-        self._poll.modify(fd, _EVENTS)  # reports the stream again if there is more in its pipe
+        self._poll.modify(fd, self._events)  # reports the stream again if there is more in its pipe
         return True
-
-    def say(self, line: str) -> None:
-        """Add a line of the supervisor to stderr, before the task has written anything."""
-        self._time_ns = max(self._time_ns, time.time_ns())
-        data = f"{line}\n".encode(errors="replace")
-        self._write(Stream.STDERR, self._maskers[Stream.STDERR].feed(data) if self._maskers else data)
-
-    def _write(self, stream: Stream, data: bytes) -> None:
-        try:
-            self._writer.write(stream, data, self._time_ns)
-        except OSError as error:
-            self._drop(len(data), error)
 
     def _choose_size(self, pipe: _Pipe, *, paused: bool) -> None:
         self._streak = self._streak + 1 if pipe.read_fd == self._latest and not paused else 0
@@ -152,7 +134,7 @@ class TaskOutput:
         if left_s > 0:
             return left_s
         self._flush_at_s = None
-        self._flush(max(self._time_ns, time.time_ns()) - int(_LINE_S * 1e9))
+        self.flush_old()
         paused = time.time_ns() - self._time_ns > _PAUSE_S * 1e9
         if paused:
             self._shrink()
@@ -160,13 +142,6 @@ class TaskOutput:
             return None
         self._flush_at_s = time.monotonic() + _CHECK_S
         return _CHECK_S
-
-    def _flush(self, begun_by_ns: int | None = None) -> None:
-        count = self._writer.unfinished_bytes
-        try:
-            self._writer.flush(begun_by_ns)
-        except OSError as error:
-            self._drop(count - self._writer.unfinished_bytes, error)
 
     def finish(self) -> None:
         """Read the rest of the pipes and close the log. The attempt's writers are dead, so this does not wait.
@@ -183,14 +158,4 @@ class TaskOutput:
             os.close(pipe.read_fd)
             os.close(pipe.task_fd)
         self._pipes = {}
-        for stream, masker in self._maskers.items():
-            self._write(stream, masker.finish())
-        self._flush()
-        try:
-            self._writer.close()
-        except OSError as error:
-            self._drop(0, error)
-
-    def _drop(self, count: int, error: OSError) -> None:
-        self.dropped_bytes += count
-        self.error = str(error)
+        self.close()

@@ -19,12 +19,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NoReturn
 
+from executors.host import boottime_s
 from executors.local.cgroups import Cgroup
 from executors.local.posix_spawn import AVAILABLE, spawn
 from executors.local.priority import be_killed_first, children_killed_first
 from executors.local.supervisor_order import Order
 from executors.privileges import PR_SET_PDEATHSIG, become, hand_over, prctl
-from executors.procfs import boottime_s, limit_marked, set_limit_mark
+from executors.procfs import limit_marked, set_limit_mark
 
 _LATE: Final = b"late"  # what the forked process reports instead of an error
 _NO_CGROUP: Final = b"no cgroup"

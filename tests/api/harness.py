@@ -49,8 +49,8 @@ from agent.worker.worker import Settings, Worker
 from consensus.disk.durable_log import DurableLog
 from consensus.disk.wal_identity import Identity
 from executors.given import GivenExecutor
+from executors.host import boottime_s
 from executors.mock import MockEngine, MockExecutor
-from executors.procfs import boottime_s
 from tests.leader.notifiers import notifier_of
 from tests.leases.fakes import NoLease
 from tests.waiting import async_until

@@ -20,7 +20,7 @@ from agent.service.auth.tokens import new_token
 from agent.store import identity
 from agent.store.identity import Identity, load_identity, machine_id, save_identity
 from agent.util.files import write_whole
-from executors.procfs import boot_id, boottime_s
+from executors.host import boot_id, boottime_s
 
 HERE = Path("data")
 

@@ -18,7 +18,7 @@ import pytest
 
 from agent.leases.watchdog import KILLED
 from executors import watchdog as fence
-from executors.procfs import boottime_s
+from executors.host import boottime_s
 from executors.watchdog_state import FILE
 from tests.e2e.agents import PROGRAM, AgentProcess
 from tests.e2e.chaos.site import engines, parent

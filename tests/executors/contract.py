@@ -28,8 +28,8 @@ import pytest
 
 from executors.base import Adoptable, AttemptSpec, Executor, LogLine, Outcome, Resources, Started, Stream
 from executors.errors import ExecutorError, StartRefused
+from executors.host import boottime_s
 from executors.log_segments import Gap, read
-from executors.procfs import boottime_s
 
 TEST_TIMEOUT_S = 180
 MIB = 1024 * 1024

@@ -14,8 +14,8 @@ import pytest
 from agent.leases.watchdog import Watchdog
 from executors import supervisor, watchdog, watchdog_processes, watchdog_state
 from executors.base import AttemptSpec
+from executors.host import boot_id
 from executors.process_state import EXIT, FORMAT, RECORD, STOP
-from executors.procfs import boot_id
 from executors.supervisor_client import SupervisorClient
 from tests.executors.contract import AT_GATE, in_loop, shell_release, shell_starts
 from tests.executors.processes import Processes, left_of, state_of, task_of

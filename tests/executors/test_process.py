@@ -19,6 +19,7 @@ import pytest
 from executors import procfs, supervisor_client
 from executors.base import AttemptSpec, LogLine, Stream
 from executors.errors import DiskFull, EngineUnreachable, ExecutorError, StartRefused, StateLost, Unsettled
+from executors.host import boot_id
 from executors.log_segments import Gap, read
 from executors.process import ProcessExecutor, create
 from executors.process_state import EXIT, RECORD, STOP, write_json
@@ -519,7 +520,7 @@ class TestDeaths:
                     "task_pid": stranger.pid,
                     "task_start_ticks": 1,
                     "limit_us": 2**61,
-                    "boot_id": procfs.boot_id(),
+                    "boot_id": boot_id(),
                     "started_at_ms": 1,
                 }
                 state_of(spec).mkdir()
@@ -632,7 +633,7 @@ class TestState:
             await run(executor, spec)
             end = json.loads((state_of(spec) / EXIT).read_text())
             assert (end["name"], end["exit_code"], end["reason"], end["refused"]) == (spec.name, 2, "exit_code", False)
-            assert record_of(spec).boot_id == procfs.boot_id()
+            assert record_of(spec).boot_id == boot_id()
 
     @in_loop
     async def test_an_order_that_is_too_big_is_refused(self, processes: Processes) -> None:

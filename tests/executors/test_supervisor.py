@@ -144,12 +144,13 @@ async def test_what_is_no_agent_cannot_confuse_an_attempt(processes: Processes) 
 OLD_SUPERVISOR = """
 import json, os, signal, subprocess, sys, time
 from executors import procfs
+from executors.host import boot_id
 state, name, directory, log = sys.argv[1:]
 task = subprocess.Popen(["sleep", "300"], env={"JOB_DIR": directory})
 now = time.time_ns() // 10**6
 record = {"name": name, "labels": {}, "directory": directory, "log_directory": log, "pid": os.getpid(),
     "start_ticks": procfs.start_ticks(os.getpid()), "task_pid": task.pid,
-    "task_start_ticks": procfs.start_ticks(task.pid), "limit_us": 2**60, "boot_id": procfs.boot_id(),
+    "task_start_ticks": procfs.start_ticks(task.pid), "limit_us": 2**60, "boot_id": boot_id(),
     "started_at_ms": now}
 signal.signal(signal.SIGTERM, lambda *_: task.terminate())
 open(state + "/supervisor.json", "w").write(json.dumps(record))

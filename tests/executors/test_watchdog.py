@@ -22,9 +22,9 @@ import pytest
 from executors import procfs, watchdog_kill
 from executors import watchdog as fence
 from executors.base import AttemptSpec
+from executors.host import boottime_s
 from executors.process import create
 from executors.process_state import EXIT
-from executors.procfs import boottime_s
 from executors.watchdog_state import FILE, Guard
 from tests.docker_engine import IMAGE, OwnEngine
 from tests.executors.contract import Work, attempts_root, shell_spec

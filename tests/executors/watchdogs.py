@@ -18,8 +18,8 @@ from typing import Any, Self
 
 from executors import procfs, watchdog
 from executors.base import AttemptSpec
+from executors.host import boottime_s
 from executors.process import ProcessExecutor
-from executors.procfs import boottime_s
 from tests.waiting import until
 
 WAIT_S = 20.0

@@ -11,8 +11,8 @@ from typing import Any
 from agent.runtable import commands as c
 from executors.base import AttemptSpec, Started
 from executors.errors import EngineUnreachable, ExecutorError, ImageError
+from executors.host import boottime_s
 from executors.mock import MockEngine, MockExecutor
-from executors.procfs import boottime_s
 from tests.api.harness import Prime, in_loop, prime
 from tests.worker.fixtures import ControlledLease, entries, kill, shown, start
 

@@ -15,7 +15,7 @@ import pytest
 from agent.worker import reporter
 from agent.worker.attempt import EndNote
 from agent.worker.worker import Worker
-from executors.procfs import boottime_s
+from executors.host import boottime_s
 from tests.api.harness import Prime, in_loop, prime
 from tests.logs import follow
 from tests.worker.fixtures import (
