@@ -119,12 +119,12 @@ class LazyGroup(click.Group):
         name = args[0] if args else ""
         is_typed = not ctx.resilient_parsing  # during shell completion a message would disturb the user
         if is_typed and name and not name.startswith("-") and name not in self.list_commands(ctx):
-            from agent.jobspec.yaml_document import nearest
+            from agent.jobspec.yaml_document import closest, nearest
 
             if matches := [f"`{found}`" for found in _elsewhere(ctx.find_root(), name)]:
                 ctx.fail(f"there is no command {name!r}; did you mean {' or '.join(matches)}?")
             near = nearest(name, self.list_commands(ctx))
-            if self.otherwise and "did you mean" not in near:
+            if self.otherwise and closest(name, sorted(self.list_commands(ctx))) is None:
                 matches = [f"`{ctx.find_root().command_path} {words} {name}`" for words in self.otherwise]
                 near = f"; did you mean {' or '.join(matches)}?"
             ctx.fail(f"there is no command {name!r}{near}")

@@ -39,6 +39,14 @@ class Position(NamedTuple):
     column: int
 
 
+class Code(StrEnum):
+    """The kinds of problems that other code reacts to."""
+
+    OTHER = ""
+    NO_OUTPUT = "no_output"  # a template reads an output that an earlier instance has not written
+    NOT_EXPANDED = "not_expanded"  # a value has `${NAME}`
+
+
 @dataclass(frozen=True, slots=True)
 class Problem:
     """One problem: its place, and what to do about it.
@@ -53,6 +61,7 @@ class Problem:
     key: str
     message: str
     severity: Severity = Severity.ERROR
+    code: Code = Code.OTHER
 
     def __post_init__(self) -> None:
         for name, most in (("key", KEY_MAX), ("message", MESSAGE_MAX)):

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from agent.jobspec.errors import Code
 from agent.jobspec.yaml_document import nearest
 
 MASK: Final = "***"
@@ -177,6 +178,11 @@ class Tasks(Mapping[str, object]):
         if name is None or key not in (name, "outputs", "left") or name not in self._every():
             return None
         return f"{name}, whose outputs it reads, does not come before it; before it: {', '.join(self) or 'none'}"
+
+    def code(self, key: str | None) -> Code:
+        """Return the code of an error at this key."""
+        is_output = self.reads.output is not None and self.reads.output[1] == key
+        return Code.NO_OUTPUT if is_output else Code.OTHER
 
     def why(self, key: str | None) -> str:
         """Return the end of the message about an error at this key. It is "" if the error does not concern outputs."""

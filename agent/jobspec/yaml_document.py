@@ -20,7 +20,7 @@ from typing import Final
 
 import yaml
 
-from agent.jobspec.errors import Position, Problem, Severity, has_errors
+from agent.jobspec.errors import Code, Position, Problem, Severity, has_errors
 
 TEXT_MAX: Final = 1 << 20
 """Characters in one document."""
@@ -92,9 +92,11 @@ class Problems:
         self.refused = False
         """Whether there was an error, listed or not."""
 
-    def add(self, position: Position, key: str, message: str, severity: Severity = Severity.ERROR) -> None:
+    def add(
+        self, position: Position, key: str, message: str, severity: Severity = Severity.ERROR, code: Code = Code.OTHER
+    ) -> None:
         """Add one problem."""
-        self.extend((Problem(*position, key, message, severity),))
+        self.extend((Problem(*position, key, message, severity, code),))
 
     def extend(self, problems: Iterable[Problem]) -> None:
         """Add problems found elsewhere."""

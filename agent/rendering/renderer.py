@@ -20,7 +20,7 @@ import msgspec
 from agent.errors import AgentStopped
 from agent.jobspec import bundle as bundles
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.errors import Problem, SecretsNeeded, SpecError
+from agent.jobspec.errors import Code, Problem, SecretsNeeded, SpecError
 from agent.jobspec.guarded_secrets import guarded
 from agent.jobspec.render.compile import Compiled, compile_instance, with_secrets_apart
 from agent.jobspec.render.for_each import items_of
@@ -31,7 +31,7 @@ from agent.rendering import task_outputs
 from agent.rendering.external_secrets import ExternalSecret, ExternalSecrets
 from agent.rendering.task_outputs import InstanceOutputs
 from agent.runtable.rows.catalog_rows import Secret
-from agent.runtable.rows.model import Run
+from agent.runtable.rows.model import Instance, Run
 from agent.runtable.table import Table
 from agent.security.keyring import Keyring, SecretError
 from agent.store.blobs import BlobStore, name_of
@@ -289,6 +289,18 @@ class Renderer:
         )
         assert found is not None, "in a run every value is known"
         return found
+
+    def lacks_output(self, run: Run, instance: Instance) -> bool:
+        """Return whether a template of an instance reads an output that the run lacks. Raises BlobError."""
+        plan, outputs = instance.plan, task_outputs.outputs_of_run(run)
+        try:
+            if plan.at_once is None or plan.item_of:
+                self._compile(run, plan.name, Masked(), outputs)
+            else:
+                self.items(run, plan.name, outputs)
+        except SpecError as error:
+            return any(problem.code is Code.NO_OUTPUT for problem in error.problems)
+        return False
 
     def request(self, run: Run, name: str, sealed: SealedSecrets) -> HttpRequest:
         """Return the request of an HTTP dependency of a run. Raises as `compile`."""

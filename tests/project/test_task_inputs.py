@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from agent.jobspec.errors import Problem, Severity
+from agent.plugins import shipped, shipped_files
 from agent.project.checks.offline_checks import validate
 from agent.project.folder import load_folder
 from tests.project.trees import write
@@ -86,3 +87,11 @@ def test_dbt_packages_that_are_older_than_the_lock_file_are_a_warning(tmp_path: 
 def test_an_entry_with_the_wrong_start_gets_the_right_one(tmp_path: Path, entry: str, path: str, meant: str) -> None:
     (problem,) = problems_of(tmp_path, f"files: [{entry}], task: {{name: python}}", path)
     assert (problem.key, repr(meant) in problem.message) == ("files", True)
+
+
+def test_a_copy_of_a_plugin_is_checked_with_its_own_defaults(tmp_path: Path) -> None:
+    text = shipped_files()["python"].read_text().replace("name: python", "name: script").replace("main.py", "run.py")
+    programs = {f"plugins/script/{path}": "" for path in shipped()["python"].programs}
+    write(tmp_path, {"plugins/optimus-plugin-script.yaml": text, **programs})
+    (problem,) = problems_of(tmp_path, "task: {name: script}", "jobs/a/run.py")
+    assert (problem.key, " ./run.py " in problem.message) == (FILE, True)

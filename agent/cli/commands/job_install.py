@@ -84,7 +84,6 @@ def _install_job(folder: Folder, job: FolderJob, bundle: Bundle, target: Path, s
     from agent.cli.project.foreground import Execution, execute
     from agent.jobspec.bundle import plan, spec_of
     from agent.jobspec.python_calls import Kind, step_kind
-    from agent.jobspec.render.launch import installs_packages
     from agent.project.checks.offline_checks import TRIAL_AT, packed_files
 
     archives = {entry: one.data for entry, one in checked(folder, lambda: packed_files(folder, job)).items()}
@@ -93,7 +92,7 @@ def _install_job(folder: Folder, job: FolderJob, bundle: Bundle, target: Path, s
         spec = spec_of(bundle.job, name)
         step = step_kind(spec.config)
         is_added = step.of_dag and step.kind is not Kind.DAG_TASK  # it has the packages of the tasks, or none
-        if not installs_packages(bundle.plugins[spec.name]) or is_added:
+        if not bundle.plugins[spec.name].origin or is_added:
             continue
         config = {key: value for key, value in spec.config.items() if not key.startswith("PRIME_")}
         likeness = repr((spec.name, config, files, job.namespace if step.of_dag else job.file.path))
@@ -139,7 +138,7 @@ def _starts(folder: Folder, job: FolderJob, bundle: Bundle, name: str, target: P
     programs = {path: (plugin.sources or {})[digest].encode() for path, digest in (plugin.programs or {}).items()}
     scheme, has_scheme, _rest = (variables | made.secrets).get("URL", "").strip().partition("://")
     urls = [{"URL": f"{one}:///:memory:"} for one in ((scheme,) if has_scheme else _SCHEMES)]
-    for url in urls if plugin.name == "sql" else [{}]:
+    for url in urls if plugin.origin == "sql" else [{}]:
         yield replace(made, environment=variables | url, secrets={}, programs=programs)
 
 

@@ -65,12 +65,12 @@ def switches() -> bool:
 
 def show_unexpanded(folder: Folder) -> None:
     """Print the warnings about `${NAME}` in the values that an apply stores."""
-    from agent.jobspec.files.unexpanded import NOT_EXPANDED
+    from agent.jobspec.errors import Code
     from agent.project.environments import read_environments
 
     problems = read_environments(folder)[1] if folder.environment else ()
     own = [problem for problem in problems if problem.key.startswith(f"{folder.environment}.variables.")]
-    warnings = [problem for problem in (*folder.problems, *own) if problem.message.startswith(NOT_EXPANDED)]
+    warnings = [problem for problem in (*folder.problems, *own) if problem.code is Code.NOT_EXPANDED]
     show_problems([problem_view(problem) for problem in warnings], folder)
 
 

@@ -18,7 +18,6 @@ from agent.jobspec.template import Budget, join, nodes, parse_or_empty
 from agent.jobspec.template.flow import Printed, printed
 from agent.jobspec.template.reads import templates_called
 
-PROGRAMS: Final = {"programs/sql/task.py", "programs/sql_task.py"}  # of the plugin; of copies made up to 0.22.0
 CHECKS: Final = "checks"
 _WARNINGS_MAX: Final = 10  # of each kind
 _QUOTE: Final = "sqlQuote"
@@ -72,7 +71,7 @@ def sql_instances(job: JobSpec, plugins: Collection[str]) -> list[SqlInstance]:
 def sql_warnings(bundle: Bundle, assets: Mapping[str, bytes], tasks: Iterable[Compiled]) -> list[Problem]:
     """Return the warnings about the config and the assets of a job. tasks: the rendered task or steps."""
     job = bundle.job
-    names = [name for name, plugin in bundle.plugins.items() if PROGRAMS.intersection(plugin.programs or ())]
+    names = [name for name, plugin in bundle.plugins.items() if plugin.origin == "sql"]
     instances = sql_instances(job, names)
     if not instances:
         return []

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, TypeVar
 
-from agent.jobspec.errors import Position, Severity
+from agent.jobspec.errors import Code, Position, Severity
 from agent.jobspec.timing import duration
 from agent.jobspec.yaml_document import (
     MappingNode,
@@ -91,9 +91,9 @@ class Reader:
         entry = self._node.entries.get(key) if self._node else None
         return entry.value.position if entry else self._position
 
-    def problem(self, key: str, message: str, severity: Severity = Severity.ERROR) -> None:
+    def problem(self, key: str, message: str, severity: Severity = Severity.ERROR, code: Code = Code.OTHER) -> None:
         """Add a problem at a key's value, or at the mapping if the key is absent or empty."""
-        self._reading.problems.add(self.position(key), self.path(key) if key else self._path, message, severity)
+        self._reading.problems.add(self.position(key), self.path(key) if key else self._path, message, severity, code)
 
     def names(self) -> list[str]:
         """Return the existing keys, with those that are null."""

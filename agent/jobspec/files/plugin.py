@@ -38,6 +38,14 @@ _NOTES: Final = {
 }
 _HOOK_TYPES = "pre, post or fail"
 _CONFIG_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_ORIGINS: Final = {  # the first program of each shipped plugin
+    "programs/python_start.py": "python",
+    "programs/airflow/start.py": "airflow",
+    "programs/sql/start.py": "sql",
+    "programs/dbt/start.py": "dbt",
+    "programs/sql_start.py": "sql",  # these two are in copies made up to 0.22.0
+    "programs/dbt_start.py": "dbt",
+}
 
 
 class PluginKind(StrEnum):
@@ -103,6 +111,11 @@ class Plugin:
     script_key: str = ""
     programs: dict[str, str] | UnsetType = UNSET  # UNSET is not encoded, so other bundles keep their hashes
     sources: dict[str, str] | UnsetType = field(default=UNSET, repr=False)
+
+    @property
+    def origin(self) -> str:
+        """The name of the shipped plugin whose programs it runs, also as a copy with another name; "" = none."""
+        return next((name for path, name in _ORIGINS.items() if path in (self.programs or ())), "")
 
     def version(self, name: str = "") -> PluginVersion:
         """Return a version; "" or `default` mean the default one. Raises PluginError for an unknown one."""

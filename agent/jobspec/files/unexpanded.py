@@ -6,10 +6,10 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from agent.jobspec.errors import Severity
+from agent.jobspec.errors import Code, Severity
 from agent.jobspec.files.node_reader import Reader
 
-NOT_EXPANDED: Final = "prime does not expand ${...} here"
+_NOT_EXPANDED: Final = "prime does not expand ${...} here"
 IN_PROJECT: Final = "give each environment its value in environments.yaml"
 IN_JOB: Final = "read a variable with {{ .proj.NAME }}, or a secret with {{ .secret.NAME }}"
 _REFERENCE: Final = re.compile(r"\$\{[A-Za-z_]\w*(:?[-?=+][^{}]*)?\}")
@@ -17,14 +17,14 @@ _REFERENCE: Final = re.compile(r"\$\{[A-Za-z_]\w*(:?[-?=+][^{}]*)?\}")
 
 def unexpanded(value: str, advice: str) -> str:
     """Return the warning about a value, "" if it needs none. It quotes nothing, as the value may be a secret."""
-    return f"{NOT_EXPANDED}, so it stays as it is; {advice}" if _REFERENCE.search(value) else ""
+    return f"{_NOT_EXPANDED}, so it stays as it is; {advice}" if _REFERENCE.search(value) else ""
 
 
 def warn_of_unexpanded(reader: Reader, values: Mapping[str, str], advice: str = IN_PROJECT) -> None:
     """Add the warnings about values of a mapping, by their keys."""
     for key, value in values.items():
         if message := unexpanded(value, advice):
-            reader.problem(key, message, Severity.WARNING)
+            reader.problem(key, message, Severity.WARNING, Code.NOT_EXPANDED)
 
 
 def plain_values(reader: Reader, key: str) -> dict[str, str]:

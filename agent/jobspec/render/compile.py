@@ -534,7 +534,7 @@ class _Compiler:
             return text.strip()
         else:
             why = f"; {early}" if early is not None else self.tasks.why(missed)
-            self.problems.append(replace(problem, message=problem.message + why))
+            self.problems.append(replace(problem, message=problem.message + why, code=self.tasks.code(missed)))
         return ""
 
     def _step_with(self, missed: str | None) -> str:
@@ -602,7 +602,7 @@ class _Compiler:
                 parsed.append(parse(text.removeprefix(BYTE_ORDER_MARK), path, self.budget))
             except TemplateError as error:
                 problem = self._placed(error, file, self.plugin_key)
-                foreign = error.message.endswith(" not defined") and not path.endswith(UNRENDERED)
+                foreign = error.known and not path.endswith(UNRENDERED)  # it calls a function of another program
                 self.problems.append(replace(problem, message=problem.message + (_AS_TEXT if foreign else "")))
             else:
                 self._warn_of_constants(parsed[-1], file, self.plugin_key)

@@ -9,7 +9,7 @@ from functools import cache, partial
 import msgspec
 
 from agent.jobspec.bundle import Bundle, before, plan
-from agent.jobspec.errors import Problem, SpecError
+from agent.jobspec.errors import Code, Problem, SpecError
 from agent.jobspec.files.item_lists import listed, without_null
 from agent.jobspec.instances import has_items, task_called, task_path
 from agent.jobspec.intervals import interval_of
@@ -75,7 +75,7 @@ def items_of(
         except TemplateError as error:
             if tasks.reads.guessed and tasks.reads.instance is None:
                 return None
-            raise _refused(bundle, key, f"{error}{error.hint}{tasks.why(error.key)}") from error
+            raise _refused(bundle, key, f"{error}{error.hint}{tasks.why(error.key)}", tasks.code(error.key)) from error
         if tasks.reads.guessed:
             return None
         try:
@@ -115,5 +115,5 @@ def _plain(value: object) -> object:
     return printable(str(value))
 
 
-def _refused(bundle: Bundle, key: str, message: str) -> SpecError:
-    return SpecError([Problem(spec_file(bundle.job), 1, 1, key, message)])
+def _refused(bundle: Bundle, key: str, message: str, code: Code = Code.OTHER) -> SpecError:
+    return SpecError([Problem(spec_file(bundle.job), 1, 1, key, message, code=code)])

@@ -98,14 +98,9 @@ def launch(
 def image_of(bundle: Bundle, spec: TaskSpec | HookSpec, config: Mapping[str, str]) -> str:
     """Return the image of an instance: its own, else that of the project, else its plugin's. Raises PluginError."""
     plugin = bundle.plugins[spec.name]
-    if installs_packages(plugin) and not config.get(plugin.image_key, "").strip():
+    if plugin.origin and not config.get(plugin.image_key, "").strip():
         config = {plugin.image_key: bundle.variables.get(TASK_IMAGE, "")}
     return plugin.image(spec.version, config)
-
-
-def installs_packages(plugin: Plugin) -> bool:
-    """Return whether a plugin is a shipped one that makes environments of Python, or a project's copy of it."""
-    return plugin.name in ("python", "sql", "dbt", "airflow") and "programs/environment.py" in (plugin.programs or ())
 
 
 def script_file(plugin: Plugin, config: Mapping[str, str]) -> bytes:

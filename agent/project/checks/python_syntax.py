@@ -14,10 +14,10 @@ from typing import Final
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.instances import written_instances
 from agent.jobspec.jobspec import JobSpec
+from agent.project.checks.task_inputs import shipped_or_copied
 from agent.project.folder import Folder, FolderJob
 from agent.project.layout import ASSETS
 
-PLUGIN: Final = "python"
 _REQUIRED: Final = re.compile(rb"""requires-python\s*=\s*["'][^"'\n0-9]*3\.([0-9]{1,3})""")
 _VERSION: Final = re.compile(r"3\.([0-9]{1,3})")
 
@@ -27,16 +27,17 @@ def syntax_problems(folder: Folder, job: FolderJob, spec: JobSpec, *, elsewhere:
 
     elsewhere: the job is for an agent, whose Python is not known.
     """
-    if PLUGIN in folder.plugins or PLUGIN in folder.broken_plugins:
-        return
+    defaults = {name: one.default_config for name, one in shipped_or_copied(folder).items() if one.origin == "python"}
     for _path, instance in written_instances(spec):
-        found = _script(folder, job, spec, instance.config) if instance.name == PLUGIN else None
+        config = defaults.get(instance.name, {}) | instance.config
+        found = _script(folder, job, spec, config) if instance.name in defaults else None
         if found is None or (error := _error_in(found[1])) is None:
             continue
-        _name, project = _read(folder, job, spec, instance.config.get("REQUIREMENTS", "")) or ("", b"")
+        _name, project = _read(folder, job, spec, config.get("REQUIREMENTS", "")) or ("", b"")
         is_local = instance.executor in ("", "process") and not elsewhere
         message = f"invalid Python {sys.version_info.major}.{sys.version_info.minor}: {error.msg}"
-        if is_local and not _wants_newer(instance.config.get("PYTHON", ""), found[1] + project):
+        is_known = is_local and instance.name not in folder.plugins  # a copy can start any Python
+        if is_known and not _wants_newer(config.get("PYTHON", ""), found[1] + project):
             severity, remedy = Severity.ERROR, "correct it, or name a newer version in the config PYTHON"
         else:
             severity, remedy = Severity.WARNING, "correct it, unless it is the syntax of a newer version"

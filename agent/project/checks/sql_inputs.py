@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
 from agent.jobspec.checks.sql_warnings import idle_checks, sql_instances
@@ -23,9 +23,9 @@ _PLUGIN: Final = "sql"
 _ACTION: Final = re.compile(r"\{\{-? *(?:\w+ +)*[(.$]+[A-Za-z][^{}\n]*\}\}")
 
 
-def sql_file_warnings(spec: JobSpec, archives: Iterable[Packed]) -> Iterator[tuple[str, str]]:
-    """Yield the warnings of a job, each after its key."""
-    instances = sql_instances(spec, [_PLUGIN])
+def sql_file_warnings(spec: JobSpec, plugins: Collection[str], archives: Iterable[Packed]) -> Iterator[tuple[str, str]]:
+    """Yield the warnings of a job, each after its key. plugins: the names of `sql` and its copies."""
+    instances = sql_instances(spec, plugins)
     tasks = {task_path(task): task.config for task in tasks_of(spec).values()}
     loads = {one.file: tasks[one.key] for one in instances if one.key in tasks}
     for archive in archives if instances else ():

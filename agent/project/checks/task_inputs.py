@@ -1,6 +1,6 @@
 """Warnings about files that the shipped tasks `python`, `sql` and `dbt` read, and that a job does not bring to them.
 
-They are no errors, because a run can override the config. A project's own plugin of such a name is not checked.
+They are no errors, because a run can override the config. Copies of these plugins are checked too.
 """
 
 from __future__ import annotations
@@ -14,10 +14,11 @@ from typing import Final
 from agent.jobspec.checks.job_checks import relocate
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.files.job import ParsedJob
+from agent.jobspec.files.plugin import Plugin
 from agent.jobspec.instances import plugin_key, task_path, tasks_of, written_instances
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.yaml_document import nearest
-from agent.plugins import shipped_files
+from agent.plugins import shipped, with_shipped
 from agent.project.checks.package_files import package_warnings
 from agent.project.checks.sql_inputs import sql_file_warnings
 from agent.project.folder import Folder, FolderJob
@@ -27,12 +28,18 @@ _DBT_PROJECT: Final = "dbt_project.yml"
 _CHECKS: Final = "checks"
 
 
+def shipped_or_copied(folder: Folder) -> dict[str, Plugin]:
+    """Return the plugins of a project that run the programs of a shipped one, by name."""
+    plugins = with_shipped(folder.plugins).items()
+    return {name: plugin for name, plugin in plugins if plugin.origin and name not in folder.broken_plugins}
+
+
 def input_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Problem]:
     """Return a warning for each file that an instance of a shipped plugin would not find in `in/`."""
     file, spec = job.file, parsed.job
     if spec is None:
         return []
-    checked = shipped_files().keys() - folder.plugins.keys() - folder.broken_plugins
+    checked = shipped_or_copied(folder)
     if not any(_instances(spec, checked)):
         return []
     packed, errors = folder.packer.pack(file.path, spec.files or ())
@@ -47,33 +54,36 @@ def input_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Pr
         found += [(f"{place}.config.{key}", message) for key, message in package_warnings(plugin, config, sent)]
         if plugin == "python" and (package := _unsent_package(config, paths, (home, folder.root))):
             found.append((f"{place}.config.FILE", _missing(package, paths, home, folder.root)))
+    of_sql = [name for name, plugin in checked.items() if plugin.origin == "sql"]
     for task in tasks_of(spec).values():
-        if task.name == "sql" and "sql" in checked and _has_unused_checks(task.config, paths, home):
+        if task.name in of_sql and _has_unused_checks(checked[task.name].default_config | task.config, paths, home):
             message = f"the queries in {_CHECKS}/ do not run; move that folder into {ASSETS}/"
             found.append((plugin_key(task_path(task)), message))
-    found += sql_file_warnings(spec, packed.values()) if "sql" in checked else ()
+    found += sql_file_warnings(spec, of_sql, packed.values())
     problems = (Problem(file.path, 1, 1, key, message, Severity.WARNING) for key, message in found)
     return [relocate(problem, file.path, parsed.positions) for problem in problems]
 
 
 def lacks_inputs(spec: JobSpec, assets: Collection[str]) -> bool:
     """Return whether a shipped plugin would read a file of a job that is not among its assets."""
-    modules = (_module_of(config) for _place, _plugin, config in _instances(spec, ["python"]))
-    return any(_not_brought(spec, shipped_files(), assets)) or any(modules)
+    modules = (_module_of(config) for _place, plugin, config in _instances(spec, shipped()) if plugin == "python")
+    return any(_not_brought(spec, shipped(), assets)) or any(modules)
 
 
 def has_loose_checks(folder: Folder, job: FolderJob) -> bool:
     """Return whether a job has a folder of checks beside its assets, which can be the cause of a warning."""
     path = f"{folder.root}/{posixpath.dirname(job.file.path)}/{_CHECKS}"
-    return "sql" not in folder.plugins and os.path.isdir(path)  # noqa: PTH112  never raises
+    return os.path.isdir(path)  # noqa: PTH112  never raises
 
 
-def _instances(spec: JobSpec, plugins: Collection[str]) -> Iterator[tuple[str, str, Mapping[str, str]]]:
-    """Yield the place in the job's file, the plugin and the config of each instance of these plugins."""
-    return ((path, one.name, one.config) for path, one in written_instances(spec) if one.name in plugins)
+def _instances(spec: JobSpec, plugins: Mapping[str, Plugin]) -> Iterator[tuple[str, str, Mapping[str, str]]]:
+    """Yield the place in the job's file, the plugin's origin and the config of each instance of these plugins."""
+    for path, one in written_instances(spec):
+        if (plugin := plugins.get(one.name)) is not None and not plugin.default_assets:  # these could be its files
+            yield path, plugin.origin, plugin.default_config | one.config
 
 
-def _not_brought(spec: JobSpec, plugins: Collection[str], paths: Collection[str]) -> Iterator[tuple[str, str]]:
+def _not_brought(spec: JobSpec, plugins: Mapping[str, Plugin], paths: Collection[str]) -> Iterator[tuple[str, str]]:
     """Yield the files that instances of these plugins need and that are not in `paths`, each after its key."""
     for place, plugin, config in _instances(spec, plugins):
         for key, path in _read_by(plugin, config, paths):
