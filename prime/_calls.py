@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import prime
 from prime._arguments import Source, as_template, escaped, is_json, params_of, sources_of, unrendered
-from prime._contract import CALL, IDLE, SECRET, SKIPPED, STORE, VALUES, call_text
+from prime._contract import CALL, IDLE, SECRET, SKIPPED, STORE, TASK_MODULE, VALUES, call_text
 
 Spec = dict[str, Any]
 Upstreams = Mapping[str, "str | list[str]"]  # the names of upstream jobs, by the argument that would get their values
@@ -154,7 +154,7 @@ class Calls:
         reads = {"jobs": [*dict.fromkeys(jobs)], "steps": steps, **reads}
         templates = [(escaped(name), as_template(source)) for name, source in sources.items()]
         config = {
-            "FILE": "-m prime._task",
+            "FILE": f"-m {TASK_MODULE}",
             CALL: call_text(importable(function), split, templates),
             VALUES: json.dumps({key: value for key, value in reads.items() if value}),
             **({STORE: self._keys["store"]} if "store" in self._keys else {}),

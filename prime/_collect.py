@@ -20,6 +20,8 @@ from types import FrameType, ModuleType
 from typing import Any, Final
 
 import prime
+from prime._contract import CALL, IMPORTS, call_head
+from prime._leading import LeadingImports, imported_by
 from prime._sources import Sources
 from prime._specs import lacking, plain, spec_of
 
@@ -41,7 +43,7 @@ def main(result: str, target: str, *namespaces: str) -> None:
     opened: set[tuple[str, str]] = set()
     sys.addaudithook(lambda event, values: _note_read(opened, event, values) if event in _READS else None)
     _store_bytecode()
-    sources = Sources()
+    sources, leading = Sources(), LeadingImports(_files_of)
     jobs: list[dict[str, Any]] = []
     errors: list[_Error] = []
     try:
@@ -54,6 +56,7 @@ def main(result: str, target: str, *namespaces: str) -> None:
         jobs = list(_jobs(root, target, tuple(namespaces), errors))
     for job in jobs:
         code = job.pop("code")
+        _add_imports(job, leading)
         job["found"] = sorted({name for reader, name in data if reader in code} - {*map(str, _BASES)})
     modules: list[object] = list(sys.modules.values())  # those with a compiled file were not opened
     files = [vars(module).get("__file__") for module in modules if isinstance(module, ModuleType)]
@@ -62,6 +65,16 @@ def main(result: str, target: str, *namespaces: str) -> None:
     found = {"jobs": jobs, "errors": errors, "warnings": warnings, "read": sorted(path for path in paths if path)}
     Path(result).write_text(json.dumps({**found, "sources": sources.paths()}), encoding="ascii")
     os._exit(0)  # a thread that the import has started must not hold up the command
+
+
+def _add_imports(job: dict[str, Any], leading: LeadingImports) -> None:
+    """Give each task of a function the libraries that a fork server may import for it."""
+    spec = job["spec"]
+    for task in (spec["steps"].values() if "steps" in spec else [spec["task"]]) if job["modules"] else ():
+        call = task["config"].get(CALL) if isinstance(task.get("config"), dict) else None
+        module = call_head(str(call))[0].partition(":")[0]
+        if module in job["modules"] and (names := leading.of(module)):
+            task["config"][IMPORTS] = " ".join(names)
 
 
 def _note_read(opened: set[tuple[str, str]], event: str, values: tuple[Any, ...]) -> None:
@@ -197,8 +210,4 @@ def _imports(path: Path, package: tuple[str, ...]) -> Iterator[str]:
     except SyntaxError as error:
         raise ValueError(f"{path}:{error.lineno}: SyntaxError: {error.msg}") from None
     for node in ast.walk(tree):
-        if isinstance(node, ast.Import):
-            yield from (alias.name for alias in node.names)
-        elif isinstance(node, ast.ImportFrom):
-            above = package[: len(package) - node.level + 1] if node.level else ()
-            yield from (".".join(filter(None, (*above, node.module, alias.name))) for alias in node.names)
+        yield from imported_by(node, package)

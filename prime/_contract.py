@@ -22,6 +22,12 @@ PARAMS_JSON: Final = "PRIME_PARAMS"  # the params of the run
 DAG_ROLE: Final = "PRIME_AIRFLOW"  # the role of a DAG's step, a space, and the id of its task
 DAG_INDEX: Final = "PRIME_AIRFLOW_INDEX"  # the map index of an item
 WARM_START: Final = "WARM_START"
+TASK_MODULE: Final = "prime._task"  # which the config FILE of a function names
+IMPORTS: Final = "PRIME_IMPORTS"  # the modules of LIBRARIES that a fork server may import for a function
+LIBRARIES: Final = (  # after their import, a copy equals a new process. A task's main library is its first one here
+    *("pandas", "sklearn", "scipy", "pyarrow", "boto3", "sqlalchemy", "psycopg", "duckdb", "numpy", "botocore"),
+    *("httpx", "requests", "pydantic", "psycopg2", "yaml"),
+)
 
 # -- variables that an agent, an executor or `prime job exec` sets -----------------------------------------------------
 
@@ -31,6 +37,7 @@ UV: Final = "PRIME_UV"
 KEPT: Final = "PRIME_KEPT"  # how an attempt finds and checks the kept folder of its namespace
 VALUE_ROOM: Final = "PRIME_VALUE_ROOM"  # how many bytes of outputs a pod can return by itself
 COMMAND: Final = "PRIME_COMMAND"  # runs in place of the task, with its packages
+FORK_SERVER: Final = "PRIME_FORK_SERVER"  # makes the command of a task a fork server, and lists its imports
 DEBUGGER: Final = "PRIME_DEBUGGER"
 
 # -- files -------------------------------------------------------------------------------------------------------------
@@ -54,7 +61,7 @@ STOPPED: Final = 143  # as after SIGTERM
 
 # -- limits (P12) ------------------------------------------------------------------------------------------------------
 
-ITEMS_MAX: Final = 1000  # values of a `for_each`
+ITEMS_MAX: Final = 1024  # values of a `for_each`
 ITEMS_BYTES_MAX: Final = 64 * 1024  # of all of them: the run table keeps them
 OUTPUTS_BYTES_MAX: Final = 1024 * 1024  # per file, and for all outputs of an attempt
 DEPTH_MAX: Final = 32  # of nested lists and maps in outputs

@@ -12,20 +12,23 @@ if TYPE_CHECKING:
     from importlib.machinery import ModuleSpec
     from types import ModuleType
 
+_project = ""
+
 
 def set_default(project: str) -> None:
     """Set the default when `logging` is first imported, which takes longer than a short function. project: a folder."""
+    global _project
+    is_set, _project = bool(_project), project
+    if is_set:  # by a fork server, before its libraries made their loggers
+        return
     if "logging" in sys.modules:
-        _configure(project)
+        _configure()
     else:
-        sys.meta_path.insert(0, _AtImport(project))
+        sys.meta_path.insert(0, _AtImport())
 
 
 class _AtImport:
     """A finder that finds `logging` as Python does, and configures it after its code has run."""
-
-    def __init__(self, project: str) -> None:
-        self._project = project
 
     def find_spec(self, name: str, *_more: object) -> ModuleSpec | None:
         if name != "logging":
@@ -39,7 +42,7 @@ class _AtImport:
 
         def exec_module(module: ModuleType) -> None:
             execute(module)
-            _configure(self._project)
+            _configure()
 
         spec.loader.exec_module = exec_module  # type: ignore[method-assign]
         return spec
@@ -49,11 +52,11 @@ class _Default(int):
     """The level of the root logger until the user sets one."""
 
 
-def _configure(project: str) -> None:
+def _configure() -> None:
     import logging
 
     def is_wanted(record: logging.LogRecord) -> bool:
-        if record.levelno >= logging.WARNING or record.pathname.startswith(project):
+        if record.levelno >= logging.WARNING or record.pathname.startswith(_project):
             return True
         return not isinstance(logging.getLogger(record.name).getEffectiveLevel(), _Default)
 

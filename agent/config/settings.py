@@ -204,7 +204,7 @@ class AgentConfig:
         10, kinds.NUMBER, "How much lower the CPU priority of local processes is than the agent's, from 0 to 19."
     )
     warm_starts: bool = _setting(
-        True, kinds.YES, "Start local tasks of DAGs as copies of a process that has imported Airflow."
+        True, kinds.YES, "Start local functions, SQL and DAG tasks as copies of a process that has their libraries."
     )
     python_cache: str = _setting(
         "",

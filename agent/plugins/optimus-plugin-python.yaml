@@ -6,8 +6,10 @@ image_config: IMAGE
 programs:
   - programs/__init__.py
   - programs/environment.py
+  - programs/fork_server.py
   - programs/packages.py
   - programs/uv_settings.py
+  - programs/warm.py
   - programs/python_start.py
   - lib/prime/__init__.py
   - lib/prime/_basics.py

@@ -6,8 +6,10 @@ image_config: IMAGE
 programs:
   - programs/__init__.py
   - programs/environment.py
+  - programs/fork_server.py
   - programs/packages.py
   - programs/uv_settings.py
+  - programs/warm.py
   - programs/file_locks.py
   - programs/reporting.py
   - programs/sql/__init__.py

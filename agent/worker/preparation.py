@@ -363,7 +363,7 @@ class Preparer:
             confinement=Confinement(scope_of(run.project, run.namespace), attempt.user) if attempt.policy else None,
             masked=attempt.masked or (),
             masked_note=attempt.masked_note,
-            warm=warm_start(run.project, run.namespace, compiled, environment.keys()),
+            warm=warm_start(run.project, run.namespace, compiled, environment.keys(), start.argv),
         )
 
     def _workspace(self, attempt: LocalAttempt, run: Run) -> Path | None:

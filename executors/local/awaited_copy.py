@@ -15,7 +15,7 @@ import time
 from dataclasses import replace
 from typing import Final
 
-from executors.local.fork_servers import PAUSE_S, Cold, ForkServer, shared_variables
+from executors.local.fork_servers import PAUSE_S, REASON_BYTES, Cold, ForkServer, shared_variables
 from executors.local.supervisor_order import Order
 
 WAIT_S: Final = 120.0  # for a copy, with the server's import
@@ -60,6 +60,17 @@ class AwaitedCopy:
         self.line.settimeout(_HAND_OVER_S)
         socket.send_fds(self.line, [b"."], output)
         self.line.sendall(json.dumps(own).encode() + b"\n")
+
+    def report(self) -> str:
+        """Return why the copy has started a new interpreter after all; "" = it has not. Call `start_warm` first."""
+        try:
+            self.line.setblocking(False)
+            text = self.line.recv(REASON_BYTES).decode(errors="replace")
+        except OSError:
+            return ""
+        if text.startswith("!"):
+            self._server.end("the packages have changed since the start of the fork server")
+        return text.removeprefix("!")
 
     def close(self) -> None:
         """Close the descriptors."""

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import json
 import math
 import os
 import select
@@ -18,6 +19,7 @@ import signal
 import socket
 import threading
 import time
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -29,13 +31,17 @@ from executors.pidfd import open_pidfd
 from executors.privileges import PASSABLE
 from executors.procfs import NO_LIMIT_MARK, start_ticks
 
-SERVERS_MAX: Final = 4  # of one supervisor
+SERVERS_MAX: Final = 4  # of one supervisor, for DAGs
+MAIN_MAX: Final = 6  # the same for servers with a task's main library
+WHOLE_MAX: Final = 2  # the same for those with all of its imports
+WHOLE_AT: Final = 10  # the attempt that starts such a server
 IDLE_S: Final = 600.0  # after its last request, a server ends
 PAUSE_S: Final = 600.0  # after the failure of a server, its attempts start cold
 BUSY_S: Final = 30.0  # after its last request, a server keeps its place. Else busy servers would replace each other
 VARIABLE: Final = "PRIME_FORK_SERVER"  # this and the exit code are also in `agent/plugins/programs/fork_server.py`
 _AGAIN: Final = 75  # the exit code of a server that the next attempt may start again
-_REASON_BYTES: Final = 1000
+REASON_BYTES: Final = 1000
+_WANTED_MAX: Final = 1000  # servers for which a pool counts the attempts
 _numbers: Final = itertools.count(1)
 
 
@@ -103,7 +109,7 @@ class ForkServer:
         self._thread: threading.Thread | None = None
         self.used_s, self.why_ended, self.again_s = time.monotonic(), "", math.inf
 
-    def start(self, order: Order) -> None:
+    def start(self, order: Order, imports: Sequence[str]) -> None:
         """Start it with the files and the command of its first attempt, before that begins. A failure ends it."""
         name = f"{os.getpid()}-{start_ticks(os.getpid())}-{next(_numbers)}"
         folder = folder_of_servers(Path(order.root)) / name
@@ -112,7 +118,7 @@ class ForkServer:
             order,
             root=str(folder.parent),
             directory=str(folder),
-            environment=shared_variables(order) | moved | {VARIABLE: "1"},
+            environment=shared_variables(order) | moved | {VARIABLE: json.dumps(imports)},
             limit_us=NO_LIMIT_MARK,
             not_after_s=math.inf,
         )
@@ -194,7 +200,7 @@ class ForkServer:
         while (left_s := self.used_s + IDLE_S - time.monotonic()) > 0:
             ready = dict(poll.poll(left_s * 1000))
             if output in ready and not self.why_ended:
-                last = (last + os.read(output, 64 * 1024))[-_REASON_BYTES:]
+                last = (last + os.read(output, 64 * 1024))[-REASON_BYTES:]
             elif ready:
                 return last
         self.end("the fork server has just ended, because it was idle")
@@ -209,12 +215,54 @@ class ForkServer:
         _remove(folder)
 
 
+class Pool:
+    """The places for one kind of server. A server is started for the last of `attempts` attempts within IDLE_S.
+
+    It replaces another only if all of these came after the other's last use, so tasks that take turns replace none.
+    """
+
+    def __init__(self, places: int, attempts: int) -> None:
+        self._places, self._attempts = places, attempts
+        self._servers: dict[str, ForkServer] = {}  # also those that have failed, for their pause
+        self._wanted_s: dict[int, list[float]] = {}  # the times of attempts without a server, by the hash of its key
+
+    def take(self, key: str, now_s: float) -> tuple[ForkServer, bool]:
+        """Return the server for an attempt, and whether it is new and must be started. Raises Cold."""
+        self._servers = {name: server for name, server in self._servers.items() if server.again_s > now_s}
+        if is_new := key not in self._servers:
+            self._make_room(self._count(hash(key), now_s), now_s)
+            self._servers[key] = ForkServer()
+            del self._wanted_s[hash(key)]
+        if (server := self._servers[key]).why_ended:
+            raise Cold(server.why_ended)
+        server.used_s = now_s
+        return server, is_new
+
+    def _count(self, key: int, now_s: float) -> float:
+        """Count an attempt, and return the time of the first of those that start a server. Raises Cold."""
+        times_s = [*(at_s for at_s in self._wanted_s.pop(key, ()) if now_s - at_s < IDLE_S), now_s][-self._attempts :]
+        self._wanted_s[key] = times_s
+        if len(self._wanted_s) > _WANTED_MAX:
+            del self._wanted_s[next(iter(self._wanted_s))]
+        if len(times_s) < self._attempts:
+            raise Cold("a fork server starts with the next task that has the same packages and config")
+        return times_s[0]
+
+    def _make_room(self, first_s: float, now_s: float) -> None:
+        serving = [server for server in self._servers.values() if not server.why_ended]
+        if len(serving) >= self._places:
+            oldest = min(serving, key=lambda server: server.used_s)
+            if oldest.used_s > min(first_s, now_s - BUSY_S):
+                raise Cold(f"all {self._places} fork servers are in use for other files, config or namespaces")
+            oldest.end("the fork server has made room for another")
+
+
 class ForkServers:
     """The servers of one supervisor."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._servers: dict[str, ForkServer] = {}  # also those that have failed, for their pause
+        self._of_dags, self._main, self._whole = Pool(SERVERS_MAX, 1), Pool(MAIN_MAX, 2), Pool(WHOLE_MAX, WHOLE_AT)
         self._started: list[ForkServer] = []  # all that are not gone
         self._is_closed = False
 
@@ -225,27 +273,23 @@ class ForkServers:
             raise Cold("the agent's RLIMIT_RTTIME is too small to mark the processes of an attempt")
         limits = (order.user, order.umask, order.processes_max, order.nice)
         key = repr((order.warm.key, limits, order.command, sorted(shared_variables(order).items())))
+        if (imports := order.warm.imports) is None:
+            return self._of_pool(self._of_dags, key, (), order)
+        if len(imports) > 1:
+            with contextlib.suppress(Cold):
+                return self._of_pool(self._whole, key, imports, order)
+        return self._of_pool(self._main, key, imports[:1], order)
+
+    def _of_pool(self, pool: Pool, key: str, imports: Sequence[str], order: Order) -> ForkServer:
         with self._lock:
             if self._is_closed:
                 raise Cold("the agent has left this supervisor")
-            now_s = time.monotonic()
-            self._servers = {name: server for name, server in self._servers.items() if server.again_s > now_s}
-            if key in self._servers:
-                self._servers[key].used_s = now_s
-                return self._servers[key]
-            self._make_room(now_s)
-            new = self._servers[key] = ForkServer()
-            self._started = [*(server for server in self._started if not server.is_gone), new]
-        new.start(order)
-        return new
-
-    def _make_room(self, now_s: float) -> None:
-        serving = [server for server in self._servers.values() if not server.why_ended]
-        if len(serving) >= SERVERS_MAX:
-            oldest = min(serving, key=lambda server: server.used_s)
-            if now_s - oldest.used_s < BUSY_S:
-                raise Cold(f"all {SERVERS_MAX} fork servers are in use for other files, config or namespaces")
-            oldest.end("the fork server has made room for another")
+            server, is_new = pool.take(f"{key}{imports}", time.monotonic())
+            if is_new:
+                self._started = [*(other for other in self._started if not other.is_gone), server]
+        if is_new:
+            server.start(order, imports)
+        return server
 
     def close(self) -> None:
         """End all servers, and start no more."""

@@ -21,6 +21,7 @@ import functools
 import os
 import select
 import signal
+import socket
 import time
 from collections.abc import Collection
 from dataclasses import replace
@@ -39,6 +40,7 @@ from executors.local.supervisor_order import Order
 from executors.local.task_output import TaskOutput
 from executors.local.task_start import NotInCgroup, TooLate, start_task, why_not_run
 from executors.log_writer import SegmentWriter
+from executors.masking import mask_text
 from executors.pidfd import open_pidfd
 from executors.process_state import EXIT, NO_SPACE, RECORD, STOP, note_task, sync_files, write_json
 from executors.procfs import Marks, program_of, start_ticks, start_ticks_of_child, trees
@@ -87,6 +89,8 @@ class SupervisedAttempt:
         self._socket: AttemptSocket | None = None
         self._cgroup: Cgroup | None = None  # which the task has to enter
         self._copy: AwaitedCopy | None = None  # while the task is a shell that waits
+        self._begun: AwaitedCopy | None = None  # from the start of the copy until its report
+        self._facts: dict[str, str] = {}
         self._must_stop = False
         self._wake_fd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
         self._poll = select.epoll()
@@ -107,8 +111,8 @@ class SupervisedAttempt:
         self._reaper.remove(self)
         if self._socket is not None:
             self._socket.close()
-        if self._copy is not None:
-            self._copy.close()
+        for copy in filter(None, (self._copy, self._begun)):
+            copy.close()
         self._poll.close()
         for fd in (self._wake_fd, self._task_fd):
             if fd >= 0:
@@ -209,14 +213,29 @@ class SupervisedAttempt:
 
     def _request_copy(self) -> AwaitedCopy | None:
         """Request a copy of the attempt's fork server. Returns None if it starts cold."""
-        assert self._output is not None
         try:
             self._copy = AwaitedCopy(self._servers.server_for(self._order), self._order)
         except (Cold, OSError) as error:
-            self._output.say(f"cold start: {error}")
+            self._note_cold(str(error), in_log=True)
         else:
             self._poll.register(self._copy.line, select.EPOLLIN)
         return self._copy
+
+    def _note_cold(self, why: str, *, in_log: bool) -> None:
+        """Record why the attempt starts cold. Only the log of a DAG has that too: other tasks often start cold."""
+        assert self._output is not None
+        assert self._order.warm is not None
+        self._facts = {"start": "cold", "why_cold": mask_text(why, self._order.masked)}
+        if in_log and self._order.warm.imports is None:
+            self._output.say(f"cold start: {why}")
+
+    def _take_report(self) -> None:
+        copy, self._begun = self._begun, None
+        if copy is not None:
+            self._poll.unregister(copy.line)
+            with contextlib.closing(copy):
+                if why := copy.report():
+                    self._note_cold(why, in_log=False)
 
     def _await_copy(self) -> float | None:
         """End a wait for a copy that takes too long. Returns the seconds until then; None = none is awaited."""
@@ -226,17 +245,21 @@ class SupervisedAttempt:
 
     def _begin_work(self, copy: AwaitedCopy) -> None:
         """Replace the shell by the copy, or let it run the command. Once it is stopped, neither begins (P3)."""
-        assert self._output is not None
         self._copy = None
         self._poll.unregister(copy.line)
-        with contextlib.closing(copy):
+        with contextlib.ExitStack() as unused:
+            unused.callback(copy.close)
             if self._stop_at is not None or not self._task_runs():
                 return
             try:
                 self._replace_shell(copy)
             except Cold as error:
-                self._output.say(f"cold start: {error}")
+                self._note_cold(str(error), in_log=True)
                 copy.start_cold()
+            else:
+                self._poll.register(copy.line, select.EPOLLIN)
+                self._begun, self._facts = copy, {"start": "warm"}
+                unused.pop_all()
 
     def _replace_shell(self, copy: AwaitedCopy) -> None:
         """Make the copy the task, and let it begin. Raises Cold only while the shell is the task."""
@@ -257,6 +280,7 @@ class SupervisedAttempt:
         _kill(shell, signal.SIGKILL)
         if (code := os.waitstatus_to_exitcode(os.waitpid(shell, 0)[1])) != -signal.SIGKILL:
             _kill(pid, signal.SIGTERM if code == -signal.SIGTERM else signal.SIGKILL)  # it was meant for the task
+            copy.line.shutdown(socket.SHUT_WR)  # its import may have caught the signal
             return
         if self._order.nice:
             self._lower_at_s = time.monotonic() + SESSION_WAIT_S
@@ -284,8 +308,11 @@ class SupervisedAttempt:
                         self._begin_stop(grace_s)
                 elif self._copy is not None and fd == self._copy.line.fileno():
                     self._begin_work(self._copy)
+                elif self._begun is not None and fd == self._begun.line.fileno():
+                    self._take_report()
                 elif fd != self._task_fd:
                     self._output.read(fd)
+        self._take_report()
         self._finish()
         self._write_end()
 
@@ -383,9 +410,9 @@ class SupervisedAttempt:
             notes.append(f"out of memory: {self._memory_used} bytes used, limit {self._order.memory_bytes} bytes")
         if self._left:
             notes.append(_describe_left(self._left.values()))
-        facts = {}
+        facts = self._facts
         if self._output.error:
-            facts = {"log_bytes_dropped": str(self._output.dropped_bytes), "log_error": self._output.error}
+            facts |= {"log_bytes_dropped": str(self._output.dropped_bytes), "log_error": self._output.error}
             notes.append(f"its log is incomplete: {self._output.error}")
         reason = "oom" if out_of_memory else "exit_code" if code else None
         self._write_exit(code, reason, "; ".join(notes), facts=facts, stopped=stopped)

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 import prime as package
+from executors import procfs
 from tests.cli.project import Prime
 from tests.e2e.agents import AgentProcess
+from tests.executors.processes import kill
 from tests.plugins.attempts import write
 
 
@@ -36,3 +39,16 @@ def ok(ask: Prime, *words: str, **how: Any) -> Any:
 def attempts_of(client: package.Client, run_id: str) -> dict[str, int]:
     """Return the number of attempts of each instance of a run."""
     return {one["name"]: len(one["attempts"]) for one in client.request(f"runs/{run_id}")["run"]["instances"]}
+
+
+@pytest.fixture(autouse=True)
+def free_places(agent: AgentProcess) -> None:
+    """End the fork servers of earlier tests."""
+    for pid in servers(agent):
+        kill(pid)
+
+
+def servers(agent: AgentProcess) -> list[int]:
+    """Return the pids of an agent's fork servers."""
+    pids = procfs.descendants(agent.pid)
+    return [pid for pid in pids if "attempts-servers" in os.path.realpath(f"/proc/{pid}/cwd")]

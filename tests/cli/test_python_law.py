@@ -13,12 +13,12 @@ from typing import Any
 import pytest
 
 import prime as package
-from tests.cli.functions import client, folder, ok
+from tests.cli.functions import client, folder, free_places, ok
 from tests.cli.project import Prime
 from tests.effort import effort
 from tests.plugins.attempts import write
 
-__all__ = ["client", "folder"]
+__all__ = ["client", "folder", "free_places"]
 pytestmark = pytest.mark.e2e
 
 KINDS = '''\
@@ -165,15 +165,20 @@ def called(module: Any, sources: dict[str, str]) -> Any:
     return values["second"]
 
 
+@pytest.mark.parametrize("start", ["warm", pytest.param(None, marks=pytest.mark.system, id="cold")])
 @pytest.mark.parametrize("number", range(effort(short=3, long=24)))
 def test_a_pipeline_gives_the_value_of_its_plain_calls(
-    number: int, ask: Prime, folder: Path, client: package.Client, monkeypatch: pytest.MonkeyPatch
+    number: int, start: str | None, ask: Prime, folder: Path, client: package.Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     chance, has_packages = random.Random(f"{os.environ.get('SEED', '')}-{number}"), number % 3 == 2
     leaves = OF_PACKAGES + PLAIN if has_packages else HASHABLE + PLAIN + (LARGE if number % 3 else [])
     text, sources = pipeline(chance, leaves, 1 if has_packages else chance.randint(2, 4))
-    files = {"kinds.py": f"{KINDS}FILES = '{folder}'\n{MODEL if has_packages else ''}", "jobs/law_jobs.py": text}
-    write(folder, {**files, "jobs/this.yaml": f"task: {{config: {{INSTALL: 'false', PYTHON: {sys.executable}}}}}"})
+    files = {
+        "kinds.py": f"{'import pandas' * has_packages}\n{KINDS}FILES = '{folder}'\n{MODEL if has_packages else ''}",
+        "jobs/law_jobs.py": text,
+    }
+    config = {"INSTALL": "false", "PYTHON": sys.executable, "WARM_START": "true" if start else "false"}
+    write(folder, {**files, "jobs/this.yaml": f"task: {{config: {config}}}"})
     ok(ask, "job", "apply", "--python", sys.executable)
     ok(ask, "job", "run", "second", "--upstream", "--wait")
 
@@ -183,6 +188,8 @@ def test_a_pipeline_gives_the_value_of_its_plain_calls(
         module = importlib.import_module("law_jobs")
         (run,) = client.request(f"runs?project={client.project}&job=second")["runs"]
         assert module.seen(client.value(run["id"])) == module.seen(called(module, sources)), text
+        instances = client.request(f"runs/{run['id']}")["run"]["instances"]
+        assert start in {attempt["facts"].get("start") for one in instances for attempt in one["attempts"]}
     finally:
         for name in ("kinds", "law_jobs"):
             sys.modules.pop(name, None)

@@ -128,7 +128,7 @@ def exec_(
     if source is not None:
         interval, param = interval or source.interval, (*source.params(but=param), *param)
         instance, item = source.chosen(instance, item)
-    folder, job, bundle = local_run(name, interval, asset, config, param)
+    folder, job, bundle = local_run(name, interval, asset, config, param, keeps_imports=True)
     moment = source.at if source is not None else local_time(bundle, at, day).replace(microsecond=0)
     instance, number = _numbered(bundle, instance, item) if source is None else (instance, None)
     instance, environment = instance_of(folder, bundle, instance), environment_of(folder)

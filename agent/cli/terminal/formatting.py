@@ -363,7 +363,7 @@ def _attempt_row(attempt: api.AttemptView) -> list[object]:
 
 
 def _remarks(instance: api.InstanceView) -> list[str]:
-    """Return what has no column: messages, pods, limits and the exact image."""
+    """Return what has no column: messages, pods, limits, cold starts and the exact image."""
     name, remarks = instance["name"], []
     if instance["message"]:
         remarks.append(f"{name}: {cell(instance['message'])}")
@@ -375,6 +375,8 @@ def _remarks(instance: api.InstanceView) -> list[str]:
             node = f" on node {facts['node']}" if "node" in facts else ""
             remarks.append(f"{name}, attempt {attempt['number']}: pod {facts['pod']}{node}")
         remarks += [f"{name}, attempt {attempt['number']}: {facts['limits']}"] if "limits" in facts else []
+        if "why_cold" in facts:
+            remarks.append(f"{name}, attempt {attempt['number']}: cold start: {cell(facts['why_cold'])}")
         if "image" in facts:
             digest = facts.get("image_digest") or facts.get("image_id", "")
             remarks.append(f"{name}: image {facts['image']} {digest}".rstrip())

@@ -163,10 +163,15 @@ def execute(program: Path, *arguments: str) -> NoReturn:
 
 
 def execute_module(python: Path, module: str) -> NoReturn:
-    """Replace this process by another of these programs, with that interpreter. Files in `in/` shadow no module."""
+    """Replace this process by another of these programs, with that interpreter."""
+    execute(python, *module_arguments(module))
+
+
+def module_arguments(module: str) -> tuple[str, ...]:
+    """Return the arguments with which an interpreter runs one of these programs. Files in `in/` shadow no module."""
     start = "import sys; sys.path[:] = [sys.argv.pop(1), *filter(None, sys.path)]; import runpy; "
     start += f"runpy.run_module('{__package__}.{module}', run_name='__main__', alter_sys=True)"
-    execute(python, "-c", start, str(Path(__file__).parent.parent))
+    return "-c", start, str(Path(__file__).parent.parent)
 
 
 def _installed_python() -> Path:

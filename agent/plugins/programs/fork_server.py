@@ -1,4 +1,4 @@
-"""The plugin's side of a fork server (docs/design/warm-starts.md). It knows nothing of Airflow."""
+"""The plugin's side of a fork server (docs/design/warm-starts.md). It knows no particular task."""
 
 from __future__ import annotations
 
@@ -19,6 +19,9 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from itertools import takewhile
+from pathlib import Path, PosixPath
+from types import FunctionType
 from typing import Any, Final, NoReturn
 
 VARIABLE: Final = "PRIME_FORK_SERVER"  # this and the exit code are also in `executors/local/fork_servers.py`
@@ -46,10 +49,10 @@ class Import:
     """
 
     def __init__(self, load: Callable[[], object]) -> None:
-        self.given, self._folder, files = dict(os.environ), os.environ["JOB_DIR"], _open_files()
+        self.given, self._folders, files = dict(os.environ), _names_of(os.environ["JOB_DIR"]), _open_files()
         with _variables_read() as self._read:
             load()
-        self._read.add("PYTHONPATH")  # the interpreter has read it
+        self._read |= {"PYTHONPATH", "PRIME_SOURCES"}  # the start of the interpreter has read them
         if importlib.util.find_spec("setproctitle"):  # it looks for the first variable, which a copy replaces
             importlib.import_module("setproctitle").getproctitle()
         _check(files)
@@ -58,22 +61,26 @@ class Import:
             (space, name)
             for space in _namespaces().values()
             for name, value in space.items()
-            if (type(value) is str or (name == "__path__" and type(value) is list)) and self._folder in str(value)
+            if type(value) in (str, PosixPath) or (name == "__path__" and type(value) is list)
+            if self._folders[0] in str(value) or self._folders[1] in str(value)
         ]
         self._generators = [one for one in gc.get_objects() if random.Random in type(one).__mro__]
-        self._installed = {path: _change_ns(path) for path in _installed_paths(self._folder)}
-        self._own_folder = self._folder
+        self._installed = {path: _change_ns(path) for path in _installed_paths(self._folders)}
+        self._own_folders, self._line = self._folders, -1
+        self._known = {*sys.stdlib_module_names, *(name.partition(".")[0] for name in sys.modules)}
 
     def serve(self) -> dict[str, str]:
         """Make copies until the supervisor closes the socket. Only a copy returns, with its attempt's own variables."""
         sys.stdout.flush()
         sys.stderr.flush()
         gc.freeze()  # else the collector of each copy would copy every page that it looks at
-        own = _become_copy(*self._fork_for_a_request())
-        self._own_folder = own["JOB_DIR"]
+        mark, self._line = self._fork_for_a_request()
+        own = _become_copy(mark, os.dup(self._line))
+        os.set_inheritable(self._line, False)
+        self._own_folders = _names_of(own["JOB_DIR"])
         for space, name in self._paths:
             value = space[name]
-            space[name] = self._moved(value) if isinstance(value, str) else [*map(self._moved, value)]
+            space[name] = [*map(self._moved, value)] if type(value) is list else type(value)(self._moved(str(value)))
         sys.path[:] = map(self._moved, sys.path)
         return own
 
@@ -94,7 +101,22 @@ class Import:
                 os.close(lines[0])
 
     def _moved(self, text: str) -> str:
-        return text.replace(self._folder, self._own_folder)
+        return text.replace(self._folders[0], self._own_folders[0]).replace(self._folders[1], self._own_folders[1])
+
+    def is_of_the_job(self, path: str) -> bool:
+        """In a copy, return whether a path is among the files of its job."""
+        return _is_below(path, self._own_folders)
+
+    def report(self, why_cold: str, *, is_outdated: bool = False) -> None:
+        """In a copy, send the supervisor why its task starts a new interpreter; "" = it does not. The first counts.
+
+        is_outdated: the next attempts need a new server.
+        """
+        line, self._line = self._line, -1
+        if line >= 0:
+            with suppress(OSError):  # the supervisor is dead
+                os.write(line, f"{'!' if is_outdated else ''}{why_cold}".encode(errors="replace"))
+            os.close(line)
 
     def moved(self, variables: Mapping[str, str]) -> dict[str, str]:
         """In a copy, return variables of the server with the attempt's directory in place of the server's."""
@@ -111,6 +133,46 @@ class Import:
             generator.seed()
         if (numpy := sys.modules.get("numpy.random")) is not None:
             numpy.seed()
+        if (processes := sys.modules.get("multiprocessing.process")) is not None:
+            processes.current_process().authkey = os.urandom(32)
+
+    def run_as_program(self, main: Callable[[], object]) -> NoReturn:
+        """In a copy, run a function and end. Python's own exit is slow, and is left out if it has nothing to do."""
+        last, code = next(reversed(sys.modules)), 0
+        try:
+            main()
+        except SystemExit as stop:
+            if not isinstance(stop.code, int):
+                raise
+            code = stop.code
+        new = _namespaces(after=last)
+        others = {name.partition(".")[0] for name in new.keys() - _of_the_job(self._own_folders, new)} - self._known
+        if any(new.get(name, {}).get("__file__") for name in others) or _has_work_left():
+            gc.unfreeze()
+            sys.exit(code)
+        atexit._run_exitfuncs()  # noqa: SLF001  there is no public way
+        _release(_of_the_job(self._own_folders, new))
+        run_and_exit(lambda: code, tidy=False)
+
+
+def _has_work_left() -> bool:
+    """Return whether a copy has another thread, or an object with a finalizer in Python, or an open file."""
+    made = gc.get_objects()  # without those of the server
+    kinds = {kind for kind in {*map(type, made)} if any("__del__" in vars(base) for base in kind.__mro__)}
+    for one in (one for one in made if type(one) in kinds):
+        with suppress(ValueError, AttributeError):  # a file that is detached, or half made
+            if not one.closed if issubclass(type(one), _FILE) else isinstance(type(one).__del__, FunctionType):
+                return True
+    return threading.active_count() > 1
+
+
+def _names_of(folder: str) -> tuple[str, str]:
+    """Return the path of a folder without links, as a process sees its working directory, and as it was given."""
+    return os.path.realpath(folder), folder
+
+
+def _is_below(path: str, folders: tuple[str, ...]) -> bool:
+    return path.startswith(folders) and "/.prime-plugin/" not in f"{path}/"
 
 
 @contextmanager
@@ -136,38 +198,38 @@ def _open_files() -> set[str]:
         return {os.path.realpath(one.path) for one in descriptors if not one.is_dir()}
 
 
-def _namespaces() -> dict[str, dict[str, Any]]:
-    """Return the globals of the loaded modules, by name. `vars` would make a lazy module load itself."""
+def _namespaces(after: str = "") -> dict[str, dict[str, Any]]:
+    """Return the globals of the modules that were loaded after one, by name. `vars` would load a lazy module."""
     found = {}
-    for name, module in list(sys.modules.items()):
+    for name, module in reversed([*takewhile(lambda one: one[0] != after, reversed(sys.modules.copy().items()))]):
         with suppress(AttributeError):  # any object can be registered as a module
             found[name] = object.__getattribute__(module, "__dict__")
     return found
 
 
-def _of_the_job(folder: str) -> dict[str, dict[str, Any]]:
-    """Return the globals of the loaded modules that are files of the job, by name."""
-    files = ((name, space, str(space.get("__file__"))) for name, space in _namespaces().items())
-    return {name: space for name, space, file in files if file.startswith(folder) and "/.prime-plugin/" not in file}
+def _of_the_job(folders: tuple[str, ...], modules: Mapping[str, dict[str, Any]]) -> dict[str, dict[str, Any]]:
+    """Return the globals of those modules that are files of the job, by name."""
+    return {name: space for name, space in modules.items() if _is_below(str(space.get("__file__")), folders)}
 
 
 def _check(files_before: set[str]) -> None:
-    if modules := _of_the_job(os.environ["JOB_DIR"]):
+    if modules := _of_the_job(_names_of(os.environ["JOB_DIR"]), _namespaces()):
         end(f"the import runs the project's module {min(modules)}")
     if (pid := os.fork()) == 0:  # OpenBLAS ends its threads at a fork
         os._exit(0)
     os.waitpid(pid, 0)
-    if len(os.listdir("/proc/self/task")) > 1:  # noqa: PTH208  only their number
+    threads = [file.read_text() for file in Path("/proc/self/task").glob("*/comm")]
+    if len(threads) - threads.count("jemalloc_bg_thd\n") > 1:  # pyarrow's allocator has handlers for a fork
         end("the import leaves a thread")
     if files := _open_files() - files_before:
         end(f"the import leaves {min(files)} open")
 
 
-def _installed_paths(folder: str) -> Iterable[str]:
+def _installed_paths(folders: tuple[str, ...]) -> Iterable[str]:
     """Return paths of which one changes if a package is installed or removed, or another loaded module is edited."""
     files = (str(space["__file__"]) for space in _namespaces().values() if space.get("__file__"))
     loose = (file for file in files if not file.startswith((f"{sys.prefix}/", f"{sys.base_prefix}/")))
-    return [path for path in (*sys.path, *loose) if not path.startswith(folder)]
+    return [path for path in (*sys.path, *loose) if not path.startswith(folders)]
 
 
 def _change_ns(path: str) -> int | None:
@@ -240,7 +302,11 @@ def _tidy(folder: str) -> None:
     vars(threading)["_shutdown"]()
     atexit._run_exitfuncs()  # noqa: SLF001  there is no public way
     threading.excepthook = lambda _: None  # daemon threads lose their globals now
-    for space in reversed(_of_the_job(folder).values()):
+    _release(_of_the_job(_names_of(folder), _namespaces()))
+
+
+def _release(modules: dict[str, dict[str, Any]]) -> None:
+    for space in reversed(modules.values()):
         while space:
             space.popitem()  # the last first, so that a finalizer still finds what the module has imported
     gc.collect()

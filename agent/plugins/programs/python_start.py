@@ -4,20 +4,41 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Iterator
+import sys
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from prime._contract import CACHE, CALL, PLUGIN_FOLDER, VALUES_FOLDER
+from prime._contract import CACHE, CALL, FORK_SERVER, PLUGIN_FOLDER, TASK_MODULE, VALUES_FOLDER
 
 from . import LIBRARY, environment
 
+TASK: Final = TASK_MODULE
 _COPY: Final = ".prime-job"
 _LEFT_OUT: Final = (".env", ".secret", PLUGIN_FOLDER, VALUES_FOLDER, _COPY)
 
 
 def main() -> None:
     """Replace this process by the script, so that signals and the exit code are its own."""
+    if FORK_SERVER in os.environ:
+        from .warm import become_server
+
+        become_server("python_start")
+    python, arguments = command()
+    environment.execute(python, *arguments)
+
+
+def warm_up() -> list[str]:
+    """Prepare a fork server as the interpreter of a function is, and return prime's modules that functions need."""
+    from prime import _logs
+
+    sys.path[:2] = [str(Path.cwd())]  # in place of these programs and their library
+    _logs.set_default(f"{Path.cwd()}{os.sep}")
+    return ["prime._encoding", "prime._tables", "prime._transfer"]
+
+
+def command(*, for_server: bool = False) -> tuple[Path, Sequence[str]]:
+    """Set the folder and the variables of the task, and return its interpreter with the arguments."""
     inputs = environment.enter_inputs()
     named = os.environ.get("FILE") or "main.py"
     module = _module(named)
@@ -27,13 +48,13 @@ def main() -> None:
         name = ".".join(script.with_suffix("").parts).rpartition("src.")[2]
         environment.warn(f"{script} has relative imports, which fail in a script; set FILE: -m {name}")
     arguments = environment.words("ARGS")
-    python = environment.prepare(environment.words("PACKAGES"), script=script)
+    python = environment.prepare(environment.words("PACKAGES"), script=script, may_build=not for_server)
     inputs = _without_dotenv(inputs)
     os.environ[environment.SOURCES] = os.pathsep.join(dict.fromkeys(map(str, _sources(inputs, script))))
     # A function gets the package `prime`, and finds its modules where the apply has found them.
-    own = (LIBRARY, inputs, inputs / "src") if CALL in os.environ else (inputs,)
+    own = (LIBRARY, inputs, inputs / "src") if for_server or CALL in os.environ else (inputs,)
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (*map(str, own), os.environ.get("PYTHONPATH"))))
-    environment.execute(python, *((str(inputs / script),) if script else ("-m", module)), *arguments)
+    return python, (*((str(inputs / script),) if script else ("-m", module)), *arguments)
 
 
 def _module(named: str) -> str:

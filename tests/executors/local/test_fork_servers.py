@@ -9,6 +9,7 @@ import os
 import random
 import signal
 import sys
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -136,6 +137,29 @@ async def test_other_keys_and_variables_get_other_servers_up_to_the_limit(proces
     assert (last[0], last[1].startswith("cold start: all 4 fork servers")) == ("cold", True)
 
 
+@in_loop
+async def test_tasks_with_15_sets_of_imports_share_a_server_and_a_frequent_set_gets_its_own(
+    processes: Processes,
+) -> None:
+    found = []
+    async with processes.executor() as executor:
+        for number in [*range(15), *[0] * (fork_servers.WHOLE_AT - 1), 1]:
+            spec = warm(processes, "print(imports)")
+            found += await output_of(executor, replace(spec, warm=replace(spec.warm, imports=["main", f"{number}"])))
+    assert [*filter(None, found)] == [*['["main"]'] * 22, '["main", "0"]', '["main"]']
+    assert len(servers(processes)) == 2
+
+
+def test_tasks_that_take_turns_replace_no_server_and_a_series_replaces_an_idle_one(tmp_path: Path) -> None:
+    pool, started = fork_servers.Pool(places=4, attempts=2), {}
+    for turn, key in enumerate([*"abcdefghijklmno" * 5, "z", "z"]):
+        with suppress(fork_servers.Cold):
+            started[pool.take(key, turn * 10.0)[0]] = key
+    assert [(key, bool(server.why_ended)) for server, key in started.items()] == [(one, one == "a") for one in "abcdz"]
+    for server in started:
+        server._clean_up(tmp_path / "none")
+
+
 @pytest.mark.parametrize(
     ("load", "reason"),
     [
@@ -154,6 +178,8 @@ async def test_in_doubt_tasks_start_cold_and_their_logs_say_why(processes: Proce
             (spec.directory / "in/own.py").touch()
             how, why = await output_of(executor, spec)
             assert (how, why.startswith("cold start: "), reason in why) == ("cold", True, True), why
+            facts = (await executor.wait(spec.name, spec.directory)).facts
+            assert facts == {"start": "cold", "why_cold": why.removeprefix("cold start: ")}
     assert len(servers(processes)) == 1  # it is not tried again at once
 
 

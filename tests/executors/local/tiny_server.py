@@ -9,7 +9,8 @@ sys.path[0] = str(Path(__file__).parents[3] / "agent/plugins")
 sys.path.append(f"{os.environ['JOB_DIR']}/in")
 fork_server = importlib.import_module("programs.fork_server")
 
-names = {"os": os, "sys": sys, "Path": Path, "is_server": bool(os.environ.pop(fork_server.VARIABLE, ""))}
+imports = os.environ.pop(fork_server.VARIABLE, "")
+names = {"os": os, "sys": sys, "Path": Path, "is_server": bool(imports), "imports": imports}
 
 
 def load():
@@ -26,6 +27,7 @@ if names["is_server"]:
     names["server"], names["imported"] = os.getpid(), fork_server.Import(load)
     own = names["imported"].serve()
     fork_server.set_variables({**names["imported"].moved(os.environ), **own})
+    names["imported"].report("")
     names["imported"].seed()
     fork_server.run_and_exit(work, tidy=True)
 work()

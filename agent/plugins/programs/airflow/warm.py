@@ -71,8 +71,11 @@ class _Server:
     def _start_child(self, order: Path, variables: Mapping[str, str], channel: int, terminal: int) -> stand_in.Child:
         """Start the process of a task as a fork, unless its own import of Airflow could give another result."""
         if name := self.imported.outdated_by(variables):
-            warn(f"cold start: the import of Airflow reads {name}, which is different for this task")
+            why = f"the import of Airflow reads {name}, which is different for this task"
+            self.imported.report(why)
+            warn(f"cold start: {why}")
             return stand_in.start_cold(order, variables, channel, terminal)
+        self.imported.report("")
         gc.freeze()  # garbage of the stand-in must not close a descriptor whose number the child has used again
         if (pid := os.fork()) == 0:
             fork_server.run_and_exit(partial(self._run_child, order, variables, channel, terminal), tidy=True)

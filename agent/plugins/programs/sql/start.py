@@ -5,12 +5,18 @@ from __future__ import annotations
 import os
 import re
 import sys
+from collections.abc import Sequence
+from pathlib import Path
 from typing import Final
+
+from prime._contract import FORK_SERVER
 
 from .. import environment
 from ..reporting import Failure
 from .url import DUCKDB, POSTGRESQL, SQLITE, parse_url
 
+TASK: Final = f"{__package__}.task"
+_MODULES: Final = {POSTGRESQL: "psycopg", DUCKDB: "duckdb", SQLITE: "sqlite3", "": "sqlalchemy"}
 _PACKAGES: Final = {
     POSTGRESQL: ("psycopg[binary]>=3.2",),
     DUCKDB: ("duckdb>=1.1", "pytz"),  # DuckDB needs pytz to return a time with a zone
@@ -31,12 +37,27 @@ def packages(driver: str, named: list[str]) -> list[str]:
 
 def main() -> None:
     """Replace this process by the task."""
+    if FORK_SERVER in os.environ:
+        from ..warm import become_server
+
+        become_server("sql.start")
+    python, arguments = command()
+    environment.execute(python, *arguments)
+
+
+def warm_up() -> list[str]:
+    """Return the module of the driver, for a fork server."""
+    return [_MODULES[parse_url(os.environ["URL"]).driver]]
+
+
+def command(*, for_server: bool = False) -> tuple[Path, Sequence[str]]:
+    """Set the folder and the variables of the task, and return its interpreter with the arguments."""
     try:
         url = parse_url(os.environ.get("URL", ""))
     except Failure as failure:
         sys.exit(failure.report())
-    python = environment.prepare(packages=packages(url.driver, environment.words("PACKAGES")))
-    environment.execute_module(python, "sql.task")
+    python = environment.prepare(packages=packages(url.driver, environment.words("PACKAGES")), may_build=not for_server)
+    return python, environment.module_arguments("sql.task")
 
 
 if __name__ == "__main__":
