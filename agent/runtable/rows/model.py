@@ -204,6 +204,13 @@ class SensorPlan(FrozenRow, frozen=True):
     tries_max: Count = 0
 
 
+RESULT_MARK = 1000
+"""Among the `skip_exit_codes` of a plan that `is_result`. No process ends with it, so earlier releases ignore it.
+
+A plan can get no further field: the rules of earlier releases encode it again, and the tables would then differ.
+"""
+
+
 class InstancePlan(FrozenRow, frozen=True):
     """What a run does for one instance; fixed when the run is accepted.
 
@@ -254,6 +261,11 @@ class InstancePlan(FrozenRow, frozen=True):
     def in_job(self) -> str:
         """The name under which the job describes it."""
         return self.item_of or self.name
+
+    @property
+    def is_result(self) -> bool:
+        """Whether it is the own function of a job with steps. If that is skipped, so is the run."""
+        return RESULT_MARK in self.skip_exit_codes
 
     @property
     def needs_files(self) -> bool:

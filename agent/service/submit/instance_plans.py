@@ -19,8 +19,8 @@ from agent.jobspec.jobspec import (
     TaskSpec,
 )
 from agent.jobspec.jobspec import RetryRule as RetryRuleSpec
-from agent.jobspec.python_calls import with_no_retry
-from agent.runtable.rows.model import InstanceKind, InstancePlan, RetryPolicy, RetryRule, SensorPlan
+from agent.jobspec.python_calls import has_sources, with_no_retry
+from agent.runtable.rows.model import RESULT_MARK, InstanceKind, InstancePlan, RetryPolicy, RetryRule, SensorPlan
 from agent.service.jobs.job_validation import Scope
 from agent.service.jobs.pod_templates import EXECUTOR, template_of
 from agent.util.kept_names import KEEP, folder_label, volume_label
@@ -64,7 +64,7 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned) -> InstancePla
         labels,
         planned.rule,
         planned.allow_failure,
-        planned.skip_exit_codes,
+        (*planned.skip_exit_codes, *([RESULT_MARK] if _is_result(bundle.job, planned) else [])),
         pool_of(scheduler, scope.pools),
         scheduler.pool_slots,
         scheduler.priority_weight,
@@ -74,6 +74,12 @@ def instance_plan(scope: Scope, bundle: Bundle, planned: Planned) -> InstancePla
         active_max=bundle.job.behavior.max_active_steps or 0,
         upstream_failed_exit_code=spec.upstream_failed_exit_code if isinstance(spec, StepSpec) else None,
     )
+
+
+def _is_result(job: JobSpec, planned: Planned) -> bool:
+    """Return whether an instance calls the own function of a job with steps, and that decides the run."""
+    is_last = planned.name == job.steps[-1].instance if job.steps else False
+    return is_last and planned.decides and has_sources(job)
 
 
 def _labels(job: JobSpec, executor: str) -> tuple[tuple[str, str], ...]:

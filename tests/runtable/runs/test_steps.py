@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from agent.runtable import commands as c
-from agent.runtable.rows.model import InstanceKind, Reason, RetryPolicy, TriggerRule
+from agent.runtable.rows.model import RESULT_MARK, InstanceKind, Reason, RetryPolicy, TriggerRule
 from tests.runtable.builders import Driver, hook, task
 
 
@@ -46,3 +46,12 @@ def test_a_step_reports_the_failure_of_an_earlier_one_with_an_exit_code(driver: 
     driver.go("a", Reason.EXIT_CODE, exit_code=code)
     assert driver.instance("a").state == state
     assert ("exit code 97 means that a step before it has failed" in driver.why("a")) == (code == 97)
+
+
+@pytest.mark.parametrize(("marks", "state"), [((), "success"), ((RESULT_MARK,), "skipped")])
+def test_a_run_is_skipped_if_the_own_function_of_its_job_is(driver: Driver, marks: tuple[int, ...], state: str) -> None:
+    refunds = replace(task("refunds", ("orders",)), skip_exit_codes=(99,))
+    driver.submit(task("orders"), refunds, replace(task("load", ("refunds",)), skip_exit_codes=marks))
+    driver.go("orders")
+    driver.end("refunds", Reason.EXIT_CODE, exit_code=99)
+    assert driver.table.rows.finished["r1"].state == state
