@@ -11,6 +11,7 @@ from agent.api.remote_logs import RemoteLogs
 from agent.api.tls import Certificate
 from agent.api.wait_reasons import WaitReasons
 from agent.cluster.gossip import GossipService
+from agent.cluster.hand_over import Progress
 from agent.cluster.membership import MemberContacts
 from agent.executor_registry import Engines
 from agent.maintenance.archive_cache import ArchiveCache
@@ -31,6 +32,7 @@ class ApiContext:
         not_ready: returns why the agent is not ready, None if it is.
         mirror: returns the state of the mirror database, None if there is none.
         leader_view: returns the members as the leader sees them, None if the leader does not respond.
+        hand_over: continues the hand-over of the member with a node number.
         remote_logs: reads output on other agents.
         archived_logs: reads output from the archive.
         archiver: writes output to the archive.
@@ -51,6 +53,7 @@ class ApiContext:
     mirror: Callable[[], MirrorStatus | None]
     metrics: Metrics
     leader_view: Callable[[], Awaitable[MemberContacts | None]]
+    hand_over: Callable[[int], Awaitable[Progress]]
     remote_logs: RemoteLogs
     archived_logs: ArchiveCache
     archiver: Archiver

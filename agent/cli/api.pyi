@@ -523,6 +523,10 @@ class GridRunView(TypedDict, closed=True):
     attempts: list[int]
     data: DataDays | None
 
+class HandOverView(TypedDict, closed=True):
+    waits: list[str]
+    warnings: list[str]
+
 class InputsAnswer(TypedDict, closed=True):
     files: dict[str, str]
     values: list[SourceView]
@@ -2310,6 +2314,8 @@ class Client(client.Client):
     def post(self, path: tuple[Literal["cluster"], Literal["agents"], str, Literal["drain"]], body: DrainBody | None = None, *, key: str = ..., read_s: float | None = ...) -> AppliedView: ...
     @overload
     def post(self, path: tuple[Literal["cluster"], Literal["agents"], str, Literal["lost"]], body: LostBody, *, key: str = ..., read_s: float | None = ...) -> AppliedView: ...
+    @overload
+    def post(self, path: tuple[Literal["cluster"], Literal["agents"], str, Literal["hand-over"]], body: None = None, *, key: str = ..., read_s: float | None = ...) -> HandOverView: ...
     @overload
     def post(self, path: tuple[Literal["cluster"], Literal["move-keep"]], body: MoveKeepBody, *, key: str = ..., read_s: float | None = ...) -> AppliedView: ...
     @overload

@@ -15,6 +15,8 @@ The rules, in the order in which they are checked:
    agent, as after an operator removed it, one voter remains: two could decide nothing after the loss of either.
 6. A learner is ready when it has kept up with the log for `READY_S`, has all blobs and history, and is reachable.
 7. An ephemeral agent stays a learner, and counts for none of these numbers.
+8. An agent that is about to leave ranks after the learners that are ready. If it leads and a learner could replace it,
+   it first transfers the lead as in rule 2.
 
 Raft's own contact decides whether an agent is reachable, not gossip: what counts is whether the leader can reach a
 quorum. An agent that has been unreachable for an hour is removed, unless fewer than three voters would remain
@@ -47,6 +49,7 @@ class AgentStatus:
         complete: it reports that it has all blobs and history.
         has_room: its disk has space.
         ephemeral: it never votes.
+        leaving: an operator waits to remove it.
     """
 
     node: int
@@ -55,6 +58,7 @@ class AgentStatus:
     complete: bool = True
     has_room: bool = True
     ephemeral: bool = False
+    leaving: bool = False
 
     @property
     def reachable(self) -> bool:
@@ -62,9 +66,14 @@ class AgentStatus:
         return self.silent_s < SILENT_S
 
     @property
+    def available(self) -> bool:
+        """Whether it could take the place of a voter, once it has the data."""
+        return self.reachable and not self.ephemeral and not self.leaving
+
+    @property
     def ready(self) -> bool:
         """Whether it may become a voter."""
-        return self.reachable and self.complete and self.kept_up_s >= READY_S and not self.ephemeral
+        return self.available and self.complete and self.kept_up_s >= READY_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +114,7 @@ def next_step(view: ClusterView) -> ConfChange | Transfer | None:
     removed = (view.voters | view.learners) - view.agents.keys()
     for node in sorted(removed & view.learners):
         return _change([Change(ConfChangeKind.REMOVE, node)])
-    if view.leader in removed:
+    if view.leader in removed or (view.agents[view.leader].leaving and replacements(view)):
         step = _successor(view) or _promote_learner(view)
         if step is not None:
             return step
@@ -123,6 +132,11 @@ def next_step(view: ClusterView) -> ConfChange | Transfer | None:
             *(Change(ConfChangeKind.ADD_LEARNER, node) for node in sorted(view.voters - target - removed)),
         ]
     )
+
+
+def replacements(view: ClusterView) -> list[AgentStatus]:
+    """Return the agents without a vote that could get one."""
+    return [agent for node, agent in sorted(view.agents.items()) if node not in view.voters and agent.available]
 
 
 def removable(view: ClusterView) -> list[int]:
@@ -145,8 +159,8 @@ def _change(changes: Iterable[Change]) -> ConfChange:
 
 
 def _successor(view: ClusterView) -> Transfer | None:
-    reachable = [node for node, agent in view.agents.items() if node in view.voters and agent.reachable]
-    return Transfer(min(reachable)) if reachable else None
+    staying = [agent for node, agent in view.agents.items() if node in view.voters and agent.available]
+    return Transfer(min(staying, key=lambda agent: (not agent.has_room, agent.node)).node) if staying else None
 
 
 def _with_space(view: ClusterView) -> Transfer | None:
@@ -170,8 +184,9 @@ def _target_voters(view: ClusterView) -> frozenset[int]:
     voters = [agent for agent in view.agents.values() if agent.node in view.voters]
     ranked = [
         *(agent.node for agent in voters if agent.node == view.leader),
-        *sorted(agent.node for agent in voters if agent.reachable and agent.node != view.leader),
+        *sorted(agent.node for agent in voters if agent.available and agent.node != view.leader),
         *sorted(agent.node for agent in view.agents.values() if agent.node in view.learners and agent.ready),
+        *sorted(agent.node for agent in voters if agent.reachable and agent.leaving and agent.node != view.leader),
         *sorted(agent.node for agent in voters if not agent.reachable and agent.node != view.leader),
     ]
     if (

@@ -19,7 +19,7 @@ from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.errors import Refusal
 from agent.replication.replica import Replica
 from agent.store.blobs import BLOB_BYTES_MAX, BlobStore
-from agent.store.errors import BlobDamaged, BlobError, BlobMissing, is_full
+from agent.store.errors import BlobDamaged, BlobError, BlobLost, BlobMissing, is_full
 from agent.util.clock import loop_time
 from agent.util.notify import Notify
 from agent.util.pacing import in_batches
@@ -194,13 +194,18 @@ class BlobReplication:
     async def _fetch(self, digest: str) -> None:
         me, rows = self._replica.driver.node, self._replica.table.rows.agents.values()
         others = (me.config.members | {row.node for row in rows}) - {me.id}
+        lacking = {me.id}
         for node in sorted(others, key=lambda other: (other != me.leader, other not in me.config.voters, other)):
             try:
                 return await self._pull(node, digest)
             except (Refusal, BlobError) as error:
                 if is_full(error):
                     raise
+                if isinstance(error, BlobDamaged) or (isinstance(error, Refusal) and error.code == "blob_missing"):
+                    lacking.add(node)
                 log.debug("an agent does not have the blob", extra={"node": node, "blob": digest, "error": str(error)})
+        if is_majority(me.config, lacking) and all(row.node in lacking or row.lost for row in rows):
+            raise BlobLost(f"blob {digest} is on no agent")
         raise BlobMissing(f"blob {digest} is on no reachable agent")
 
     async def _pull(self, node: int, digest: str) -> None:
@@ -226,8 +231,10 @@ class BlobReplication:
     async def _get(self, _sender: Sender, request: GetBlob) -> Piece:
         try:
             return await asyncio.to_thread(self._read_piece, request.digest, max(0, request.offset))
-        except (OSError, ValueError) as error:
+        except (FileNotFoundError, ValueError) as error:
             raise Refusal("blob_missing", str(error), 404) from error
+        except OSError as error:
+            raise Refusal("unavailable", str(error), 503) from error
 
     def _read_piece(self, digest: str, offset: int) -> Piece:
         """Return a piece of a blob. Its bytes are not checked here: the receiver checks the whole blob once."""
@@ -300,7 +307,7 @@ class BlobReplication:
                 try:
                     await self.fetch(reference)
                 except BlobError as error:
-                    missing = error
+                    missing = error if missing is None or isinstance(missing, BlobLost) else missing
         if missing is not None:
             raise missing
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 import msgspec
@@ -29,6 +29,7 @@ COMPLETE_S: Final = 3.0  # for the receiver to check whether it lacks something
 COMPLETE_FOR_S: Final = 10.0  # after that the agent is asked again
 TRANSFER_S: Final = 5.0
 UNREACHABLE_S: Final = 2.0
+NOTICE_S: Final = 15.0  # how long a member counts as leaving after the last request for its hand-over
 
 
 class AskComplete(Request, frozen=True):
@@ -78,12 +79,21 @@ class Transferring(Response, frozen=True):
 
 
 @dataclass(slots=True)
+class Notice:
+    """The notice that a member is about to leave. index: up to which the others must have the data; 0 = not chosen."""
+
+    until_s: float = float("-inf")
+    index: int = 0
+
+
+@dataclass(slots=True)
 class _Track:
     """What this leader has observed about a node. Times are seconds of the loop's clock."""
 
     contact_s: float
     behind_s: float  # when it last lagged behind the log
     complete_s: float = float("-inf")  # when it last reported that it lacks nothing
+    notice: Notice = field(default_factory=Notice)
 
 
 class MembershipController:
@@ -159,6 +169,15 @@ class MembershipController:
         self._replica.driver.transfer(request.to)
         return Transferring()
 
+    def give_notice(self, node: int) -> tuple[Notice, ClusterView]:
+        """Count a member as leaving for a while, and return the members. Only the leader may call it."""
+        now_s, status = loop_time(), self._replica.driver.status()
+        if status.term != self._term:
+            self._note(status)
+        track = self._tracks.get(node, _Track(now_s, now_s))
+        track.notice = Notice(now_s + NOTICE_S, track.notice.index if now_s < track.notice.until_s else 0)
+        return track.notice, self._view(status)
+
     def unreachable(self) -> frozenset[int]:
         """Return members without recent contact to this leader: work assigned to them would wait for their lease.
 
@@ -223,7 +242,8 @@ class MembershipController:
         view = self._view(status)
         step = autopilot.next_step(view)
         if isinstance(step, autopilot.Transfer):
-            reason = "its disk is full" if status.id in view.agents else "it was removed"
+            own = view.agents.get(status.id)
+            reason = "it was removed" if own is None else "it leaves" if own.leaving else "its disk is full"
             log.info("transferring the lead", extra={"to": self._replica.name_of(step.to), "reason": reason})
             self._replica.driver.transfer(step.to)
         elif step is not None and self._may_change(step):
@@ -283,7 +303,9 @@ class MembershipController:
             complete = now_s - track.complete_s < COMPLETE_FOR_S + COMPLETE_S + ASK_S  # a new request may be open
             has_room = self._has_room() if row.node == status.id else row.slots > 0
             silent_s, kept_up_s = max(0.0, now_s - track.contact_s - tolerated_s), now_s - track.behind_s
-            agents[row.node] = autopilot.AgentStatus(row.node, silent_s, kept_up_s, complete, has_room, row.ephemeral)
+            agents[row.node] = autopilot.AgentStatus(
+                row.node, silent_s, kept_up_s, complete, has_room, row.ephemeral, now_s < track.notice.until_s
+            )
         return ClusterView(
             status.id,
             status.config.voters.incoming,

@@ -109,6 +109,7 @@ class Values:
         self._held = {held.id: held for held in stored}
         self._coming: dict[str, Held] = {}  # values that are being written; their room is reserved
         self._pulling: set[str] = set()
+        self._fetching = asyncio.Lock()
         self.missing_count = 0 if calls is None else 1  # until it has fetched from a majority; a learner waits for that
         self._causes: dict[str, str] = {}
         self._changed, self._evicting, self._reading = Notify(), asyncio.Lock(), asyncio.Semaphore(READING_MAX)
@@ -291,8 +292,8 @@ class Values:
         }
         return [found.get(one.held.id, "") if one.held is not None else one.gone for one in headers]
 
-    async def _ask(self, values: Sequence[Held]) -> dict[int, tuple[str | None, ...]]:
-        """Return what the reachable durable agents know of some values, by node."""
+    async def _ask(self, values: Sequence[Held], nodes: Sequence[int] = ()) -> dict[int, tuple[str | None, ...]]:
+        """Return what the reachable durable agents, or some nodes, know of some values, by node."""
         request, responses = FindValues(tuple(held.id for held in values)), {}
 
         async def ask(calls: Calls, node: int) -> None:
@@ -300,7 +301,7 @@ class Values:
                 responses[node] = (await calls.request(node, request, FoundValues, lane=Lane.BULK)).causes
 
         if self._calls is not None:
-            await asyncio.gather(*(ask(self._calls, node) for node in self._durable()))
+            await asyncio.gather(*(ask(self._calls, node) for node in nodes or self._durable()))
         return responses
 
     def _durable(self) -> list[int]:
@@ -395,7 +396,7 @@ class Values:
         """Keep the limits, and fetch the values that this agent lacks. Ends when cancelled."""
         async with asyncio.TaskGroup() as group:
             if self._calls is not None:
-                group.create_task(self._catch_up_forever(self._calls), name="missing values")
+                group.create_task(self._catch_up_forever(), name="missing values")
             while True:
                 while not self._held:
                     await asyncio.shield(self._changed.next())
@@ -407,45 +408,66 @@ class Values:
                 except OSError as error:
                     log.warning("values cannot be deleted", extra={"error": str(error)})
 
-    async def _catch_up_forever(self, calls: Calls) -> None:
+    async def _catch_up_forever(self) -> None:
         while not self._replica.table.rows.agents:
             await asyncio.shield(self._replica.changed())
         while True:
             rows, me = self._replica.table.rows, self._replica.driver.node
             is_ephemeral = any(row.node == me.id and row.ephemeral for row in rows.agents.values())
-            has_none, asked = rows.level < LEVEL or is_ephemeral, {me.id}
-            for node in () if has_none else self._durable():
-                try:
-                    with suppress(ValueGone):  # there is no room, or the other agent has just deleted it
-                        while await self._catch_up(calls, node):
-                            pass
-                    asked.add(node)
-                except (Refusal, BlobMissing, OSError) as error:
-                    log.debug("missing values were not fetched", extra={"node": node, "error": str(error)})
-            if has_none or is_majority(me.config, asked):  # each value is on a majority
+            # After the first pass a tenth of the room stays free, so that evicted values do not come back.
+            bytes_max = self._limits.bytes_max if self.missing_count else self._limits.bytes_max * 9 // 10
+            has_none = rows.level < LEVEL or is_ephemeral
+            if has_none or is_majority(me.config, {me.id, *await self._fetch(bytes_max)}):  # each is on a majority
                 self.missing_count = 0
             await asyncio.sleep(CHECK_S if self.missing_count else CATCH_UP_S)
 
-    async def _catch_up(self, calls: Calls, node: int) -> bool:
-        """Copy values of a node, and return whether it may have more.
+    async def fetch_all(self) -> None:
+        """Fetch the values of all other agents, as far as there is room. Raises BlobMissing if one does not respond."""
+        if self._replica.table.rows.level < LEVEL:
+            return
+        responded = await self._fetch(self._limits.bytes_max)
+        if silent := {*self._durable()} - responded:
+            raise BlobMissing(f"{self._replica.name_of(min(silent))} has not sent its values")
 
-        After the first pass a tenth of the room stays free, so that evicted values do not come back.
-        """
-        bytes_max = self._limits.bytes_max if self.missing_count else self._limits.bytes_max * 9 // 10
+    async def unknown_to(self, nodes: Sequence[int]) -> list[Held]:
+        """Return the values of this agent that none of some nodes has, or has deleted by its limits."""
+        own = [*self._held.values()]
+        responses = [*(await self._ask(own, nodes)).values()] if own else []
+        return [held for number, held in enumerate(own) if all(causes[number] == "" for causes in responses)]
+
+    async def _fetch(self, bytes_max: int) -> set[int]:
+        """Copy the values of the other agents up to a limit, and return the nodes that have sent theirs."""
+        responded = set()
+        for node in self._durable():
+            try:
+                async with self._fetching:
+                    while await self._catch_up(node, bytes_max):
+                        pass
+                responded.add(node)
+            except (Refusal, BlobMissing, OSError) as error:
+                log.debug("missing values were not fetched", extra={"node": node, "error": str(error)})
+        return responded
+
+    async def _catch_up(self, node: int, bytes_max: int) -> bool:
+        """Copy values of a node, and return whether it may have more."""
+        assert self._calls is not None
         room = min(bytes_max - self.used_bytes, await self._spare_bytes() - RESERVE_BYTES[0])
         if room < MIB:
             return False
-        request = ListValues((*self._held, *self._coming), self._oldest_ms, room)
-        listed = (await calls.request(node, request, ListedValues, lane=Lane.BULK)).values
+        request = ListValues((*self._held,), self._oldest_ms, room)
+        listed = (await self._calls.request(node, request, ListedValues, lane=Lane.BULK)).values
         for held in listed:
-            await self._copy(held, node)
-        return len(listed) == LISTED_MAX
+            with suppress(ValueGone):  # there is no room, or the other agent has just deleted it
+                await self._copy(held, node)
+        return len(listed) == LISTED_MAX and any(held.id in self._held for held in listed)
 
     async def _list(self, _sender: Sender, request: ListValues) -> ListedValues:
         found, room = list[Held](), request.room
+        needs = await self._needs() if self._held.keys() - request.has else Needs()
         lacking = map(self._held.__getitem__, self._held.keys() - request.has)
         for held in sorted(lacking, key=lambda held: -held.at_ms):
-            if held.at_ms >= request.since_ms and held.size <= room and len(found) < LISTED_MAX:
+            is_kept = held.at_ms >= request.since_ms or needs(held)
+            if is_kept and held.size <= room and len(found) < LISTED_MAX:
                 found.append(held)
                 room -= held.size
         return ListedValues(tuple(found))

@@ -179,6 +179,7 @@ async def _run(
         if daemon.log_sender is None:
             go("blobs", daemon.blobs.sync_forever(daemon.housekeeper.roots_of_table))
             go("backfill", daemon.history_backfill.run_forever())
+            go("hand-over", daemon.hand_over.run_forever())
         else:
             go("output", daemon.log_sender.run_forever())
             go("alone", departure.give_up_without_leader())
@@ -307,6 +308,7 @@ def _api_context(daemon: Components) -> ApiContext:
         mirror=lambda: daemon.mirror.status() if daemon.mirror is not None else None,
         metrics=daemon.metrics,
         leader_view=daemon.membership.seen,
+        hand_over=daemon.hand_over.advance,
         remote_logs=daemon.remote_logs,
         archived_logs=daemon.outputs.fetched,
         archiver=daemon.outputs.archiver,

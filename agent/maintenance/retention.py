@@ -6,7 +6,8 @@ import asyncio
 import logging
 import random
 import sys
-from collections.abc import Awaitable, Callable, Collection, Container, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Container, Iterator, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain
@@ -18,7 +19,7 @@ from agent.replication.divergence import SKEW_MS
 from agent.replication.replica import Replica
 from agent.store.blob_references import blob_references, named_by_run
 from agent.store.blobs import PREFIXES, BlobStore
-from agent.store.errors import BlobDamaged, BlobError, BlobMissing, LogsError, StoreError, is_full
+from agent.store.errors import BlobDamaged, BlobError, BlobLost, BlobMissing, LogsError, StoreError, is_full
 from agent.store.finished_blobs import FinishedBlobs, Root
 from agent.store.history.history import UNMIRRORED_MAX_BYTES
 from agent.store.log_tombstones import LogTombstones, Tombstone
@@ -116,6 +117,7 @@ class Housekeeper:
         self._missing_since: dict[Root, float] = {}
         self._unavailable: set[Root] = set()  # missing roots that could not be fetched
         self._finished: FinishedBlobs | None = None
+        self._indexing = asyncio.Lock()
         self._booted_ms = replica.clock.host_ms() - replica.clock.steady_ms()  # by the host's clock, at the last sweep
 
     async def run_forever(self, mirrored: Any) -> None:
@@ -148,15 +150,33 @@ class Housekeeper:
         )
         pruned = await asyncio.to_thread(prune)
         await _despite_failure(self._pack_blobs())
-        try:
+        async with self._using_index():
             if self._fetch is None:
                 more, blobs = 0, await self._sweep_copies(now_ms)
             else:
                 more, blobs = await self._sweep_blobs(now_ms, prune, self._fetch)
-        except StoreError:  # the next sweep opens the index again
-            self._close_index()
-            raise
         log.info("swept", extra={"logs": logs or 0, "history": pruned + more, "blobs": blobs})
+
+    async def fetch_all(self) -> None:
+        """Fetch the referenced blobs that other agents have, and delete nothing. Raises StoreError if some are left."""
+        assert self._fetch is not None
+        while True:
+            async with self._using_index():
+                finished = await self._index()
+                error = await self._fetch_missing(self._fetch, (await self._find_all_reachable(finished)).missing)
+            if error is not None:
+                raise error
+            if not finished.behind:
+                return
+
+    @asynccontextmanager
+    async def _using_index(self) -> AsyncIterator[None]:
+        async with self._indexing:
+            try:
+                yield
+            except StoreError:  # its next user opens it again
+                self._close_index()
+                raise
 
     async def _pack_blobs(self) -> None:
         """Rebuild a damaged pack, and move into it the files from before the pack or from while it was damaged."""
@@ -311,23 +331,27 @@ class Housekeeper:
             into.seen[root] = names, settled
         return names, settled
 
-    async def _fetch_missing(self, fetch: Fetch, missing: set[Root]) -> None:
-        """Fetch missing blobs from other agents.
+    async def _fetch_missing(self, fetch: Fetch, missing: set[Root]) -> BlobError | None:
+        """Fetch missing blobs from other agents. Return an error if another try could fetch more.
 
         Those of finished runs were on a majority of disks, but disks get lost (P1).
         """
         roots = await asyncio.to_thread(lambda: random.sample(list(missing), len(missing)))
         self._unavailable &= missing
+        failure = None
         try:
             async with asyncio.timeout(FETCH_S):
                 for kind, digest in roots:
                     try:
                         await fetch(kind, digest)
                     except BlobError as error:
+                        failure = failure if isinstance(error, BlobLost) else error
                         self._unavailable.add((kind, digest))
                         log.warning("a blob is missing", extra={"kind": kind, "blob": digest, "error": str(error)})
         except TimeoutError:
             log.warning("more blobs are missing than could be fetched now", extra={"count": len(roots)})
+            return BlobMissing("more blobs are missing than could be fetched so far")
+        return failure
 
 
 async def _despite_failure(step: Awaitable[T]) -> T | None:

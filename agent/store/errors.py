@@ -4,6 +4,7 @@
     ├── BlobError
     │   ├── BlobTooLarge      the caller's error: more bytes than a blob may have
     │   ├── BlobMissing       no blob of that name here: swept, or lost
+    │   │   └── BlobLost      no other agent has it either
     │   └── BlobDamaged       the file exists, but its bytes do not match its name (P9)
     ├── ValueGone             the value of a function is not kept, or no longer; the message is the cause
     ├── JournalError
@@ -43,6 +44,10 @@ class BlobTooLarge(BlobError):
 
 class BlobMissing(BlobError):
     """There is no blob of this name on this agent."""
+
+
+class BlobLost(BlobMissing):
+    """No agent has a blob. All have responded but the lost ones, which are a minority."""
 
 
 class BlobDamaged(BlobError):

@@ -28,6 +28,7 @@ from agent.api.server.http_server import Runner
 from agent.api.task_callback import build_callback_app
 from agent.api.wait_reasons import Waits
 from agent.cluster.gossip import GossipService
+from agent.cluster.hand_over import Progress
 from agent.cluster.rpc import Calls
 from agent.daemon.leader_loops import Loop, leader_loops
 from agent.executor_registry import Engines
@@ -276,6 +277,7 @@ async def prime(
             mirror=lambda: state.mirror,
             metrics=metrics,
             leader_view=_alone,
+            hand_over=lambda _node: asyncio.sleep(0, Progress()),
             remote_logs=RemoteLogs(
                 calls, replica, logs, lambda *_attempt: True, partial(missing, outputs.removals, AGENT)
             ),

@@ -167,3 +167,25 @@ def test_an_interrupted_wait_says_that_the_agent_is_still_drained_and_how_to_und
         raise KeyboardInterrupt
     assert caught.value.code == 130
     assert "prime cluster drain a1 --off" in capsys.readouterr().err
+
+
+class HandingOver(Told):
+    """The same for the hand-over."""
+
+    def post(self, path: list[str]) -> Mapping[str, Any]:
+        assert path == ("cluster", "agents", "a1", "hand-over")
+        return self.get((*path[:-1], "archive"))
+
+
+def test_the_hand_over_is_shown_has_a_deadline_and_can_be_forced(monkeypatch, capsys) -> None:
+    monkeypatch.setattr(outputs, "AGAIN_S", 0)
+    waiting, done = {"waits": ["a vote for a4"], "warnings": []}, {"waits": [], "warnings": ["a2 is older"]}
+    outputs.wait_for_hand_over(HandingOver(waiting, waiting, done), "a1", 60, force=False)
+    first, second = capsys.readouterr().err.splitlines()
+    assert ("a4" in first, "a2" in second) == (True, True)
+    with pytest.raises(SystemExit, match="4"):
+        outputs.wait_for_hand_over(HandingOver(waiting), "a1", 0, force=False)
+    assert "--force" in capsys.readouterr().err
+    for response, force in (waiting, True), (Refused(404, "not_found", "no such route"), False):
+        outputs.wait_for_hand_over(HandingOver(response), "a1", 60, force=force)
+        assert capsys.readouterr().err.startswith("warning")

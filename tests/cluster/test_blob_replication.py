@@ -21,7 +21,7 @@ from agent.errors import Refusal
 from agent.runtable import commands as c
 from agent.runtable.rows.agent_rows import Agent
 from agent.store.blobs import BlobStore
-from agent.store.errors import BlobDamaged, BlobError, BlobMissing
+from agent.store.errors import BlobDamaged, BlobError, BlobLost, BlobMissing
 from tests.blobs import damage
 from tests.cluster.replicas import Cluster, Member, cluster
 from tests.refusals import refused
@@ -310,3 +310,14 @@ async def test_a_blob_is_requested_from_the_voters_before_the_other_agents(
         monkeypatch.setattr(blobs, "_piece", counted)
         assert await blobs.get(digest) == b"on a voter"
         assert set(asked) <= {member.node for member, _blobs in members}
+
+
+@in_virtual_time
+async def test_a_blob_is_lost_only_if_every_live_agent_reports_that_it_lacks_it(tmp_path: Path) -> None:
+    async with three(tmp_path) as (one, [(leader, blobs), (second, _), (third, _)]):
+        with pytest.raises(BlobLost):
+            await blobs.fetch(digest_of(b"a"))
+        one.cut([leader.node, second.node], [third.node])
+        with pytest.raises(BlobMissing) as raised:
+            await blobs.fetch(digest_of(b"a"))
+        assert raised.type is BlobMissing

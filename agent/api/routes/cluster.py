@@ -147,6 +147,12 @@ async def _archived(request: web.Request) -> c.ArchivedView:
     )
 
 
+async def _hand_over(request: web.Request) -> c.HandOverView:
+    context = context_of(request)
+    progress = await context.hand_over(context.service.agents.agent(request.match_info["agent"]).node)
+    return c.HandOverView(waits=[*progress.waits], warnings=[*progress.warnings])
+
+
 async def _drain(request: web.Request, sent: c.DrainBody) -> s.AppliedView:
     agents, name = context_of(request).service.agents, request.match_info["agent"]
     return views.applied(await agents.drain(name, caller(request), on=sent.on))
@@ -293,6 +299,16 @@ ROUTES = (
         scope=Within.CLUSTER,
         handler=_archived,
         refusals=(404, 409),
+    ),
+    Route(
+        method="POST",
+        path="/api/v1/cluster/agents/{agent}/hand-over",
+        name="handOver",
+        summary="Hand the vote and the data of an agent to the others, before its removal",
+        role=Role.ADMIN,
+        scope=Within.CLUSTER,
+        handler=_hand_over,
+        refusals=(404,),
     ),
     Route(
         method="DELETE",

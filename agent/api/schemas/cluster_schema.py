@@ -61,6 +61,17 @@ class ArchivedView(View, frozen=True):
     error: str | None
 
 
+class HandOverView(View, frozen=True):
+    """How far an agent has handed its vote and its data to the others.
+
+    - `waits`: what is still to happen. Repeat the request every second until it is empty, and then remove the agent.
+    - `warnings`: what could not be checked.
+    """
+
+    waits: list[str]
+    warnings: list[str]
+
+
 class DrainBody(Request, frozen=True):
     """Whether to drain the agent (`true`), or to give it work again (`false`)."""
 

@@ -176,9 +176,30 @@ def declare_lost(client: api.Client, agent: str, reason: str, *, assume_stopped:
     metavar="SECONDS",
     help="Maximum wait for the archive.",
 )
+@click.option("--force", is_flag=True, help="Do not wait for the hand-over: lose what only this agent has.")
+@click.option(
+    "--hand-over-wait",
+    default=600,
+    show_default=True,
+    type=click.IntRange(0),
+    metavar="SECONDS",
+    help="Maximum wait for the hand-over of its vote and its data.",
+)
 @online
-def leave(client: api.Client, agent: str, archive_wait: int, *, assume_stopped: bool, lose_logs: bool) -> None:
+def leave(
+    client: api.Client,
+    agent: str,
+    archive_wait: int,
+    hand_over_wait: int,
+    *,
+    assume_stopped: bool,
+    lose_logs: bool,
+    force: bool,
+) -> None:
     """Drain an agent, wait until nothing runs there, and remove it from the cluster for good.
+
+    A live agent first hands over: a standby gets its vote, and the remaining voters fetch the data that they lack. The
+    agent stays in the cluster if that takes more than --hand-over-wait seconds.
 
     The output of its runs is lost unless it is archived. If the agents have an archive (`--log-archive`), the command
     waits for it, up to --archive-wait seconds. The agent stays in the cluster if output would still be lost then.
@@ -201,6 +222,8 @@ def leave(client: api.Client, agent: str, archive_wait: int, *, assume_stopped: 
     with warnings.interruptible(agent):
         warnings.wait_until_idle(client, agent)
         result = warnings.wait_until_archived(client, agent, 0 if lose_logs else archive_wait, lose=lose_logs)
+        if not assume_stopped:
+            warnings.wait_for_hand_over(client, agent, hand_over_wait, force=force)
         warnings.warn_of_unknown_work(client, agent)
     client.delete(("cluster", "agents", agent))
     click.echo(result)

@@ -77,6 +77,35 @@ def wait_until_idle(client: api.Client, agent: str) -> None:
         time.sleep(AGAIN_S)
 
 
+def wait_for_hand_over(client: api.Client, agent: str, limit_s: float, *, force: bool) -> None:
+    """Wait until the other agents have the vote and the data of an agent.
+
+    Exits with the code of a refusal after `limit_s` seconds. force: only warn of what is missing.
+    """
+    end_s, notes = time.monotonic() + limit_s, formatting.WaitNotes()
+    while True:
+        try:
+            state = client.post(("cluster", "agents", agent, "hand-over"))
+        except Refused as error:
+            if error.status != 404 or error.code == "unknown_agent":
+                raise
+            formatting.note("warning: the agents have an older release, which does not hand over votes and data")
+            return
+        waits = "; ".join(state["waits"])
+        if force or not waits:
+            for text in (*state["warnings"], *([f"--force does not wait for {waits}"] if waits else ())):
+                formatting.note(f"warning: {text}")
+            return
+        if time.monotonic() >= end_s:
+            fail(
+                f"{agent} still waits for {waits}. It stays in the cluster and takes no new work. Repeat the command, "
+                "or remove it with --force, which can lose data",
+                REFUSED,
+            )
+        notes.show(f"waits for {waits}")
+        time.sleep(AGAIN_S)
+
+
 def warn_of_unknown_work(client: api.Client, agent: str, *, leaves: bool = True) -> None:
     """Name the runs whose work on a lost agent may continue, and the commands that end them. leaves: for good."""
     row = next((row for row in client.get(("cluster",))["agents"] if row["id"] == agent), None)

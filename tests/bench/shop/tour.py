@@ -267,6 +267,7 @@ class Tour:
         for route in ("cluster", "limits", "audit", "health", "ready", "showCaller", "openapi", "metrics"):
             self.call(route)
         self.call("agentArchive")
+        self.call("handOver")
         self.call("setLimits", {"held_max": 999})
         self.call("setLeases", {"ttl": 130})
         self.call("clusterSnapshot", history="true")
