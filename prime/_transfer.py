@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -17,6 +18,7 @@ from prime._packed import BASE64, BYTES_MAX, SENT, Packed, dumps, encode, pieces
 
 LABEL_MAX: Final = 60
 UPLOAD_S: Final = 300.0  # by then its agent has restarted, or another one has adopted the pod
+PAUSE_MAX_S: Final = 15  # between two uploads to a store
 
 
 def leave(folder: Path, packed: Packed) -> Packed:
@@ -36,10 +38,18 @@ def leave(folder: Path, packed: Packed) -> Packed:
 # -- stores ------------------------------------------------------------------------------------------------------------
 
 
-def _open(url: str, mode: str) -> Any:
+def _check_url(url: str) -> None:
+    """Raise ValueError or ImportError if no try could open a URL."""
     if "::" in url:  # a value must not choose file systems that interpret what they read
         raise ValueError("expected a URL without `::`")
-    system, path = import_module("fsspec").core.url_to_fs(url)
+    fsspec = import_module("fsspec")
+    fsspec.get_filesystem_class(fsspec.core.split_protocol(url)[0])
+
+
+def _open(url: str, mode: str) -> Any:
+    _check_url(url)
+    # A new client reads the credentials again, which may have expired.
+    system, path = import_module("fsspec").core.url_to_fs(url, skip_instance_cache=mode == "wb")
     if mode == "wb" and url.partition("://")[0] in ("file", "local", "sftp", "ssh", url):  # these have folders
         system.makedirs(path.rpartition("/")[0], exist_ok=True)
     return system.open(path, mode)
@@ -47,20 +57,38 @@ def _open(url: str, mode: str) -> Any:
 
 def _stored(packed: Packed, store: str) -> Packed:
     """Write a value to a store, and return the reference to it."""
-    from hashlib import sha256
-
-    url, digest = f"{store.rstrip('/')}/{os.environ['PRIME_RUN_ID']}/{os.urandom(8).hex()}.prime", sha256()
+    url = f"{store.rstrip('/')}/{os.environ['PRIME_RUN_ID']}/{os.urandom(8).hex()}.prime"
     try:
-        with _open(url, "wb") as file:
-            for piece in packed:
-                digest.update(piece)
-                file.write(piece)
+        _check_url(url)
+        digest = _written(packed, url)
     except ImportError as error:
         return packed.gone(f"its store needs a package ({error}); add fsspec and its driver to the job's packages")
     except Exception as error:  # each file system has its own
         return packed.gone(f"it cannot be written to its store: {type(error).__name__}: {error}"[:500])
-    header = {**packed.header, "url": url, "size": packed.size, "hash": digest.hexdigest()}
+    header = {**packed.header, "url": url, "size": packed.size, "hash": digest}
     return Packed(header, packed.tree if len(packed.tree) <= BYTES_MAX else b"")
+
+
+def _written(packed: Packed, url: str) -> str:
+    """Write a value to a URL, and return its hash. Raises the last error of the file system after `UPLOAD_S`."""
+    from hashlib import sha256
+
+    until_s, pause_s = time.monotonic() + UPLOAD_S, 1
+    while True:
+        digest = sha256()
+        try:
+            with _open(url, "wb") as file:
+                for piece in packed:
+                    digest.update(piece)
+                    file.write(piece)
+        except Exception as error:  # each file system has its own
+            if isinstance(error, ImportError) or time.monotonic() >= until_s:
+                raise
+            sys.stderr.write(f"warning: the upload to the store is repeated: {type(error).__name__}: {error}\n")
+        else:
+            return digest.hexdigest()
+        time.sleep(pause_s)
+        pause_s = min(2 * pause_s, PAUSE_MAX_S)
 
 
 @contextmanager

@@ -15,8 +15,7 @@ The rules, in the order in which they are checked:
    agent, as after an operator removed it, one voter remains: two could decide nothing after the loss of either.
 6. A learner is ready when it has kept up with the log for `READY_S`, has all blobs and history, and is reachable.
 7. An ephemeral agent stays a learner, and counts for none of these numbers.
-8. An agent that is about to leave ranks after the learners that are ready. If it leads and a learner could replace it,
-   it first transfers the lead as in rule 2.
+8. An agent that is about to leave ranks after the learners that are ready. If it leads, it transfers the lead as in 2.
 
 Raft's own contact decides whether an agent is reachable, not gossip: what counts is whether the leader can reach a
 quorum. An agent that has been unreachable for an hour is removed, unless fewer than three voters would remain
@@ -114,7 +113,7 @@ def next_step(view: ClusterView) -> ConfChange | Transfer | None:
     removed = (view.voters | view.learners) - view.agents.keys()
     for node in sorted(removed & view.learners):
         return _change([Change(ConfChangeKind.REMOVE, node)])
-    if view.leader in removed or (view.agents[view.leader].leaving and replacements(view)):
+    if view.leader in removed or view.agents[view.leader].leaving:
         step = _successor(view) or _promote_learner(view)
         if step is not None:
             return step
@@ -166,7 +165,7 @@ def _successor(view: ClusterView) -> Transfer | None:
 def _with_space(view: ClusterView) -> Transfer | None:
     """Return the transfer to the suitable voter with the latest contact."""
     candidates = [
-        agent for node, agent in view.agents.items() if node in view.voters and agent.reachable and agent.has_room
+        agent for node, agent in view.agents.items() if node in view.voters and agent.available and agent.has_room
     ]
     return Transfer(min(candidates, key=lambda agent: (agent.silent_s, agent.node)).node) if candidates else None
 

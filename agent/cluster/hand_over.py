@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
 
-from agent.cluster.autopilot import replacements
+from agent.cluster.autopilot import next_step, replacements
 from agent.cluster.membership import MembershipController
 from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.cluster.value_replication import Values
@@ -102,8 +102,8 @@ class HandOver:
         if node in view.voters and (new := [one for one in replacements(view) if one.node in live]):
             names = [replica.name_of(one.node) + ("" if one.complete else " (still fetching data)") for one in new]
             return Progress((f"a vote for {listed(names)}",))
-        if view.joint:
-            return Progress(("the end of a change of the voters",))
+        if view.joint or next_step(view) is not None:
+            return Progress(("the end of a change of the leader or the voters",))
         notice.index = notice.index or replica.applied_index  # later data does not rely on a replaced voter
         remaining = tuple(sorted(one for one in view.voters & live.keys() if not live[one].leaving))
         copies = await asyncio.gather(*(self._ask(one, AskCopy(notice.index), self._copy) for one in remaining))

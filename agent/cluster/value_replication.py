@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
-from collections.abc import AsyncIterable, AsyncIterator, Sequence
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
@@ -23,8 +23,8 @@ from agent.cluster.rpc import Calls, Request, Response, Sender
 from agent.errors import Refusal
 from agent.jobspec.timing import duration
 from agent.replication.replica import Replica
-from agent.store.errors import BlobMissing, ValueGone
-from agent.store.value_eviction import Needs, evicted
+from agent.store.errors import BlobMissing, NoRoom, ValueGone
+from agent.store.value_eviction import Demand, DemandOf, Needs, demands, evicted
 from agent.store.values import ValueStore
 from agent.util.notify import Notify
 from agent.util.pacing import in_slices
@@ -40,8 +40,10 @@ SLOWEST_BYTES_S: Final = MIB  # of a copy between two agents
 CHECK_S: Final = 2.0  # between two checks of the limits
 CATCH_UP_S: Final = 60.0  # between two searches for missing values
 RESERVE_BYTES: Final = (64 * MIB, 1024 * MIB)  # the bounds of the free space that values leave: a 20th of the disk
+STORE_MS: Final = 300_000  # how long a value waits for unreachable agents, if others have no room for it
 LISTED_MAX: Final = 100
 CAUSES_MAX: Final = 10_000  # deleted values whose cause is remembered
+CURE: Final = "raise that, lower the --parallel of a backfill, or give the job a store"
 UNKNOWN_CAUSE: Final = "the agents have deleted it by values-keep or values-max, or were restored from a snapshot"
 
 
@@ -50,7 +52,7 @@ class ValueLimits:
     """The settings `values-max` and `values-keep`."""
 
     bytes_max: int = 10 * 1024 * MIB
-    keep_s: float = 30 * 86400
+    keep_s: float = 45 * 86400
 
 
 class GetValue(Request, frozen=True):
@@ -99,15 +101,27 @@ class ListedValues(Response, frozen=True):
     values: tuple[Held, ...] = ()
 
 
+async def _unknown_demand(_held: Held) -> Demand:
+    return Demand.OPEN
+
+
 class Values:
-    """The large values of this agent, and access to those of the others. calls: None = the agent is alone."""
+    """The large values of this agent, and access to those of the others. calls: None = the agent is alone.
+
+    Attributes:
+        producers: the projects and jobs of the values that this agent has had or was offered.
+        demand: returns how much a value is still wanted.
+    """
 
     def __init__(
         self, store: ValueStore, stored: Sequence[Held], replica: Replica, calls: Calls | None, limits: ValueLimits
     ) -> None:
-        self._store, self._replica, self._calls, self._limits = store, replica, calls, limits
+        self._store, self._replica, self._calls, self.limits = store, replica, calls, limits
         self._held = {held.id: held for held in stored}
         self._coming: dict[str, Held] = {}  # values that are being written; their room is reserved
+        self._offered: dict[str, Callable[[int, int], bytes]] = {}  # values that the others pull from a task's file
+        self.producers = {(held.project, held.job) for held in stored}
+        self.demand: DemandOf = _unknown_demand
         self._pulling: set[str] = set()
         self._fetching = asyncio.Lock()
         self.missing_count = 0 if calls is None else 1  # until it has fetched from a majority; a learner waits for that
@@ -120,6 +134,11 @@ class Values:
             calls.serve(ListValues, self._list)
 
     @property
+    def stored(self) -> list[Held]:
+        """The complete values on this disk."""
+        return [*self._held.values()]
+
+    @property
     def used_bytes(self) -> int:
         """The size of the values on this disk."""
         return sum(held.size for held in (*self._held.values(), *self._coming.values()))
@@ -128,6 +147,7 @@ class Values:
 
     async def put(self, held: Held, pieces: AsyncIterable[bytes]) -> Held:
         """Store a value on this disk, and return it with its hashes. Raises ValueGone, and what `pieces` raises."""
+        self.producers.add((held.project, held.job))
         try:
             async with self._evicting:
                 await self._make_room(held)
@@ -137,7 +157,7 @@ class Values:
             await asyncio.to_thread(self._store.complete, held)
             self._held[held.id] = held
         except OSError as error:
-            raise ValueGone(f"an agent could not store it: {error.strerror or error}") from error
+            raise NoRoom(f"an agent could not store it: {error.strerror or error}") from error
         finally:
             if held.id in self._coming and held.id not in self._held:
                 with suppress(OSError):  # the next start deletes it
@@ -146,12 +166,37 @@ class Values:
             self._changed.notify()
         return held
 
+    async def store(self, held: Held, read: Callable[[int, int], bytes]) -> Held:
+        """Store a new value here, or without room on the other agents. Return it with its hashes. Raises ValueGone.
+
+        read: returns the bytes at an offset, up to a size. It blocks, and raises ValueGone or OSError.
+        """
+        offsets = range(0, held.size, PIECE_BYTES)
+        try:
+            return await self.put(held, (await asyncio.to_thread(read, at, PIECE_BYTES) for at in offsets))
+        except NoRoom as error:
+            if self._calls is None or not self._durable():
+                raise
+            self._remember([held.id], str(error))
+        self._offered[held.id] = read
+        try:
+            hashes = (hashlib.sha256(read(at, PIECE_BYTES)).hexdigest() for at in offsets)
+            held = msgspec.structs.replace(held, pieces=await asyncio.to_thread(tuple, hashes))
+            while True:  # `spread` gives up after STORE_MS
+                with suppress(Refusal):
+                    await self.spread(held)
+                    return held
+                await asyncio.sleep(CHECK_S)
+        except OSError as error:
+            raise ValueGone(f"its file cannot be read: {error.strerror or error}") from error
+        finally:
+            del self._offered[held.id]
+
     async def spread(self, held: Held) -> None:
         """Wait until a majority of the voters has a value. Raises ValueGone, and Refusal if it may succeed later."""
         node, config = self._replica.driver.node.id, self._replica.driver.node.config
-        if held.id not in self._held:
-            raise ValueGone(self._causes.get(held.id, UNKNOWN_CAUSE))
-        holders, refused = {node}, ""
+        holders = {node} if held.id in self._held else set()
+        refused = {} if holders else {node: self._causes.get(held.id, UNKNOWN_CAUSE)}
         # A learner gets it too, because it may be about to replace a voter.
         others = {*config.voters.incoming, *config.voters.outgoing, *self._durable()} - {node} if self._calls else ()
         requests = {asyncio.create_task(self._request_hold(other, held)) for other in sorted(others)}
@@ -163,15 +208,16 @@ class Values:
                     if refusal is None:
                         holders.add(other)
                     elif refusal.code == "not_held" and other in config.voters:
-                        refused = refusal.message
+                        refused[other] = refusal.message
         finally:
             for task in requests:  # their agents go on by themselves
                 task.cancel()
-        if is_majority(config, holders) or not others:
+        if is_majority(config, holders) or (holders and not others):
             return
-        if refused:
-            await self._remove([held], refused)
-            raise ValueGone(refused)
+        is_possible = bool(others) and is_majority(config, {node, *others} - refused.keys())
+        if refused and (not is_possible or self._replica.clock_ms() > held.at_ms + STORE_MS):
+            await self._remove([held], cause := next(iter(refused.values())))
+            raise ValueGone(cause)
         raise Refusal("no_majority", "too few agents are reachable to store the value", 503, retry_after_s=1)
 
     async def _request_hold(self, node: int, held: Held) -> tuple[int, Refusal | None]:
@@ -275,7 +321,9 @@ class Values:
     async def _get(self, _sender: Sender, request: GetValue) -> ValuePart:
         if (held := self._held.get(request.id)) is not None and request.check:
             await self._own_piece(held, request.offset // PIECE_BYTES)
-        with suppress(OSError):
+        with suppress(OSError, ValueGone):
+            if (read := self._offered.get(request.id)) is not None and not request.check:
+                return ValuePart(await asyncio.to_thread(read, request.offset, PART_BYTES))
             if request.id in self._held:
                 return ValuePart(await asyncio.to_thread(self._store.read, request.id, request.offset, PART_BYTES))
         raise Refusal("blob_missing", "this agent does not have the value", 404)
@@ -318,17 +366,18 @@ class Values:
         return known or (self._expiry if held.at_ms < self._oldest_ms else UNKNOWN_CAUSE)
 
     async def _find(self, _sender: Sender, request: FindValues) -> FoundValues:
-        return FoundValues(tuple(None if one in self._held else self._causes.get(one, "") for one in request.ids))
+        here = self._held.keys() | self._offered.keys()
+        return FoundValues(tuple(None if one in here else self._causes.get(one, "") for one in request.ids))
 
     # -- limits --------------------------------------------------------------------------------------------------------
 
     @property
     def _oldest_ms(self) -> int:
-        return self._replica.clock_ms() - round(self._limits.keep_s * 1000)
+        return self._replica.clock_ms() - round(self.limits.keep_s * 1000)
 
     @property
     def _expiry(self) -> str:
-        return f"it has expired after {duration.format(timedelta(seconds=self._limits.keep_s))} (values-keep)"
+        return f"it has expired after {duration.format(timedelta(seconds=self.limits.keep_s))} (values-keep)"
 
     async def _spare_bytes(self) -> int:
         """Return the free space of the disk beyond what the log and the history get first. Raises OSError."""
@@ -341,18 +390,34 @@ class Values:
             needs.add(run)
         return needs
 
+    async def _evicted(self, size: int, demand: DemandOf, new: Held | None = None) -> list[Held]:
+        if size <= 0:
+            return []
+        needs = await self._needs()
+        wanted = await demands((held for held in self._held.values() if not needs(held)), size, demand)
+        return evicted(self._held.values(), size, await self._needs(), new, wanted)  # runs have begun meanwhile
+
+    async def displaced(self, size: int, is_awaited: Callable[[Held], bool]) -> list[Held]:
+        """Return those of some awaited values that would give way to new ones of a size, in `values-max`."""
+
+        async def demand(held: Held) -> Demand:
+            return Demand.AWAITED if is_awaited(held) else await self.demand(held)
+
+        return [*filter(is_awaited, await self._evicted(self.used_bytes + size - self.limits.bytes_max, demand))]
+
     async def _make_room(self, new: Held) -> None:
-        """Delete values so that a new one fits. Raises ValueGone if that cannot make enough room, and OSError."""
+        """Delete values so that a new one fits. Raises NoRoom if that cannot make enough room, and OSError."""
         coming = sum(held.size for held in self._coming.values())
         on_disk = coming + new.size - await self._spare_bytes()
-        beyond_max = self.used_bytes + new.size - self._limits.bytes_max
+        beyond_max = self.used_bytes + new.size - self.limits.bytes_max
         if (size := max(on_disk, beyond_max)) <= 0:
             return
-        needs = await self._needs()
-        found = evicted(self._held.values(), size, needs, new)
-        limit = "on the disk of an agent" if on_disk > beyond_max else f"in values-max ({self._limits.bytes_max} bytes)"
+        found = await self._evicted(size, self.demand, new)
+        limit = "on the disk of an agent" if on_disk > beyond_max else f"in values-max ({self.limits.bytes_max} bytes)"
         if sum(held.size for held in found) < size:
-            raise ValueGone(f"there was no room for its {new.size} bytes {limit}; raise that, or give the job a store")
+            raise NoRoom(f"there was no room for its {new.size} bytes {limit}; {CURE}")
+        awaited = [held for held in found if await self.demand(held) is Demand.AWAITED]
+        await self._remove(awaited, f"the values that wait for their readers did not all fit {limit}; {CURE}")
         await self._remove(found, f"it was deleted to make room {limit}")
 
     async def give_way(self, size: int = 0) -> None:
@@ -361,15 +426,15 @@ class Values:
         Those that unfinished runs need stay, unless the log is about to lack space.
         """
         async with self._evicting:
-            on_disk, beyond_max = size - await self._spare_bytes(), self.used_bytes - self._limits.bytes_max
+            on_disk, beyond_max = size - await self._spare_bytes(), self.used_bytes - self.limits.bytes_max
             if max(on_disk, beyond_max) <= 0 or not self._held:
                 return
-            needs, cause = await self._needs(), "it was deleted to make room"
-            await self._remove(evicted(self._held.values(), beyond_max, needs), f"{cause} in values-max")
+            cause = "it was deleted to make room"
+            await self._remove(await self._evicted(beyond_max, self.demand), f"{cause} in values-max")
             lacking = size - await self._spare_bytes()
-            found = evicted(self._held.values(), lacking, needs)
+            found = await self._evicted(lacking, self.demand)
             if sum(held.size for held in found) < lacking:  # deleting them would not let these bytes fit
-                found = evicted(self._held.values(), lacking - size, needs)
+                found = await self._evicted(lacking - size, self.demand)
             await self._remove(found, f"{cause} on the disk of an agent")
             lacking = RESERVE_BYTES[0] - (await asyncio.to_thread(self._store.disk))[0]
             await self._remove(evicted(self._held.values(), lacking, Needs()), f"{cause} on the disk of an agent")
@@ -385,10 +450,13 @@ class Values:
         if not (ids := [held.id for held in values if self._held.pop(held.id, None)]):
             return
         log.info("values are deleted", extra={"count": len(ids), "why": cause})
+        self._remember(ids, cause)
+        await asyncio.to_thread(self._store.remove, ids)
+
+    def _remember(self, ids: Sequence[str], cause: str) -> None:
         self._causes |= dict.fromkeys(ids, cause)
         while len(self._causes) > CAUSES_MAX:
             del self._causes[next(iter(self._causes))]
-        await asyncio.to_thread(self._store.remove, ids)
 
     # -- in the background ---------------------------------------------------------------------------------------------
 
@@ -415,7 +483,7 @@ class Values:
             rows, me = self._replica.table.rows, self._replica.driver.node
             is_ephemeral = any(row.node == me.id and row.ephemeral for row in rows.agents.values())
             # After the first pass a tenth of the room stays free, so that evicted values do not come back.
-            bytes_max = self._limits.bytes_max if self.missing_count else self._limits.bytes_max * 9 // 10
+            bytes_max = self.limits.bytes_max if self.missing_count else self.limits.bytes_max * 9 // 10
             has_none = rows.level < LEVEL or is_ephemeral
             if has_none or is_majority(me.config, {me.id, *await self._fetch(bytes_max)}):  # each is on a majority
                 self.missing_count = 0
@@ -425,13 +493,13 @@ class Values:
         """Fetch the values of all other agents, as far as there is room. Raises BlobMissing if one does not respond."""
         if self._replica.table.rows.level < LEVEL:
             return
-        responded = await self._fetch(self._limits.bytes_max)
+        responded = await self._fetch(self.limits.bytes_max)
         if silent := {*self._durable()} - responded:
             raise BlobMissing(f"{self._replica.name_of(min(silent))} has not sent its values")
 
     async def unknown_to(self, nodes: Sequence[int]) -> list[Held]:
         """Return the values of this agent that none of some nodes has, or has deleted by its limits."""
-        own = [*self._held.values()]
+        own = self.stored
         responses = [*(await self._ask(own, nodes)).values()] if own else []
         return [held for number, held in enumerate(own) if all(causes[number] == "" for causes in responses)]
 

@@ -29,10 +29,11 @@ def leader_loops(
 ) -> dict[str, Loop]:
     """Return the loops by name. Each ends when cancelled. silent: returns the nodes that get no work now."""
     context, replica = service.context, service.context.replica
+    producers = () if context.values is None else context.values.producers
     acting: dict[str, Loop] = {
         "http gates": HttpGates(replica, context.renderer, context.fetch_missing, context.proxy).run_forever,
         "planner": partial(lead, replica, silent),
-        "repairs": partial(run_repairs, replica, service.repairs.ticks, service.stale.hurry),
+        "repairs": partial(run_repairs, replica, service.repairs.ticks, service.stale.hurry, producers),
         "replays": partial(run_replays, replica, service.replays.gates_of),
         "schedules": partial(run_schedules, replica, service.scheduled_runs),
         "tick deadlines": partial(run_tick_deadlines, replica, service.tick_alerts.rules_of),

@@ -17,7 +17,7 @@ from agent.runtable.commands import KeptInstance
 from agent.runtable.rows.model import Instance, InstanceKind, InstancePlan, InstanceState, Run, RunState
 from agent.runtable.ticks.tick_runs import tick_run
 from agent.service.context import Context
-from agent.store.errors import BlobError
+from agent.store.errors import BlobError, BlobLost
 from agent.store.run_records import run_of
 from agent.util.value_file import header_of
 from agent.worker.inputs import tick_run_id
@@ -38,8 +38,12 @@ async def cause_of(context: Context, instances: Sequence[Instance]) -> str:
     """Return why the value of one of some instances is gone; "" if none is, as far as this agent can tell."""
     headers = []
     for digest in {one.outputs for one in instances if one.outputs is not None}:
-        with suppress(BlobError):  # its reader waits for it
+        try:
             headers.append(header_of(await context.load(digest)))
+        except BlobLost:
+            return "no agent has it"
+        except BlobError:  # its reader waits for it
+            continue
     return next(filter(None, await context.gone_values([one for one in headers if one is not None])), "")
 
 
@@ -48,8 +52,8 @@ def _with_items(run: Run, name: str) -> list[Instance]:
     return [] if step is None else [step, *items_of(run.instances, name)]
 
 
-async def gone_tick(context: Context, project: str, job: str, tick_ms: int) -> tuple[Run, str] | None:
-    """Return the successful run of a tick and why its value is gone; None if it is not."""
+async def successful_run(context: Context, project: str, job: str, tick_ms: int) -> Run | None:
+    """Return the run of a tick, if it has succeeded and the history has it."""
     replica = context.replica
     if (tick_run(replica.table, project, job, tick_ms) or ("", None))[1] is not RunState.SUCCESS:
         return None
@@ -57,7 +61,13 @@ async def gone_tick(context: Context, project: str, job: str, tick_ms: int) -> t
     await replica.history_settled()
     if not run_id or (row := await asyncio.to_thread(replica.history.get, run_id)) is None:
         return None
-    run = run_of(row)
+    return run_of(row)
+
+
+async def gone_tick(context: Context, project: str, job: str, tick_ms: int) -> tuple[Run, str] | None:
+    """Return the successful run of a tick and why its value is gone; None if it is not."""
+    if (run := await successful_run(context, project, job, tick_ms)) is None:
+        return None
     steps = [one.plan for one in run.instances if one.plan.kind is InstanceKind.TASK and not one.plan.item_of]
     last = {step.name for step in steps} - {name for step in steps for name in step.after}
     cause = await cause_of(context, _with_items(run, *last)) if len(last) == 1 else ""

@@ -7,6 +7,7 @@
     │   │   └── BlobLost      no other agent has it either
     │   └── BlobDamaged       the file exists, but its bytes do not match its name (P9)
     ├── ValueGone             the value of a function is not kept, or no longer; the message is the cause
+    │   └── NoRoom            this agent cannot keep it, but others may
     ├── JournalError
     │   ├── JournalDamaged    the worker's journal cannot be trusted; work must not start (P9)
     │   ├── JournalFull       no space: nothing was journaled; the same call may succeed later
@@ -56,6 +57,10 @@ class BlobDamaged(BlobError):
 
 class ValueGone(StoreError):
     """The value of a function is not kept, or no longer. The message is the cause."""
+
+
+class NoRoom(ValueGone):
+    """This agent cannot keep a value."""
 
 
 class JournalError(StoreError):

@@ -3,12 +3,25 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from enum import IntEnum
 
 from agent.runtable.rows.gate_rows import GateKind
 from agent.runtable.rows.model import Run
+from agent.util.pacing import in_slices
 from agent.util.value_file import Held
+
+
+class Demand(IntEnum):
+    """How much a value is wanted that no unfinished run needs. The lowest gives way first."""
+
+    SPENT = 0  # all its readers have read it
+    OPEN = 1  # a reader has failed or has had no run, or no reader is known
+    AWAITED = 2  # a schedule, a repair or a replay will run a reader
+
+
+DemandOf = Callable[[Held], Awaitable[Demand]]
 
 
 @dataclass(slots=True)
@@ -30,15 +43,36 @@ class Needs:
         return held.run in self._runs or (held.project, held.namespace, held.job, held.tick_ms) in self._ticks
 
 
-def evicted(
-    values: Iterable[Held], size: int, is_needed: Callable[[Held], bool], new: Held | None = None
-) -> list[Held]:
-    """Return the oldest values of the largest namespaces, until they have a size. They have less if the rest is needed.
+async def demands(values: Iterable[Held], size: int, demand: DemandOf) -> dict[str, Demand]:
+    """Return the demand for values by their ids, oldest first, until each namespace has spent ones of a size."""
+    found, spent = {}, Counter[tuple[str, str]]()
+    async for held in in_slices(sorted(values, key=lambda held: held.at_ms)):
+        if spent[held.project, held.namespace] < size:
+            found[held.id] = await demand(held)
+            spent[held.project, held.namespace] += held.size if found[held.id] is Demand.SPENT else 0
+    return found
 
-    new: the value for which the room is. It displaces no value of a namespace that is smaller than its own.
+
+def evicted(
+    values: Iterable[Held],
+    size: int,
+    is_needed: Callable[[Held], bool],
+    new: Held | None = None,
+    wanted: Mapping[str, Demand] | None = None,
+) -> list[Held]:
+    """Return values that have a size together, or less if the rest is needed.
+
+    Spent values come first. Then the largest namespace loses its least wanted values, and of those the oldest.
+
+    new: the value for which the room is. It displaces only spent values of a namespace that is smaller than its own.
+    wanted: the result of `demands`.
     """
+
+    def demand(held: Held) -> Demand:
+        return (wanted or {}).get(held.id, Demand.AWAITED)
+
     used, spare = Counter[tuple[str, str]](), defaultdict[tuple[str, str], list[Held]](list)
-    for held in sorted(values, key=lambda held: -held.at_ms):
+    for held in sorted(values, key=lambda held: (demand(held), held.at_ms), reverse=True):
         used[held.project, held.namespace] += held.size
         if not is_needed(held):
             spare[held.project, held.namespace].append(held)
@@ -47,7 +81,9 @@ def evicted(
         used[new.project, new.namespace] += new.size
     found = []
     while size > 0:
-        largest = max((scope for scope in used if spare[scope] or scope == own), key=used.__getitem__, default=None)
+        scopes = [scope for scope in used if spare[scope] and demand(spare[scope][-1]) is Demand.SPENT]
+        scopes = scopes or [scope for scope in used if spare[scope] or scope == own]
+        largest = max(scopes, key=used.__getitem__, default=None)
         if largest is None or not spare[largest]:
             break
         found.append(held := spare[largest].pop())

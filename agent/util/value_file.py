@@ -109,17 +109,20 @@ def gone_blob(cause: str, header: Header | None = None) -> bytes:
 
 
 def gone_value(cause: str, run_id: str, *, of_tick: bool, for_tick: bool) -> bytes:
-    """Return the file that a reader gets for a gone value of a run. A repair serves only readers that are ticks.
+    """Return the file that a reader gets for a gone value of a run."""
+    return gone_blob(f"it is gone from the run {run_id}: {cause}; {cure_of_gone(of_tick=of_tick, for_tick=for_tick)}")
+
+
+def cure_of_gone(*, of_tick: bool, for_tick: bool) -> str:
+    """Return how a reader gets a gone value again. A repair serves only readers that are ticks.
 
     of_tick, for_tick: whether the producer's run, and the reader's, is that of a tick.
     """
     if not of_tick:
-        cure = "start a new run with `prime job run`"
-    elif for_tick:
-        cure = "`prime repair --stale` runs its producer again"
-    else:
-        cure = "run its producer again with `prime backfill JOB --from DAY --to DAY --again`"
-    return gone_blob(f"it is gone from the run {run_id}: {cause}; {cure}")
+        return "start a new run with `prime job run`"
+    if for_tick:
+        return "`prime repair --stale` runs its producer again"
+    return "run its producer again with `prime backfill JOB --from DAY --to DAY --again`"
 
 
 def size_of(header: Header, blob: bytes) -> int:

@@ -35,10 +35,10 @@ from agent.runtable.ticks import job_names
 from agent.runtable.ticks.tick_runs import tick_run
 from agent.runtable.views.steps import is_step
 from agent.store.blobs import BlobStore
-from agent.store.errors import BlobDamaged, BlobMissing, HistoryError
+from agent.store.errors import BlobDamaged, BlobLost, BlobMissing, HistoryError
 from agent.store.run_records import run_of
 from agent.util.timestamps import timestamp
-from agent.util.value_file import Header, body_of, header_of, items_in, size_of, span_of
+from agent.util.value_file import Header, body_of, cure_of_gone, header_of, items_in, size_of, span_of
 from agent.worker.reporter import Network
 from agent.worker.wanted import NoInput, Wanted, jobs_read, wanted_by
 from prime._contract import INPUTS_FILE, RETURN_KEY, RUN_FILE
@@ -271,7 +271,12 @@ class Inputs:
         if instance.kept is None and not has_worked:
             raise _Marked(f"{what} was marked as successful, and has no outputs; replay it")
         if instance.outputs is not None:
-            data = await self._blob("outputs", instance.outputs)
+            try:
+                data = await self._blob("outputs", instance.outputs)
+            except BlobLost:
+                source = self._source(run, instance.plan.name, instance.outputs, 0)
+                cure = cure_of_gone(of_tick=source.of_tick, for_tick=source.for_tick)
+                raise NoInput(f"no agent has the outputs of {what}; {cure}") from None
             if (header := header_of(data)) is not None:
                 size = len(data) if header.url else size_of(header, data)
                 return entry | await self._value(

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import secrets as randomness
-from collections.abc import AsyncIterator, Callable, Collection
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import IO, TYPE_CHECKING, Final
 
@@ -14,7 +13,7 @@ from msgspec.structs import replace
 
 from agent.jobspec.task_outputs import SHORT_SECRET, OutputsRefused, contains_secret, shown_value, sought_secrets
 from agent.store.errors import ValueGone
-from agent.util.value_file import BYTES_MAX, HEADER_BYTES_MAX, PIECE_BYTES, Header, Held, blob_of, body_of, header_of
+from agent.util.value_file import BYTES_MAX, HEADER_BYTES_MAX, Header, Held, blob_of, body_of, header_of
 from prime._contract import VALUE_BYTES_MAX
 
 if TYPE_CHECKING:  # `prime job exec` imports this module on systems on which no agent runs
@@ -48,18 +47,14 @@ class LargeValue:
         return blob_of(replace(self.header, size=self.size), self.tree)
 
     async def store(self, values: Values, run: Run, now_ms: int) -> bytes:
-        """Store it on this agent, and return the blob that refers to it. Raises ValueGone."""
+        """Store it, and return the blob that refers to it. Raises ValueGone."""
         origin = run.project, run.namespace, run.job, run.id, run.scheduled_at_ms
-        held = await values.put(Held(randomness.token_hex(16), *origin, now_ms, self.size), self._pieces())
+        held = await values.store(Held(randomness.token_hex(16), *origin, now_ms, self.size), self._piece)
         return blob_of(replace(self.header, held=held), self.tree)
 
-    async def _pieces(self) -> AsyncIterator[bytes]:
-        for offset in range(0, self.size, PIECE_BYTES):
-            yield await asyncio.to_thread(self._piece, offset)
-
-    def _piece(self, offset: int) -> bytes:
+    def _piece(self, offset: int, size: int) -> bytes:
         """Return a piece that has no secret, nor the beginning of one. Raises ValueGone, OSError."""
-        size, overlap = min(PIECE_BYTES, self.size - offset), max(map(len, self.secrets), default=0)
+        size, overlap = min(size, self.size - offset), max(map(len, self.secrets), default=0)
         try:
             file = self.opened()
         except OutputsRefused:

@@ -1,5 +1,6 @@
 """Large values: on a majority before they are named (P1), checked when they are read (P9), and within limits (P12)."""
 
+import asyncio
 import hashlib
 import os
 from contextlib import asynccontextmanager
@@ -13,7 +14,7 @@ from agent.errors import Refusal
 from agent.runtable.rows.gate_rows import Gate, GateKind, GatePlan
 from agent.runtable.rows.model import Kept
 from agent.store.errors import BlobMissing, ValueGone
-from agent.store.value_eviction import Needs, evicted
+from agent.store.value_eviction import Demand, Needs, demands, evicted
 from agent.store.values import ValueStore
 from agent.util.value_file import PIECE_BYTES, Header, Held, blob_of
 from tests.cluster.replicas import cluster
@@ -167,3 +168,34 @@ def test_a_run_needs_its_own_values_those_it_keeps_and_those_it_awaits():
     assert [needs(held_of("a", 1, run=run)) for run in ("own", "earlier", "piped", "other")] == [True] * 3 + [False]
     awaited = msgspec.structs.replace(held_of("a", 1), tick_ms=7)
     assert (needs(awaited), needs(msgspec.structs.replace(awaited, namespace="other"))) == (True, False)
+
+
+@in_virtual_time
+async def test_spent_values_give_way_first_and_awaited_ones_last():
+    wanted = {
+        held_of("spent", 10, "small"): Demand.SPENT,
+        held_of("open", 10, age_ms=1): Demand.OPEN,
+        held_of("old", 10, age_ms=9): Demand.AWAITED,
+        held_of("new", 10, age_ms=2): Demand.AWAITED,
+    }
+    found = await demands(wanted, 40, lambda held: asyncio.sleep(0, wanted[held]))
+    assert evicted(wanted, 40, Needs(), held_of("more", 40), found) == [*wanted]
+
+
+@in_virtual_time
+async def test_an_agent_without_room_hands_its_value_to_the_others_and_waits_for_them_for_a_while(tmp_path):
+    async with cluster(tmp_path) as one:
+        small, *others = (values_of(member, bytes_max=MIB if member.node == 1 else 99 * MIB) for member in one.up)
+
+        def store(name, **keys):
+            return small.store(held_of(name, len(LARGE), **keys), lambda at, size: LARGE[at : at + size])
+
+        one.cut([1, 2], [3])
+        with pytest.raises(ValueGone, match="no room"):
+            await store("late", age_ms=DAY_MS)
+        storing = asyncio.create_task(store("a"))
+        await asyncio.sleep(20)
+        one.cut()
+        await small.spread(held := await storing)
+        assert [held in values.stored for values in (small, *others)] == [False, True, True]
+        assert await read(small, held) == LARGE

@@ -33,12 +33,12 @@ def collected(attempt, value, secrets=()):
 
 
 def stored(large):
-    async def put(held, pieces):
-        got.extend([piece async for piece in pieces])
+    async def store(held, read):
+        got.extend([read(at, PIECE_BYTES) for at in range(0, held.size, PIECE_BYTES)])
         return held
 
     got, run = [], SimpleNamespace(project="p", namespace="n", job="j", id="r", scheduled_at_ms=0)
-    return asyncio.run(large.store(SimpleNamespace(put=put), run, 0)), b"".join(got)
+    return asyncio.run(large.store(SimpleNamespace(store=store), run, 0)), b"".join(got)
 
 
 def test_templates_read_the_small_json_of_a_large_value(attempt):
@@ -119,3 +119,28 @@ def test_a_pod_that_cannot_send_its_value_fails_so_that_a_retry_can_p13(attempt,
         monkeypatch.setenv("OPTIMUS_HOST", f"http://127.0.0.1:{closed.getsockname()[1]}/capability")
         with pytest.raises(OSError, match=r"127\.0\.0\.1"):
             collected(attempt, "x" * 4096)
+
+
+@pytest.mark.parametrize(("mended_s", "is_gone"), [(200, False), (400, True)])
+def test_an_upload_to_a_store_is_repeated_for_five_minutes(tmp_path, monkeypatch, mended_s, is_gone):
+    (bucket := tmp_path / "bucket").touch()  # no folder can be made in it
+    (tmp_path / "out").mkdir()
+    pauses = []
+
+    def sleep(seconds):
+        pauses.append(seconds)
+        if sum(pauses) > mended_s:
+            bucket.unlink()
+
+    monkeypatch.setattr(_transfer, "time", SimpleNamespace(sleep=sleep, monotonic=lambda: sum(pauses)))
+    monkeypatch.setenv("PRIME_STORE", str(bucket))
+    monkeypatch.setenv("PRIME_RUN_ID", "r")
+    packed = _values.pack(bytes(2**21))
+    header = _transfer.leave(tmp_path, packed).header
+    assert ("gone" in header) == is_gone
+    if not is_gone:
+        with _transfer.downloaded(header, tmp_path) as file:
+            assert file.read() == b"".join(packed)
+    pauses.clear()
+    monkeypatch.setenv("PRIME_STORE", "no-such-scheme://bucket")
+    assert ("gone" in _transfer.leave(tmp_path, packed).header, pauses) == (True, [])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from typing import Final, Protocol
@@ -31,9 +32,10 @@ from agent.jobspec.render import notifications
 from agent.jobspec.render.launch import OWN_VARIABLES
 from agent.jobspec.render.text_assets import encoding_warnings
 from agent.jobspec.yaml_document import Problems, nearest
-from prime._contract import PLUGIN_FOLDER
+from prime._contract import PLUGIN_FOLDER, STORE
 
 _START: Final = (1, 1)
+_LASTING_STORE: Final = re.compile(r"[/~]|\{\{|[\w+.-]+://")  # an absolute path, a template or a URL
 HOOKS_MAX: Final = 100  # each hook gets all variables and assets of the job (P12)
 COMMANDS_MAX: Final = 20  # each is an instance of every run, and runs again and again
 
@@ -105,6 +107,7 @@ def check_job(
             report(f"params.{name}", message, Severity.WARNING)
     _check_dependencies(job, positions or {}, report)
     _check_inputs(job, report)
+    _check_store(job, report)
     for key, message, severity in notifications.problems(job):
         report(key, message, severity)
     if cycle := _cycle(job, known):
@@ -305,6 +308,17 @@ def _check_inputs(job: JobSpec, report: _Report) -> None:
         elif name not in upstreams:
             remedy = nearest(name, upstreams) or "; name it in `dependencies` or `schedule.after` too"
             report("inputs", f"{name!r} is no upstream of this job{remedy}")
+
+
+def _check_store(job: JobSpec, report: _Report) -> None:
+    for store, path in {one.config.get(STORE, ""): path for path, one in written_instances(job)}.items():
+        place = re.sub("^(file|local):(//)?", "", store)
+        if store and not _LASTING_STORE.match(place):
+            message = (
+                f"the store {store!r} is relative to the task's own folder, so no reader gets its large values; "
+                "write a URL, or an absolute path that all agents share"
+            )
+            report(f"{path}.config.{STORE}", message, Severity.WARNING)
 
 
 def _check_dependencies(job: JobSpec, positions: Mapping[str, Position], report: _Report) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Container
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from agent.errors import Refusal
 from agent.leader.repairs.goal_ticks import InputsAt, NoStart, TickSource, judge
+from agent.leader.repairs.headway import Headway
 from agent.leader.repairs.watermarks import MovingWork, awaits_ticks
 from agent.leader.replay_scheduler import ticks_after
 from agent.leader.schedules.timelines import previous_ms
@@ -48,12 +49,15 @@ Command = StartRepairTick | EndRepairPart
 Part = tuple[str, int, int]  # a replay, the position of a job in it, and its round
 
 
-async def run_repairs(replica: Replica, source: TickSource, examine: Callable[[], Awaitable[int]]) -> None:
+async def run_repairs(
+    replica: Replica, source: TickSource, examine: Callable[[], Awaitable[int]], producers: Container[JobKey] = ()
+) -> None:
     """Reconcile the repairs while this agent leads. Ends when cancelled.
 
     examine: finds the ticks that results have made stale, and returns the number of the last result that it has seen.
+    producers: the jobs that are known to return large values.
     """
-    reconciler = Reconciler(source)
+    reconciler = Reconciler(source, producers)
 
     def has_work() -> bool:
         return replica.leads and bool(replica.table.replaying.repairs) and replica.is_recent
@@ -61,7 +65,7 @@ async def run_repairs(replica: Replica, source: TickSource, examine: Callable[[]
     while True:
         changed, term = replica.changed_if(has_work), replica.term
         if not has_work():
-            reconciler = Reconciler(source)
+            reconciler = Reconciler(source, producers)
             await asyncio.shield(changed)
             continue
         examined = await examine()
@@ -88,6 +92,7 @@ class _Goal:
 
     Attributes:
         ticks: those that have had no run, oldest first.
+        times: of all its ticks, in order.
         judged: why ticks do not start. It holds while the job and its upstreams have the `rows` of that time.
         quiet_ms: since when a part has had only blocked ticks left.
         failed_ms: when a tick last could not be judged.
@@ -95,6 +100,7 @@ class _Goal:
 
     parts: list[Part]
     ticks: dict[tuple[int, Part], None]
+    times: list[int]
     inputs: dict[Part, InputsAt] = field(default_factory=dict)
     judged: dict[tuple[int, Part], NoStart] = field(default_factory=dict)
     rows: list[object] = field(default_factory=list)
@@ -109,12 +115,17 @@ class _Pass:
     Attributes:
         free: by repair, how many more runs it may have.
         active: by job, the number of runs that repairs have made and that have not ended.
+        insists: a repair without a run starts a producer although that is ahead of its readers.
+        has_held: a producer has not started for that reason.
     """
 
     table: Table
     now_ms: int
     free: dict[str, int]
     active: Counter[JobKey]
+    insists: bool
+    has_held: bool = False
+    headway: Headway = field(default_factory=Headway)
     commands: list[Command] = field(default_factory=list)
 
     def has_room(self, replay: Replay, position: int) -> bool:
@@ -139,21 +150,28 @@ class Reconciler:
         upstreams: of the jobs of the repairs and of all jobs above these, in the order of their dependencies.
     """
 
-    def __init__(self, source: TickSource) -> None:
-        self._source = source
+    def __init__(self, source: TickSource, producers: Container[JobKey] = ()) -> None:
+        self._source, self._producers = source, producers
         self.upstreams: dict[JobKey, list[JobKey]] = {}
         self._goals: dict[JobKey, _Goal] = {}
         self._job_changes = -1  # of the table, when `upstreams` was made
         self._repairs: set[str] = set()  # whose jobs it has
+        self._headway = Headway()  # of the last pass
 
     async def proposals(self, table: Table, now_ms: int, examined: int) -> list[Command]:
         """Return what to propose now. Proposing it twice is harmless. examined: as in `MovingWork`."""
+        now = await self._pass(table, now_ms, examined, insists=False)
+        if now.has_held and not now.commands:  # the readers have moved on since the last pass, or need the producer
+            now = await self._pass(table, now_ms, examined, insists=True)
+        return now.commands
+
+    async def _pass(self, table: Table, now_ms: int, examined: int, *, insists: bool) -> _Pass:
         while self._job_changes != table.job_changes or not self._repairs.issuperset(table.replaying.repairs):
             await self._read_graph(table)
         repairs = [table.rows.replays[replay_id] for replay_id in table.replaying.repairs]
         runs = map(table.rows.runs.__getitem__, table.replaying.of_repairs())
         free = {replay.parts[0]: free_places(table, replay) for replay in repairs}
-        now = _Pass(table, now_ms, free, Counter((run.project, run.job) for run in runs))
+        now = _Pass(table, now_ms, free, Counter((run.project, run.job) for run in runs), insists)
         planned_ms = max((replay.created_at_ms for replay in repairs), default=NEVER)
         moving, watermarks = MovingWork(table, examined), dict[JobKey, int]()
         async for key, above in in_slices(self.upstreams.items()):
@@ -164,7 +182,8 @@ class Reconciler:
             watermarks[key] = min(above_ms, await self._reconcile(now, key, parts, above_ms, own_ms))
             if watermarks[key] <= planned_ms and _needs_latest(table, key, parts):
                 watermarks[key] = NEVER  # a later success can stand for every earlier tick
-        return now.commands
+        self._headway = now.headway
+        return now
 
     @property
     def is_quiet(self) -> bool:
@@ -204,6 +223,8 @@ class Reconciler:
             log.warning("a repair's next tick is not known", extra={"job": "/".join(key), "error": str(error)})
             goal.failed_ms = now.now_ms
             return NEVER
+        if above_ms != NEVER:  # else it waits for all ticks above it
+            now.headway.note((replay.parts[0] for replay in parts.values()), key, self.upstreams[key], next_ms)
         for part, replay in parts.items():
             if next_ms <= replay.plan.jobs[part[1]].stretches[-1][1]:
                 goal.quiet_ms.pop(part, None)
@@ -219,7 +240,9 @@ class Reconciler:
             for part, replay in parts.items():
                 ahead = ticks_after(replay.plan, part[1], replay.progress[part[1]].cursor)  # 0.21.0 has moved cursors
                 ticks += [(tick_ms, part) async for tick_ms in in_slices(ahead)]
-            goal = self._goals[key] = _Goal(list(parts), dict.fromkeys(sorted(ticks)))
+            goal = self._goals[key] = _Goal(
+                list(parts), dict.fromkeys(sorted(ticks)), sorted(at for at, _part in ticks)
+            )
         names = ["/".join(each) for each in (key, *self.upstreams[key])]
         rows: list[object] = [*map(table.rows.records.get, names), *map(table.rows.schedules.get, names)]
         if rows != goal.rows:
@@ -241,7 +264,7 @@ class Reconciler:
                 break
             if (tick_ms, part) in goal.judged:
                 continue
-            if not now.has_room(replay, position):
+            if not now.has_room(replay, position) or self._holds(now, goal, replay, position, tick_ms):
                 next_ms, own_ms = min(next_ms, tick_ms), min(own_ms, tick_ms)
                 break
             if part not in goal.inputs:
@@ -256,6 +279,16 @@ class Reconciler:
         for each in done:
             del goal.ticks[each]
         return next_ms, own_ms
+
+    def _holds(self, now: _Pass, goal: _Goal, replay: Replay, position: int, tick_ms: int) -> bool:
+        """Return whether a producer of large values leaves its place to the jobs below it."""
+        job, repair, parallel = replay.plan.jobs[position], replay.parts[0], replay.plan.parallel
+        key = job.project, job.job
+        if key not in self._producers or (now.insists and now.free[repair] == parallel):
+            return False
+        is_ahead = self._headway.unread(repair, key, goal.times, tick_ms, now.active) >= parallel
+        now.has_held |= is_ahead
+        return is_ahead
 
 
 def _parts(now: _Pass, key: JobKey) -> dict[Part, Replay]:

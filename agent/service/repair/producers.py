@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -13,7 +14,7 @@ from agent.runtable.rows.tick_rows import TickState
 from agent.service.actions.run_actions import RunActions
 from agent.service.auth.caller import Caller
 from agent.service.context import Context
-from agent.service.gone_values import gone_steps, gone_tick, wanted_in
+from agent.service.gone_values import gone_steps, gone_tick, successful_run, wanted_in
 from agent.service.jobs.catalog import Catalog
 from agent.service.repair.inheritance import EarlierRuns
 from agent.service.repair.plan import LeftOut, PlannedJob, PlannedTick, RepairPlan
@@ -22,8 +23,10 @@ from agent.service.repair.tick_inputs import inputs_at
 from agent.service.submit.gates import upstreams_of
 from agent.util.pacing import in_slices
 from agent.util.text import listed
+from agent.util.value_file import Held
 
 REASON: Final = "its value is gone, and a repair runs it again"
+DISPLACED: Final = "it must make room in values-max for the earlier ticks of this plan"
 
 
 class Producers:
@@ -32,10 +35,14 @@ class Producers:
     def __init__(self, context: Context, catalog: Catalog) -> None:
         self._context, self._catalog = context, catalog
         self._seen: set[NamedTick] = set()
+        self._read: set[tuple[NamedTick, str]] = set()  # each with the namespace of its reader
         self._gone: dict[NamedTick, tuple[Run, str]] = {}
         self._marked: set[NamedTick] = set()
+        self._has_made_room = False
 
-    async def plan(self, make: Callable[[], Awaitable[RepairPlan]], selection: Selection, rules: Rules) -> RepairPlan:
+    async def plan(
+        self, make: Callable[[], Awaitable[RepairPlan]], selection: Selection, rules: Rules, parallel: int
+    ) -> RepairPlan:
         """Return the plan that `make` gives for a selection, with notes. With `stale` it has the producers too."""
         while True:
             for project, job, tick_ms in self._gone if rules.stale else ():
@@ -44,6 +51,8 @@ class Producers:
             plan, known = await make(), len(self._gone)
             async for job_plan in in_slices([*plan.jobs.values()]):
                 await self._examine(plan, job_plan, rules)
+            if rules.stale and len(self._gone) == known:
+                await self._make_room(plan, parallel)
             if not rules.stale or len(self._gone) == known:
                 break
         by_cause: dict[str, list[str]] = {}
@@ -75,9 +84,36 @@ class Producers:
                 if one in self._seen or (planned is not None and planned.writes):
                     continue
                 self._seen.add(one)
+                self._read.add((one, job.prepared.bundle.namespace))
                 found = await gone_tick(self._context, *one)
                 if found is not None and found[0].namespace == job.prepared.bundle.namespace:
                     self._gone[one] = found
+
+    async def _make_room(self, plan: RepairPlan, parallel: int) -> None:
+        """Count as gone the inputs that the plan's earlier ticks would displace before they are read.
+
+        A new run is assumed to need as much room as the largest one of its job. This is done once for a request.
+        """
+        if (values := self._context.values) is None or self._has_made_room:
+            return
+        self._has_made_room = True
+
+        def is_read(held: Held) -> bool:
+            return (_tick_of(held), held.namespace) in self._read and _tick_of(held) not in self._gone
+
+        first_ms = min((held.tick_ms for held in filter(is_read, values.stored)), default=0)
+        of_runs, least, most = Counter[tuple[tuple[str, str], str]](), 0, 0
+        for held in values.stored:
+            of_runs[(held.project, held.job), held.run] += held.size
+        for key, size in {key: size for (key, _run), size in reversed(of_runs.most_common())}.items():
+            ticks = plan.jobs[key].ticks.values() if key in plan.jobs else ()
+            if earlier := sum(tick.runs and tick.tick_ms < first_ms for tick in ticks):
+                least, most = least + min(earlier, parallel) * size, most + parallel * size
+        # The displaced ticks run too, and fill all places.
+        for held in await values.displaced(most, is_read) if least and await values.displaced(least, is_read) else ():
+            run = await successful_run(self._context, *_tick_of(held))
+            if run is not None and run.id == held.run:
+                self._gone[_tick_of(held)] = run, DISPLACED
 
     async def _notes_on_steps(self, plan: RepairPlan) -> AsyncIterator[str]:
         """Yield a note for each cause for which successful steps must run again."""
@@ -120,6 +156,10 @@ class Producers:
             marked = f"ticks of {jobs} whose values are gone are marked as failed; repair these jobs too"
             text = f"{refusal.message}; {marked}"
             raise Refusal(refusal.code, text, refusal.status, retry_after_s=refusal.retry_after_s) from refusal
+
+
+def _tick_of(held: Held) -> NamedTick:
+    return NamedTick(held.project, held.job, held.tick_ms)
 
 
 def _may_run(tick: PlannedTick) -> bool:

@@ -1,0 +1,68 @@
+"""The ticks that read a large value, by which an agent chooses what gives way first (docs/design/values.md)."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+from agent.errors import Refusal
+from agent.lineage import job_links
+from agent.runtable.indexes.dependencies import JobKey
+from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.ticks import job_names
+from agent.runtable.ticks.replay_ticks import claimants
+from agent.runtable.ticks.tick_data import is_stale
+from agent.runtable.ticks.tick_record import state_of
+from agent.service.jobs.catalog import Catalog
+from agent.service.submit.gates import upstreams_of_job
+from agent.store.errors import BlobError
+from agent.store.value_eviction import Demand
+from agent.util.value_file import Held
+
+AHEAD_MS: Final = 400 * 86_400_000  # after a tick, in which its readers are sought
+TICKS_MAX: Final = 50  # of one reader that are looked at, beside its last one
+KNOWN_MAX: Final = 20_000
+_Tick = tuple[str, str, int]
+
+
+class ValueReaders:
+    """The readers of values. They are remembered until a job changes."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self._catalog, self._job_changes = catalog, -1
+        self._known: dict[_Tick, list[_Tick]] = {}
+
+    async def demand(self, held: Held) -> Demand:
+        """Return how much a value is still wanted."""
+        table = self._catalog.table
+        if self._job_changes != table.job_changes or len(self._known) > KNOWN_MAX:
+            self._job_changes, self._known = table.job_changes, {}
+        job = job_names.meant(table, f"{held.project}/{held.job}").partition("/")[2]
+        tick, known = (held.project, job, held.tick_ms), self._known
+        if (state := state_of(table, *tick)) is TickState.MARKED_FAILED:
+            return Demand.SPENT
+        if state is not TickState.SUCCESS:  # a repair keeps the values of successful steps
+            return Demand.AWAITED if any(claimants(table, *tick)) else Demand.OPEN
+        if tick not in known:
+            with suppress(Refusal, BlobError, ValueError):  # its readers are unknown, and it is neither first nor last
+                known[tick] = await self._readers((held.project, job), held.tick_ms)
+        return max(map(self._demand_of, known.get(tick, ())), default=Demand.OPEN)
+
+    async def _readers(self, key: JobKey, tick_ms: int) -> list[_Tick]:
+        found: list[_Tick] = []
+        for reader in job_links.downstreams(self._catalog.table, key):
+            upstreams = await upstreams_of_job(self._catalog, *reader)
+            if key not in map(upstreams.keys.get, upstreams.bundle.job.inputs or ()):
+                continue
+            for first_ms, last_ms in upstreams.below(key, tick_ms - 1, tick_ms, tick_ms + AHEAD_MS):
+                ticks = {*upstreams.bundle.timeline.listed(first_ms - 1, last_ms, TICKS_MAX), last_ms}
+                found += ((*reader, one) for one in ticks)
+        return found
+
+    def _demand_of(self, reader: _Tick) -> Demand:
+        table = self._catalog.table
+        state = state_of(table, *reader)
+        if reader[2] > table.rows.time_ms or state is TickState.RUNNING or any(claimants(table, *reader)):
+            return Demand.AWAITED
+        has_read = state in (TickState.SUCCESS, TickState.SKIPPED) and not is_stale(table, *reader)
+        return Demand.SPENT if has_read else Demand.OPEN
