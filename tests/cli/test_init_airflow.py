@@ -1,10 +1,15 @@
-"""`prime init` in the layouts of Airflow projects. uv resolves their packages from a folder of empty wheels."""
+"""`prime init` in the layouts of Airflow projects. uv resolves their packages from an index of empty wheels."""
 
 from __future__ import annotations
 
+import json
+import os
+import subprocess
 import sys
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
@@ -20,16 +25,16 @@ from tests.cli.terminal import prime
 from tests.plugins.attempts import wheel, write
 
 PYTHON = f"3.{sys.version_info.minor}"
-INDEX = {
-    "apache_airflow": ("2.9.3", "2.10.3", "2.10.5", "2.11.2", "3.3.2"),
-    "apache_airflow_providers_postgres": ("5.14.0", "6.5.0"),
-    "apache_airflow_providers_google": ("19.0.0",),
-    "apache_airflow_providers_microsoft_mssql": ("4.3.0",),
-    "pandas": ("2.1.4", "3.0.0"),
-    "sqlalchemy": ("2.0.59", "2.1.0"),
-    "dbt_core": ("1.10.0", "2.0.0"),
-    "dbt_duckdb": ("1.10.0",),
-    "tiny": ("1.0", "2.0"),
+INDEX = {  # each version with the year of its release
+    "apache_airflow": {"2.9.3": 2011, "2.10.3": 2012, "2.10.5": 2013, "3.1.5": 2015, "2.11.2": 2016, "3.3.2": 2017},
+    "apache_airflow_providers_postgres": {"5.14.0": 2010, "6.5.0": 2014},
+    "apache_airflow_providers_google": {"19.0.0": 2010},
+    "apache_airflow_providers_microsoft_mssql": {"4.3.0": 2010},
+    "pandas": {"2.1.4": 2010, "3.0.0": 2010},
+    "pyarrow": {"16.0": 2010, "27.0": 2020},
+    "sqlalchemy": {"2.0.59": 2016, "2.1.0": 2017},
+    "dbt_core": {"1.10.0": 2010, "2.0.0": 2010},
+    "tiny": {"1.0": 2010, "1.5": 2014, "2.0": 2020},
 }
 DAG = "from airflow import DAG\n\nDAG('orders')\n"
 COMPOSE = """\
@@ -56,6 +61,7 @@ x-airflow-common: &common
     - {type: volume, source: models, target: /opt/airflow/models}
 services:
   postgres: {image: "postgres:16", volumes: ["./pg:/var/lib/postgresql/data"]}
+  db: {image: "postgres:16", ports: [5433:5432]}
   airflow-worker: {<<: *common}
 """
 TERRAFORM = """\
@@ -86,23 +92,56 @@ class Made:
     airflow: AirflowConfig
     requirements: list[str]
     notes: str
+    sent: set[str]
 
 
-Init = Callable[[dict[str, str]], Made]
+Init = Callable[..., Made]
+
+
+class Index(BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        _, kind, name, version, *_ = self.path.replace("-", "_").split("/")
+        files = [
+            {
+                "filename": (file := f"{name}-{one}-py3-none-any.whl"),
+                "url": f"{one}/{file}",
+                "hashes": {"sha256": "0" * 64},
+            }
+            | ({"upload-time": f"{year}-01-01T00:00:00Z"} if kind == "dated" else {})
+            for one, year in INDEX.get(name, {}).items()
+        ]
+        (body,) = wheel(version, name=name).values() if version else [json.dumps({"files": files}).encode()]
+        self.send_response(200)
+        self.send_header("Content-Type", "application/vnd.pypi.simple.v1+json")
+        self.end_headers()
+        self.wfile.write(body)
+
+    def do_HEAD(self) -> None:
+        self.send_error(405)
+
+    def log_message(self, *arguments: object) -> None:
+        pass
+
+
+@pytest.fixture(scope="module")
+def index() -> Iterator[str]:
+    with ThreadingHTTPServer(("127.0.0.1", 0), Index) as server:
+        threading.Thread(target=server.serve_forever, args=(0.05,)).start()
+        yield f"http://127.0.0.1:{server.server_port}"
+        server.shutdown()
 
 
 @pytest.fixture
-def init(tmp_path: Path) -> Init:
-    for name, versions in INDEX.items():
-        for version in versions:
-            write(tmp_path, wheel(version, name=name))
-    (tmp_path / "uv.toml").write_text(f'no-index = true\nfind-links = ["{tmp_path / "wheels"}"]\n')
-    env = {"UV_CONFIG_FILE": str(tmp_path / "uv.toml"), "UV_OFFLINE": "1", "PRIME_PYTHON_CACHE": str(tmp_path / "c")}
+def init(tmp_path: Path, index: str) -> Init:
     root = tmp_path / "shop"
+    env = {"UV_PYTHON_DOWNLOADS": "never", "UV_HTTP_RETRIES": "0", "PRIME_PYTHON_CACHE": str(tmp_path.parent / "init")}
 
-    def run(files: dict[str, str]) -> Made:
+    def run(files: dict[str, str], *options: str, kind: str = "dated", committed: int = 0) -> Made:
         write(root, {name: text.encode() for name, text in files.items()})
-        done = prime("init", "--ci", "none", folder=root, env=env)
+        for command in ("init", "add .", "-c user.name=a -c user.email=a@b commit -m a") if committed else ():
+            dated = {**os.environ, "GIT_COMMITTER_DATE": f"{committed}-06-01T00:00:00Z"}
+            subprocess.run(["git", *command.split()], cwd=root, env=dated, check=True, capture_output=True)
+        done = prime("init", "--ci", "none", *options, folder=root, env={**env, "UV_DEFAULT_INDEX": f"{index}/{kind}"})
         assert done.code == 0, done.err
         assert {name: (root / name).read_text() for name in files} == files
         assert "pw-of" not in done.err + (root / "optimus.yaml").read_text()
@@ -110,7 +149,16 @@ def init(tmp_path: Path) -> Init:
         assert folder.problems == []
         airflow = folder.project.namespaces[0].airflow
         lines = (root / airflow.requirements).read_text().splitlines()
-        return Made(folder.project, airflow, [line for line in lines if not line.startswith("#")], done.err)
+        packed, errors = Packer(root).pack("", airflow.entries)
+        sent = {file for archive in packed.values() for file in archive.listing.files}
+        assert (errors, [file for file in sent if "pw-of" in (root / file).read_text()]) == ([], [])
+        return Made(
+            folder.project,
+            airflow,
+            [line for line in lines if not line.startswith("#")],
+            done.err,
+            sent - {airflow.requirements},
+        )
 
     return run
 
@@ -119,6 +167,7 @@ def test_init_knows_the_versions_that_the_reader_accepts() -> None:
     assert (*version2.SUPPORTED, *version3.SUPPORTED) == tuple(RELEASES)
 
 
+@pytest.mark.system
 def test_a_project_of_astronomer(init: Init) -> None:
     settings = """\
 airflow:
@@ -144,15 +193,18 @@ airflow:
         "apache-airflow-providers-microsoft-mssql==4.3.0",
         "apache-airflow-providers-postgres==6.5.0",
     ]
-    assert (made.airflow.python, made.airflow.files, made.airflow.keep) == (
-        PYTHON,
-        ("include", "helpers"),
-        ("include",),
-    )
+    assert (made.airflow.python, made.airflow.keep) == (PYTHON, ("include",))
+    assert made.airflow.source_of("/usr/local/airflow/helpers/days.py") in made.sent
     secrets = {name: f"{{{{ .secret.{name} }}}}" for name in ("API_TOKEN", "SIGN")}
-    assert made.airflow.env == {"STAGE": "live", "A": "b c", **secrets}
+    assert made.airflow.env == {"STAGE": "live", "A": "b c", "PYTHONPATH": "/usr/local/airflow", **secrets}
     assert made.project.config == {"scheduler": "external", "pool.erp": "2"}
-    for part in ("Airflow 3.1", "libpq-dev", "secret import .env", "secret import airflow_settings.yaml"):
+    for part in (
+        "Airflow 3.1",
+        "libpq-dev",
+        "airflow.image",
+        "secret import .env",
+        "secret import airflow_settings.yaml",
+    ):
         assert part in made.notes
 
 
@@ -172,23 +224,31 @@ def test_a_project_with_the_official_compose_file(init: Init, tmp_path: Path) ->
     )
     assert made.requirements == [
         "apache-airflow==2.11.2",
-        "tiny==1.0",
+        "tiny==1.5",
         "apache-airflow-providers-postgres==5.14.0",  # it still has PostgresOperator
         "pandas==2.1.4",
+        "pyarrow==16.0",
     ]
-    assert (made.airflow.dags, made.airflow.keep) == ("pipelines", ("data", "models"))
-    assert made.airflow.files == ("config", "data", "src", "rates")
+    same = {f"/opt/airflow/{name}": name for name in ("config", "data", "src", "rates", "models")}
+    assert (made.airflow.mounts, made.airflow.keep) == ({"/opt/airflow/dags": "pipelines", **same}, ("data", "models"))
     assert made.airflow.env == {
+        "AIRFLOW__CORE__EXECUTOR": "CeleryExecutor",
+        "PYTHONPATH": "/opt/airflow/src",
         "AIRFLOW__CORE__DEFAULT_TIMEZONE": "Asia/Tokyo",
         "AIRFLOW__SMTP__SMTP_PASSWORD": "{{ .secret.AIRFLOW__SMTP__SMTP_PASSWORD }}",
         "REGION": "eu",
-        "OUT": "$AIRFLOW_HOME/data/out",
+        "OUT": "/opt/airflow/data/out",
     }
     assert (made.project.variables, "AIRFLOW_CONN_SHOP" in made.notes) == ({"bucket": "exports"}, True)
-    packed, _errors = Packer(tmp_path / "shop").pack("", ["config"])
-    assert list(packed["config"].listing.files) == ["config/airflow_local_settings.py"]
+    assert {"config/airflow_local_settings.py", "data/seed.csv"} < made.sent
+    assert ("config/google.json" in made.sent, "5433:5432" in made.notes, "host postgres" in made.notes) == (
+        False,
+        True,
+        False,
+    )
 
 
+@pytest.mark.system
 def test_a_compose_file_that_builds_its_image(init: Init) -> None:
     build = "{context: .., dockerfile: ops/Dockerfile, args: {VERSION: 2.10.5}}"
     made = init(
@@ -200,7 +260,7 @@ def test_a_compose_file_that_builds_its_image(init: Init) -> None:
             "etl/dags/orders.py": DAG,
         }
     )
-    assert made.airflow.dags == "etl/dags"
+    assert made.airflow.mounts == {"/opt/airflow/dags": "etl/dags"}
     assert made.requirements == ["apache-airflow==2.10.5", "tiny==2.0", "pandas==2.1.4"]
     assert "tiny 0.9 to 2.0" in made.notes
 
@@ -216,10 +276,11 @@ def test_no_login_reaches_the_files_of_the_project(init: Init) -> None:
             "dags/orders.py": DAG,
         }
     )
-    assert made.requirements[1] == "--extra-index-url http://127.0.0.1:1/simple"
-    assert (made.airflow.env, "logins" in made.notes) == ({"AIRFLOW__A__B": "{{ .secret.AIRFLOW__A__B }}"}, True)
+    assert made.requirements[0] == "--extra-index-url http://127.0.0.1:1/simple"
+    assert (made.airflow.env["AIRFLOW__A__B"], "logins" in made.notes) == ("{{ .secret.AIRFLOW__A__B }}", True)
 
 
+@pytest.mark.system
 def test_a_project_of_mwaa(init: Init) -> None:
     made = init(
         {
@@ -230,17 +291,19 @@ def test_a_project_of_mwaa(init: Init) -> None:
         }
     )
     assert made.requirements == ["apache-airflow==2.10.3", "tiny==2.0", "apache-airflow-providers-postgres==5.14.0"]
-    assert (made.airflow.plugins, made.airflow.keep, made.airflow.env) == ("plugins", (), {"STAGE": "live"})
+    assert (made.airflow.source_of("/opt/airflow/plugins"), made.airflow.env["STAGE"]) == ("plugins", "live")
     assert ("libaio" in made.notes, "constraints" in made.notes) == (True, True)
 
 
+@pytest.mark.system
 def test_a_project_of_composer(init: Init) -> None:
     dag = DAG + "from airflow.providers.google.cloud.operators import bigquery\n"
-    made = init({"infra/main.tf": TERRAFORM, "workflows/sales/orders.py": dag})
-    assert made.airflow.dags == "workflows"
+    upload = {"upload.sh": 'gsutil -m cp -r schemas/* gs://"${bucket}"/dags/schemas/', "schemas/a.json": "[]"}
+    made = init({"infra/main.tf": TERRAFORM, "workflows/sales/orders.py": dag, **upload})
+    assert (made.airflow.dags, made.airflow.dag_sources) == ("/home/airflow/gcs/dags", ("workflows", "schemas"))
     assert made.requirements == ["apache-airflow==2.10.5", "tiny==1.0", "apache-airflow-providers-google==19.0.0"]
     expected = {"AIRFLOW__CORE__DEFAULT_TASK_RETRIES": "2", "STAGE": "live", "OWNER": "{{ .secret.OWNER }}"}
-    assert made.airflow.env == expected
+    assert made.airflow.env == {**expected, "PYTHONPATH": "/home/airflow/gcs"}
 
 
 @pytest.mark.parametrize("locked", ["3.3.2", "3.1.0"])
@@ -255,17 +318,57 @@ def test_a_project_of_uv_keeps_its_lock_file_if_prime_supports_its_airflow(init:
             "src/shop/days.py": "",
         }
     )
+    assert made.airflow.env == {"PYTHONPATH": "/opt/airflow:/opt/airflow/src"}
     if locked == "3.3.2":
-        assert (made.airflow.requirements, made.airflow.files) == ("uv.lock", ("src", "pyproject.toml"))
+        assert (made.airflow.requirements, "pyproject.toml" in made.sent) == ("uv.lock", True)
     else:
-        assert (made.requirements, made.airflow.files) == (["apache-airflow==3.3.2", "tiny==1.0"], ("src",))
-        assert "tool.uv.sources: own" in made.notes
+        assert (made.requirements, "own of pyproject.toml" in made.notes) == (
+            ["apache-airflow==3.3.2", "tiny==1.0"],
+            True,
+        )
 
 
-def test_a_package_whose_modules_would_hide_others_stays_off_the_path(init: Init) -> None:
-    package = {"utils/email.py": "", "utils/days/month.py": "", "requirements.txt": "apache-airflow==3.3.2"}
-    made = init({**package, "dags/orders.py": "from utils.email import send\n"})
-    assert (made.airflow.requirements, made.airflow.files) == ("requirements.txt", ("utils/days", "utils/email.py"))
+@pytest.mark.parametrize(
+    ("airflow", "committed", "kind", "tiny"),
+    [("2.10.5", 2014, "dated", "1.5"), ("2.9.3", 2012, "dated", "1.0"), ("2.10.5", 2014, "plain", "2.0")],
+)
+def test_packages_are_those_of_the_last_commit(init: Init, airflow: str, committed: int, kind: str, tiny: str) -> None:
+    made = init(
+        {"requirements.txt": f"apache-airflow=={airflow}\ntiny", "dags/a.py": DAG}, kind=kind, committed=committed
+    )
+    assert (made.requirements[1], "no dates" in made.notes) == (f"tiny=={tiny}", kind == "plain")
+
+
+def test_the_output_of_pip_freeze_decides_all_packages(init: Init) -> None:
+    frozen = "apache-airflow==2.10.3+composer\ntiny==1.5\npandas==3.0.0\npython-ldap==3.4\nown @ file:///build/own\n"
+    made = init({"requirements.txt": "tiny==1.0\npytest", "had.txt": frozen, "dags/a.py": DAG}, "--freeze", "had.txt")
+    assert made.requirements == ["apache-airflow==2.10.3", "tiny==1.5", "pandas==3.0.0"]
+    assert ("had.txt:5" in made.notes, "python-ldap" in made.notes) == (True, True)
+
+
+def test_a_second_requirements_file_gives_only_what_the_code_imports(init: Init) -> None:
+    files = {"requirements.txt": "apache-airflow==2.10.5", "requirements-ci.txt": "tiny==1.0\npytest"}
+    made = init({**files, "dags/a.py": "import os, tiny\n'import pandas'", "tests/test_a.py": "import pytest"})
+    assert made.requirements == ["apache-airflow==2.10.5", "tiny==1.0"]
+
+
+def test_without_an_image_all_files_are_sent_that_are_neither_ignored_nor_private(init: Init) -> None:
+    public = {"dags/a.py": "Variable.get('bank')", "sql/a.sql": "", "rates.json": "{}"}
+    private = {
+        **dict.fromkeys(
+            (".env", "dags/.env.prod", "airflow_variables_prod.json", "sql/a.log", "out/a", "sql/b"), "A_KEY=pw-of"
+        ),
+        "dags/prod.json": '{"bank": "pw-of-bank"}',
+        "sql/all.yaml": "db: {conn_type: a, password: pw-of-db}",
+    }
+    ignoring = {".gitignore": "*.log\nout/", ".primeignore": "sql/b"}
+    assert init({**public, **private, **ignoring, "requirements.txt": "apache-airflow==3.3.2"}).sent == public.keys()
+
+
+def test_an_unreadable_compose_file_of_airflow_creates_nothing(tmp_path: Path) -> None:
+    write(tmp_path, {"compose.yaml": b"services:\n\tairflow: {}", "dags/a.py": b""})
+    done = prime("init", folder=tmp_path)
+    assert (done.code, "compose.yaml:2" in done.err, len(list(tmp_path.iterdir()))) == (2, True, 2)
 
 
 def test_broken_files_and_unknown_packages_still_give_a_project(init: Init) -> None:
@@ -280,24 +383,27 @@ def test_broken_files_and_unknown_packages_still_give_a_project(init: Init) -> N
     assert ("no version of Airflow was found" in made.notes, "cannot be resolved" in made.notes) == (True, True)
 
 
+@pytest.mark.system
 def test_a_folder_with_only_airflow_cfg_is_not_listed_and_an_old_image_decides_the_python(init: Init) -> None:
     files = {"compose.yaml": COMPOSE.replace("2.9.3", "2.8.1"), "pipelines/orders.py": DAG, ".python-version": "3.12"}
     made = init({**files, "config/airflow.cfg": "[core]\n"})
-    assert (made.airflow.files, "Python 3.8" in made.notes) == ((), True)
+    assert (made.sent, "Python 3.8" in made.notes) == ({"pipelines/orders.py"}, True)
 
 
+@pytest.mark.system
 def test_a_pin_that_does_not_fit_gives_way_to_a_version_that_behaves_like_the_image(init: Init) -> None:
     files = {"Dockerfile": f"FROM apache/airflow:3.1.5-python{PYTHON}", "requirements.txt": "sqlalchemy==2.0.45"}
     assert init({**files, "dags/orders.py": DAG}).requirements == ["apache-airflow==3.3.2", "sqlalchemy==2.0.59"]
 
 
+@pytest.mark.system
 def test_the_local_runner_of_mwaa_with_dbt(init: Init) -> None:
     volumes = "['${PWD}/dags:/usr/local/airflow/dags', '${PWD}/data:/data/']"
     compose = f"services: {{runner: {{image: 'amazon/mwaa-local:2_10', volumes: {volumes}}}}}"
-    files = {"docker/docker-compose-local.yml": compose, "requirements/requirements.txt": "dbt-duckdb"}
+    files = {"docker/docker-compose-local.yml": compose, "requirements/requirements.txt": "dbt-core"}
     made = init({**files, "dags/orders.py": DAG, "data/a.csv": "1"})
     assert made.airflow.keep == ("data",)
-    assert made.requirements == ["apache-airflow==2.10.5", "dbt-duckdb==1.10.0", "dbt-core==1.10.0"]
+    assert made.requirements == ["apache-airflow==2.10.5", "dbt-core==1.10.0"]
 
 
 def test_a_python_that_only_a_cached_environment_has_is_not_available(tmp_path: Path, monkeypatch) -> None:

@@ -51,14 +51,14 @@ def test_the_exports_of_airflow_become_its_variables_and_connections(ask: Prime,
     exported = {"plain": "a", "parsed": {"n": 1}, "told": {"value": 2, "description": "why"}, "empty": ""}
     assert ask("secret", "import", "connections.yaml").code == 0
     done = ask("secret", "import", "-", stdin=json.dumps(exported))
-    assert (done.code, "empty is empty" in done.err) == (0, True), done.err
+    assert done.code == 0, done.err
     (folder / "jobs/greet/job.yaml").unlink()
     shell_job(folder, "check", 'echo "$WORDS"')
     file, words = folder / "jobs/check/job.yaml", '{{ range withPrefix "AIRFLOW_" .secret }}{{ len . }} {{ end }}'
     file.write_text(file.read_text().replace("{SCRIPT", f"{{WORDS: '{words}', SCRIPT"))
     assert (done := ask("job", "apply")).code == 0, done.err
     assert ask("job", "run", "check", "--wait").code == 0
-    values = ('{"conn_type": "postgres", "host": "db", "port": 5432}', '{"n": 1}', "a", "2")
+    values = ('{"conn_type": "postgres", "host": "db", "port": 5432}', "", '{"n": 1}', "a", "2")
     assert ask("run", "logs", "check").out.split() == [str(len(value)) for value in values]
 
 
@@ -89,3 +89,21 @@ airflow:
     connection = {"conn_type": "postgres", "host": "db", "port": 5432, "extra": {"sslmode": "require"}}
     assert json.loads(secrets.pop("AIRFLOW_CONN_MY_DB")) == connection
     assert (secrets, errors) == ({"AIRFLOW_CONN_API": "http://api", "AIRFLOW_VAR_SIZE": "10"}, [])
+
+
+@pytest.mark.parametrize("written", ["123456", "0123", "1.10", "NO", "true", "18:30", "2026-01-01"])
+def test_a_password_or_a_variable_without_quotes_keeps_its_text(written: str) -> None:
+    secrets, _errors, _notes = read_export(f"db:\n  conn_type: a\n  password: {written}")
+    assert json.loads(secrets["AIRFLOW_CONN_DB"])["password"] == written
+    assert read_export(f"a: {written}")[0] == {"AIRFLOW_VAR_A": written}
+
+
+@pytest.mark.parametrize("line", ["\tb: sesame", "b: *sesame", "b: !sesame", "a: sesame"])
+def test_broken_yaml_is_named_with_its_line_and_without_its_value(line: str) -> None:
+    secrets, (error,), _notes = read_export(f"a: 1\n{line}")
+    assert (secrets, error.startswith("line 2: "), "sesame" in error) == ({}, True, False)
+
+
+def test_nested_aliases_are_refused() -> None:
+    text = "a0: &a0 x\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(50))
+    assert "aliases" in read_export(text)[1][0]

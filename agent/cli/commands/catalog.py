@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Final
@@ -231,11 +232,10 @@ def import_secrets(client: api.Client, file: IO[bytes], namespace: str, project:
     """Set all secrets of a .env file, or of an export of Airflow's Connections or Variables. FILE - is stdin.
 
     A .env file has lines such as NAME=VALUE. Values can be quoted, and a $ is an ordinary character. An export is in
-    JSON or YAML, and can be Astronomer's airflow_settings.yaml. If the file has an error, nothing is set.
+    JSON or YAML, and can be Astronomer's airflow_settings.yaml. Of Airflow's compose file, it sets the secrets that
+    `prime init` has named. If the file has an error, nothing is set.
     """
-    text, name = _text(file.read()), str(getattr(file, "name", "<stdin>"))
-    is_export = name.lower().endswith((".json", ".yaml", ".yml")) or text.lstrip().startswith(("{", "["))
-    values = _read_export(text, name) if is_export else _read_env(text, name)
+    values = secrets_in(file)
     project = project_name(project)
     _create_if_missing(client, project, namespace)
     for number, (name, value) in enumerate(values.items()):
@@ -248,13 +248,27 @@ def import_secrets(client: api.Client, file: IO[bytes], namespace: str, project:
     click.echo(f"set {count(len(values), 'secret')} in {place}: {listed(list(values))}")
 
 
+def secrets_in(file: IO[bytes]) -> dict[str, str]:
+    """Return the secrets in a file of any kind that can be imported. Exits with code 2 if it has an error."""
+    text, name = _text(file.read()), str(getattr(file, "name", "<stdin>"))
+    is_export = name.lower().endswith((".json", ".yaml", ".yml")) or text.lstrip().startswith(("{", "["))
+    return _read_export(text, name) if is_export else _read_env(text, name)
+
+
 def _read_export(text: str, file: str) -> dict[str, str]:
-    """Return the secrets for an export of Airflow. Exits with code 2 if an agent would refuse one."""
+    """Return the secrets of an export or a compose file. Exits with code 2 if an agent would refuse one."""
     from agent.jobspec.guarded_secrets import is_sensitive
     from agent.project.airflow.secrets import HasPools, read_export
+    from agent.project.airflow.setups import compose, compose_secrets
+    from agent.project.layout import find_folder
 
+    path = Path(file).resolve()
     try:
-        values, problems, notes = read_export(text)
+        if re.fullmatch(compose.NAME, path.name) and "services" in text:
+            root = find_folder(path.parent) or path.parent
+            values, problems, notes = compose_secrets(root, path.relative_to(root).as_posix())
+        else:
+            values, problems, notes = read_export(text)
     except HasPools as error:
         for line in error.lines:
             formatting.note(plain(line))

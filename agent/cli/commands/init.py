@@ -118,13 +118,18 @@ def _print_package(context: click.Context, _option: click.Parameter, is_set: obj
     help="Wheel from which CI installs prime. Default: the source of this prime, such as its git commit.",
 )
 @click.option(
+    "--freeze",
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    help="Output of `pip freeze` in your running Airflow. The DAGs get these packages.",
+)
+@click.option(
     "--print-package",
     is_flag=True,
     expose_value=False,
     callback=_print_package,
     help="Only print the folder of the Python package prime, which tests of functions import.",
 )
-def init(folder: Path, ci: str, tasks: list[str], *, image: bool, wheel: Source | None) -> None:
+def init(folder: Path, ci: str, tasks: list[str], *, image: bool, wheel: Source | None, freeze: Path | None) -> None:
     """Create a project in FOLDER, with a first job, its tests, a CI file and schemas for editors.
 
     Existing files stay as they are. DAG files of Airflow become jobs of the project, with the packages and settings
@@ -133,7 +138,7 @@ def init(folder: Path, ci: str, tasks: list[str], *, image: bool, wheel: Source 
     from agent.project.layout import PROJECT_FILE, find_folder
 
     owner = _NOT_IN_NAME.sub("-", user_name()) or "me"
-    adds = bool(tasks or image)  # these options also work in an existing project
+    adds = bool(tasks or image) and freeze is None  # these options also work in an existing project
     if adds and folder == Path() and (root := find_folder(folder)) is not None:
         folder = Path(os.path.relpath(root))
     if adds and (folder / PROJECT_FILE).exists():
@@ -143,7 +148,7 @@ def init(folder: Path, ci: str, tasks: list[str], *, image: bool, wheel: Source 
         fail(f"{folder / PROJECT_FILE} exists already; choose another folder", USAGE)
     else:
         name, jobs = _NOT_IN_NAME.sub("-", folder.resolve().name).strip("-_.") or "first", "jobs"
-        files = _first_files(folder, name, owner, more=bool(tasks))
+        files = _first_files(folder, name, owner, freeze, more=bool(tasks))
     for task in tasks:
         own = job_files(task, name, owner)
         files |= {posixpath.normpath(f"{jobs}/{job_name(task)}/{path}"): text for path, text in own.items()}
@@ -170,15 +175,19 @@ def init(folder: Path, ci: str, tasks: list[str], *, image: bool, wheel: Source 
     )
 
 
-def _first_files(folder: Path, name: str, owner: str, *, more: bool) -> dict[str, str]:
+def _first_files(folder: Path, name: str, owner: str, freeze: Path | None, *, more: bool) -> dict[str, str]:
     """Return the files of a new project. more: it gets further jobs, with their tests."""
     from agent.cli.project.init_airflow import Moved, move
+    from agent.project.airflow.setups.repository import Unreadable
     from agent.project.jobs_files import NAME
     from agent.project.layout import JOB_FILE
 
     names = {path.name for path in (folder / "jobs").rglob("*")}
     has_jobs = JOB_FILE in names or any(map(NAME.fullmatch, names))
-    moved = move(folder) or Moved()
+    try:
+        moved = move(folder, freeze) or Moved()
+    except Unreadable as error:
+        fail(f"nothing was created: {plain(str(error))}", USAGE)
     has_dags = bool(moved.namespace)
     project = PROJECT.format(name=name, settings=moved.project) + (JOB_PATH if more or has_jobs or not has_dags else "")
     files = {"optimus.yaml": project + moved.namespace, "environments.yaml": ENVIRONMENTS, **moved.files}

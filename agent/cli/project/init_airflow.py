@@ -5,43 +5,28 @@ from __future__ import annotations
 import json
 import posixpath
 import re
-import sys
-from collections.abc import Iterable, Iterator
+import shlex
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from agent.cli.project.init_packages import OWN_FILE, choose_packages
+from agent.cli.common import count
+from agent.jobspec.files.airflow import HOME, outermost
 from agent.project.airflow.secrets import pool_lines
-from agent.project.airflow.settings import CONFIG_FILE, is_for_tasks, is_secret
-from agent.project.airflow.setups import (
-    HOMES,
-    Repository,
-    Setup,
-    Value,
-    beside,
-    is_below,
-    joined,
-    mapping,
-    read_setup,
-    sequence,
-)
-from agent.project.sent_files import IGNORE_FILE
+from agent.project.airflow.setups import read_setup
+from agent.project.airflow.setups.declared import Declared, read_declared
+from agent.project.airflow.setups.environment import for_tasks, used_services
+from agent.project.airflow.setups.layout import Layout
+from agent.project.airflow.setups.packages import LOGIN, OWN_FILE, Packages, choose_packages, read_freeze
+from agent.project.airflow.setups.repository import Repository, Unreadable, is_below
+from agent.project.airflow.setups.sent import Sent
+from agent.project.airflow.setups.setup import Setup
+from agent.project.airflow.yaml_texts import mapping, sequence
 from agent.util.text import listed
 from prime._dag_contract import CONNECTION, VARIABLE
 
-SEEDS_BYTES_MAX: Final = 4 * 2**20  # of a folder with data that is also sent with the jobs
-_NOT_FOR_TASKS: Final = frozenset({"logs", "tests", "test", "requirements", "startup", "startup_script", "docker"})
-_CODE: Final = (".py", ".sql", ".sh")
-_IMPORT: Final = r"(?m)^\s*(?:from|import) (\w+)"
-_OF_AIRFLOW: Final = ("airflow", "jinja2", "jwt", "pendulum", "requests", "sqlalchemy", "yaml")  # it imports these
-_PRIVATE: Final = re.compile(rf"(?i)(^|/)({CONFIG_FILE}$|\.?(secrets?|credentials|keys)[./])|\.(p8|p12|env)$")
-_OF_THE_IMAGE: Final = re.compile(
-    r"_?AIRFLOW_(?!_|VAR_)(HOME|CONFIG|[UG]ID|PROJ_DIR|IMAGE_NAME|VERSION|CONN_\w+)|_\w*|(PRIME|PIP|UV|PYTHON|ASTRO)\w*"
-    r"|PATH|HOME|USER|JAVA_HOME|SPARK_HOME|LD_LIBRARY_PATH|DEBIAN_FRONTEND|DUMB_INIT_SETSID"
-    r"|EXECUTOR|LOAD_EX|DEFAULT_PASSWORD"  # of the local runner of MWAA
-    r"|INSTALL|PACKAGES|REQUIREMENTS|IMAGE|VIRTUAL_ENV"  # the config of the task `airflow`
-)
+_NO_TEXTS: Final = ("true", "false", "null", "yes", "no", "on", "off")  # for some readers of YAML
 
 
 @dataclass
@@ -60,224 +45,163 @@ class Moved:
     notes: list[str] = field(default_factory=list)
 
 
-def move(root: Path) -> Moved | None:
-    """Return what a project in this folder needs to run its DAG files; None if it has none. It writes nothing."""
+def move(root: Path, freeze: Path | None = None) -> Moved | None:
+    """Return what a project in this folder needs to run its DAG files; None if it has none. Raises Unreadable.
+
+    It writes nothing. freeze: has the output of `pip freeze`.
+    """
     repository = Repository(root)
-    if (setup := read_setup(repository)) is None:
+    if not repository.dag_folders:
+        if freeze is not None:
+            raise Unreadable(f"--freeze is for DAG files, and {root} has none")
         return None
-    moved = Moved()
-    if setup.dags != "dags":
-        moved.notes.append(f"the DAG files are in {setup.dags}")
-    plugins = _plugins(repository, setup)
-    keep, files = _mounted(repository, setup, plugins, moved.notes)
-    files += [*_configured(repository, setup), *_used(repository, setup, [setup.dags, plugins, *files], keep)]
-    sent = (setup.dags, plugins, *files)
-    if others := [folder for folder in repository.dag_folders if not any(is_below(folder, path) for path in sent)]:
-        moved.notes.append(f"there seem to be more DAG files in {listed(others)}; each folder needs a namespace")
-    settings = mapping(repository.yaml(setup.settings).get("airflow"))
-    code = _code(repository, sent)
-    packages = choose_packages(repository, setup, code, _connection_types(setup, settings))
-    moved.files |= {OWN_FILE: packages.text} if packages.text else {}
-    files = [path for path in dict.fromkeys([*files, *packages.files]) if path not in (".", setup.dags, plugins)]
-    files = [entry for path in files for entry in _without_shadows(repository, path, code, moved.notes)]
-    files = [path for path in files if _has_more_than_keys(repository, path)]
-    moved.notes += packages.notes
-    env, variables = _environment(setup, moved.notes)
-    _withhold(repository, [setup.dags, plugins, *files], moved)
-    if any(mapping(one).get("conn_id") or mapping(one).get("variable_name") for one in _entries(settings)):
-        moved.notes.append(f"set its Connections and Variables with `prime secret import {setup.settings}`")
-    if setup.system:
-        moved.notes.append(f"the image has system packages; install them on the agents: {' '.join(setup.system)}")
-    moved.notes += dict.fromkeys(setup.unused)
-    pools = {one.get("pool_name"): one.get("pool_slot") for one in map(mapping, sequence(settings.get("pools")))}
-    config = ["scheduler: external               # schedules start with `prime job enable`", *pool_lines(pools)]
-    moved.project = _indented(1, [*_block("config", config), *_block("variables", variables)])
-    keys = {"dags": setup.dags, "requirements": packages.requirements, "python": packages.python, "plugins": plugins}
-    lines = [f"{key}: {_scalar(value)}" for key, value in keys.items() if value]
-    lines += [f"files: {_list(files)}"] if files else []
-    lines += [f"keep: {_list(keep)}".ljust(31) + " # folders whose files last between tasks", *_block("env", env)]
+    setup = read_setup(repository, repository.dag_folders[0])
+    frozen, pools = read_freeze(setup, freeze) if freeze else [], _pools(setup)
+    sent, declared = Sent(setup), read_declared(setup)
+    layout = Layout(setup, sent)
+    declared.is_one_file &= all(map(sent.below, declared.files))
+    mounted = [source for source in layout.mounts.values() if source not in layout.keep]
+    settings = [repository.text(file) for file in _settings_files(setup, sent, [*mounted, *layout.seeds])]
+    packages = choose_packages(setup, declared, layout.code, _connection_types(setup, settings), frozen)
+    files = [*layout.seeds, *packages.files]
+    files = [path for path in outermost(files) if not any(is_below(path, source) for source in mounted)]
+    sources = outermost((*mounted, packages.requirements, *files))
+    moved = Moved(files=sent.ignore_files(sources) | ({OWN_FILE: packages.text} if packages.text else {}))
+    env, variables = _environment(setup)
+    env |= {"PYTHONPATH": path} if (path := ":".join(dict.fromkeys(_python_path(setup, layout, declared)))) else {}
+    config = ["scheduler: external               # schedules start with `prime job enable`", *pools]
+    moved.project = _indented(1, [*_block("config", config), *_block("variables", _pairs(variables))])
+    lines = [*_keys(setup, layout, packages, files), *_block("env", _pairs(env))]
     moved.namespace = _indented(2, _block("airflow", lines))
+    notes = (
+        *repository.notes,
+        *_about_image(setup, packages),
+        *used_services(setup, [*map(repository.text, layout.code.files), *settings]),
+        *_about_files(setup, layout, sent, sources),
+    )
+    moved.notes = [LOGIN.sub("", note) for note in dict.fromkeys(notes)]
     return moved
 
 
-def _entries(settings: dict[str, object]) -> list[object]:
-    return [*sequence(settings.get("connections")), *sequence(settings.get("variables"))]
+def _keys(setup: Setup, layout: Layout, packages: Packages, files: list[str]) -> Iterator[str]:
+    """Yield the lines of `airflow`, apart from `env`."""
+    dags, plugins = (path.removeprefix(f"{setup.home}/") for path in (layout.dags, layout.plugins))
+    has_plugins = any(is_below(layout.plugins, target) for target in layout.mounts)
+    keys = {
+        "home": "" if setup.home == HOME else setup.home,
+        "dags": dags,
+        "plugins": plugins if has_plugins and plugins != "plugins" else "",
+        "requirements": packages.requirements,
+        "python": packages.python,
+    }
+    yield from _pairs({key: value for key, value in keys.items() if value})
+    if _offers_image(setup):
+        yield f"# image: REGISTRY/NAME:TAG      # runs the tasks in the image of {setup.dockerfile}"
+    yield from _block("mounts", _pairs(dict(sorted(layout.mounts.items()))))
+    yield f"keep: {_list(layout.keep)}".ljust(31) + " # folders whose files last between tasks"
+    if files:
+        yield f"files: {_list(files)}"
 
 
-# -- folders -----------------------------------------------------------------------------------------------------------
+def _pools(setup: Setup) -> list[str]:
+    """Return the lines for the pools in Astronomer's settings, and name their secrets. Raises Unreadable."""
+    file = setup.beside("airflow_settings.yaml")
+    settings = mapping(setup.repository.yaml(file).get("airflow"))
+    entries = [mapping(one) for entries in settings.values() for one in sequence(entries)]
+    if any(one.get("conn_id") or one.get("variable_name") for one in entries):
+        setup.note(f"set its Connections and Variables with `prime secret import {file}`")
+    return pool_lines({one.get("pool_name"): one.get("pool_slot") for one in entries})
 
 
-def _plugins(repository: Repository, setup: Setup) -> str:
-    mounted = (one.source for one in setup.mounts if re.fullmatch(f"{HOMES}/plugins", one.target))
-    return next((path for path in (*mounted, beside(repository, setup, "plugins")) if _has_files(repository, path)), "")
+# -- notes -------------------------------------------------------------------------------------------------------------
 
 
-def _has_files(repository: Repository, path: str) -> bool:
-    return bool(path and repository.below(path))
+def _offers_image(setup: Setup) -> bool:
+    return bool(setup.system and setup.dockerfile)
 
 
-def _is_code(repository: Repository, folder: str) -> bool:
-    """Return whether tasks only read a folder. A project of dbt is no such folder, because dbt writes into it."""
-    names = [name for name in map(posixpath.basename, repository.below(folder)) if name[0] != "."]
-    if "dbt_project.yml" in names or not any(name.endswith(_CODE) for name in names):
-        return False
-    return all(name.endswith((*_CODE, ".md", ".txt", ".yml", ".yaml", ".toml", ".ini", ".conf")) for name in names)
+def _about_image(setup: Setup, packages: Packages) -> Iterator[str]:
+    if setup.system:
+        yield f"install the system packages that tasks need on the agents: {', '.join(dict.fromkeys(setup.system))}"
+    if _offers_image(setup):
+        first = "change it to a supported Airflow, " if packages.is_replaced else ""
+        build = shlex.join(["docker", "build", "--file", setup.dockerfile, "--tag", "IMAGE", setup.context])
+        yield f"or run the tasks in your own image: {first}run `{build}`, and set airflow.image in optimus.yaml"
+    if setup.workdir not in ("", "/", setup.home):
+        yield f"Airflow's working directory was {setup.workdir}; relative paths of tasks start at {setup.home}"
 
 
-def _mounted(repository: Repository, setup: Setup, plugins: str, notes: list[str]) -> tuple[list[str], list[str]]:
-    """Return the folders that the set-up mounts for data, and all mounted paths that have something to send."""
-    keep, files = [joined(setup.bases[0], "include")] if setup.is_astro else [], [beside(repository, setup, "include")]
-    for source, target, is_writable in setup.mounts:
-        inside = re.sub(f"^{HOMES}/", "", target)
-        path = source or inside
-        if inside.partition("/")[0] in (*_NOT_FOR_TASKS, "plugins") or re.search(r"(^|/)\.|^/", path):
-            continue
-        if any(is_below(code, path) for code in (setup.dags, plugins)) or inside == "dags":
-            continue
-        if (repository.root / path).is_file():
-            files += [path] if path.endswith(_CODE) and "webserver_config" not in target else []
-            continue
-        if inside != path:
-            notes.append(f"Airflow has {path} at {target}; tasks find it at $AIRFLOW_HOME/{path}")
-        files.append(path)
-        if is_writable and inside != "config" and not _is_code(repository, path):
-            keep.append(path)
-    keep = [path for path in dict.fromkeys(keep) if not any(path.startswith(f"{other}/") for other in keep)]
-    if keep:
-        notes.append(f"assumed that tasks keep data in {listed(keep)}; if they only read there, empty airflow.keep")
-    large = [path for path in keep if _is_large(repository, path) and not repository.has_python(path)]
-    notes += (f"the files in {path} are not sent, because they are large; tasks begin without them" for path in large)
-    return keep, [path for path in files if _has_files(repository, path) and path not in large]
-
-
-def _is_large(repository: Repository, folder: str) -> bool:
-    files = (repository.root / file for file in repository.below(folder))
-    return sum(file.stat().st_size for file in files if file.is_file()) > SEEDS_BYTES_MAX
-
-
-def _configured(repository: Repository, setup: Setup) -> Iterator[str]:
-    """Yield `config`, the folders of PYTHONPATH, and the folders that the Dockerfile copies."""
-    paths = [beside(repository, setup, "config"), beside(repository, setup, "airflow_local_settings.py")]
-    sources = {mount.target: mount.source for mount in setup.mounts}
-    for entry in setup.env.get("PYTHONPATH", Value("", "")).text.split(":"):
-        inside = re.sub(f"^{HOMES}/", "", entry)
-        paths.append(sources.get(entry) or (inside and beside(repository, setup, inside)))
-    paths += (path for path in setup.copied if (repository.root / path).is_dir() and path not in setup.bases)
-    for path in paths:
-        names = {posixpath.basename(file) for file in repository.below(path)} if path else set()
-        if names - {CONFIG_FILE} and _NOT_FOR_TASKS.isdisjoint(path.split("/")):
-            yield path
-
-
-def _used(repository: Repository, setup: Setup, sent: list[str], keep: list[str]) -> Iterator[str]:
-    """Yield the modules beside the DAGs that the code imports, and the folders that it names in a path."""
-    sent = list(filter(None, sent))
-    for path in sent:  # grows in the loop
-        code = re.sub(r"\w+://\S+", "", _code(repository, [path]))  # the parts of a URL are no folders
-        modules = set(re.findall(_IMPORT, code)) - {"airflow"}
-        found = {beside(repository, setup, name, f"{name}.py", f"src/{name}") for name in modules}
-        found = {one for one in found if one and repository.has_python(one)}
-        named = {
-            beside(repository, setup, name) for name in re.findall(r"""(?:/ *["']?|, *["'])(\w+)(?=["'/])""", code)
-        }
-        found |= {one for one in named - {""} if (repository.root / one).is_dir() and not _is_large(repository, one)}
-        for one in sorted(found):
-            is_known = any(is_below(one, other) for other in (*sent, *keep)) or is_below(setup.dags, one)
-            if not is_known and _NOT_FOR_TASKS.isdisjoint(one.split("/")) and _has_files(repository, one):
-                sent.append(one)
-                yield joined(one, "..") if posixpath.basename(posixpath.dirname(one)) == "src" else one
-
-
-def _without_shadows(repository: Repository, path: str, code: str, notes: list[str]) -> Iterator[str]:
-    """Yield the entries of `files` for a path. Their folders join PYTHONPATH, where `utils/email.py` hides `email`."""
-    imported = set(re.findall(_IMPORT, code))
-    is_package = imported.intersection(path.split("/")) - {"airflow"}
-    files = [file[len(path) + 1 :] for file in repository.below(path) if is_package and file != path]
-    modules = {re.split("[./]", file)[0] for file in files if file.endswith(".py")}
-    hiding = modules & {*sys.stdlib_module_names, *_OF_AIRFLOW, *imported} - {posixpath.basename(path)}
-    if not hiding:
-        yield path
-        return
-    why = f"as a whole it would hide the module {min(hiding)}"
-    notes.append(f"airflow.files lists each file of {path}, because {why}; add new files there too")
-    for name in sorted({file.partition("/")[0] for file in files}):
-        if name[0] != "." and not _is_private(repository, f"{path}/{name}"):
-            yield from _without_shadows(repository, f"{path}/{name}", code, notes)
-
-
-def _code(repository: Repository, paths: Iterable[str]) -> str:
-    """Return the text of the Python files in these folders, and of the YAML files from which DAGs can be made."""
-    files = {file for path in paths if path for file in repository.below(path)}
-    texts = ((file, repository.text(file)) for file in sorted(files) if file.endswith((".py", ".yml", ".yaml")))
-    return "\n".join(text for file, text in texts if file.endswith(".py") or "airflow." in text)
-
-
-def _withhold(repository: Repository, sent: Iterable[str], moved: Moved) -> None:
-    """Keep airflow.cfg and the files that look like keys out of the jobs, whose files every viewer can read."""
-    files = sorted({file for path in sent if path for file in repository.below(path)})
-    if not (found := [file for file in files if _is_private(repository, file)]):
-        return
-    why = f"viewers can read the files of a job, and these can have passwords: {listed(found)}"
-    if repository.has(IGNORE_FILE):
-        moved.notes.append(f"{why}; list them in {IGNORE_FILE}")
-        return
-    patterns = ("/" + re.sub(r"[*?\[\\]", r"\\\g<0>", file) for file in found)
-    moved.files[IGNORE_FILE] = "# Never sent, because viewers can read the files of a job.\n" + _indented(0, patterns)
-    moved.notes.append(f"{why}; {IGNORE_FILE} leaves them out, so give tasks what they need as secrets")
-
-
-def _has_more_than_keys(repository: Repository, path: str) -> bool:
-    """Return whether something of a path is left to send. An entry of `files` without a file is an error."""
-    return not all(_is_private(repository, file) for file in repository.below(path) or [path])
-
-
-def _is_private(repository: Repository, file: str) -> bool:
-    if file.endswith(_CODE) or posixpath.basename(file).startswith((".git", "README")):
-        return False
-    return _PRIVATE.search(file) is not None or "PRIVATE KEY-----" in repository.text(file)
+def _about_files(setup: Setup, layout: Layout, sent: Sent, sources: Iterable[str]) -> Iterator[str]:
+    loaded = layout.code.files
+    if others := [one for one in setup.repository.dag_folders if not any(is_below(file, one) for file in loaded)]:
+        yield f"there seem to be more DAG files in {listed(others)}; to run them, mount them below {layout.dags}"
+    if layout.keep:
+        yield f"assumed that tasks keep data in {listed(layout.keep)}; if they only read there, empty airflow.keep"
+    files = {path: sent.below(path) or [path] for path in sorted(sources)}
+    names = (path if below == [path] else f"{path} ({count(len(below), 'file')})" for path, below in files.items())
+    yield f"an apply sends these, and every viewer can read them: {', '.join(names)}"
+    if ignored := [file for below in files.values() for file in below if sent.git_ignores(file)]:
+        yield f"Git ignores some of them, so check that they are not private: {listed(ignored)}"
+    if unsent := sorted(file for file in sent.ignored if file[0] != "."):
+        yield f"these are not sent, because Git or Docker ignores them: {listed(unsent)}"
+    if sent.private:
+        cure = "give tasks what they need as secrets"
+        yield f"these are not sent, because they can have passwords; {cure}: {listed(sorted(sent.private), 30)}"
 
 
 # -- variables ---------------------------------------------------------------------------------------------------------
 
 
-def _connection_types(setup: Setup, settings: dict[str, object]) -> Iterator[str]:
-    yield from (str(mapping(one).get("conn_type")) for one in sequence(settings.get("connections")))
-    for name, value in setup.env.items():
-        if name.startswith(CONNECTION):
-            yield from re.findall(r"""(?:^|"conn_type"\s*:\s*")([a-z0-9]+)""", value.text)
+def _settings_files(setup: Setup, sent: Sent, sources: Iterable[str]) -> list[str]:
+    """Return the files that can have Connections or hosts."""
+    files = {file for path in sources for file in sent.below(path)}
+    files.update(setup.nearest(r"airflow_settings\.yaml|.*(connections|variables).*"))
+    return sorted(file for file in files if file.endswith((".json", ".yml", ".yaml", ".toml", ".ini", ".cfg", ".conf")))
 
 
-def _environment(setup: Setup, notes: list[str]) -> tuple[list[str], list[str]]:
-    """Return the lines of `airflow.env` and of `project.variables`. No value that looks like a secret is in them."""
-    env, variables, secrets, copied = list[str](), list[str](), dict[str, list[str]](), set[str]()
-    for name, (text, file) in setup.env.items():
-        if name.startswith(CONNECTION):
-            secrets.setdefault(file, []).append(name)
-        if not text or _OF_THE_IMAGE.fullmatch(name) or not is_for_tasks(name):
-            continue
-        if is_secret(name, text) or re.search(r"\$(?!\{?AIRFLOW_HOME)[{\w]|\{\{", text):  # or its value is unknown
-            secrets.setdefault(file, []).append(name)
-            env += [] if name.startswith(VARIABLE) else [f'{name}: "{{{{ .secret.{name} }}}}"']
-            continue
-        copied.add(file)
-        if name.startswith(VARIABLE):
-            variables.append(f"{name.removeprefix(VARIABLE).lower()}: {_scalar(text)}")
-        else:
-            env.append(f"{name}: {_scalar(re.sub(f'^{HOMES}', '$AIRFLOW_HOME', text))}")
-    if copied:
-        notes.append(f"optimus.yaml has variables from {listed(sorted(copied))}; check them before you commit it")
-    for file, names in secrets.items():
-        command = f"prime secret import {file}" if "env" in posixpath.basename(file) else "prime secret set NAME"
-        notes.append(f"set the secrets of {file} with `{command}`: {', '.join(names)}")
-    return env, variables
+def _connection_types(setup: Setup, settings: Iterable[str]) -> Iterator[str]:
+    values = [value.full or value.text for name, value in setup.env.items() if name.startswith(CONNECTION)]
+    for text in (*values, *settings, setup.repository.text(setup.compose_file)):
+        yield from re.findall(r"""conn[-_](?:type|uri)["']?[ :=]+["']?([a-z0-9]+)""", text)
+    yield from (re.split(r"\W", text)[0] for text in values)
+
+
+def _python_path(setup: Setup, layout: Layout, declared: Declared) -> Iterator[str]:
+    """Yield the image's PYTHONPATH, and the folders of a package that the project installs from itself."""
+    if own := setup.env.get("PYTHONPATH"):
+        yield from (setup.in_image(path) for path in own.text.split(":") if path and "$" not in path)
+    if setup.is_astro or not layout.has_image:
+        yield setup.home
+    for folder in (*declared.importable, "" if layout.has_image else setup.beside("src")):
+        yield from list(layout.targets_of(folder))[-1:] if folder else ()
+
+
+def _environment(setup: Setup) -> tuple[dict[str, str], dict[str, str]]:
+    """Return `airflow.env` and `project.variables`. No value that looks like a secret is in them."""
+    plain, secrets = for_tasks(setup)
+    env = {name: one.text for name, one in plain.items()} | {name: f"{{{{ .secret.{name} }}}}" for name in secrets}
+    variables = {name.removeprefix(VARIABLE).lower(): env[name] for name in plain if name.startswith(VARIABLE)}
+    if files := sorted({one.file for one in plain.values()}):
+        setup.note(f"optimus.yaml has variables from {listed(files)}; check them before you commit it")
+    commands: dict[str, list[str]] = {}
+    for name, one in secrets.items():
+        file = setup.compose_file or (one.file if "env" in posixpath.basename(one.file) else "")
+        commands.setdefault(f"import {file}" if file and one.full else "set NAME", []).append(name)
+    for command, names in commands.items():
+        setup.note(f"set these secrets with `prime secret {command}`: {', '.join(names)}")
+    return {name: text for name, text in env.items() if not name.startswith((VARIABLE, CONNECTION))}, variables
 
 
 # -- YAML --------------------------------------------------------------------------------------------------------------
 
 
 def _scalar(text: str) -> str:
-    is_plain = re.fullmatch(r"[A-Za-z_][\w./-]*", text) and text.lower() not in ("true", "false", "null")
+    is_plain = re.fullmatch(r"[A-Za-z_/][\w./-]*", text) and text.lower() not in _NO_TEXTS
     return text if is_plain else json.dumps(text, ensure_ascii=False)
+
+
+def _pairs(values: Mapping[str, str]) -> list[str]:
+    return [f"{_scalar(key)}: {_scalar(value)}" for key, value in values.items()]
 
 
 def _list(texts: Iterable[str]) -> str:

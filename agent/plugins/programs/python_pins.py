@@ -1,4 +1,4 @@
-"""Prints the versions that a task would get for `in/wanted.txt`. Those in `in/pins.txt` are kept where they fit."""
+"""Prints the packages that a task would get for `in/wanted.txt`. Versions in `in/pylock.toml` stay where they fit."""
 
 from __future__ import annotations
 
@@ -17,11 +17,12 @@ LIMIT_S: Final = 300
 if __name__ == "__main__":
     python, settings = environment.prepare(), with_pip_settings(os.environ)
     variables = build_variables(settings, Path(settings[CACHE]), python.parents[1], locked=False)
-    command = [settings.get(UV) or "uv", "pip", "compile", "wanted.txt", "--output-file", "pins.txt", "--quiet"]
+    command = [settings.get(UV) or "uv", "pip", "compile", "wanted.txt", "--output-file", "pylock.toml", "--quiet"]
+    command += Path("options.txt").read_text().split()
     try:
         subprocess.run([*command, "--python", str(python)], env=variables, check=True, timeout=LIMIT_S)
     except subprocess.TimeoutExpired:
         environment.fail(f"uv has found no versions within {LIMIT_S} s")
     except subprocess.CalledProcessError as error:
         raise SystemExit(error.returncode) from None
-    print(Path("pins.txt").read_text())  # noqa: T201
+    print(Path("pylock.toml").read_text())  # noqa: T201

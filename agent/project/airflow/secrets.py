@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from agent.errors import PrimeError
 from agent.jobspec.files.pools import POOL_PREFIX
+from agent.project.airflow.yaml_texts import mapping, read_yaml, typed
 from prime._dag_contract import CONNECTION, VARIABLE, secret_name
 
 _FIELDS: Final = ("conn_type", "host", "login", "password", "schema", "port", "extra")
 _OF_POOLS: Final = frozenset({"slots", "description", "include_deferred", "team_name"})
+_QUOTES_VALUE: Final = r"^(\*\S* refers to nothing|the tag ).*"
+_NEEDS_QUOTES: Final = "put a value that begins with * or ! in quotes"
 _UNLIMITED: Final = 999_999_999
 
 
@@ -29,33 +32,44 @@ def read_export(text: str) -> tuple[dict[str, str], list[str], list[str]]:
 
     It also reads Astronomer's airflow_settings.yaml. No message quotes a value. Raises HasPools.
     """
-    from agent.runtable.rows.catalog_rows import SECRET_BYTES_MAX, SECRET_NAME
-
-    entries = _parsed(text)
+    try:
+        entries, unread = json.loads(text), list[tuple[int, str]]()
+    except (ValueError, RecursionError):
+        entries, unread = read_yaml(text)
+    if unread:  # a password that begins with `*` or `!` is read as an alias or a tag
+        return {}, [f"line {line}: {re.sub(_QUOTES_VALUE, _NEEDS_QUOTES, message)}" for line, message in unread], []
     if not isinstance(entries, dict) or not entries:
         return {}, ["expected the JSON or YAML of `airflow connections export` or `airflow variables export`"], []
     if all(isinstance(entry, dict) and "slots" in entry and entry.keys() <= _OF_POOLS for entry in entries.values()):
         pools = pool_lines({name: entry["slots"] for name, entry in entries.items()})
         raise HasPools(pools)
-    secrets, keys, errors, notes = dict[str, str](), dict[str, str](), list[str](), list[str]()
-    for prefix, key, value in _exported(entries):
-        name = secret_name(prefix, key)
+    return *checked((secret_name(prefix, key), key, value) for prefix, key, value in _exported(entries)), list(
+        _unread(entries)
+    )
+
+
+def checked(given: Iterable[tuple[str, str, str]]) -> tuple[dict[str, str], list[str]]:
+    """Return the secrets for names, keys and values, and why an agent would refuse some."""
+    from agent.runtable.rows.catalog_rows import SECRET_BYTES_MAX, SECRET_NAME
+
+    secrets, keys, errors = dict[str, str](), dict[str, str](), list[str]()
+    for name, key, value in given:
         if keys.setdefault(name, key) != key:
             errors.append(f"{keys[name]} and {key} would both be the secret {name}; rename one")
         elif not SECRET_NAME.fullmatch(name):
             errors.append(f"{key}: the name of its secret would have more than 100 characters; shorten it")
         elif "\0" in value or len(value.encode(errors="replace")) > SECRET_BYTES_MAX:
             errors.append(f"{key}: expected at most {SECRET_BYTES_MAX} bytes, without a NUL character")
-        elif not value:
-            notes.append(f"{key} is empty, which a secret cannot be; add it to `variables` in optimus.yaml")
         else:
             secrets[name] = value
-    return secrets, errors, notes
+    return secrets, errors
 
 
 def pool_lines(slots: Mapping[Any, Any]) -> list[str]:
     """Return the lines of `project.config` for pools. One with -1 slots has no limit in Airflow."""
-    named = {f"{POOL_PREFIX}{name}": count for name, count in slots.items() if name and isinstance(count, int)}
+    named = {
+        f"{POOL_PREFIX}{name}": count for name, count in typed(dict(slots)).items() if name and isinstance(count, int)
+    }
     keys = {key: key if re.fullmatch(r"[\w.-]+", key) else json.dumps(key) for key in named}
     return [f"{keys[key]}: {_UNLIMITED if count < 0 else count}" for key, count in named.items()]
 
@@ -76,29 +90,31 @@ def _exported(entries: dict[Any, Any]) -> Iterator[tuple[str, str, str]]:
         yield from ((VARIABLE, str(key), _variable(entry)) for key, entry in entries.items())
 
 
+def _unread(entries: dict[Any, Any]) -> Iterator[str]:
+    """Yield a note for each value of a Connection in Astronomer's settings whose key is not known."""
+    known = {f"conn_{field.removeprefix('conn_')}" for field in (*_FIELDS, "id", "uri", "description")}
+    for entry in _having(mapping(entries.get("airflow")).get("connections"), "conn_id"):
+        for key in sorted(entry.keys() - known):
+            yield f"line {getattr(entry['conn_id'], 'line', 1)}: the key {key} of {entry['conn_id']} is left out"
+
+
 def _having(entries: object, key: str) -> list[dict[str, Any]]:
     """Return the entries of a list that have a value for a key. Astronomer's template has empty ones."""
     return [one for one in entries if isinstance(one, dict) and one.get(key)] if isinstance(entries, list) else []
 
 
-def _parsed(text: str) -> object:
-    import yaml
-
-    try:
-        return json.loads(text)
-    except (ValueError, RecursionError):
-        try:
-            return yaml.safe_load(text)
-        except (yaml.YAMLError, ValueError, RecursionError):
-            return None
-
-
 def _connection(entry: dict[str, Any]) -> str:
-    return json.dumps({field: entry[field] for field in _FIELDS if entry.get(field) not in (None, "")}, default=str)
+    """Return the JSON of a Connection. Airflow takes only a text as a password, even if that consists of digits."""
+    given = {field: entry[field] for field in _FIELDS if entry.get(field) not in (None, "")}
+    return json.dumps({field: typed(one) if field in ("port", "extra") else _text(one) for field, one in given.items()})
 
 
 def _variable(entry: object) -> str:
     """Return the text of a Variable. Airflow exports a text with JSON as its value, and a description around it."""
     if isinstance(entry, dict) and entry.keys() == {"value", "description"}:
         entry = entry["value"]
-    return entry if isinstance(entry, str) else json.dumps(entry, ensure_ascii=False, default=str)
+    return _text(entry)
+
+
+def _text(value: object) -> str:
+    return str(value) if isinstance(value, str) else json.dumps(typed(value), ensure_ascii=False)

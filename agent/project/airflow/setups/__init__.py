@@ -1,0 +1,82 @@
+"""How a repository runs Airflow today, read from its Dockerfile, compose file and the files of managed services.
+
+Nothing here writes a file of the repository or runs its code. What is not understood gets a note with its line.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from pathlib import Path
+
+from agent.project.airflow.secrets import checked
+from agent.project.airflow.setups import compose, managed
+from agent.project.airflow.setups.dockerfile import read_dockerfile
+from agent.project.airflow.setups.environment import for_tasks
+from agent.project.airflow.setups.repository import Repository, Unreadable, is_below, joined
+from agent.project.airflow.setups.setup import IMAGE, Mount, Setup
+from agent.project.airflow.setups.words import read_variables
+
+__all__ = ["Mount", "compose_secrets", "joined", "mounts_of", "read_setup"]
+
+
+def read_setup(repository: Repository, dags: str, compose_file: str = "") -> Setup:
+    """Return the set-up of a folder of DAG files. Raises Unreadable."""
+    setup = Setup(repository, dags)
+    service = compose.Compose(repository, compose_file) if compose_file else _service(setup)
+    if service is None or not service.read_build(setup):
+        _read_nearest_dockerfile(setup)
+    if service is None or setup.is_astro:
+        setup.env |= read_variables(repository, setup.beside(".env"))
+    if service is not None:
+        service.read(setup)
+    elif setup.image is None:
+        setup.env.pop("AIRFLOW_HOME", None)  # a folder of somebody's computer
+        setup.usual_home = managed.named_home(setup)
+    managed.read_managed(setup)
+    for file in setup.nearest(r"\.env"):  # it is never sent, so `load_dotenv()` would find nothing
+        if any(is_below(file, one.source) for one in (*setup.copies, *setup.volumes)):
+            setup.env = read_variables(repository, file, {}) | setup.env
+    return setup
+
+
+def compose_secrets(root: Path, file: str) -> tuple[dict[str, str], list[str], list[str]]:
+    """Return the secrets that `prime init` names for a compose file below a folder, the errors, and notes."""
+    repository = Repository(root)
+    try:
+        secrets = for_tasks(read_setup(repository, next(iter(repository.dag_folders), "dags"), file))[1]
+    except Unreadable as error:
+        return {}, [str(error).replace(f"{file}:", "line ", 1)], []
+    values, errors = checked((name, name, one.full) for name, one in secrets.items() if one.full)
+    notes = [f"{name} has no known value; use `prime secret set`" for name, one in secrets.items() if not one.full]
+    return values, errors or ([] if values else ["expected a service of Airflow with secrets"]), notes
+
+
+def mounts_of(root: Path, dags: str) -> list[Mount]:
+    """Return what the compose file of a folder of DAGs mounts; nothing if it cannot be read."""
+    setup = Setup(Repository(root), dags)
+    try:
+        if (service := _service(setup)) is not None:
+            service.read(setup)
+    except Unreadable:
+        return []
+    return setup.volumes
+
+
+def _service(setup: Setup) -> compose.Compose | None:
+    """Return the nearest compose file that runs Airflow. Astronomer's projects have only an override file."""
+    files = sorted(setup.nearest(compose.NAME), key=lambda file: "override" in file)
+    return next((found for file in files if (found := compose.Compose(setup.repository, file)).parts), None)
+
+
+def _read_nearest_dockerfile(setup: Setup) -> None:
+    """Read the nearest Dockerfile that starts from an image of Airflow. Its context has the files that it copies."""
+    repository = setup.repository
+    for file in setup.nearest(r"(?i)Dockerfile.*|.*\.Dockerfile"):
+        if re.search(rf"(?im)^\s*(FROM|ARG) .*({IMAGE.pattern})", text := repository.text(file)):
+            copied = re.findall(r"(?im)^\s*COPY (?:--\S+ )*(\S+)", text)
+            contexts = (posixpath.dirname(file) or ".", *setup.bases)
+            setup.context = max(contexts, key=lambda one: sum(repository.has(joined(one, path)) for path in copied))
+            setup.dockerfile = file
+            read_dockerfile(setup, {})
+            return

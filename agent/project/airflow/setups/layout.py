@@ -1,0 +1,218 @@
+"""The table of mounts that shows tasks the files of a project where its Airflow had them."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from agent.jobspec.files.airflow import outermost
+from agent.jobspec.limits import ARCHIVE_BYTES_MAX
+from agent.project.airflow.setups import managed
+from agent.project.airflow.setups.code import read_code
+from agent.project.airflow.setups.repository import is_below, joined
+from agent.project.airflow.setups.sent import CODE, Sent
+from agent.project.airflow.setups.setup import COMPOSER_HOME, OFFICIAL_HOME, Mount, Setup
+from agent.util.mount_paths import target_problem
+
+ENTRIES_MAX: Final = 60  # of a project's top folder that are mounted one by one
+_TEXTS: Final = (*CODE, ".md", ".txt", ".yml", ".yaml", ".toml", ".ini", ".conf")
+_FOR_DATA: Final = ("data", "files", "output", "outputs", "reports", "temp", "tmp")  # inside a volume with code
+
+
+class Layout:
+    """The keys of `airflow` that place files. Raises nothing.
+
+    Attributes:
+        dags, plugins: as tasks see them.
+        mounts: the source of each target.
+        seeds: the kept folders whose files are sent.
+        has_image: the set-up says where the DAG files are. Otherwise the home has all tracked files.
+    """
+
+    def __init__(self, setup: Setup, sent: Sent) -> None:
+        self._setup, self._sent, self._root = setup, sent, setup.repository.root
+        self.dags, self.plugins = self._folder("dags"), self._folder("plugins")
+        self.has_image = True
+        self.mounts: dict[str, str] = {}
+        self.keep: list[str] = []
+        self._given = self._of_setup()
+        whole = [one for one in self._given if self._is_whole(one)]
+        table = self._table()
+        sources = (one.source for one in table if one.source and one.target != self._logs)
+        files = sorted({file for source in sources for file in sent.below(source)})
+        first = [file for file in files if file.endswith(".py") and self._is_loaded(file, table)]
+        self.code = read_code(setup.repository, first, files)
+        for one in table:
+            self._add(one)
+        for one in whole:
+            self._keep_inside(one)
+        self.keep = list(outermost(self.keep))
+        self.seeds = [path for path in self.keep if self._is_seed(path)]
+
+    @property
+    def _logs(self) -> str:
+        return f"{self._setup.home}/logs"
+
+    def _folder(self, name: str) -> str:
+        own = self._setup.env.get(f"AIRFLOW__CORE__{name.upper()}_FOLDER")
+        is_in_image = self._setup.copies or self._setup.volumes
+        return self._setup.in_image(own.text) if own and own.full and is_in_image else f"{self._setup.home}/{name}"
+
+    def targets_of(self, path: str) -> Iterator[str]:
+        """Yield where the set-up shows a path of the repository."""
+        return _targets(path, self._given)
+
+    def _of_setup(self) -> list[Mount]:
+        """Return all mounts, of which a later one lies over an earlier one."""
+        setup = self._setup
+        volumes = sorted({one.target: one for one in setup.volumes}.values(), key=lambda one: one.target)
+        copies = (
+            one
+            for one in setup.copies
+            if not any(over.source and is_below(one.target, over.target) for over in volumes)
+        )
+        found = [*copies, *volumes]
+        if setup.is_astro:  # `astro dev` mounts it
+            found.append(Mount(joined(setup.context, "include"), f"{setup.home}/include", is_writable=True))
+        sources = (setup.source_of(self.dags), *(one.source for one in found if is_below(one.target, self.dags)))
+        if any(map(setup.repository.has_python, sources)):
+            return found
+        if elsewhere := next(_targets(setup.dags, found), ""):
+            self.dags = elsewhere
+            return found
+        self.has_image = False
+        return [*self._without_image(), *found]
+
+    def _without_image(self) -> Iterator[Mount]:
+        setup, home = self._setup, self._setup.home
+        yield from (Mount(folder, home) for folder in dict.fromkeys((".", setup.bases[0])))
+        if home == OFFICIAL_HOME:  # paths that start at `__file__` then lead where they do in the repository
+            self.dags = joined(home, setup.dags)
+        yield Mount(setup.dags, self.dags)
+        yield from managed.uploads(setup)
+        if home == COMPOSER_HOME and any(f"{home}/data" in text for text in managed.texts(setup)):
+            yield Mount("data", f"{home}/data", is_writable=True)
+
+    def _is_whole(self, one: Mount) -> bool:
+        """Return whether a mount has the project itself, with the files of its tools and its later exports."""
+        return one.source in self._setup.bases and not is_below(one.target, self.dags)
+
+    def _table(self) -> list[Mount]:
+        """Return one mount for each target. Copies to one folder are merged, as Docker merges them."""
+        table: dict[str, Mount] = {}
+        pending = self._given[::-1]
+        while pending:
+            one = pending.pop()
+            if one.source in self._setup.bases:
+                self._ignore(one)
+            other = table.get(one.target)
+            is_merged = other is not None and other.source != one.source and one not in self._setup.volumes
+            entries = self._entries(one) if is_merged or self._is_whole(one) else []
+            if 0 < len(entries) <= ENTRIES_MAX:
+                pending += entries
+            else:
+                table[one.target] = one._replace(source=other.source) if other and not one.source else one
+        return sorted(table.values(), key=lambda one: one.target)
+
+    def _ignore(self, whole: Mount) -> None:
+        """Leave out the ignored files of a mount of the project, unless another mount names their folder."""
+        setup, sent = self._setup, self._sent
+        named = [one.source for one in (*setup.copies, *setup.volumes) if one.source not in setup.bases]
+        for file in sent.below(whole.source):
+            is_ignored = sent.git_ignores(file) or (whole in setup.copies and sent.is_listed(file, ".dockerignore"))
+            is_dag = is_below(file, setup.dags) and file.endswith(CODE)
+            if is_ignored and not is_dag and not any(is_below(file, path) for path in named):
+                sent.ignored.add(file)
+
+    def _entries(self, folder: Mount) -> list[Mount]:
+        files = self._sent.below(folder.source) if folder.source else []
+        if not self.has_image and self._sent.tracked:
+            files = [file for file in files if file in self._sent.tracked]
+        names = {posixpath.relpath(file, folder.source).partition("/")[0] for file in files}
+        names = {name for name in names if name[0] != "." or name in (".airflowignore", ".dbt", ".dlt")}
+        found = (Mount(joined(folder.source, name), joined(folder.target, name)) for name in sorted(names))
+        return [one._replace(is_writable=folder.is_writable and self._is_dbt(one.source)) for one in found]
+
+    def _is_loaded(self, file: str, table: Iterable[Mount]) -> bool:
+        """Return whether Airflow itself can import a file."""
+        folders = (self.dags, self.plugins, f"{self._setup.home}/config")
+        return any(is_below(target, folder) for target in _targets(file, table) for folder in folders)
+
+    def _is_named(self, path: str) -> bool:
+        """Return whether the code or a variable has a path."""
+        pattern = re.compile(rf"(?<![\w.-]){re.escape(path)}(?![\w.-])")
+        return any(map(pattern.search, (*self.code.texts, *(one.text for one in self._setup.env.values()))))
+
+    def _add(self, one: Mount) -> None:
+        setup, sent, target = self._setup, self._sent, one.target
+        source = one.source or target.removeprefix(setup.home).strip("/").lstrip(".")
+        is_for_build = one in setup.copies and (self._root / source).is_file() and not is_below(target, setup.home)
+        if (is_for_build or target == self._logs) and not self._is_named(target):
+            return
+        if problem := target_problem(target) or self._inside_kept(source, target):
+            setup.note(f"the mount of {one.source or 'a volume'} at {target} is left out: {problem}")
+        elif one.is_writable and self._is_data(one, source):
+            is_taken = not one.source and setup.repository.has(source)
+            self.mounts[target] = source = f"volumes/{source}" if is_taken else source
+            self.keep.append(source)
+        elif (
+            one not in self._given and sent.size(source) > ARCHIVE_BYTES_MAX and not setup.repository.has_python(source)
+        ):
+            setup.note(f"{source} is not sent, because it is large; if tasks read it, add it to mounts and to keep")
+        elif one.source and sent.below(source):
+            self.mounts[target] = source
+            self._keep_inside(one)
+        elif posixpath.splitext(source)[1] and not setup.repository.has(source):
+            setup.note(f"{source} is missing; if tasks read it, create it and add `{target}: {source}` to mounts")
+
+    def _inside_kept(self, source: str, target: str) -> str:
+        """Return why a mount cannot be inside a kept one; "" if it is not, or shows what is there anyway."""
+        for above, kept in self.mounts.items():
+            if kept in self.keep and is_below(target, above) and source != kept + target.removeprefix(above):
+                return f"it is inside the kept folder {kept}; move it there"
+        return ""
+
+    def _is_data(self, one: Mount, source: str) -> bool:
+        """Return whether a writable mount is a folder for data. dbt's project is one, because dbt writes into it."""
+        setup, path = self._setup, self._root / source
+        if any(is_below(folder, one.target) for folder in (self.dags, self.plugins, f"{setup.home}/config")):
+            return False
+        if source.startswith(".") or is_below(setup.dags, source):
+            return False
+        if not (one.source and path.exists()):
+            return not path.suffix
+        names = [name for name in map(posixpath.basename, self._sent.below(source)) if name[0] != "."]
+        if is_below(one.target, self.dags) and any(name.endswith(".py") for name in names):
+            return False
+        if not names and any(is_below(file, source) for file in self._sent.private):
+            return False
+        is_code = any(name.endswith(CODE) for name in names) and all(name.endswith(_TEXTS) for name in names)
+        return path.is_dir() and (not is_code or self._is_dbt(source) or (setup.is_astro and path.name == "include"))
+
+    def _is_dbt(self, folder: str) -> bool:
+        return any(file.endswith("/dbt_project.yml") for file in self._sent.below(folder))
+
+    def _keep_inside(self, one: Mount) -> None:
+        """Keep the folders for data in a writable volume with code, such as `dags/data`."""
+        for name in _FOR_DATA if one.is_writable else ():
+            source, target = joined(one.source, name), joined(one.target, name)
+            is_used = self._is_named(name if (self._root / source).is_dir() else target)
+            is_free = self.mounts.get(target, source) == source and not source.startswith(".")
+            if is_used and is_free and not self._setup.repository.has_python(source):
+                self.mounts[target] = source
+                self.keep.append(source)
+
+    def _is_seed(self, path: str) -> bool:
+        if self.mounts.get(self._logs) == path:
+            return False
+        if self._sent.size(path) > ARCHIVE_BYTES_MAX and not self._setup.repository.has_python(path):
+            self._setup.note(f"the files in {path} are not sent, because they are large; tasks begin without them")
+            return False
+        return bool(self._sent.below(path))
+
+
+def _targets(path: str, mounts: Iterable[Mount]) -> Iterator[str]:
+    shown = (one for one in mounts if one.source and is_below(path, one.source))
+    return (joined(one.target, posixpath.relpath(path, one.source)) for one in shown)

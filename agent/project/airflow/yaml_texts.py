@@ -1,0 +1,59 @@
+"""The YAML files of other tools as lists and dicts, whose scalars keep their text and their line."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from agent.jobspec.yaml_document import Node, Problems, Scalar, Sequence, compose, is_null
+
+
+class Text(str):
+    """A scalar as it was written. is_plain: it has no quotes, so a tool can take it for a number."""
+
+    line = 1
+    is_plain = False
+
+
+def read_yaml(text: str) -> tuple[Any, list[tuple[int, str]]]:
+    """Return the value of a document, None if it cannot be read, and each error with its line."""
+    problems = Problems()
+    root = compose(text, "", problems)
+    return None if root is None else _value(root), [(one.line, one.message) for one in problems.listed()]
+
+
+def _value(node: Node) -> Any:
+    if isinstance(node, Sequence):
+        return list(map(_value, node.items))
+    if not isinstance(node, Scalar):
+        return {key: _value(entry.value) for key, entry in node.entries.items()}
+    text = Text(node.text)
+    text.line, text.is_plain = node.position.line, node.plain
+    return None if is_null(node) else text
+
+
+def typed(value: object) -> Any:
+    """Return a value with the booleans and numbers of Go's YAML, which Compose and Astronomer use. `NO` is a text."""
+    if isinstance(value, dict):
+        return {key: typed(one) for key, one in value.items()}
+    if isinstance(value, list):
+        return list(map(typed, value))
+    if not (isinstance(value, Text) and value.is_plain):
+        return value
+    if value in ("true", "True", "TRUE", "false", "False", "FALSE"):
+        return value[0] in "tT"
+    digits = value[0] + value[1:].replace("_", "")
+    if found := re.fullmatch(r"[-+]?(?:(0[0-7]{0,21})|[1-9][0-9]{0,18}|0x[0-9a-fA-F]{1,16}|0o[0-7]{1,21})", digits):
+        return int(digits, 8 if found[1] else 0)
+    is_float = re.fullmatch(r"[-+]?(\.[0-9]+|[0-9]{1,99}(\.[0-9]*)?)([eE][-+]?[0-9]{1,2})?", digits)
+    return float(digits) if is_float else value
+
+
+def mapping(value: object) -> dict[str, Any]:
+    """Return a value of a parsed file if it is a mapping, else an empty one."""
+    return value if isinstance(value, dict) else {}
+
+
+def sequence(value: object) -> list[Any]:
+    """Return a value of a parsed file as a list."""
+    return value if isinstance(value, list) else [value] if value else []

@@ -1,0 +1,116 @@
+"""The readers of Dockerfiles, compose files and requirements, and the mounts that follow from them."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from agent.project.airflow.setups import compose_secrets, read_setup
+from agent.project.airflow.setups.declared import read_declared
+from agent.project.airflow.setups.layout import Layout
+from agent.project.airflow.setups.repository import Repository
+from agent.project.airflow.setups.sent import Sent
+from agent.project.airflow.setups.setup import Setup
+from tests.plugins.attempts import write
+
+FROM = "FROM apache/airflow:2.10.5\n"
+INDEX = "https://index.invalid/simple"
+
+
+def read(root: Path, files: dict[str, str]) -> Setup:
+    """Read files as an editor of Windows saves them."""
+    write(root, {name: text.replace("\n", "\r\n").encode("utf-8-sig") for name, text in files.items()})
+    return read_setup(Repository(root), "dags")
+
+
+def service(**keys: object) -> dict[str, str]:
+    return {"compose.yaml": json.dumps({"services": {"scheduler": {"image": "apache/airflow:2.10.5", **keys}}})}
+
+
+@pytest.mark.parametrize(
+    ("text", "lines"),
+    [
+        (f"RUN pip install --index-url={INDEX} a", [f"--index-url {INDEX}", "a"]),
+        (f"RUN pip install a --extra-index-url={INDEX}", [f"--extra-index-url {INDEX}", "a"]),
+        (f"ARG PIP_INDEX_URL={INDEX}\nRUN pip install a", [f"--index-url {INDEX}", "a"]),
+        (f"RUN pip config set global.index-url {INDEX};pip install a", [f"--index-url {INDEX}", "a"]),
+        ("RUN pip install --progress-bar off --upgrade-strategy eager --use-deprecated legacy-resolver a", ["a"]),
+        ("RUN pip --no-cache-dir install -qU pip a 2>&1 >log # b's", ["a"]),
+        ("RUN <<EOF\nset -e\npython3 -m pip install \\\n a\nEOF\nRUN pip install b", ["a", "b"]),
+        ('RUN ["uv", "pip", "install", "a>=1"]', ["a>=1"]),
+        ('ARG MORE="a b"\nRUN --mount=type=cache,target=/c pip install \\\n# why\n $MORE', ["a", "b"]),
+        ('RUN pip install "apache-airflow==${AIRFLOW_VERSION}"', ["apache-airflow==2.10.5"]),
+        ("RUN pip install a[x]==1\nRUN bash -c 'pip install --no-deps a==2'", ["a[x]", "a==2"]),
+        ("RUN python -m venv v && . v/bin/activate && pip install dbt && deactivate && pip install a", ["a"]),
+        (f"RUN pip install a\n{FROM}RUN pip install b", ["b"]),
+    ],
+)
+def test_the_forms_of_pip_install(tmp_path: Path, text: str, lines: list[str]) -> None:
+    declared = read_declared(setup := read(tmp_path, {"Dockerfile": FROM + text}))
+    assert ([*declared.options, *declared.requirements], setup.repository.notes) == (lines, [])
+
+
+@pytest.mark.parametrize("words", ["--novel off a", "-i $INDEX -r requirements.txt", "$(cat list) a", "a=1", "a -i"])
+def test_a_command_that_is_not_understood_gives_its_line_and_no_package(tmp_path: Path, words: str) -> None:
+    setup = read(tmp_path, {"Dockerfile": f"{FROM}\nRUN pip install {words}", "requirements.txt": "a"})
+    assert (read_declared(setup).requirements, setup.repository.notes[0][:13]) == ([], "Dockerfile:3:")
+
+
+def test_poetry_gives_its_packages_versions_and_index(tmp_path: Path) -> None:
+    project = f"""[tool.poetry]
+source = [{{name = "own", url = "{INDEX}"}}]
+dependencies = {{python = "^3.11", a = {{version = "^1", extras = ["x"]}}, b = "^0.3.1", c = {{git = "x"}}}}"""
+    found = read_declared(
+        read(tmp_path, {"pyproject.toml": project, "poetry.lock": '[[package]]\nname="A"\nversion="1.2"'})
+    )
+    assert (found.requirements, found.locked) == (["a[x]", "b>=0.3.1,==0.3.*"], {"a": "1.2"})
+    assert (found.options, found.sourced) == ([f"--extra-index-url {INDEX}"], ["c of pyproject.toml"])
+
+
+def test_values_have_the_text_that_docker_compose_config_prints(tmp_path: Path) -> None:
+    printed = {"True": "true", "010": "8", "1.10": "1.1", "1e3": "1000", "089": "89", "12345678.5": "1.23456785e+07"}
+    printed |= {"${EMPTY:-${U:-x}}": "x", "${EMPTY-d}": "", "${P:+y}": "y", "a$$b": "a$b", "$Q$R$S": "a bx${P}a$P"}
+    printed |= {"yes": "yes", "NO": "NO", "18:30": "18:30", "'1.10'": "1.10"}
+    lines = "".join(f"   V{number}: {text}\n" for number, text in enumerate(printed))
+    env = "EMPTY=\nP=a b # c\nQ=${P}x\nR='${P}'\nS=\"a\\$P\"\n"
+    setup = read(tmp_path, {"compose.yml": f"services:\n a:\n  image: airflow\n  environment:\n{lines}", ".env": env})
+    assert [value.full for value in setup.env.values()] == list(printed.values())
+
+
+def test_the_secrets_of_a_compose_file_have_the_values_of_its_variables(tmp_path: Path) -> None:
+    environment = ["AIRFLOW_CONN_DB=db://a:${PASSWORD}@db", "STAGE=live", "TOKEN", "AIRFLOW__CORE__FERNET_KEY=a"]
+    read(tmp_path, {**service(environment=environment), ".env": "PASSWORD=sesame"})
+    secrets, errors, (note,) = compose_secrets(tmp_path, "compose.yaml")
+    assert (secrets, errors, "TOKEN" in note) == ({"AIRFLOW_CONN_DB": "db://a:sesame@db"}, [], True)
+
+
+@pytest.mark.parametrize(
+    ("copies", "volumes", "mounts", "keep"),
+    [
+        (
+            "",
+            ["./dags:~/dags/x", "./lib:~/dags/y", "./a.json:~/b.json"],
+            "~/b.json=a.json ~/dags/x=dags ~/dags/y=lib",
+            "",
+        ),
+        ("COPY dags dags\nCOPY lib/ dags/\nCOPY *.json .", [], "~/a.json=a.json ~/dags=dags ~/dags/b.py=lib/b.py", ""),
+        ("COPY lib dags/old\nCOPY a.json /", ["./dags:~/dags", "./lib:/etc/lib", "./logs:~/logs"], "~/dags=dags", ""),
+        (
+            "COPY dags dags",
+            ["./new:/srv/out", "v:~/lib"],
+            "~/dags=dags ~/lib=volumes/lib /srv/out=new",
+            "volumes/lib new",
+        ),
+        ("", [".:~"], "~/Dockerfile=Dockerfile ~/a.json=a.json ~/dags=dags ~/lib=lib ~/data=data", "data"),
+    ],
+)
+def test_mounts_follow_copies_and_volumes(
+    tmp_path: Path, copies: str, volumes: list[str], mounts: str, keep: str
+) -> None:
+    files = {"dags/a.py": "open('/opt/airflow/data/a')", "lib/b.py": "", "a.json": "", "Dockerfile": FROM + copies}
+    setup = read(tmp_path, files | service(build=".", volumes=[one.replace("~", "/opt/airflow") for one in volumes]))
+    layout = Layout(setup, Sent(setup))
+    assert layout.mounts == dict(pair.split("=") for pair in mounts.replace("~", "/opt/airflow").split())
+    assert layout.keep == keep.split()
