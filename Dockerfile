@@ -26,6 +26,9 @@ RUN python3 -m venv /opt/prime \
 FROM base
 # /etc/prime is for keys and prime.toml: a new volume there belongs to prime as well.
 RUN useradd --system --uid 10001 --home-dir /var/lib/prime --create-home prime && install -d -o prime -m 700 /etc/prime
+# A container can neither mount nor change its root, so the links for airflow.mounts continue in the data directory.
+RUN for home in /opt/airflow /usr/local/airflow /home/airflow/gcs; do \
+      mkdir -p "$(dirname $home)" && ln -s /var/lib/prime/links$home $home; done
 COPY --from=build /opt/prime /opt/prime
 ENV PATH=/opt/prime/bin:$PATH PRIME_DATA_DIR=/var/lib/prime
 USER 10001

@@ -21,6 +21,7 @@ SECRET: Final = "PRIME_SECRET_"  # noqa: S105  before the name of an argument th
 PARAMS_JSON: Final = "PRIME_PARAMS"  # the params of the run
 DAG_ROLE: Final = "PRIME_AIRFLOW"  # the role of a DAG's step, a space, and the id of its task
 DAG_INDEX: Final = "PRIME_AIRFLOW_INDEX"  # the map index of an item
+MOUNTS: Final = "PRIME_MOUNTS"  # a checksum of `airflow.mounts`, then `:` before each empty folder of a container
 WARM_START: Final = "WARM_START"
 TASK_MODULE: Final = "prime._task"  # which the config FILE of a function names
 IMPORTS: Final = "PRIME_IMPORTS"  # the modules of LIBRARIES that a fork server may import for a function
@@ -70,6 +71,7 @@ VALUE_BYTES_MAX: Final = 256 * 1024 * 1024  # of a value that the agents keep
 # -- shapes ------------------------------------------------------------------------------------------------------------
 
 RETURN_KEY: Final = "return_value"  # the output with a value that is no mapping. The name is Airflow's
+WARNING_KEY: Final = "_prime_warning"  # no output: its text becomes the message of the attempt
 IDLE: Final = {"position": -1, "label": "no items", "hash": ""}  # the only item of an empty list
 _HEAD: Final = ('{"function": ', ', "split": ')
 

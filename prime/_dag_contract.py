@@ -15,6 +15,15 @@ CONNECTION: Final = "AIRFLOW_CONN_"
 EXPAND: Final = "-expand"  # ends the name of the step that counts the items of a mapped task
 SETS: Final = "--sets"  # ends the name of the step that starts the DAGs for which a task completes `A & B`
 CALLBACKS: Final = "dag-callbacks"  # the hook
+IMAGE_HOMES: Final = (
+    "/opt/airflow",
+    "/usr/local/airflow",
+    "/home/airflow/gcs",
+    "/opt/bitnami/airflow",
+    "/root/airflow",
+)
+FACTS: Final = "facts"  # the output of an import on an agent: compressed JSON, with one character for each byte
+FACTS_OFFSET: Final = 0x100  # from byte to character. In Base64 an agent would find short secrets by chance
 
 
 class TaskDescription(TypedDict):
@@ -40,18 +49,26 @@ class TaskDescription(TypedDict):
     backoff: tuple[float, float, float | None] | None  # delay, factor and longest delay, if the attempt waits itself
 
 
-class DagDescription(TypedDict):
-    """The content of DAG_FILE. `dags` to `scratch` are from the key `airflow` of the namespace."""
+class Layout(TypedDict):
+    """What attempts know of the key `airflow` of their namespace (`agent/jobspec/files/airflow.py`)."""
 
-    dag_id: str
-    file: str  # below `dags`
-    tags: Sequence[str]
-    major: int  # the version of Airflow
     dags: str
     plugins: str
     files: Sequence[str]
     keep: Sequence[str] | None
     scratch: Sequence[str]
+    mounts: Mapping[str, str]
+    home: str
+    env: Sequence[str]  # with mounts: the names in the config of its steps
+
+
+class DagDescription(Layout):
+    """The content of DAG_FILE."""
+
+    dag_id: str
+    file: str  # below `dags`
+    tags: Sequence[str]
+    major: int  # the version of Airflow
     catchup: bool
     callbacks: Sequence[str]  # the results of a run for which the DAG has one
     leaves: Sequence[str]  # the tasks that decide the state of a run
@@ -66,9 +83,16 @@ def described(written: dict[str, Any]) -> DagDescription:
     """Return the JSON of DAG_FILE with the keys that an earlier release did not write. New keys need a default."""
     tasks = {name: {"outlets": [], "backoff": None, "operator": None, **one} for name, one in written["tasks"].items()}
     started = {one: {"producers": (), "assets": ()} for task in tasks.values() for one in task["consumers"]}
-    return cast(
-        DagDescription, {"consumers": started, "tags": [], "keep": None, "scratch": [], **written, "tasks": tasks}
-    )
+    layout: dict[str, Any] = {"keep": None, "scratch": [], "mounts": {}, "home": "", "env": []}
+    return cast(DagDescription, {"consumers": started, "tags": [], **layout, **written, "tasks": tasks})
+
+
+def source_of(mounts: Mapping[str, str], path: str) -> str:
+    """Return where the project has a path that tasks see; "" = no mount has it."""
+    for target in sorted(mounts, reverse=True):
+        if f"{path}/".startswith(f"{target}/"):
+            return (mounts[target] + path.removeprefix(target)).removeprefix("./")
+    return "" if mounts else path
 
 
 def job_name(dag_id: str) -> str:

@@ -23,9 +23,10 @@ class Kind(StrEnum):
     DAG_EXPAND = "expand"  # counts the items of a mapped task
     DAG_SETS = "sets"  # starts the DAGs for which a task completes `A & B`
     DAG_CALLBACKS = "callbacks"
+    DAG_IMPORT = "import"  # the only task of a one-off run that reads the DAG files for an apply
 
 
-_ROLES: Final = {kind.value: kind for kind in (Kind.DAG_TASK, Kind.DAG_EXPAND, Kind.DAG_SETS, Kind.DAG_CALLBACKS)}
+_ROLES: Final = {kind.value: kind for kind in Kind if kind.name.startswith("DAG_")}
 
 
 @dataclass(frozen=True, slots=True)

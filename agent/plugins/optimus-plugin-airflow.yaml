@@ -17,8 +17,13 @@ programs:
   - programs/airflow/child.py
   - programs/airflow/deferral.py
   - programs/airflow/home.py
+  - programs/airflow/importing.py
   - programs/airflow/kept.py
+  - programs/airflow/mount_namespace.py
+  - programs/airflow/mount_tree.py
+  - programs/airflow/mounts.py
   - programs/airflow/names.py
+  - programs/airflow/reader.py
   - programs/airflow/record.py
   - programs/airflow/responses.py
   - programs/airflow/rules.py

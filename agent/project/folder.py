@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from agent.jobspec.files.job import ParsedJob
     from agent.jobspec.files.plugin import Plugin
     from agent.jobspec.files.project import NamespaceConfig, ProjectConfig, WindowPreset
-    from agent.project.airflow.dag_folders import DagFolder
+    from agent.project.airflow.dag_folders import DagFolder, Importing
 
 UNNAMED: Final = ""  # the namespace of jobs outside any project
 _USUAL: Final = frozenset({JOB_FILE, ASSETS})  # the content of most folders of jobs
@@ -106,6 +106,7 @@ class Folder(Reader):
         packer: reads the entries of the jobs' `files`, when they are needed.
         reads_assets: false = its jobs come without their assets.
         dags: the result of each namespace's DAG files, once they are read.
+        dag_importing: imports them; None = a child process does, without secrets.
         importer: runs the jobs files and DAG files; None = they are left out.
         inherits_windows: false = its jobs in Python lack what they take from the job in `after`.
         listings: what dbt has listed, or the error, by the hash of its config and files (`dbt_listing.py`).
@@ -123,6 +124,7 @@ class Folder(Reader):
     reads_assets: bool = True
     inherits_windows: bool = True
     dags: dict[str, DagFolder] = field(default_factory=dict, repr=False, compare=False)
+    dag_importing: Importing | None = field(default=None, repr=False, compare=False)
     listings: dict[str, bytes | str] = field(default_factory=dict, repr=False, compare=False)
     _names: set[str] | None = field(default=None, repr=False, compare=False)
     packer: Packer = field(init=False, repr=False, compare=False)
@@ -201,7 +203,8 @@ class Folder(Reader):
         """Return the namespaces with DAG files in or above a path."""
         spaces = self.project.namespaces if self.project is not None and self.importer is not None else ()
         place = self._real_root if below is None else below.resolve()
-        return [one for one in spaces if one.airflow and overlap((self.root / one.airflow.dags).resolve(), place)]
+        sources = ((one, one.airflow.dag_sources) for one in spaces if one.airflow)
+        return [one for one, paths in sources if any(overlap((self.root / path).resolve(), place) for path in paths)]
 
     def _dags(self, below: Path | None) -> Iterator[FolderJob]:
         """Yield the jobs of the DAG files at or below a path."""
@@ -217,16 +220,17 @@ class Folder(Reader):
 
     def _read_dags(self, space: NamespaceConfig) -> DagFolder:
         from agent.project.airflow.dag_folders import read_dags
+        from agent.project.airflow.imports import DagImport
+
+        def parents(file: str) -> _Parents:
+            return self._parents(self._above((self._real_root / file).parent, space.name))
 
         assert self.importer and self.project and space.airflow  # noqa: PT018
         if space.name not in self.dags:
-            found = self.dags[space.name] = read_dags(
-                self.packer,
-                space.name,
-                space.airflow,
-                self.project.variables | space.variables,
-                lambda file: self._parents(self._above((self._real_root / file).parent, space.name)),
-            )
+            top = os.path.commonpath(space.airflow.dag_sources)
+            common = parents(top if (self.root / top).is_file() else os.path.join(top, PARENT_FILE))
+            order = DagImport(self.packer, space.name, space.airflow, self.project.variables | space.variables, common)
+            found = self.dags[space.name] = read_dags(order, parents, self.dag_importing)
             self.importer.lines.update({job.path: job.line for job, _parents in found.jobs})
         return self.dags[space.name]
 
@@ -243,7 +247,7 @@ class Folder(Reader):
         """Return a folder with its own `problems`, which shares the results of this one's imports."""
         plain = Folder(self.root, self.is_project, self.project, reads_assets=False, _names=self._names)
         plain.importer, plain.dags, plain.followers = self.importer, self.dags, self.followers
-        plain.inherits_windows = inherits_windows
+        plain.inherits_windows, plain.dag_importing = inherits_windows, self.dag_importing
         return plain
 
     def job_names(self) -> Collection[str]:
@@ -464,7 +468,8 @@ def load_folder(start: Path) -> Folder:
     folder = load_project(root)
     _load_presets(folder)
     spaces = folder.project.namespaces if folder.project is not None else ()
-    found = read_plugins(folder, shared=any(one.airflow and one.airflow.plugins == PLUGINS for one in spaces))
+    sources = (one.airflow for one in spaces if one.airflow)
+    found = read_plugins(folder, shared=any(one.mounts or one.plugins == PLUGINS for one in sources))
     folder.plugins, folder.broken_plugins = found.valid, found.broken
     folder.plugin_files, folder.program_files = found.texts, found.programs
     return folder

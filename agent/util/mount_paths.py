@@ -6,11 +6,12 @@ import re
 from typing import Final
 
 MOUNTS_MAX: Final = 200  # P12
-_PATH: Final = re.compile(r"(/(?!\.\.?(/|$))[^/:\x00-\x1f]{1,255}){1,32}")
+_PATH: Final = re.compile(r"(/(?!\.\.?(/|$))[^/:{}\x00-\x1f]{1,255}){1,32}")
 _OF_THE_SYSTEM: Final = re.compile(
     r"/(bin|boot|dev|etc|lib\w{0,3}|prime|proc|run|sbin|sys|var/run|usr(/local)?/(s?bin|etc|lib|lib64|libexec))(/.*)?"
     r"|/(home|opt|root|tmp|usr|usr/local|usr/share|var|var/lib|var/tmp)"
 )
+_OF_CONTAINERS: Final = re.compile(r"/data|(/data/(in|out)|/airflow/xcom)(/.*)?")
 
 
 def target_problem(path: str) -> str:
@@ -20,3 +21,9 @@ def target_problem(path: str) -> str:
     if _OF_THE_SYSTEM.fullmatch(path):
         return f"{path} belongs to the system; choose a folder of its own, such as one below /opt/airflow"
     return ""
+
+
+def volumes_in(config: str) -> tuple[str, ...]:
+    """Return the empty folders that the config MOUNTS may ask for. None of them covers a folder of prime."""
+    paths = dict.fromkeys(config.split(":")[1 : MOUNTS_MAX + 2])
+    return tuple(path for path in paths if not target_problem(path) and not _OF_CONTAINERS.fullmatch(path))

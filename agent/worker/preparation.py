@@ -36,6 +36,7 @@ from agent.runtable.table import Table
 from agent.security.keyring import SecretError
 from agent.store.errors import StoreError
 from agent.store.logs import LogStore
+from agent.util.mount_paths import volumes_in
 from agent.util.timestamps import moment
 from agent.worker.attempt import LocalAttempt
 from agent.worker.attempt_folder import AttemptFolder
@@ -50,7 +51,7 @@ from executors.container_paths import WORKSPACE_DIRECTORY
 from executors.given import NAME as GIVEN
 from executors.given import RESULT
 from executors.masking import maskable
-from prime._contract import CALL_FILE
+from prime._contract import CALL_FILE, MOUNTS
 
 log = logging.getLogger(__name__)
 
@@ -360,6 +361,7 @@ class Preparer:
             # longer than all that the run's end allows
             time_limit_s=bundle.job.behavior.timeout_s + 2 * TEARDOWN_MS / 1000,
             workspace=workspace,
+            volumes=volumes_in(config.get(MOUNTS, "")),
             confinement=Confinement(scope_of(run.project, run.namespace), attempt.user) if attempt.policy else None,
             masked=attempt.masked or (),
             masked_note=attempt.masked_note,

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import os
 import re
 import socket
 import tarfile
@@ -263,6 +264,7 @@ class DockerClient:
             XCOM_DIRECTORY: spec.directory / "out",
             WORKSPACE_DIRECTORY: spec.workspace,
             KEEP_DIRECTORY: spec.keep,
+            **{path: _empty_folder(spec.directory / f".volume-{at}") for at, path in enumerate(spec.volumes)},
         }
         return dict(
             self._api.create_host_config(
@@ -540,6 +542,20 @@ def _pull_failure(
     final = status < HTTPStatus.INTERNAL_SERVER_ERROR or re.search(NO_SUCH_IMAGE, message, re.IGNORECASE)
     text = f"image {name} cannot be pulled: {message}"
     return ImageError(f"{text} (tried {login.source})") if final else RegistryAway(text)
+
+
+def _empty_folder(folder: Path) -> Path:
+    """Make a folder for any user of a container. If it exists, so does the container, or none has run yet."""
+    try:
+        folder.mkdir(exist_ok=True)
+        descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+        try:
+            os.fchmod(descriptor, 0o777)
+        finally:
+            os.close(descriptor)
+    except OSError as error:
+        raise ExecutorError(f"a folder for the container cannot be made: {error}") from error
+    return folder
 
 
 def _mount(target: str, folder: Path) -> docker.types.Mount:

@@ -270,6 +270,7 @@ def _container(spec: AttemptSpec, secret: str, files: Mapping[str, File]) -> dic
         "resources": _resources(spec),
         "volumeMounts": [
             *_data_mounts(),
+            *({"name": "data", "mountPath": path, "subPath": f".volume-{i}"} for i, path in enumerate(spec.volumes)),
             *(
                 {"name": "files", "subPath": f"file.{i}", "mountPath": f"{DATA_DIRECTORY}/in/{path}", "readOnly": True}
                 for i, path in enumerate(files)

@@ -132,7 +132,7 @@ def test_a_warning_that_is_the_same_in_many_places_is_told_once_and_no_error_is_
     formatting.problems([*warnings[:4], a_problem("a.yaml", 1, 1), a_problem("b.yaml", 1, 1), *warnings[4:]])
     assert capsys.readouterr().err.splitlines() == [
         "a.yaml:2:3: warning: wrong",
-        "    the same in b.yaml:2, c.yaml:2, d.yaml:2, e.yaml:2, f.yaml:2 and 2 more",
+        "    the same in b.yaml:2, c.yaml:2, d.yaml:2, e.yaml:2, f.yaml:2 and 2 more (8 times in all)",
         "a.yaml:1:1: error: wrong",
         "b.yaml:1:1: error: wrong",
     ]
@@ -245,3 +245,18 @@ def test_a_run_that_has_ended_says_why_and_how_long_it_took(capsys: Captured) ->
     head, when = capsys.readouterr().out.splitlines()
     assert head.endswith("failed (timeout)")
     assert when.endswith(", took 3m05s")
+
+
+def test_each_cause_of_a_warning_about_dags_is_printed_once(capsys: pytest.CaptureFixture[str]) -> None:
+    def warnings(dag: str, task: str) -> dict[str, str]:
+        unset = {f"steps.{task}.config.{name}": f"there is no secret {name} (in the job {dag})" for name in "AB"}
+        return {dag: f"{task}: sla has no effect; add a notification", **unset}
+
+    formatting.problems(
+        {"file": f"{dag}.py", "line": 1, "column": 1, "key": key, "message": text, "severity": "warning"}
+        for dag in ("sales", "stock")
+        for task in ("read", "group.write")
+        for key, text in warnings(dag, task).items()
+    )
+    printed = capsys.readouterr().err
+    assert (printed.count("warning:"), printed.count("4 times")) == (3, 3)

@@ -1,7 +1,6 @@
 """Sets of updates of assets, the events that fit into a run, and the delays of retries."""
 
 import json
-from pathlib import Path
 
 import pytest
 
@@ -44,8 +43,8 @@ def test_an_asset_gets_the_folders_of_the_next_task_and_other_values_stay() -> N
         asset = {"name": f"{inputs}/a", "uri": f"file://{home}/b", "extra": {"uri": "/one/c"}}
         return {"outlet_events": [{"dest_asset_key": asset}], "value": {"uri": "/one/d"}}
 
-    stored = names.AssetNames(Path("/one"), Path("/one/.project")).stored(message("/one", "/one/.project"))
-    assert names.AssetNames(Path("/two"), Path("/in")).local(stored) == message("/two", "/in")
+    stored = names.AssetNames({"/one/.project": "/~p", "/one": "/~h"}).stored(message("/one", "/one/.project"))
+    assert names.AssetNames({"/in": "/~p", "/two": "/~h"}).local(stored) == message("/two", "/in")
 
 
 def test_only_a_condition_with_and_needs_its_producers() -> None:

@@ -103,7 +103,7 @@ def test_changed_and_added_files_are_found_except_those_of_tools(tmp_path: Path)
     for link in (inputs / "data", inputs / "replaced"):
         link.symlink_to(write(tmp_path / "kept", {}))
     (home / "top").symlink_to(inputs / "top")
-    copy = ProjectCopy(inputs, home, ["*.tmp", "./a/cache/"])
+    copy = ProjectCopy([inputs, home], ["*.tmp", "./a/cache/"])
     for path in (inputs / "deleted", inputs / "replaced", home / "top"):
         path.unlink()
     of_tools = ("dbt/target/manifest.json", "dbt/logs/dbt.log", "a/__pycache__/a.pyc", "a/b.tmp", "a/cache/c", "data/d")

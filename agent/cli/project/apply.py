@@ -295,7 +295,7 @@ def missing_jobs(client: api.Client, selection: Selection, where: Path, names: C
         namespace.name
         for namespace in folder.project.namespaces
         if all(_is_below(folder.root / path, where) for path in namespace.paths)
-        if own is None or namespace.name in own
+        if (own is None or namespace.name in own) and namespace.name not in selection.unchecked
     ]
     try:
         jobs = client.get(("projects", folder.project.name, "jobs"))["jobs"] if whole else []
@@ -311,7 +311,7 @@ def missing_jobs(client: api.Client, selection: Selection, where: Path, names: C
 
 
 def _is_below(folder: Path, where: Path) -> bool:
-    return folder.resolve().is_relative_to(where.resolve()) and folder.is_dir()
+    return folder.resolve().is_relative_to(where.resolve()) and folder.exists()
 
 
 def apply_project(client: api.Client, folder: Folder, own: Own = None, *, switch: bool = False) -> list[Change]:

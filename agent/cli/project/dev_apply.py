@@ -13,7 +13,7 @@ import click
 from agent.cli.common import listed, no_environment, problem_view, show_applied, show_problems
 from agent.cli.project.apply import apply_jobs, apply_project, drop_settled_warnings
 from agent.cli.project.dev_renames import renames
-from agent.cli.project.job_selection import Selection
+from agent.cli.project.job_selection import Selection, import_with
 from agent.cli.project.plan import delete_jobs
 from agent.cli.terminal import formatting
 from agent.client_errors import Refused
@@ -189,6 +189,7 @@ class Applier:
         again: send all jobs, because settings and plugins decide whether they are valid and what they read.
         """
         known = len(folder.problems)
+        import_with(self.client, folder)
         jobs = {job.file.path: job for job in folder.jobs()}
         errors = [problem for problem in folder.problems[known:] if problem.severity is Severity.ERROR]
         unreadable = {*errors} - self._imported(folder, watch)

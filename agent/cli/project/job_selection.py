@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -19,6 +20,7 @@ from agent.project.requests import APPLY_S, JOBS_MAX, digest_of
 
 if TYPE_CHECKING:
     from agent.cli import api
+    from agent.project.airflow.dag_folders import DagFolder
     from agent.project.folder import Folder, FolderJob
 
 OF_OPTIMUS: Final = frozenset({"storage_path", "scheduler_host"})  # Optimus needs them in the config of every project
@@ -41,6 +43,21 @@ class Selection:
     below: Path | None = None
     unchanged: dict[str, api.UnchangedJobView] = field(default_factory=dict)
     own: Own = None
+    is_plan: bool = False
+
+    @property
+    def unchecked(self) -> dict[str, DagFolder]:
+        """The caller's namespaces with DAGs that only an agent could import, which the caller may not ask for."""
+        found = ((name, dags) for name, dags in self.folder.dags.items() if self.own is None or name in self.own)
+        return {name: dags for name, dags in found if dags.unchecked}
+
+    def unchecked_notes(self) -> list[str]:
+        """Return a sentence for each of these namespaces."""
+        return [
+            f"not checked in {name}: {', '.join(dags.unchecked)}. Only an agent can import these DAGs, and "
+            f"{dags.denial}. No job of {name} counts as removed"
+            for name, dags in self.unchecked.items()
+        ]
 
     @property
     def changed(self) -> list[FolderJob]:
@@ -59,6 +76,8 @@ class Selection:
 
         if unread := [found.unread for found in self.folder.dags.values() if found.unread]:
             fail(f"left out the DAG files in {', '.join(unread)}; their applied jobs stay as they are", RUN_FAILED)
+        if self.unchecked and not self.is_plan:
+            fail("\n".join(self.unchecked_notes()), RUN_FAILED)
         if refused := {
             (one.file, one.key) for one in self.folder.dag_problems(self.below) if one.severity is Severity.ERROR
         }:
@@ -127,8 +146,9 @@ def read_jobs(
         force: all jobs count as changed.
     """
     below = where if where.resolve() != folder.root.resolve() else None
+    import_with(client, folder, is_plan=is_plan)
     with Progress("reading jobs") as progress:
-        selection = Selection(folder, list(progress.over(folder.jobs(below))), below)
+        selection = Selection(folder, list(progress.over(folder.jobs(below))), below, is_plan=is_plan)
     if below is None:
         show_unused(folder, selection.jobs)
     try:
@@ -141,6 +161,14 @@ def read_jobs(
         raise
     _refuse_errors(selection, where)
     return selection
+
+
+def import_with(client: api.Client, folder: Folder, *, is_plan: bool = False) -> None:
+    """Let the import of a folder's DAG files use the cluster."""
+    if folder.project is not None and any(one.airflow for one in folder.project.namespaces):
+        from agent.cli.project.dag_import import import_dags
+
+        folder.dag_importing = partial(import_dags, client, folder.project.name, is_plan=is_plan)
 
 
 def _leave_out_others(selection: Selection, project: str, own: Own) -> None:
@@ -208,6 +236,6 @@ def _refuse_errors(selection: Selection, where: Path) -> None:
     for job in changed:
         if not job.namespace:
             fail(f"{folder.shown(job.file.path)} is in no namespace of {folder.shown('optimus.yaml')}", USAGE)
-    if not selection.jobs:
+    if not selection.jobs and not (selection.is_plan and selection.unchecked):
         selection.exit_if_refused()
         fail(f"there is no job.yaml below {where} in the folder of a namespace", USAGE)

@@ -87,10 +87,13 @@ def plan(client: api.Client, where: Path, prune: bool) -> None:  # noqa: FBT001 
         job["effect"] != "unchanged" for job in planned
     )
     view = {"project": project, "changed": changed, "settings": settings, "jobs": _views(selection, planned, between)}
+    if selection.unchecked:
+        view["unchecked"] = {name: dags.unchecked for name, dags in selection.unchecked.items()}
+    notes = [f"! {plain(text)}" for text in selection.unchecked_notes()]
     gone = [{"name": name, "namespace": namespace} for namespace, names in missing.items() for name in names]
     formatting.output(
         {**view, "missing": gone, "dependencies": between["dependencies"], "restates": between.get("restates", [])},
-        lambda _: _show(folder, _lines(project, settings, planned, missing, between, prune=prune)),
+        lambda _: _show(folder, [*notes, *_lines(project, settings, planned, missing, between, prune=prune)]),
     )
     selection.exit_if_refused()
     if changed:

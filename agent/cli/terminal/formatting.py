@@ -215,7 +215,7 @@ def problems(items: Iterable[api.ProblemView], texts: Mapping[str, str] | None =
     groups: dict[object, list[api.ProblemView]] = {}
     for number, problem in enumerate(items):
         alone = problem.get("severity", "error") == "error" or not problem["file"]
-        groups.setdefault(number if alone else (problem["key"], problem["message"]), []).append(problem)
+        groups.setdefault(number if alone else _cause_of(problem), []).append(problem)
     for problem, *repeated in groups.values():
         severity = problem.get("severity", "error")
         key = f"{problem['key']}: " if problem["key"] else ""
@@ -225,9 +225,18 @@ def problems(items: Iterable[api.ProblemView], texts: Mapping[str, str] | None =
         note(f"{position}{head}: {key}{problem['message']}")
         _excerpt(problem, texts or {})
         if repeated:
-            more = f" and {len(repeated) - PLACES_MAX} more" if len(repeated) > PLACES_MAX else ""
-            positions = ", ".join(f"{repetition['file']}:{repetition['line']}" for repetition in repeated[:PLACES_MAX])
-            note(f"    the same in {positions}{more}")
+            places = [*dict.fromkeys(f"{one['file']}:{one['line']}" for one in repeated)]
+            more = f" and {len(places) - PLACES_MAX} more" if len(places) > PLACES_MAX else ""
+            note(f"    the same in {', '.join(places[:PLACES_MAX])}{more} ({len(repeated) + 1} times in all)")
+
+
+def _cause_of(warning: api.ProblemView) -> tuple[str, str]:
+    """Return key and text of a warning without the names of its job, DAG, step or tasks."""
+    key, text = warning["key"], re.sub(r" \(in the job \S+\)$", "", warning["message"])
+    if warning["file"].endswith((".py", ".zip")):
+        key = "" if text == warning["message"] else key.rpartition(".")[2]  # without that end, the key is a DAG
+        text = re.sub(r"^[^:]+: (?=[\w ]+ has no effect;)", "", text)
+    return key, text
 
 
 def _excerpt(problem: api.ProblemView, texts: Mapping[str, str]) -> None:
@@ -290,8 +299,11 @@ def show_run(
     if run["instances"]:
         head = ["INSTANCE", "TYPE", "STATE", "ATTEMPT", "AGENT", "EXIT", "STARTED", "TOOK", "REASON"]
         table(head, [row for instance in run["instances"] for row in _instance_rows(instance)])
+    remarks: dict[str, list[str]] = {}  # all tasks of a DAG can have the same warning
     for text in dict.fromkeys(text for instance in run["instances"] for text in _remarks(instance)):
-        sentence(text)
+        remarks.setdefault(text.partition(": warning: ")[2] or text, []).append(text)
+    for text, *repeated in remarks.values():
+        sentence(f"{text} ({len(repeated) + 1} times in all)" if repeated else text)
     show_audit(run["audit"])
 
 

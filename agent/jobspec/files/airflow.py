@@ -12,6 +12,7 @@ from agent.jobspec.files.kept_folders import is_within, read_folders
 from agent.jobspec.files.node_reader import Reader
 from agent.jobspec.yaml_document import shorten
 from agent.util.mount_paths import MOUNTS_MAX, target_problem
+from prime._dag_contract import source_of
 
 HOME: Final = "/opt/airflow"
 
@@ -63,10 +64,7 @@ class AirflowConfig:
 
     def source_of(self, path: str) -> str:
         """Return where the project has a path that tasks see; "" = no mount has it."""
-        for target, source in reversed(self.mounts.items()):
-            if is_within(path, target):
-                return posixpath.normpath(source + path.removeprefix(target))
-        return "" if self.mounts else path
+        return source_of(self.mounts, path)
 
     def is_kept(self, source: str) -> bool:
         """Return whether a path of the project is in a folder that lasts."""
@@ -158,7 +156,9 @@ def _check_kept_code(reader: Reader, config: AirflowConfig) -> None:
 
 def _check_mounts(reader: Reader, config: AirflowConfig) -> None:
     for key, path in (("dags", config.dags), ("plugins", config.plugins)):
-        if path and not any(is_within(path, target) or is_within(target, path) for target in config.mounts):
+        inside = (source for target, source in config.mounts.items() if is_within(target, path))
+        is_covered = any(is_within(path, target) for target in config.mounts)
+        if path and not is_covered and all(map(config.is_kept, inside)):
             reader.problem(key, f"nothing is mounted at {path}; add it to mounts")
     for folder in config.keep or ():
         if not any(source == "." or is_within(folder, source) for source in config.mounts.values()):

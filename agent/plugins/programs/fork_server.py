@@ -26,6 +26,7 @@ from typing import Any, Final, NoReturn
 
 VARIABLE: Final = "PRIME_FORK_SERVER"  # this and the exit code are also in `executors/local/fork_servers.py`
 AGAIN: Final = 75  # the exit code of a server that the next attempt may start again
+MOUNTED: Final[list[str]] = []  # further folders with files of the job, each with a final slash
 _REQUESTS_FD: Final = 3
 _FILE: Final = io.IOBase.__mro__[1]  # the real base class. A check against the abstract one would fill its caches
 _libc: Final = ctypes.CDLL(None)
@@ -172,7 +173,7 @@ def _names_of(folder: str) -> tuple[str, str]:
 
 
 def _is_below(path: str, folders: tuple[str, ...]) -> bool:
-    return path.startswith(folders) and "/.prime-plugin/" not in f"{path}/"
+    return f"{path}/".startswith((*folders, *MOUNTED)) and "/.prime-plugin/" not in f"{path}/"
 
 
 @contextmanager
@@ -229,7 +230,7 @@ def _installed_paths(folders: tuple[str, ...]) -> Iterable[str]:
     """Return paths of which one changes if a package is installed or removed, or another loaded module is edited."""
     files = (str(space["__file__"]) for space in _namespaces().values() if space.get("__file__"))
     loose = (file for file in files if not file.startswith((f"{sys.prefix}/", f"{sys.base_prefix}/")))
-    return [path for path in (*sys.path, *loose) if not path.startswith(folders)]
+    return [path for path in (*sys.path, *loose) if not f"{path}/".startswith((*folders, *MOUNTED))]
 
 
 def _change_ns(path: str) -> int | None:

@@ -1,42 +1,36 @@
-"""The DAG files of a namespace. A child process imports them from only the files that their tasks get."""
+"""The DAG files of a namespace. The facts of their import become jobs, refusals and warnings."""
 
 from __future__ import annotations
 
-import json
 import os
 import posixpath
 import re
-import tempfile
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Final
-
-import msgspec
 
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.files.job import parse_job
-from agent.project import children
 from agent.project.airflow import findings
 from agent.project.airflow.consumers import Consumer, consumers_of
 from agent.project.airflow.facts import Dag, Facts
 from agent.project.airflow.image_paths import path_warnings
-from agent.project.airflow.jobs import PLUGIN, Translation, defaults_of
+from agent.project.airflow.imports import DagImport, Imported
+from agent.project.airflow.jobs import Translation, defaults_of, secrets_read
 from agent.project.airflow.settings import setting_warnings
+from agent.project.airflow.surroundings import surroundings_of
 from agent.project.children import ChildFailed
 from agent.project.jobs_files import Defined, as_yaml
-from agent.project.sent_files import Packer
 from prime._dag_contract import CONNECTION, VARIABLE, secret_name
 
-IMPORT_S: Final = 900.0  # of a whole folder; Airflow limits each file
-_START: Final = "import sys; sys.path[0] = sys.argv.pop(1); from programs.airflow.reader import main; main()"
 _NO_VARIABLE: Final = re.compile(r"Variable (\S+) (?:does not exist|not found)")
 _NO_CONNECTION: Final = re.compile(r"The conn_id `(.+?)` isn't defined")
-_PROBE: Final = f"version: 3\nname: probe\nowner: probe\ntask: {{name: {PLUGIN}}}\n"
 
 Parents = Callable[[str], tuple[tuple[str, str], ...]]
 """Returns the `this.yaml` files above a file of the project."""
+Importing = Callable[[DagImport], Imported]
+"""Runs an import. Raises ChildFailed, OSError."""
 
 
 @dataclass(slots=True)
@@ -49,6 +43,8 @@ class DagFolder:
         problems: refusals and warnings. The key of one is its DAG, or "" for a whole file.
         secrets: the Variables and Connections that the DAGs seem to need, by the names of their secrets.
         unread: the folder, if none of its files could be read; else "".
+        unchecked: the DAGs, files or folders that only an agent could import. They are left out.
+        denial: why no agent has done that.
     """
 
     jobs: list[tuple[Defined, tuple[tuple[str, str], ...]]] = field(default_factory=list)
@@ -56,6 +52,8 @@ class DagFolder:
     problems: list[Problem] = field(default_factory=list)
     secrets: set[str] = field(default_factory=set)
     unread: str = ""
+    unchecked: list[str] = field(default_factory=list)
+    denial: str = ""
 
     @property
     def errors(self) -> list[Problem]:
@@ -63,29 +61,43 @@ class DagFolder:
         return [problem for problem in self.problems if problem.severity is Severity.ERROR]
 
 
-def read_dags(
-    packer: Packer, namespace: str, source: AirflowConfig, variables: Mapping[str, str], parents: Parents
-) -> DagFolder:
-    """Import the DAG files of a namespace. Raises nothing. variables: those of the project and the namespace."""
+def read_dags(order: DagImport, parents: Parents, importing: Importing | None) -> DagFolder:
+    """Import the DAG files of a namespace. importing: None = here, without secrets. Raises only ClientError."""
+    folder = order.source.dag_sources[0]
     try:
-        facts = _import(packer, source, variables)
+        imported = importing(order) if importing is not None else Imported(order.run_here({}))
+        if imported.facts is None:
+            return DagFolder(unchecked=[*order.source.dag_sources], denial=imported.denial)
+        try:
+            return _translated(order, imported, imported.facts, parents)
+        except (LookupError, TypeError, OverflowError) as error:  # formulas and conditions can have any shape
+            raise ChildFailed(f"the import has given an invalid result: {error!r}") from error
     except (ChildFailed, OSError) as error:
-        return DagFolder(problems=[Problem(source.dags, 1, 1, "", str(error))], unread=source.dags)
-    result = DagFolder(secrets={*facts.imported})
-    result.problems += (_import_error(posixpath.join(source.dags, file), text) for file, text in facts.errors.items())
-    result.problems += _defaults(facts, source)
-    result.problems += path_warnings(packer, source)
-    sent = {file for archive in packer.pack("", source.entries)[0].values() for file in archive.listing.files}
-    result.problems += setting_warnings(packer.start("", source.dags)[0], source, sent, facts.version)
+        return DagFolder(problems=[Problem(folder, 1, 1, "", str(error))], unread=folder)
+
+
+def _translated(order: DagImport, imported: Imported, facts: Facts, parents: Parents) -> DagFolder:
+    source, namespace = order.source, order.namespace
+    result = DagFolder(secrets={*facts.keys}, denial=imported.denial)
+    unsure = {file for name in imported.withheld for file in facts.read.get(name, ())} if imported.denial else set()
+    errors_of_files = {file: text for file, text in facts.errors.items() if file not in unsure}
+    result.problems += (_import_error(file, text, source, imported) for file, text in errors_of_files.items())
+    result.problems += (one for one in _lacks(facts, source, imported) if one.file not in unsure)
+    result.problems += path_warnings(order.packer, source)
+    result.problems += setting_warnings(order.packer.start("", ".")[0], source, order.sent, facts.version)
+    result.unchecked += sorted(unsure.difference(*(dag.sources for dag in facts.dags)))
     accepted = [dag for dag in facts.dags if not any(findings.refusals(dag))]
     producers = {asset: dag for dag in accepted for task in dag.tasks.values() for asset in task.outlets}
     consumers = consumers_of(accepted)
     for dag in facts.dags:
-        file = posixpath.normpath(posixpath.join(source.dags, dag.file))
+        file = source.source_of(posixpath.normpath(posixpath.join(source.dags, dag.file)))
+        if not unsure.isdisjoint(dag.sources):
+            result.unchecked.append(dag.dag_id)
+            continue
         above = (*parents(file), (f"{file}#{dag.job}", defaults_of(dag, source, consumers)))
         errors = list(findings.refusals(dag))
         if not errors:
-            job, errors = _job(_translation(dag, source, facts, above, consumers), namespace, file, above)
+            job, errors = _job(_translation(dag, order, facts, above, consumers), namespace, file, above)
             if job is not None:
                 result.jobs.append((job, above))
                 result.dag_ids[job.path] = dag.dag_id
@@ -95,75 +107,67 @@ def read_dags(
     return result
 
 
-def _import(packer: Packer, source: AirflowConfig, variables: Mapping[str, str]) -> Facts:
-    """Run the reader. Raises ChildFailed, OSError."""
-    packed, messages = packer.pack("", source.entries)
-    if messages:
-        raise ChildFailed("; ".join(messages))
-    with tempfile.TemporaryDirectory(prefix="prime-dags-", ignore_cleanup_errors=True) as name:
-        scratch = Path(name).resolve()
-        inputs, request, result = scratch / "in", scratch / "request.json", scratch / "result.json"
-        children.copy_files(packer, "", packed, inputs)
-        plain = {name: value for name, value in source.env.items() if "{{" not in value}
-        python = children.interpreter(scratch, {**plain, **source.packages, "UV_COMPILE_BYTECODE": "1"})
-        layout = {"dags": source.dags, "plugins": source.plugins, "files": source.files}
-        request.write_text(json.dumps({**layout, "variables": dict(variables)}))
-        # The settings of the caller's own Airflow would apply here, and not in the tasks.
-        own = {name: value for name, value in children.own_variables().items() if not name.startswith("AIRFLOW__")}
-        own["PATH"] = os.pathsep.join((str(Path(python[0]).parent), own.get("PATH", os.defpath)))  # as in a task
-        command = [*python, "-c", _START, str(children.PLUGINS), str(result), str(request)]
-        found = children.result_of(command, inputs, own | plain, result, IMPORT_S, "move slow work into tasks")
-    facts = msgspec.json.decode(json.dumps(found).replace(f"{inputs}/", ""), type=Facts)
-    if not facts.version:
-        raise ChildFailed(f"Airflow is not installed; add apache-airflow==VERSION to {source.requirements}")
-    if not facts.version.startswith(tuple(f"{minor}." for minor in facts.supported)):
-        *others, last = facts.supported
-        raise ChildFailed(f"Airflow {facts.version} is not supported; expected {', '.join(others)} or {last}")
-    return facts
-
-
-def _import_error(file: str, text: str) -> Problem:
+def _import_error(file: str, text: str, source: AirflowConfig, imported: Imported) -> Problem:
     """Return the refusal of a file. text: Airflow's traceback."""
-    file = posixpath.normpath(file)
     lines = re.findall(rf'File "{re.escape(file)}", line (\d+)', text)
     last = re.split(r"(?m)^(?:  .*|Traceback .*)\n", text.strip())[-1]
     cause = " ".join(last.split())
-    if name := _NO_VARIABLE.search(cause):
-        cause = f"add {name[1]} to variables, or set {secret_name(VARIABLE, name[1])} for this command"
-    elif name := _NO_CONNECTION.search(cause):
-        cure = f"set the variable {secret_name(CONNECTION, name[1])} for this command, or use the hook only in tasks"
-        cause = f"it reads the Connection {name[1]}, and the import gets no secrets; {cure}"
-    elif cause.startswith("ModuleNotFoundError"):
-        cause += "; add its package to the requirements, or its folder to airflow.files"
+    for pattern, prefix in ((_NO_VARIABLE, VARIABLE), (_NO_CONNECTION, CONNECTION)):
+        if key := pattern.search(cause):
+            cause = "it reads {}, which the import lacks; {}".format(
+                *_lack(secret_name(prefix, key[1]), key[1], source, imported)
+            )
+    if cause.startswith("ModuleNotFoundError"):
+        place = "airflow.mounts and PYTHONPATH" if source.mounts else "airflow.files"
+        cause += f"; add its package to the requirements, or its folder to {place}"
     return Problem(file, int(lines[-1]) if lines else 1, 1, "", f"cannot be imported: {cause}")
 
 
-def _defaults(facts: Facts, source: AirflowConfig) -> Iterator[Problem]:
-    """Yield a warning for each Variable whose default has shaped a DAG. Its tasks would see a secret instead."""
-    for key, (file, line) in facts.unset.items():
-        if file not in facts.errors:
-            text = f"reads the Variable {key} during the import, which gets no secrets, so its default applies"
-            cure = f"add {key} to variables, or set {secret_name(VARIABLE, key)} for this command"
-            path = posixpath.normpath(posixpath.join(source.dags, file))
-            yield Problem(path, line, 1, "", f"{text}; {cure}", Severity.WARNING)
+def _lack(name: str, key: str, source: AirflowConfig, imported: Imported) -> tuple[str, str]:
+    """Return what to call a value that the import has lacked, and the cure. name: that of its secret or variable."""
+    kinds = {VARIABLE: "the Variable", CONNECTION: "the Connection", "": "the environment variable"}
+    what = next(f"{kind} {key}" for prefix, kind in kinds.items() if name.startswith(prefix))
+    plain = f"add {key} to variables, or " if name.startswith(VARIABLE) and name not in imported.withheld else ""
+    if not source.mounts:
+        return (
+            what,
+            f"{plain}set the variable {name} for this command; with airflow.mounts an apply imports with secrets",
+        )
+    if imported.knows_secrets:
+        secret = min(secrets_read([source.env.get(name, "")]), default=name)
+        return what, f"{plain}set it with `prime secret set {secret}`"
+    return what, f"an apply uses the cluster's secrets. Here, use `job validate --secrets FILE`, or set {name}"
+
+
+def _lacks(facts: Facts, source: AirflowConfig, imported: Imported) -> Iterator[Problem]:
+    """Yield a warning for each value that the import has read, and that can be another one in tasks."""
+    for name, files in facts.read.items():
+        if name in facts.lacking or (name in imported.withheld and name not in os.environ):
+            what, cure = _lack(name, facts.keys.get(name, name), source, imported)
+            text = f"reads {what}, which the import lacks, so a default shapes the DAG; {cure}"
+            places = (
+                files.items()
+                if name not in facts.keys
+                else [one for one in files.items() if one[0] not in facts.errors]
+            )
+            yield from (Problem(file, line, 1, "", text, Severity.WARNING) for file, line in places)
 
 
 def _translation(
     dag: Dag,
-    source: AirflowConfig,
+    order: DagImport,
     facts: Facts,
     above: tuple[tuple[str, str], ...],
     consumers: Mapping[str, Consumer],
 ) -> Translation:
     """Return a DAG with the executor and the config that its `this.yaml` files give a task."""
-    probe = parse_job(_PROBE, dag.file, above).draft
-    executor, config = (probe.task.executor, probe.task.config) if probe is not None else ("", {})
+    executor, config, _inherited = surroundings_of(order.source, order.sent, above)
     return Translation(
         dag=dag,
-        source=source,
+        source=order.source,
         major=int(facts.version[0]),
         executor=executor,
-        config={**source.packages, **source.env, **config},
+        config=config,
         consumers=consumers,
     )
 

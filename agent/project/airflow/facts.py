@@ -2,11 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import posixpath
+import re
+from collections.abc import Collection, Iterator
 from datetime import datetime
-from typing import Any
+from functools import cache
+from graphlib import TopologicalSorter
+from pathlib import Path, PurePosixPath
+from typing import Annotated, Any
 
 import msgspec
+from msgspec.structs import replace
+
+from agent.jobspec.files.airflow import AirflowConfig
+from prime._dag_contract import job_name, step_name
 
 
 class Task(msgspec.Struct, frozen=True, kw_only=True):
@@ -124,13 +133,59 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         errors: Airflow's message for each file that cannot be imported.
-        imported: the Variables and Connections that the files read during their import.
-        unset: file and line for each of these Variables that had no value.
+        read: the Variables, Connections and variables with templates that the import has looked up. Each has the
+            files that were running, with their lines.
+        lacking: those of them that had no value.
+        keys: Airflow's names for the secrets among them.
     """
 
-    version: str
-    supported: tuple[str, ...]
+    version: Annotated[str, msgspec.Meta(pattern=r"^$|^\d")]
+    supported: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
     dags: tuple[Dag, ...] = ()
     errors: dict[str, str] = {}
-    imported: tuple[str, ...] = ()
-    unset: dict[str, tuple[str, int]] = {}
+    read: dict[str, dict[str, int]] = {}
+    lacking: tuple[str, ...] = ()
+    keys: dict[str, str] = {}
+
+
+def checked_facts(result: bytes, source: AirflowConfig, sent: Collection[str], root: Path) -> Facts:
+    """Return the facts in the reader's JSON, with the project's names and texts of files. Raises ValueError.
+
+    The result is untrusted. It can name only the files in `sent`, which are below `root`.
+    """
+    try:
+        facts = msgspec.json.decode(result, type=Facts)
+    except msgspec.DecodeError as error:
+        raise ValueError(error) from None
+
+    @cache
+    def own(path: str) -> str:
+        place = PurePosixPath(source.source_of(posixpath.normpath(path)))
+        return next((str(one) for one in (place, *place.parents) if str(one) in sent), "")  # it can be in a zip file
+
+    @cache
+    def text(file: str) -> str:
+        return (root / file).read_text(errors="replace") if file.endswith(".py") else ""
+
+    for dag in facts.dags:
+        _check_graph(dag)
+        if not own(posixpath.join(source.dags, dag.file)):
+            raise ValueError(f"the DAG {dag.dag_id} is from {dag.file!r}, which is no file of the project")
+    errors = {
+        own(path) or source.dag_sources[0]: error.replace(f'File "{path}"', f'File "{own(path)}"')
+        for path, error in facts.errors.items()
+    }
+    dags = (replace(dag, sources={file: text(file) for file in map(own, dag.sources) if file}) for dag in facts.dags)
+    read = {name: {own(path): at for path, at in files.items() if own(path)} for name, files in facts.read.items()}
+    return replace(facts, dags=tuple(dags), errors=errors, read=read)
+
+
+def _check_graph(dag: Dag) -> None:
+    """Raise ValueError unless Airflow could have made a DAG. Its ids become parts of templates."""
+    names = [(own, task.step == step_name(own)) for own, task in dag.tasks.items()]
+    for own, has_its_name in ((dag.dag_id, dag.job == job_name(dag.dag_id)), *names):
+        if not has_its_name or re.search(r"[{}\x00-\x1f]", own):
+            raise ValueError(f"{own!r} is no id of Airflow")
+    if unknown := {one for task in dag.tasks.values() for one in (*task.after, *task.setups)} - {*dag.tasks}:
+        raise ValueError(f"the DAG {dag.dag_id} has no task {min(unknown)!r}")
+    TopologicalSorter({own: task.after for own, task in dag.tasks.items()}).prepare()

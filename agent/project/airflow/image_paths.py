@@ -14,8 +14,8 @@ from agent.jobspec.files.airflow import AirflowConfig
 from agent.jobspec.files.kept_folders import is_within
 from agent.project.airflow.setups import Mount, joined, mounts_of
 from agent.project.sent_files import Packer
+from prime._dag_contract import IMAGE_HOMES
 
-_HOMES: Final = ("/opt/airflow", "/usr/local/airflow", "/home/airflow/gcs", "/opt/bitnami/airflow", "/root/airflow")
 _AS_SEARCH_PATH: Final = re.compile(r"""template_searchpath\s*=\s*([\[(]\s*(["'][^"']*["']\s*,\s*)*)?["']$""")
 _AS_DEFAULT: Final = re.compile(r"""AIRFLOW_HOME(["']\s*(,|\)\s*or)\s*(default=)?["']|:?-)$""")
 _TEXTS: Final = frozenset({".py", ".sh", ".bash", ".sql", ".yml", ".yaml", ".json", ".toml", ".ini", ".cfg", ".conf"})
@@ -28,9 +28,9 @@ class _Image:
     """The folders of Airflow's containers: its home, and what the compose file mounts."""
 
     def __init__(self, mounts: Iterable[Mount]) -> None:
-        self._folders = dict.fromkeys(_HOMES, ".")  # each with its place in the project
+        self._folders = dict.fromkeys(IMAGE_HOMES, ".")  # each with its place in the project
         for source, target, _is_writable in mounts:
-            usual = re.sub(f"^({'|'.join(_HOMES)})/", "", target)
+            usual = re.sub(f"^({'|'.join(IMAGE_HOMES)})/", "", target)
             folder = source or usual.lstrip("/")
             is_below_root = target.startswith("/") and bool(target.strip("/"))
             if is_below_root and folder != usual:
@@ -57,7 +57,12 @@ class _Use(NamedTuple):
 
 
 def path_warnings(packer: Packer, source: AirflowConfig) -> Iterator[Problem]:
-    """Yield a warning for each path of an image in the files that tasks get, and in `airflow.env`."""
+    """Yield a warning for each path of an image that a project without mounts uses, and for unsent kept files."""
+    yield from () if source.mounts else _of_the_image(packer, source)
+    yield from _not_sent(packer, source)
+
+
+def _of_the_image(packer: Packer, source: AirflowConfig) -> Iterator[Problem]:
     root = packer.start("", ".")[0]
     image = _Image(mounts_of(root, source.dags))
     for archive in packer.pack("", source.entries)[0].values():
@@ -67,7 +72,6 @@ def path_warnings(packer: Packer, source: AirflowConfig) -> Iterator[Problem]:
                 with suppress(OSError):  # it was removed just now
                     yield from _in_file(name, path.read_text(errors="replace"), source, image)
     yield from _in_variables(source.env, image)
-    yield from _not_sent(packer, source)
 
 
 def _in_file(name: str, text: str, source: AirflowConfig, image: _Image) -> Iterator[Problem]:
@@ -78,16 +82,16 @@ def _in_file(name: str, text: str, source: AirflowConfig, image: _Image) -> Iter
             edits.setdefault(_edit(name, use, source), []).append(use)
     for edit, (use, *others) in islice(edits.items(), _EDITS_MAX):
         more = f"; the file has {len(others) + 1} such paths" if others else ""
-        message = f"{use.path} is a path of Airflow's image, and prime does not create it; {edit}{more}"
+        message = f"{use.path} is a path of Airflow's image, which only airflow.mounts creates; {edit}{more}"
         yield Problem(name, code.count("\n", 0, use.start) + 1, 1, "", message, Severity.WARNING)
 
 
 def _works(use: _Use, before: str, source: AirflowConfig) -> bool:
     """Return whether a path needs no edit. Tasks also search the project for templates of the image's home."""
     if _AS_SEARCH_PATH.search(before):
-        return use.prefix in _HOMES and use.folder == "." and _is_known(use.relative, source)
+        return use.prefix in IMAGE_HOMES and use.folder == "." and _is_known(use.relative, source)
     if re.search(r"""\+\s*f?["']$""", before):  # the end of another path, as after the edit
-        return not use.prefix.startswith(_HOMES)
+        return not use.prefix.startswith(IMAGE_HOMES)
     return _AS_DEFAULT.search(before) is not None
 
 

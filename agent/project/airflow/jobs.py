@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from graphlib import TopologicalSorter
@@ -20,6 +20,7 @@ from agent.project.airflow import schedules
 from agent.project.airflow.consumers import Consumer
 from agent.project.airflow.facts import Dag, Task
 from agent.project.airflow.findings import RETRIES_MAX
+from agent.project.airflow.surroundings import layout_of
 from agent.util.kept_names import KEEP
 from prime._contract import DAG_INDEX, DAG_ROLE, SKIPPED
 from prime._dag_contract import (
@@ -95,6 +96,7 @@ class Translation:
             "owner": dag.owner or namespace,
             **_given(description=dag.description, hooks=[hook] if dag.callbacks else None),
             **schedules.keys_of(dag.schedule),
+            **_given(requires_prime=self.source.mounts and "0.24"),
             "api": True,
             "files": list(self.source.entries),
             "params": {
@@ -117,11 +119,7 @@ class Translation:
             "file": dag.file,
             "tags": dag.tags,
             "major": self.major,
-            "dags": source.dags,
-            "plugins": source.plugins,
-            "files": source.files,
-            "keep": source.keep,
-            "scratch": source.scratch,
+            **layout_of(source, self.config),
             "catchup": dag.schedule.catchup,
             "callbacks": dag.callbacks,
             "leaves": self._leaves,
@@ -131,17 +129,7 @@ class Translation:
             "consumers": {one: msgspec.to_builtins(self.consumers[one]) for one in self._started(*dag.tasks.values())},
             "tasks": {task_id: self._for_attempts(task_id, task) for task_id, task in dag.tasks.items()},
         }
-        text = json.dumps(graph).replace("{{", "{\\u007b")  # an asset is a template
-        return {DAG_FILE: text.encode(), VALUES_FILE: self._values().encode()}
-
-    def _values(self) -> str:
-        """Return the template that gives an attempt the Variables and Connections, and the secrets of its config."""
-        read = {
-            path[1] for text in self.config.values() for path in paths_read(text) if path[0] == "secret" and path[1:]
-        }
-        others = ", ".join(f'"{name}": {{{{ toJson .secret.{name} }}}}' for name in sorted(read))
-        found = [f'{{{{ toJson (withPrefix "{prefix}" .secret) }}}}' for prefix in (VARIABLE, CONNECTION)]
-        return f'{{"variables": {{{{ toJson .proj }}}}, "secrets": [{", ".join(found)}], "hidden": {{ {others} }} }}\n'
+        return {DAG_FILE: as_asset(graph), VALUES_FILE: values_template(self.config)}
 
     def _running(self, role: str, **more: str) -> dict[str, Any]:
         more |= {KEEP: "true"} if self.source.keep else {}
@@ -249,6 +237,23 @@ class Translation:
             "outlets": list(dict.fromkeys(task.outlets)),
             "backoff": None if task.backoff in (1, 2) else (task.delay_s, task.backoff, task.max_delay_s),
         }
+
+
+def as_asset(value: object) -> bytes:
+    """Return JSON as an asset, which is a template."""
+    return json.dumps(value).replace("{{", "{\\u007b").encode()
+
+
+def secrets_read(templates: Iterable[str]) -> set[str]:
+    """Return the names of the secrets in some templates."""
+    return {path[1] for text in templates for path in paths_read(text) if path[0] == "secret" and path[1:]}
+
+
+def values_template(config: Mapping[str, str]) -> bytes:
+    """Return the asset that gives an attempt the Variables and Connections, and the secrets of its config."""
+    others = ", ".join(f'"{name}": {{{{ toJson .secret.{name} }}}}' for name in sorted(secrets_read(config.values())))
+    found = ", ".join(f'{{{{ toJson (withPrefix "{prefix}" .secret) }}}}' for prefix in (VARIABLE, CONNECTION))
+    return f'{{"variables": {{{{ toJson .proj }}}}, "secrets": [{found}], "hidden": {{ {others} }} }}\n'.encode()
 
 
 def _own_keys(task: Task) -> dict[str, Any]:

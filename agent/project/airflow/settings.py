@@ -96,7 +96,7 @@ def setting_warnings(root: Path, source: AirflowConfig, sent: Collection[str], v
     """
     major = int(version[0])
     found = (
-        *_unpinned(root, source, sent, version),
+        *(() if source.image else _unpinned(root, source, sent, version)),
         *_unread(root, source, sent, major),
         *_uncalled(root, sent, major),
     )
@@ -120,15 +120,17 @@ def _unpinned(root: Path, source: AirflowConfig, sent: Collection[str], version:
 
 def _unread(root: Path, source: AirflowConfig, sent: Collection[str], major: int) -> Iterator[_Found]:
     """Yield the files with settings that tasks do not read, at the top of the project or beside the DAGs."""
-    bases = dict.fromkeys(("", posixpath.dirname(source.dags)))
-    has_config = CONFIG_FILE in sent or "AIRFLOW_CONFIG" in source.env
+    bases = dict.fromkeys(("", posixpath.dirname(source.dag_sources[0])))
+    in_home = source.source_of(f"{source.home}/{CONFIG_FILE}") if source.mounts else CONFIG_FILE
+    key = f"airflow.mounts, in {source.home}/config" if source.mounts else "airflow.files"
+    has_config = in_home in sent or "AIRFLOW_CONFIG" in source.env
     has_module = any(posixpath.basename(file) == _MODULE for file in sent)
     for folder in (posixpath.join(base, below) for base in bases for below in ("", "config")):
         config, module = posixpath.join(folder, CONFIG_FILE), posixpath.join(folder, _MODULE)
         if not has_config and (missing := list(_missing(root / config, source.env, major))):
             yield config, 1, f"tasks do not read this file; set these in airflow.env: {listed(missing, 20)}"
         if not has_module and (root / module).is_file():
-            yield module, 1, f"its policies have no effect; add {folder.rstrip('/') or module} to airflow.files"
+            yield module, 1, f"its policies have no effect; add {folder.rstrip('/') or module} to {key}"
 
 
 def _uncalled(root: Path, sent: Collection[str], major: int) -> Iterator[_Found]:

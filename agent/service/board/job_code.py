@@ -19,7 +19,7 @@ from agent.service.context import Context
 from agent.service.dags.dags import description_of
 from agent.service.file_archives import FileArchives
 from agent.store.errors import BlobError
-from prime._dag_contract import DAG_FILE, VALUES_FILE
+from prime._dag_contract import DAG_FILE, VALUES_FILE, source_of
 
 LISTED_MAX: Final = 2000  # paths (P12)
 TEXT_BYTES_MAX: Final = 512 * 1024
@@ -84,6 +84,7 @@ async def _read(
     known = {*inline, *packed, *(name for name in source.assets if not name.startswith(_GENERATED))}
     description = await description_of(context, source)
     dag = PurePosixPath(description["dags"], description["file"]).as_posix() if description else ""
+    dag = source_of(description["mounts"], dag) if description else ""
     found = (_entry(name, task, plugins.get(task.name), known, source.assets, dag) for name, task in tasks.items())
     entries = [entry for entry in found if entry is not None]
     first = dict.fromkeys(entry.path for entry in entries)

@@ -17,6 +17,7 @@ from tests.e2e.agents import AgentProcess
 from tests.e2e.conftest import Start
 from tests.e2e.dags.dag_project import OPTIONS, VERSIONS, DagProject, long
 from tests.e2e.dags.kept_project import keep_files, seen_by
+from tests.e2e.dags.mounted_project import check_mounted_runs, mount_files
 from tests.executors.pods.rules import RIGHTS
 from tests.kubernetes_cluster import NoCluster, load, own_cluster, without_cluster
 
@@ -85,6 +86,12 @@ def check_kept_files(project: DagProject) -> None:
         assert seen_by(project, project.start("kept")) == ["cwd file home " * count, "1" + "+" * count]
 
 
+def check_own_image(project: DagProject, executor: str, metadata: str = "") -> None:
+    (project.root / "this.yaml").write_text(f"task: {{executor: {executor}}}\n{metadata}")
+    mount_files(project, image=IMAGE, requirements="").prime("job", "apply")
+    check_mounted_runs(project)
+
+
 def test_airflow_2_runs_in_docker(start_agent: Start, docker_host: str, tmp_path: Path) -> None:
     agent = start_agent("a", "--executors", "docker", "--pull", "never", *OPTIONS, DOCKER_HOST=docker_host)
     project = project_for("docker", agent, tmp_path, min(VERSIONS))
@@ -93,6 +100,7 @@ def test_airflow_2_runs_in_docker(start_agent: Start, docker_host: str, tmp_path
     try:
         check_runs(project)
         check_kept_files(keep_files(project))
+        check_own_image(project, "docker")
     finally:
         subprocess.run([*docker, "rm", "--force", IMAGE], check=False)
 
@@ -121,3 +129,4 @@ def test_airflow_3_runs_in_restricted_pods(cluster: Path, start_agent: Start, tm
     assert project.result(project.start("kept"))[1]["failed"] == "write"
     project.prime("cluster", "move-keep", "moved/sales", "--pods")
     assert seen_by(project, project.start("kept")) == ["cwd file home ", "1+"]
+    check_own_image(project, "kubernetes", "metadata: {kubernetes: {pod_template: empty}}\n")

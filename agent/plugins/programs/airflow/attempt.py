@@ -5,13 +5,15 @@ from __future__ import annotations
 import json
 import os
 import re
+from contextlib import suppress
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Final
 
-from prime._contract import DAG_INDEX, DAG_ROLE, LEFT_FILE
+from prime._contract import DAG_INDEX, DAG_ROLE, LEFT_FILE, WARNING_KEY
 from prime._dag_contract import DAG_FILE, VALUES_FILE, described
 
-from ..reporting import job_folder
+from ..reporting import Failure, job_folder
 from . import record
 from .record import Record
 from .runs import Runs, now, time_of
@@ -29,6 +31,7 @@ class Attempt:
         secrets: its Variables and Connections.
         hidden: its secrets, except plain Variables. prime would drop an output that contains one.
         is_stopped: prime has asked it to stop.
+        warning: a text that its run shows.
         record: that of the attempt before, or a new one if that has ended its try.
     """
 
@@ -44,7 +47,7 @@ class Attempt:
         self.index = int(os.environ.get(DAG_INDEX, "-1"))
         found = (pair for pair in self.secrets.items() if re.search(self.dag["sensitive"], "=".join(pair)))
         self.hidden = {**dict(found), **values["hidden"], "PRIME_API": os.environ.get("PRIME_API", "")}
-        self.is_stopped = False
+        self.is_stopped, self.warning = False, ""
         self.runs = Runs(self.dag["dag_id"], self.dag["major"], self.hidden)
         left = inputs / LEFT_FILE
         self.record = record.decode(json.loads(left.read_bytes()), self.hidden) if left.exists() else Record()
@@ -59,7 +62,11 @@ class Attempt:
     def save(self, state: str) -> None:
         """Write the record. Raises Failure."""
         self.record.state = state
-        record.write(self.record.result() if state in ("success", "skipped") else self.record, self.hidden)
+        own = self.record.result() if state in ("success", "skipped") else self.record
+        record.write(own, self.hidden)
+        if self.warning and self.runs.has_agent:
+            with suppress(Failure):  # it is in the log too, and must not fail the task
+                record.write(replace(own, xcom={**own.xcom, WARNING_KEY: self.warning}), self.hidden)
 
     def end(self, state: str) -> int:
         """Write the record, and return the exit code for a state. Raises Failure."""

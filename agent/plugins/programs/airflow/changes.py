@@ -36,8 +36,9 @@ class Changes(NamedTuple):
 class ProjectCopy:
     """The files of the project and of AIRFLOW_HOME before a task. Links, such as to kept folders, are not followed."""
 
-    def __init__(self, inputs: Path, home: Path, scratch: Sequence[str]) -> None:
-        self._roots = {str(inputs): (), str(home): OF_AIRFLOW}
+    def __init__(self, folders: Sequence[Path], scratch: Sequence[str]) -> None:
+        """folders: the last one is the home."""
+        self._roots = {str(folder): OF_AIRFLOW if folder == folders[-1] else () for folder in folders}
         self._scratch = (*SCRATCH, *(pattern.removeprefix("./").strip("/") for pattern in scratch))
         self._before = {
             (root, path): _File(_status(found), _content(f"{root}/{path}")) for root, path, found in self._walk()

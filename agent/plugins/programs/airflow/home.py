@@ -12,12 +12,13 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-from prime._dag_contract import CONNECTION, VARIABLE, secret_name
+from prime._dag_contract import CONNECTION, IMAGE_HOMES, VARIABLE, secret_name
 
 BUNDLE: Final = "dags"
+EXECUTOR: Final = "AIRFLOW__CORE__EXECUTOR"
 SCRATCH_FILE: Final = ".scratch.db"  # in AIRFLOW_HOME
 _HOME: Final = "$AIRFLOW_HOME"  # can begin a value of `airflow.env`
-_OF_IMAGES: Final = re.compile(r"(?:/opt(?:/bitnami)?/airflow|/(?:usr/local|root)/airflow|/home/airflow/gcs)(/.*)?")
+_OF_IMAGES: Final = re.compile(f"(?:{'|'.join(IMAGE_HOMES)})(/.*)?")
 _DEFAULTS: Final = {
     "AIRFLOW__CORE__DAGBAG_IMPORT_TIMEOUT": "120",
     "AIRFLOW__CORE__DAGBAG_IMPORT_ERROR_TRACEBACK_DEPTH": "100",  # with the line of the DAG file
@@ -32,7 +33,7 @@ Note = Callable[[str, str, str | None], None]
 
 
 def make_home(home: Path, inputs: Path, layout: Mapping[str, Any], variables: Mapping[str, str]) -> dict[str, str]:
-    """Fill an empty AIRFLOW_HOME, and return the environment for it.
+    """Fill the empty AIRFLOW_HOME of a job without mounts, and return the environment for it.
 
     Args:
         home: gets a link to each of the job's files, because DAGs often build paths from AIRFLOW_HOME.
@@ -42,22 +43,27 @@ def make_home(home: Path, inputs: Path, layout: Mapping[str, Any], variables: Ma
     """
     for entry in inputs.glob("[!.]*"):
         (home / entry.name).symlink_to(entry)
-    dags = str(inputs / layout["dags"])
-    bundle = {"name": BUNDLE, "classpath": "airflow.dag_processing.bundles.local.LocalDagBundle"}
     folders = (inputs, *(inputs / path for path in layout["files"] if (inputs / path).is_dir()))
+    plugins = inputs / layout["plugins"] if layout["plugins"] else home / ".none"
+    search = os.pathsep.join(filter(None, (*map(str, folders), os.environ.get("PYTHONPATH"))))
+    return {**settings(home, str(inputs / layout["dags"]), str(plugins), variables), "PYTHONPATH": search}
+
+
+def settings(home: Path, dags: str, plugins: str, variables: Mapping[str, str]) -> dict[str, str]:
+    """Return the environment for an AIRFLOW_HOME that has the job's files. variables: those of the project."""
+    bundle = {"name": BUNDLE, "classpath": "airflow.dag_processing.bundles.local.LocalDagBundle"}
     own = {
         "AIRFLOW_HOME": str(home),
         "AIRFLOW__CORE__DAGS_FOLDER": dags,
-        "AIRFLOW__CORE__PLUGINS_FOLDER": str(inputs / layout["plugins"] if layout["plugins"] else home / ".none"),
+        "AIRFLOW__CORE__PLUGINS_FOLDER": plugins,
         "AIRFLOW__CORE__LOAD_EXAMPLES": "False",
-        "AIRFLOW__CORE__EXECUTOR": "LocalExecutor",
+        EXECUTOR: "LocalExecutor",
         "_AIRFLOW__SKIP_DATABASE_EXECUTOR_COMPATIBILITY_CHECK": "1",
         "AIRFLOW__DATABASE__SQL_ALCHEMY_CONN": f"sqlite:///{home}/{SCRATCH_FILE}",
         "AIRFLOW__DAG_PROCESSOR__DAG_BUNDLE_CONFIG_LIST": json.dumps([{**bundle, "kwargs": {"path": dags}}]),
         "AIRFLOW__LOGGING__BASE_LOG_FOLDER": str(home / ".logs"),
         "AIRFLOW__LOGGING__REMOTE_LOGGING": "False",
         "SHLVL": "1",  # a first bash whose stdin is a socket reads ~/.bashrc, which can put another Python on the PATH
-        "PYTHONPATH": os.pathsep.join(filter(None, (*map(str, folders), os.environ.get("PYTHONPATH")))),
     }
     if not (home / "airflow.cfg").exists():
         (home / "airflow.cfg").touch()  # else Airflow writes its thousands of lines

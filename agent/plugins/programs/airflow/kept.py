@@ -46,29 +46,39 @@ def check_mark(dag: DagDescription) -> None:
         raise Failure(f"airflow.keep: {mark.parent} cannot be used: {error}") from error
 
 
-def link_folders(home: Path, folders: Sequence[str]) -> Path:
-    """Put links in the place of the folders that last, and return the project's folder. Raises Failure."""
-    inputs = job_folder("in")
+def updated(folders: Sequence[str]) -> Path | None:
+    """Copy the applied files into the folders that last, and return the folder above them. Raises Failure."""
     if not folders:
-        return inputs
+        return None
     if KEPT not in os.environ:
         raise Failure("airflow.keep: this attempt has got no folder that lasts; apply the job again")
     terms = json.loads(os.environ[KEPT])
     root = Path(terms["folder"])
     try:
+        with (root / LOCK).open("a") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            _update(root, job_folder("in"), folders, terms["applied_ms"])
+    except (OSError, ValueError) as error:
+        raise Failure(f"airflow.keep: the folders in {root} cannot be prepared: {error}") from error
+    return root
+
+
+def link_folders(home: Path, folders: Sequence[str]) -> Path:
+    """Without mounts, link to the folders that last, and return the project's folder. Raises Failure."""
+    inputs = job_folder("in")
+    if (root := updated(folders)) is None:
+        return inputs
+    try:
         if CACHE not in os.environ:  # a container, whose `in/` can belong to another user or consist of mounts
             environment.copy_inputs(inputs := home / ".project")
             os.chdir(inputs)
-        with (root / LOCK).open("a") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
-            _update(root, inputs, folders, terms["applied_ms"])
         for folder in folders:
             if (place := inputs / folder).exists():
                 shutil.rmtree(place)
             place.parent.mkdir(parents=True, exist_ok=True)
             place.symlink_to(root / folder)
-    except (OSError, ValueError) as error:
-        raise Failure(f"airflow.keep: the folders in {root} cannot be prepared: {error}") from error
+    except OSError as error:
+        raise Failure(f"airflow.keep: the folders in {root} cannot be linked: {error}") from error
     return inputs
 
 
@@ -80,15 +90,20 @@ def lasting_paths(home: Path, inputs: Path, folders: Sequence[str]) -> Callable[
     real = {folder: str((inputs / folder).resolve()) for folder in folders}
     starts = "|".join(re.escape(str(one)) for one in (home, inputs, inputs.resolve()))
     links = re.compile(rf"(?:{starts})/(?:\./|[^/\s]+/\.\./)*({'|'.join(map(re.escape, real))})(?![\w.-])")
+    return in_texts(links, lambda found: real[found[1]]) if folders else lambda value: value
+
+
+def in_texts(pattern: re.Pattern[str], new: Callable[[re.Match[str]], str]) -> Callable[[Any], Any]:
+    """Return a function that replaces a pattern in all texts of a value."""
 
     def replace(value: Any) -> Any:
         if isinstance(value, str):
-            return links.sub(lambda found: real[found[1]], value)
+            return pattern.sub(new, value)
         if isinstance(value, dict) and PICKLE not in value:  # a pickle has the length of each text
             return {key: replace(one) for key, one in value.items()}
         return [*map(replace, value)] if isinstance(value, list) else value
 
-    return replace if folders else lambda value: value
+    return replace
 
 
 def _update(root: Path, inputs: Path, folders: Sequence[str], applied_ms: int) -> None:

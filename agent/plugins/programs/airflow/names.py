@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Any, Final
 
 SKIP_KEY: Final = "skipmixin_key"  # the XCom key under which Airflow lists skipped tasks
@@ -18,8 +17,9 @@ class AssetNames:
     Both methods take a name, a URI or a message of Airflow, in which they change only the assets.
     """
 
-    def __init__(self, home: Path, inputs: Path) -> None:
-        self._fixed = {str(inputs): "/~project", str(home): "/~airflow-home"}  # the home can contain the project
+    def __init__(self, fixed: Mapping[str, str]) -> None:
+        """fixed: the stored path for each folder of this process. A folder comes before those that contain it."""
+        self._fixed = fixed
 
     def stored(self, value: Any) -> Any:
         """Return a value of this process as prime stores it."""
@@ -31,6 +31,8 @@ class AssetNames:
 
 
 def _replaced(value: Any, paths: Mapping[str, str]) -> Any:
+    if not paths:
+        return value
     if isinstance(value, str):
         return re.sub("|".join(map(re.escape, paths)), lambda found: paths[found[0]], value)
     if isinstance(value, dict):

@@ -1,4 +1,4 @@
-"""The reader of a folder of DAG files. The command line runs it with the project's Airflow, and gets plain JSON.
+"""The reader of a folder of DAG files. It runs with the project's Airflow, beside the command line or on an agent.
 
 It only reports facts. `agent/project/airflow/` makes the jobs, refusals and warnings from them.
 """
@@ -11,18 +11,30 @@ import os
 import re
 import sys
 import tempfile
-import traceback
-from collections.abc import Iterable, Iterator, Mapping
+import zlib
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from datetime import timedelta
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-from prime._dag_contract import CONNECTION, VARIABLE, job_name, secret_name, step_name
+from prime._contract import OUTPUTS_BYTES_MAX, OUTPUTS_FILE
+from prime._dag_contract import (
+    CONNECTION,
+    DAG_FILE,
+    FACTS,
+    FACTS_OFFSET,
+    VALUES_FILE,
+    VARIABLE,
+    job_name,
+    secret_name,
+    step_name,
+)
 
-from . import home, version2, version3
-from .names import AssetNames
+from ..reporting import Failure, job_folder
+from . import home, importing, mounts, version2, version3
+from .mount_tree import is_within
 
 _SKIPPERS: Final = frozenset({"SkipMixin", "BranchMixIn"})
 _USES: Final = {
@@ -39,43 +51,64 @@ _DAG_OPTIONS: Final = ("sla_miss_callback", "deadline", "fail_stop", "fail_fast"
 def main() -> None:
     """Read the DAGs in the current folder. Arguments: the file for the result, and that with the request."""
     result, request = Path(sys.argv[1]), json.loads(Path(sys.argv[2]).read_bytes())
-    version, supported = home.installed_version(), (*version2.SUPPORTED, *version3.SUPPORTED)
-    found: dict[str, Any] = {"version": version, "supported": supported}
-    if ".".join(version.split(".")[:2]) in supported:
-        with tempfile.TemporaryDirectory(dir=result.parent) as folder:
-            os.environ.update(home.make_home(Path(folder), Path.cwd(), request, request["variables"]))
-            home.leave_modules()
-            home.find_templates_in_home()
-            sys.path[:0] = os.environ["PYTHONPATH"].split(os.pathsep)
-            found |= _read_folder(Path.cwd() / request["dags"], version2 if version.startswith("2.") else version3)
-    result.write_text(json.dumps(found, default=str))
+    result.write_bytes(_read(request, result.parent))
     os._exit(0)  # a thread that a DAG file has started must not keep this process
 
 
-def _read_folder(folder: Path, version: Any) -> dict[str, Any]:
-    names = AssetNames(Path(os.environ["AIRFLOW_HOME"]), Path.cwd())
-    imported: set[str] = set()
-    unset: dict[str, tuple[str, int | None]] = {}
+def as_attempt() -> None:
+    """Read the DAGs of this attempt, and leave the result as its output."""
+    values, request = (json.loads((job_folder("in") / name).read_bytes()) for name in (VALUES_FILE, DAG_FILE))
+    result, own = job_folder("out") / OUTPUTS_FILE, Path(os.environ["JOB_DIR"])
+    packed = zlib.compress(_read(values | request, own if os.access(own, os.W_OK) else None))
+    data = json.dumps({FACTS: "".join(chr(FACTS_OFFSET + byte) for byte in packed)}, ensure_ascii=False).encode()
+    if len(data) > OUTPUTS_BYTES_MAX:
+        os._exit(Failure("the DAGs have too many tasks for one import; divide them among namespaces").report())
+    result.write_bytes(data)
+    os._exit(0)
+
+
+def _read(request: Any, scratch: Path | None) -> bytes:
+    """Return the facts as JSON. scratch: a folder that is removed after this process."""
+    version, supported = home.installed_version(), (*version2.SUPPORTED, *version3.SUPPORTED)
+    found: dict[str, Any] = {"version": version, "supported": supported}
+    if ".".join(version.split(".")[:2]) not in supported:
+        return json.dumps(found).encode()
+    view = mounts.view_of(request, Path(tempfile.mkdtemp(prefix="airflow-", dir=scratch)).resolve(), Path.cwd())
+    secrets = {name: value for part in request["secrets"] for name, value in part.items()}
+    os.environ.update(view.environment(request["variables"]) | secrets)
+    if isinstance(view, mounts.MountedView) and view.private:
+        importing.redirect(view.local)
+        view.folders += view.private
+    home.leave_modules()
+    home.find_templates_in_home()
+    sys.path[:0] = map(os.path.abspath, filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep)))
+    sys.path_importer_cache.clear()  # the mounts did not exist at the start
+    found |= _read_folder(view, version2 if version.startswith("2.") else version3, request["watched"])
+    hidden = {name: value for name, value in secrets.items() if re.search(request["sensitive"], f"{name}={value}")}
+    used = {secret for name in found["read"] for secret in request["watched"].get(name, [name])}
+    importing.withhold(found, hidden | request["hidden"], used, request["sensitive"], _text)
+    return view.stored(json.dumps(found, default=str, ensure_ascii=False)).encode(errors="replace")
+
+
+def _read_folder(view: mounts.View, version: Any, watched: Collection[str]) -> dict[str, Any]:
+    folder, names = Path(os.environ["AIRFLOW__CORE__DAGS_FOLDER"]), view.asset_names()
+    reads, keys = importing.Reads(view.folders, watched), dict[str, str]()
 
     def note(prefix: str, key: str, value: str | None) -> None:
-        imported.add(secret_name(prefix, key))
-        if prefix == VARIABLE and value is not None:
-            unset.pop(key, None)  # the import has written it
-        elif prefix == VARIABLE:
-            for frame in traceback.extract_stack():
-                if Path(frame.filename).is_relative_to(folder):  # the first is the DAG file
-                    unset.setdefault(key, (os.path.relpath(frame.filename, folder), frame.lineno))
+        keys[secret_name(prefix, key)] = key
+        reads.add(secret_name(prefix, key), has_value=value is not None)
 
     bag = version.load_folder(str(folder), note)
-    errors = {os.path.relpath(folder / file, folder): text for file, text in bag.import_errors.items()}
+    errors = {str(folder / file): text for file, text in bag.import_errors.items()}
     defined = _defined_assets(bag.dags.values())
-    dags = [_read_dag(dag, folder, defined) for dag in bag.dags.values() if not getattr(dag, "parent_dag", None)]
+    whole = (dag for dag in bag.dags.values() if not getattr(dag, "parent_dag", None))
+    dags = [_read_dag(dag, folder, defined, view.folders) for dag in whole]
     dags.sort(key=lambda dag: dag["dag_id"])
     for dag in dags:
         dag["schedule"]["condition"] = names.stored(dag["schedule"]["condition"])
         for task in dag["tasks"].values():
             task |= {key: names.stored(task[key]) for key in ("inlets", "outlets", "assets")}
-    return {"dags": dags, "errors": errors, "imported": sorted(imported), "unset": unset}
+    return {"dags": dags, "errors": errors, "read": reads.places, "lacking": sorted(reads.lacking), "keys": keys}
 
 
 def _kind(value: object) -> str:
@@ -95,11 +128,11 @@ def _classes(task: Any) -> tuple[type, ...]:
     return (mapped if isinstance(mapped, type) else type(task)).__mro__
 
 
-def _read_dag(dag: Any, folder: Path, defined: Mapping[str, Any]) -> dict[str, Any]:
+def _read_dag(dag: Any, folder: Path, defined: Mapping[str, Any], roots: Collection[str]) -> dict[str, Any]:
     file = Path(dag.fileloc)
     file = next((above for above in file.parents if above.is_file()), file)  # a zip file
-    sources, dates = dict(_sources(dag, Path.cwd())), _dates(dag)
-    text = sources.get(os.path.relpath(file), "")
+    sources, dates = dict(_sources(dag, roots)), _dates(dag)
+    text = sources.get(str(file), "")
     named = re.search(rf"""(?:["']|def ){re.escape(dag.dag_id)}["'(]""", text)
     return {
         "dag_id": dag.dag_id,
@@ -118,7 +151,7 @@ def _read_dag(dag: Any, folder: Path, defined: Mapping[str, Any]) -> dict[str, A
         "callbacks": [result for result in ("success", "failure") if getattr(dag, f"on_{result}_callback")],
         "options": [name for name in _DAG_OPTIONS if getattr(dag, name, None)],
         "tasks": {task.task_id: _read_task(task, dates) | _read_assets(task, defined) for task in dag.tasks},
-        "sources": sources,
+        "sources": dict.fromkeys(sources, ""),  # the command line has the texts
         "secrets": sorted({*_secrets_in("\n".join((*sources.values(), *_templates(dag)))), *_connections(dag)}),
     }
 
@@ -280,12 +313,14 @@ def _imported_by(file: str) -> list[str]:
     return [getattr(sys.modules.get(name), "__file__", None) or "" for name in names]
 
 
-def _sources(dag: Any, root: Path) -> Iterator[tuple[str, str]]:
+def _sources(dag: Any, roots: Collection[str]) -> Iterator[tuple[str, str]]:
     """Yield the file of a DAG and the project's files that it imports, with their texts."""
     files = [dag.fileloc]
     for file in files:  # grows in the loop
-        yield os.path.relpath(file), _text(file)
-        files += sorted({one for one in _imported_by(file) if Path(one).is_relative_to(root)}.difference(files))
+        yield file, _text(file)
+        files += sorted(
+            {one for one in _imported_by(file) if any(is_within(one, root) for root in roots)}.difference(files)
+        )
 
 
 def _templates(dag: Any) -> Iterator[str]:
@@ -308,3 +343,7 @@ def _connections(dag: Any) -> Iterator[str]:
                 continue
             if value and "{{" not in value:  # a template gives its name only in a run
                 yield secret_name(CONNECTION, value)
+
+
+if __name__ == "__main__":
+    as_attempt()

@@ -99,7 +99,7 @@ def encode(record: Record, secrets: Mapping[str, str]) -> bytes:
 
 def refuse_secrets(what: str, value: object, secrets: Mapping[str, str]) -> None:
     """Raise Failure if a value contains a secret. what: names the value in the message."""
-    if name := _secret_in(value, secrets):
+    if name := secret_in(value, secrets):
         cure = "pass the name of the Variable or Connection, or move a plain setting to `variables` in optimus.yaml"
         raise Failure(f"{what} contains the secret {name}, and prime stores no secret there; {cure}")
 
@@ -133,7 +133,7 @@ def _texts_in(value: object) -> Iterator[str]:
             yield str(part)
 
 
-def _secret_in(value: object, secrets: Mapping[str, str]) -> str:
+def secret_in(value: object, secrets: Mapping[str, str]) -> str:
     """Return the name of a secret that prime would find in a value (`jobspec/task_outputs.py`); "" = none."""
     texts = {text.strip() for text in _texts_in(value)}
     whole = "\0".join(texts)

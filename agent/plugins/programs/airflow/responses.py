@@ -75,6 +75,13 @@ class Responder:
 
     def begin(self, message: Message) -> None:
         self.began, self.interval = True, message.get("interval", [])
+        if new := sorted({*message.get("tasks", ())} - {*self._attempt.dag["tasks"]}):
+            named = ", ".join(new[:3]) + (f" and {len(new) - 3} more" if len(new) > 3 else "")
+            cure = "run `prime job apply`" if self._attempt.dag["mounts"] else "add airflow.mounts, and apply it again"
+            self._attempt.warning = (
+                f"the DAG now has tasks that were not applied, so this run lacks them: {named}; {cure}"
+            )
+            warn(f"warning: {self._attempt.warning}")
 
     def failed(self, message: Message) -> None:
         self.cause = message["cause"]

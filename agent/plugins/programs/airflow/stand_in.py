@@ -21,10 +21,9 @@ from typing import Any, Final, Protocol
 
 from prime._contract import CACHE, STOPPED, WRONG_CONFIG
 
-from ..reporting import Failure, warn
-from . import assets, changes, home, kept
+from ..reporting import Failure, job_folder, warn
+from . import assets, changes, home, mounts
 from .attempt import RETRY, WAITING, Attempt
-from .names import AssetNames
 from .responses import Responder, error
 from .runs import EVENTS, now, time_of
 
@@ -51,13 +50,13 @@ def start_cold(order: Path, variables: Mapping[str, str], channel: int, terminal
 
 
 class StandIn:
-    """The supervisor of one attempt. inputs: the project's files. variables: the environment of its children."""
+    """The supervisor of one attempt."""
 
-    def __init__(self, attempt: Attempt, inputs: Path, variables: Mapping[str, str], start_child: StartChild) -> None:
-        self._attempt, self._variables, self._start_child = attempt, variables, start_child
-        self._files = changes.ProjectCopy(inputs, Path(variables["AIRFLOW_HOME"]), attempt.dag["scratch"])
-        self._lasting = kept.lasting_paths(Path(variables["AIRFLOW_HOME"]), inputs, attempt.dag["keep"] or ())
-        self._assets = AssetNames(Path(variables["AIRFLOW_HOME"]), inputs)
+    def __init__(self, attempt: Attempt, view: mounts.View, start_child: StartChild) -> None:
+        self._attempt, self._view, self._start_child = attempt, view, start_child
+        self._variables = {**view.environment(attempt.variables), **attempt.secrets}  # of its children
+        self._files = changes.ProjectCopy(view.watched, attempt.dag["scratch"])
+        self._lasting, self._assets = view.lasting(), view.asset_names()
         self._child: Child | None = None
         signal.signal(signal.SIGTERM, self._stop)
         signal.signal(signal.SIGINT, lambda *_: None)  # a terminal sends it to the child too
@@ -71,6 +70,9 @@ class StandIn:
     def run(self) -> int:
         """Run the attempt, and return its exit code. Raises Failure."""
         attempt, record = self._attempt, self._attempt.record
+        file = Path(self._variables["AIRFLOW__CORE__DAGS_FOLDER"], attempt.dag["file"])
+        if lack := self._fatal(self._view.lack_in_file(file)):
+            raise Failure(lack, attempt.dag["exit_codes"]["failed"])
         if attempt.role == "callbacks":
             responder, code = self._supervise(callbacks=attempt.begin_callbacks())
             self._lost_files(may_fail=False)
@@ -104,6 +106,25 @@ class StandIn:
             if attempt.task["reports"]:
                 self._supervise(failure=lost)
         return self._end(responder)
+
+    def _fatal(self, lack: str) -> str:
+        """Return the message about a missing path if it fails the task. A job without mounts only gets a warning."""
+        if lack and not self._attempt.dag["mounts"]:
+            warn(f"warning: {lack}")
+            self._attempt.warning = self._attempt.warning or lack
+            self._view.missing.clear()
+            return ""
+        return lack
+
+    def _respond(self, responder: Responder, message: dict[str, Any]) -> Any:
+        """Return the response to a message of the child. Raises Failure."""
+        response = responder.respond(self._lasting(self._assets.stored(message)))
+        if response is not None and response.get("type") == "VariableResult":
+            lack = self._view.lack_in(response["value"], f"the Variable {response['key']}")
+            if self._fatal(lack):
+                responder.refusal = lack
+                raise Failure(lack)
+        return self._assets.local(response)
 
     def _lost_files(self, *, may_fail: bool) -> str:
         """Warn of files that end with this attempt. Return an error instead if later tasks would read an old one."""
@@ -161,8 +182,7 @@ class StandIn:
                     send([number, {"type": "SentFDs", "fds": [1]}, None], [1])
                     continue
                 try:
-                    response = responder.respond(self._lasting(self._assets.stored(message)))
-                    send([number, self._assets.local(response), None], [])
+                    send([number, self._respond(responder, message), None], [])
                 except Failure as failure:
                     send([number, None, error("GENERIC_ERROR", str(failure))], [])
         closer.join()  # the next child can be a fork of this process
@@ -233,20 +253,19 @@ def _codec(major: int) -> tuple[Callable[[Any], bytes], Callable[[bytes], Any]]:
 
 
 def run_in(folder: Path, attempt: Attempt, start_child: StartChild) -> int:
-    """Run an attempt with an empty folder as its AIRFLOW_HOME, and return its exit code. Raises Failure."""
+    """Run an attempt with an empty folder for its AIRFLOW_HOME, and return its exit code. Raises Failure."""
     if not (version := home.installed_version()).startswith(f"{attempt.dag['major']}."):
         found = f"{sys.executable} has {f'Airflow {version}' if version else 'none'}"
         raise Failure(f"the DAG was applied with Airflow {attempt.dag['major']}, and {found}", WRONG_CONFIG)
-    inputs = kept.link_folders(folder, attempt.dag["keep"] or ())
-    variables = home.make_home(folder, inputs, attempt.dag, attempt.variables)
-    return StandIn(attempt, inputs, {**variables, **attempt.secrets}, start_child).run()
+    view = mounts.view_of_task(attempt.dag, folder, job_folder("in"), attempt.runs.own.detail["run"])
+    return StandIn(attempt, view, start_child).run()
 
 
 def main() -> int:
     """Run the attempt, and return its exit code."""
-    own = os.environ["JOB_DIR"]
+    own = os.environ["JOB_DIR"] if os.access(os.environ["JOB_DIR"], os.W_OK) else None
     try:
-        with tempfile.TemporaryDirectory(prefix="airflow-", dir=own if os.access(own, os.W_OK) else None) as folder:
+        with tempfile.TemporaryDirectory(prefix="airflow-", dir=own, ignore_cleanup_errors=True) as folder:
             return run_in(Path(folder), Attempt(), start_cold)
     except Failure as failure:
         return failure.report()

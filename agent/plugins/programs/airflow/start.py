@@ -11,8 +11,8 @@ from contextlib import redirect_stderr
 from pathlib import Path
 from typing import Final, NoReturn
 
-from prime._contract import CACHE, ITEMS_MAX, WARM_START
-from prime._dag_contract import DAG_FILE
+from prime._contract import CACHE, DAG_ROLE, ITEMS_MAX, WARM_START
+from prime._dag_contract import DAG_FILE, described
 
 from .. import environment
 from ..reporting import Failure, say
@@ -27,6 +27,8 @@ def main() -> None:
     """End this process, or replace it by the stand-in."""
     if environment.flag(WARM_START, default=True) and "PRIME_FORK_SERVER" in os.environ:
         _become_fork_server()
+    if os.environ[DAG_ROLE] == "import":
+        environment.execute_module(_interpreter(may_build=True), "airflow.reader")
     attempt = Attempt()
     try:
         code = without_airflow(attempt)
@@ -47,7 +49,7 @@ def _interpreter(*, may_build: bool) -> Path:
 def _become_fork_server() -> NoReturn:
     """Replace this process by the fork server, which starts as the process of a task does."""
     from .. import fork_server
-    from . import home
+    from . import home, mounts
 
     try:
         with redirect_stderr(warnings := io.StringIO()):
@@ -58,12 +60,13 @@ def _become_fork_server() -> NoReturn:
         sys.stderr.write(warnings.getvalue())
         raise
     inputs = environment.enter_inputs()
-    layout, folder = json.loads((inputs / DAG_FILE).read_bytes()), inputs.with_name(WARM_HOME)
+    layout, folder = described(json.loads((inputs / DAG_FILE).read_bytes())), inputs.with_name(WARM_HOME)
     folder.mkdir()
-    variables = home.make_home(folder, inputs, layout, {})
+    view = mounts.view_of(layout, folder, inputs, is_server=True)
+    variables = view.environment({})
     before = {name: os.environ.get(name) for name, value in variables.items() if os.environ.get(name) != value}
     os.environ.update(variables)
-    os.environ[fork_server.VARIABLE] = json.dumps([layout["major"], before, warnings.getvalue()])
+    os.environ[fork_server.VARIABLE] = json.dumps([layout["major"], view.folders, before, warnings.getvalue()])
     environment.execute(python, *home.command("warm")[1:])
 
 

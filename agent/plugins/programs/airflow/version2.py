@@ -47,8 +47,11 @@ def _create_tables() -> None:
 
     import sqlalchemy
     from airflow import settings
+    from airflow.executors.executor_loader import ExecutorLoader
     from airflow.models.base import Base
 
+    # DAGs can read the name of the project's executor. Sensors load its class, whose package may be missing.
+    ExecutorLoader.executors = dict.fromkeys(ExecutorLoader.executors, ExecutorLoader.executors["LocalExecutor"])
     for name in (*_MODELS, *_MORE_MODELS, "dagwarning", "pool"):
         importlib.import_module(f"airflow.models.{name}")
     importlib.import_module("airflow.jobs.job")
@@ -146,7 +149,7 @@ def run_task(order: Mapping[str, Any], start: Start) -> None:
     task = _Task(channel, details, infers_interval=order["infers_interval"])
     _plain_log()
     start.end()
-    channel.ask("Began", interval=task.interval)
+    channel.ask("Began", interval=task.interval, tasks=task.dag.task_ids)
     if end := order.get("callbacks"):
         channel.ask("Failed", cause=call_back(task.dag, task.instance.get_template_context(), **end))
     elif order.get("failure"):

@@ -70,7 +70,7 @@ def run_task(order: Mapping[str, Any], start: Start) -> None:
         del os.environ["_AIRFLOW__REEXECUTED_PROCESS"]
         _plain_log()
         start.end()
-        _ask("Began")
+        _ask("Began", tasks=instance.task.dag.task_ids)
         if order["infers_interval"]:
             _infer_interval(instance.task.dag, context)
         if end := order.get("callbacks"):

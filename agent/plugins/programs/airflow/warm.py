@@ -98,8 +98,9 @@ class _Server:
 def main() -> None:
     """Import Airflow and serve. `start.py` has set the variables of a task's process, and passes their old values."""
     gc.disable()
-    major, before, warnings = json.loads(os.environ.pop(fork_server.VARIABLE))
+    major, folders, before, warnings = json.loads(os.environ.pop(fork_server.VARIABLE))
     plain = {name: value for name, value in {**os.environ, **before}.items() if value is not None}
+    fork_server.MOUNTED.extend(f"{folder}/" for folder in folders)
     server = _Server(major)
     own = server.imported.serve()
     fork_server.set_variables({**server.imported.moved(plain), **own})

@@ -1,0 +1,110 @@
+"""Where a command with a cluster imports DAG files: here, or in a one-off run on an agent (docs/design/mounts.md)."""
+
+from __future__ import annotations
+
+import uuid
+import zlib
+from contextlib import suppress
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Final
+
+from agent.cli.terminal import formatting
+from agent.client_errors import ClientError, Refused
+from agent.project.airflow.imports import DagImport, Imported
+from agent.project.children import ChildFailed
+from agent.project.folder import FolderJob, JobOnDisk
+from agent.project.jobs_files import as_yaml
+from agent.project.layout import PROJECT_FILE
+from agent.project.requests import APPLY_S, job_body, send_jobs
+from prime._dag_contract import FACTS, FACTS_OFFSET
+
+if TYPE_CHECKING:
+    from agent.cli import api
+
+FACTS_BYTES_MAX: Final = 128 * 1024 * 1024  # P12
+_WAIT_S: Final = 10
+
+
+def import_dags(client: api.Client, project: str, order: DagImport, *, is_plan: bool) -> Imported:
+    """Import the DAG files of a namespace with what its tasks get, if the caller may. Raises ChildFailed, OSError."""
+    secrets, denial = _secrets(client, project, order.namespace)
+    withheld = order.depending_on(secrets or ())
+    if not order.source.mounts:
+        return Imported(order.run_here({}), withheld)
+    if not any((withheld, order.source.image, denial)) and order.has_paths_here():
+        return Imported(order.run_here({}), knows_secrets=True)
+    if secrets is None and is_plan:
+        denial = denial or "the project is not applied yet"  # a run would create it
+    if not denial:
+        try:
+            return Imported(order.facts_in(_run(client, project, order, secrets or set())), knows_secrets=True)
+        except Refused as error:
+            causes = "; ".join(dict.fromkeys(one["message"] for one in error.problems)) or error.detail
+            if error.status != HTTPStatus.FORBIDDEN:
+                raise ChildFailed(f"the agents refuse the import: {causes}") from None
+            denial = causes
+    return Imported(None if order.source.image else order.run_here({}), withheld, denial, knows_secrets=True)
+
+
+def _secrets(client: api.Client, project: str, namespace: str) -> tuple[set[str] | None, str]:
+    """Return the names of the secrets that a namespace gets, or None, and why the caller may not list them."""
+    try:
+        try:
+            found = client.get(("projects", project, "secrets"), consistent=True)
+        except Refused as error:
+            if error.code != "no_leader":
+                raise
+            found = client.get(("projects", project, "secrets"))  # a plan needs no leader
+    except Refused as error:
+        if error.status not in (HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND):
+            raise
+        return None, error.detail if error.status == HTTPStatus.FORBIDDEN else ""
+    places = [(one["name"], one["namespace"]) for one in found["secrets"]]
+    places += [(one["name"], one["namespace"]) for one in found.get("external", ())]
+    return {name for name, own in places if own in ("", namespace)}, ""
+
+
+def _run(client: api.Client, project: str, order: DagImport, secrets: set[str]) -> bytes:
+    """Run the reader on an agent, and return its JSON. Raises ChildFailed, ClientError."""
+    keys, assets = order.as_job(secrets)
+    job = FolderJob(order.namespace, JobOnDisk(f"{PROJECT_FILE}#import", as_yaml(keys), assets, ()), order.packer)
+    url: Final = ("projects", project, "namespaces", order.namespace, "runs")
+    body, key = {"spec": job_body(job), "reason": "import of the DAG files"}, uuid.uuid4().hex
+    accepted = send_jobs(lambda sent: client.post(url, sent, key=key, read_s=APPLY_S), body)
+    for text in (f"an agent imports the DAG files of {order.namespace}", *accepted["notes"]):
+        formatting.note(f"note: {text}")
+    run = _ended(client, accepted["run"])
+    if run["state"] != "success":
+        raise ChildFailed(f"the import on an agent has failed: {_cause(client, run)}; see `prime run logs {run['id']}`")
+    outputs = client.get(("runs", run["id"], "outputs"), consistent=True)["outputs"]
+    try:
+        packed = bytes(ord(letter) - FACTS_OFFSET for letter in outputs[-1]["outputs"][FACTS])
+        return zlib.decompressobj().decompress(packed, FACTS_BYTES_MAX)
+    except (LookupError, TypeError, ValueError, zlib.error):
+        raise ChildFailed(f"the import on an agent has left no result; see `prime run show {run['id']}`") from None
+
+
+def _ended(client: api.Client, run: api.RunView) -> api.RunView:
+    """Wait for the end of a run, which has a deadline. Ctrl-C cancels it."""
+    run_id, is_noted = run["id"], False
+    try:
+        while run["finished_at"] is None:
+            run = client.patient(lambda: client.poll(("runs", run_id, "wait"), _WAIT_S))["run"]
+            if run["state"] == "queued" and not is_noted:
+                is_noted = True
+                formatting.note(f"the import has not started yet; `prime run explain {run_id}` shows what it waits for")
+    except KeyboardInterrupt:
+        with suppress(ClientError):
+            client.post(("runs", run_id, "cancel"))
+        raise
+    return run
+
+
+def _cause(client: api.Client, run: api.RunView) -> str:
+    """Return the last line of a failed import, or else the reason of its end."""
+    instance = run["instances"][0]
+    if instance["reason"] == "exit_code":
+        log = client.text(("runs", run["id"], "instances", instance["name"], "logs"), stream="stderr", tail=1)
+        if line := b"".join(log).decode(errors="replace").strip():
+            return line
+    return instance["message"] or instance["reason"] or run["state"]

@@ -1,0 +1,164 @@
+"""The tree of `airflow.mounts`: the files of a job, arranged as its table says (docs/design/mounts.md)."""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import os
+import posixpath
+import shutil
+import time
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from prime._dag_contract import DAG_FILE, EARLIER_FILE, VALUES_FILE, Layout
+
+from ..environment import OWN_FILES
+
+CURRENT: Final = "current"  # in the folder of shared trees: the link to the one in use
+_OF_PRIME: Final = frozenset({*OWN_FILES, DAG_FILE, EARLIER_FILE, VALUES_FILE})
+_REPLACED_S: Final = 86_400  # for which a shared tree outlasts its use: a task can still work inside it
+
+
+def is_within(path: str, folder: str) -> bool:
+    """Return whether a path is a folder, or lies below it."""
+    return f"{path}/".startswith(f"{folder}/")
+
+
+class Entry(NamedTuple):
+    """A path of the tree. file: the applied file there. kept: the place in the kept folder. Neither: a folder."""
+
+    path: str
+    file: str = ""
+    kept: str = ""
+
+
+class Tree:
+    """The entries of a table of mounts, each after its folder.
+
+    Args:
+        inputs: the folder with the files of the job.
+        kept: the folder that lasts. None: kept folders have only their applied files.
+
+    Attributes:
+        roots: the targets and the home, without those inside another.
+    """
+
+    def __init__(self, layout: Layout, inputs: Path, kept: Path | None) -> None:
+        self._table, self._keep, self._inputs, self._kept = layout["mounts"], layout["keep"] or (), inputs, kept
+        paths = sorted({layout["home"], *self._table})
+        self.roots = [path for path in paths if not any(path.startswith(f"{other}/") for other in paths)]
+        self.entries = [Entry(layout["home"])]
+        for target, source in sorted(self._table.items()):
+            if not any(one.kept and is_within(target, one.path) for one in self.entries):
+                self.entries += [Entry(posixpath.dirname(target)), *self._walk(target, source)]
+
+    def _walk(self, path: str, source: str) -> Iterator[Entry]:
+        if self._kept is not None and any(is_within(source, folder) for folder in self._keep):
+            yield Entry(path, kept=f"{self._kept}/{source}")
+            return
+        try:
+            names = set(os.listdir(f"{self._inputs}/{source}"))  # noqa: PTH208  for each task, and thousands of files
+        except NotADirectoryError:
+            yield Entry(path, file=f"{self._inputs}/{source}")
+            return
+        except FileNotFoundError:  # a kept folder without applied files, or one above it
+            names = set()
+        yield Entry(path)
+        above = "" if source == "." else f"{source}/"
+        names |= {folder[len(above) :].partition("/")[0] for folder in self._keep if folder.startswith(above)}
+        for name in sorted(names if above else names - _OF_PRIME):
+            if f"{path}/{name}" not in self._table:
+                yield from self._walk(f"{path}/{name}", above + name)
+
+    def build(self, folder: Path, *, links: bool) -> None:
+        """Make the tree below an empty folder. links: files may be hard links. Raises OSError."""
+        for entry in self.entries:
+            _make(entry, f"{folder}{entry.path}", links=links)
+
+    def build_in_container(self, root: str, volumes: Collection[str]) -> None:
+        """Make a part of the tree at its own path, over the files of the image. Raises OSError.
+
+        volumes: the empty folders from the executor. Nothing is changed on any other volume.
+        """
+        lines = Path("/proc/self/mountinfo").read_text(errors="replace").splitlines()
+        points = sorted({line.split()[4].replace("\\040", " ") for line in lines}, reverse=True)
+        own = {"/", *volumes} - {"/data", "/data/in", "/airflow/xcom"}
+        for entry in (one for one in self.entries if is_within(one.path, root)):
+            place = Path(entry.path)
+            if entry.kept and place.resolve() == Path(entry.kept):  # the image has the link
+                continue
+            real, replaces = str(place.parent.resolve() / place.name), bool(entry.file or entry.kept)
+            touched = [next((one for one in points if is_within(real, one)), "/")]
+            touched += [one for one in points if replaces and is_within(one, real)]
+            if foreign := {*touched} - own:
+                raise OSError(f"the container has a volume at {min(foreign)}")
+            if place.is_symlink() or place.is_file():
+                place.unlink()
+            elif replaces and place.exists():
+                shutil.rmtree(place)
+            place.parent.mkdir(parents=True, exist_ok=True)
+            _make(entry, entry.path, links=False)
+
+    def share(self, folder: Path, created: float) -> bool:
+        """Make this the tree at CURRENT in a folder, unless a later run has been there. Raises OSError.
+
+        Return whether CURRENT has these files. created: when the run of this attempt was created.
+        """
+        digest = hashlib.sha256()
+        for path, file, kept in self.entries:
+            content = Path(file).read_bytes() if file else b""
+            digest.update(repr((path, kept, len(content), os.access(file, os.X_OK))).encode() + content)
+        own, current, newest = folder / f"tree-{digest.hexdigest()[:32]}", folder / CURRENT, folder / "newest-run"
+        folder.mkdir(parents=True, exist_ok=True)
+        with (folder / "lock").open("a") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            is_own = current.exists() and current.readlink().name == own.name
+            if current.exists() and newest.exists() and newest.stat().st_mtime > created + 0.001:
+                return is_own
+            if not is_own:
+                self._switch(current, own)
+            newest.touch()
+            os.utime(newest, (created, created))
+        return True
+
+    def _switch(self, current: Path, own: Path) -> None:
+        new, link = own.with_name("new"), own.with_name("link")
+        if not own.exists():
+            shutil.rmtree(new, ignore_errors=True)
+            self.build(new, links=False)
+            for file in (Path(f"{new}{entry.path}") for entry in self.entries if entry.file):
+                file.chmod(file.stat().st_mode & 0o555)  # a change would reach only the tasks of this agent
+                with file.open("rb") as written:
+                    os.fsync(written)
+            new.rename(own)
+        with suppress(FileNotFoundError):
+            os.utime(current)
+        link.unlink(missing_ok=True)
+        link.symlink_to(own.name)
+        link.replace(current)
+        for old in own.parent.glob("tree-*"):
+            if old != own and old.stat().st_mtime < time.time() - _REPLACED_S:
+                shutil.rmtree(new, ignore_errors=True)
+                shutil.rmtree(old.rename(new), ignore_errors=True)  # half a tree must not keep its name
+
+
+def _make(entry: Entry, place: str, *, links: bool) -> None:
+    if entry.kept:
+        Path(place).symlink_to(entry.kept)
+    elif not entry.file:
+        Path(place).mkdir(parents=True, exist_ok=True)
+    elif not (links and _linked(entry.file, place)):
+        shutil.copyfile(entry.file, place)
+        if os.access(entry.file, os.X_OK):
+            Path(place).chmod(0o755)
+
+
+def _linked(file: str, place: str) -> bool:
+    try:
+        os.link(file, place)
+    except OSError:  # another file system, or one without hard links
+        return False
+    return True

@@ -1,0 +1,241 @@
+"""Where a process finds the files of its job: at the paths of `airflow.mounts`, or else in a folder of its own.
+
+`view_of` chooses among the ways of docs/design/mounts.md.
+"""
+
+from __future__ import annotations
+
+import ast
+import os
+import re
+import shlex
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final
+
+from prime._contract import CACHE, MOUNTS
+from prime._dag_contract import IMAGE_HOMES, Layout
+
+from ..reporting import Failure, say, warn
+from . import home, kept, mount_namespace
+from .mount_tree import CURRENT, Tree, is_within
+from .names import AssetNames
+from .runs import now, time_of
+
+SHOWN: Final = "PRIME_SHOWN"  # from a fork server to its copies: the roots that it has mounted
+
+
+@dataclass
+class View:
+    """The files of a job without mounts, or the base of a `MountedView`.
+
+    Attributes:
+        folders: those with the files of the project, as the code sees them.
+        watched: the folders whose changes end with the attempt. The last one is the home.
+        missing: the paths at which the code may expect files in vain, each with the cure.
+    """
+
+    layout: Layout
+    home: Path
+    inputs: Path
+    folders: list[str]
+    watched: list[Path]
+    missing: dict[str, str] = field(default_factory=dict)
+
+    def environment(self, variables: Mapping[str, str]) -> dict[str, str]:
+        """Complete the home, and return the environment of Airflow. variables: those of the project."""
+        return home.make_home(self.home, self.inputs, self.layout, variables)
+
+    def stored(self, text: str) -> str:
+        """Return a text without the folder that only this process has."""
+        return text.replace(f"{self.inputs}/", "")
+
+    def asset_names(self) -> AssetNames:
+        """Return the translation of the paths in assets."""
+        return AssetNames({str(self.inputs): "/~project", str(self.home): "/~airflow-home"})  # it can hold the project
+
+    def lasting(self) -> Callable[[Any], Any]:
+        """Return a function that replaces the paths in a value by those that other tasks can open."""
+        return kept.lasting_paths(self.home, self.inputs, self.layout["keep"] or ())
+
+    def lack_in(self, text: str, what: str) -> str:
+        """Return a message if a text, or a string of JSON in it, begins with a missing path. what: names the text."""
+        for path, cure in self.missing.items():
+            if re.search(rf'(^|[\[:,]\s*"){re.escape(path)}(?![\w.-])', text):
+                return f"{what} has the path {path}, where this task lacks the project's files; {cure}"
+        return ""
+
+    def lack_in_file(self, file: Path) -> str:
+        """Return a message if a string in a Python file begins with a missing path."""
+        with suppress(OSError, SyntaxError, ValueError):  # its import reports that
+            code = file.read_bytes() if self.missing else b""
+            if any(path.encode() in code for path in self.missing):
+                found = (self.lack_in(text, f"{file.name}:{line}") for line, text in _strings(ast.parse(code)))
+                return next(filter(None, found), "")
+        return ""
+
+
+def _strings(node: ast.AST) -> Iterator[tuple[int, str]]:
+    """Yield the strings of some code with their lines, except a default for AIRFLOW_HOME, which is always set."""
+    match node:
+        case ast.Call(args=[ast.Constant("AIRFLOW_HOME"), *_]):
+            pass
+        case ast.BoolOp(ast.Or(), [ast.Call(args=[ast.Constant("AIRFLOW_HOME")]), *_]):
+            pass
+        case ast.Constant(str(text)):
+            yield node.lineno, text
+        case _:
+            for child in ast.iter_child_nodes(node):
+                yield from _strings(child)
+
+
+class MountedView(View):
+    """The files of a job with mounts. Making it changes the mounts and the working directory of this process.
+
+    Args:
+        folder: an empty one, which gets the tree.
+        lasting: the kept folder, if the process has one.
+        is_server: the process is a fork server.
+
+    Attributes:
+        private: for each root that is not shown at its own path, its place in `folder`.
+    """
+
+    def __init__(self, layout: Layout, folder: Path, inputs: Path, lasting: Path | None, *, is_server: bool) -> None:
+        super().__init__(layout, folder, inputs, [], [])
+        self._tree, self._folder = Tree(layout, inputs, lasting), folder
+        in_container = CACHE not in os.environ and os.environ.get("JOB_DIR") == "/data"
+        volumes = os.environ.get(MOUNTS, "").split(":")[1:]
+        shown = self._in_container(volumes) if in_container else self._on_host(lasting, is_server=is_server)
+        self.private = {root: f"{folder}{root}" for root in self._tree.roots if root not in shown}
+        self.home, self.folders = Path(self.local(layout["home"])), [*map(self.local, self._tree.roots)]
+        if in_container:  # the rest of an image's home can be large, such as a virtual environment
+            watched = [Path(self.local(path)) for path in sorted(volumes, key=layout["home"].__eq__)]
+        else:  # the mounts of kept folders are not visible there
+            watched = [Path(f"{folder}{path}") for path in (*self._tree.roots, layout["home"])]
+        self.watched = [path for path in watched if not path.is_symlink()]
+        os.chdir(self.home)
+
+    def _in_container(self, volumes: list[str]) -> list[str]:
+        for root in self._tree.roots:
+            try:
+                self._tree.build_in_container(root, volumes)
+            except OSError as error:  # noqa: PERF203  the other roots can still be made
+                self.missing[root] = f"{error}, so choose another path, or let the image's user create this one"
+        if self.missing:
+            self._tree.build(self._folder, links=False)
+        return [root for root in self._tree.roots if root not in self.missing]
+
+    def _on_host(self, lasting: Path | None, *, is_server: bool) -> list[str]:
+        shown = self._mountable(lasting)
+        has_capabilities = bool(shown) and mount_namespace.enter()
+        if shown and is_server:  # the removal of a folder on disk would detach the mounts of the copies from it
+            mount_namespace.mount_memory(self._folder)
+        self._tree.build(self._folder, links=True)
+        mount_namespace.show(self._folder, shown)
+        for entry in (one for one in self._tree.entries if one.kept and Path(one.kept).is_dir()):
+            if any(entry.path.startswith(f"{root}/") for root in shown):  # with a link, `data/..` would lead elsewhere
+                (place := Path(entry.path)).unlink()
+                place.mkdir()
+                mount_namespace.bind(Path(entry.kept), place)
+        if has_capabilities:
+            mount_namespace.drop_capabilities()
+        if is_server:
+            os.environ[SHOWN] = ":".join(shown)
+        return shown
+
+    def _mountable(self, lasting: Path | None) -> list[str]:
+        needed = [sys.executable, sys.prefix, __file__, str(self._folder), str(lasting or self.inputs)]
+        if (of_server := os.environ.get(SHOWN)) is not None:
+            return [root for root in self._tree.roots if root in of_server.split(":")]
+        free = [root for root in self._tree.roots if mount_namespace.is_free(root, needed)]
+        return free if free and mount_namespace.is_allowed() else []
+
+    def use_links(self, run: Mapping[str, Any]) -> None:
+        """Serve the other roots through the operator's links, and log the missing ones. run: as the API has it."""
+        name = "@".join(run.get(key) or os.environ[key.upper()] for key in ("project", "namespace"))
+        created = time_of(run["created_at"]) if run.get("created_at") else now()  # `prime job exec` has no run
+        shared, has_link = Path(os.environ.get(CACHE, self._folder), "mounts", name), False
+        for root in sorted(self.private.keys() - self.missing.keys()):
+            if os.path.realpath(root) == os.path.realpath(wanted := f"{shared / CURRENT}{root}"):
+                has_link = True
+            else:
+                self.missing[root] = _link_command(root, wanted)
+        if has_link and not self._tree.share(shared, created.timestamp()):
+            warn("warning: airflow.mounts: the links of this host show the files of a later run, which differ")
+        for root, cure in self.missing.items():
+            say(f"airflow.mounts: this task runs without {root}; {cure}")
+
+    def local(self, text: str) -> str:
+        """Return a path, or a list such as PYTHONPATH, as this process can open it."""
+        for root, place in self.private.items():
+            text = ":".join(place + one[len(root) :] if is_within(one, root) else one for one in text.split(":"))
+        return text
+
+    def environment(self, variables: Mapping[str, str]) -> dict[str, str]:
+        """Complete the home, and return the environment of Airflow. variables: those of the project."""
+        plugins = self.local(self.layout["plugins"] or f"{self.layout['home']}/plugins")
+        found = home.settings(self.home, self.local(self.layout["dags"]), plugins, variables)
+        paths = {name: self.local(found[name]) for name in self.layout["env"] if _is_path(name, found.get(name, ""))}
+        own = {name: os.environ[name] for name in self.layout["env"] if name == home.EXECUTOR and name in os.environ}
+        return {**found, **paths, **own, "PWD": str(self.home)}
+
+    def stored(self, text: str) -> str:
+        """Return a text without the folder that only this process has."""
+        return text.replace(f"{self._folder}/", "/")
+
+    def asset_names(self) -> AssetNames:
+        """Return the translation of the paths in assets."""
+        return AssetNames({place: root for root, place in self.private.items()})
+
+    def lasting(self) -> Callable[[Any], Any]:
+        """Return a function that replaces the paths in a value by those that other tasks can open."""
+        if not self.private:
+            return lambda value: value
+        linked = {place: root for root, place in self.private.items() if root not in self.missing}
+        real = linked | {f"{self._folder}{one.path}": one.kept for one in self._tree.entries if one.kept}
+
+        def replace(found: re.Match[str]) -> str:
+            path = os.path.normpath(found[0]) + ("/" if found[0].endswith("/") else "")
+            return next((real[own] + path[len(own) :] for own in real if is_within(path, own)), found[0])
+
+        return kept.in_texts(re.compile(rf"{re.escape(str(self._folder))}[\w./-]+"), replace)
+
+
+def _is_path(name: str, value: str) -> bool:
+    return value.startswith("/") or (bool(value) and name.endswith("PATH"))
+
+
+def _link_command(root: str, wanted: str) -> str:
+    """Return how an operator makes a link. prime's image has the first of two, which leads into its data directory."""
+    place = Path(root)
+    if os.path.islink(root) and f"/{CURRENT}/" not in str(place.readlink()):  # noqa: PTH114  it raises nothing
+        place = place.parent / place.readlink()
+    command = f"mkdir -p {shlex.quote(str(place.parent))} && ln -s {shlex.quote(wanted)} {shlex.quote(str(place))}"
+    if os.path.lexists(place):
+        return f"this host has another {place}; if nothing needs that, an operator removes it and runs `{command}`"
+    return f"it cannot be mounted on this host, so an operator runs `{command}` there"
+
+
+def view_of(layout: Layout, folder: Path, inputs: Path, *, is_server: bool = False) -> View:
+    """Arrange the files for an import or a fork server, which get no kept folder. Raises OSError."""
+    if layout["mounts"]:
+        return MountedView(layout, folder, inputs, None, is_server=is_server)
+    cure = "add airflow.mounts to optimus.yaml, or build the path from AIRFLOW_HOME"
+    missing = {path: cure for path in IMAGE_HOMES if not os.path.exists(path)}  # noqa: PTH110  it raises nothing
+    return View(layout, folder, inputs, [str(inputs)], [inputs, folder], missing)
+
+
+def view_of_task(layout: Layout, folder: Path, inputs: Path, run: Mapping[str, Any]) -> View:
+    """Arrange the files for a task. folder: an empty one. run: as the API has it. Raises Failure."""
+    if not layout["mounts"]:
+        return view_of(layout, folder, kept.link_folders(folder, layout["keep"] or ()))
+    try:
+        view = MountedView(layout, folder, inputs, kept.updated(layout["keep"] or ()), is_server=False)
+        view.use_links(run)
+    except OSError as error:
+        raise Failure(f"airflow.mounts: the files cannot be arranged: {error}") from error
+    return view

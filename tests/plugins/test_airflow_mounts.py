@@ -1,0 +1,134 @@
+"""The files of `airflow.mounts` in a real process: with a mount namespace, through a link, and without either."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agent.jobspec.guarded_secrets import SENSITIVE
+from agent.plugins.programs.airflow.importing import withhold
+from agent.project.children import PLUGINS
+from agent.util.kept_names import terms_of
+from tests.plugins.namespaces import needs_mounts
+
+TASK = """
+import json, os, shutil, sys
+from pathlib import Path
+from subprocess import getoutput as sh
+from programs.airflow import importing, mounts
+layout, run, code = json.loads(sys.argv[1])
+own = Path(os.environ["JOB_DIR"])
+view = mounts.view_of_task(layout, own / "tree", own / "in", run)
+print(json.dumps(eval(code)))
+shutil.rmtree(own / "tree", ignore_errors=True)
+"""
+FILES = {"dags/a.py": "a", "dags/sql/hidden": "", "sql/b.sql": "b", "prime-airflow-values.json": "", ".secret": ""}
+USER = ("unshare", "--map-user=1000", "--map-group=1000")
+FORBIDDEN = ("unshare", "-r", "sh", "-c", 'echo 0 > /proc/sys/user/max_mnt_namespaces && exec "$@"', "sh")
+
+
+class Host:
+    """A machine with a kept folder and a cache. way: the command that starts its tasks."""
+
+    def __init__(self, root: Path, way: tuple[str, ...], home: str, **mounts: str) -> None:
+        self.root, self.way, self.log = root, way, ""
+        table = {home: ".", f"{home}/dags/sql": "sql", **mounts}
+        self.layout = {
+            "home": home,
+            "mounts": table,
+            "keep": ["data", "out"],
+            "dags": "",
+            "plugins": "",
+            "env": ["DIR"],
+        }
+        (root / "kept").mkdir()
+
+    def task(self, code: str, files: dict[str, str] = FILES, day: int = 1, namespace: str = "sales") -> Any:
+        """Return the value of an expression in a task."""
+        own = Path(tempfile.mkdtemp(dir=self.root))
+        (own / "tree").mkdir()
+        for name, text in files.items():
+            (own / "in" / name).parent.mkdir(parents=True, exist_ok=True)
+            (own / "in" / name).write_text(text)
+        run = {"project": "shop", "namespace": namespace, "created_at": f"2026-03-0{day}T00:00:00Z"}
+        env = {"JOB_DIR": str(own), "PRIME_CACHE": str(self.root / "cache"), "DIR": f"{self.layout['home']}/sql"}
+        env |= {"PRIME_KEPT": terms_of(str(self.root / "kept"), "", 1, is_new=False), "PYTHONPATH": str(PLUGINS)}
+        command = [*self.way, sys.executable, "-S", "-c", TASK, json.dumps([self.layout, run, code])]
+        done = subprocess.run(command, env=os.environ | env, capture_output=True, text=True, check=False)
+        self.log = done.stderr + done.stdout
+        assert done.returncode == 0, self.log
+        return json.loads(done.stdout.splitlines()[-1])
+
+
+@needs_mounts
+@pytest.mark.parametrize("way", [(), USER], ids=["own user", "without capabilities"])
+def test_a_task_and_its_children_see_the_mounts_and_the_host_does_not(tmp_path: Path, way: tuple[str, ...]) -> None:
+    host = Host(tmp_path, way, "/usr/local/airflow", **{"/shop-out": "out", "/opt/shop/b.sql": "sql/b.sql"})
+    before = [sorted(Path(folder).iterdir()) for folder in ("/", "/opt", "/usr/local")]
+    script = "pwd; ls -A; ls dags/sql; cat data/../dags/a.py /opt/shop/b.sql; echo 1 > data/x; echo 2 > /shop-out/y"
+    seen, status = host.task(f"sh({script!r}).split(), open('/proc/self/status').read()")
+    assert seen == ["/usr/local/airflow", "dags", "data", "out", "sql", "b.sql", "ab"]
+    assert "NoNewPrivs:\t1" in status
+    assert not way or re.search(r"CapPrm:\t0+\n", status)
+    assert [(tmp_path / "kept" / name).read_text() for name in ("data/x", "out/y")] == ["1\n", "2\n"]
+    assert [sorted(Path(folder).iterdir()) for folder in ("/", "/opt", "/usr/local")] == before
+
+
+@needs_mounts
+def test_a_mount_hides_no_folder_of_the_host(tmp_path: Path) -> None:
+    (taken := tmp_path / "taken").mkdir()
+    (taken / "of-the-host").touch()
+    host = Host(tmp_path, (), "/opt/airflow", **{str(taken): "sql"})
+    assert host.task(f"sh('ls {taken}'), [*view.missing]") == ["of-the-host", [str(taken)]]
+
+
+@needs_mounts
+def test_without_a_namespace_a_task_has_its_files_elsewhere_and_knows_what_it_lacks(tmp_path: Path) -> None:
+    host = Host(tmp_path, FORBIDDEN, "/opt/airflow")
+    files = FILES | {"a.py": 'x = f"/opt/airflow/{x}"', "b.py": 'os.getenv("AIRFLOW_HOME", "/opt/airflow")'}
+    values = ["/opt/airflow/data", '{"inbox": "/opt/airflow"}', "/opt/airflow2", "gs://b/opt/airflow"]
+    code = f"""(
+        [bool(view.lack_in(one, "it")) for one in {values}],
+        [bool(view.lack_in_file(Path(one))) for one in ("a.py", "b.py")],
+        os.listdir(view.environment({{}})["DIR"]),
+        view.lasting()([os.getcwd() + "/dags/../data/x"]),
+        importing.redirect(view.local) or [one.read_text() for one in Path("/opt/airflow/dags").rglob("*.sql")],
+    )"""
+    kept = [str(tmp_path / "kept/data/x")]
+    assert host.task(code, files) == [[True, True, False, False], [True, False], ["b.sql"], kept, ["b"]]
+
+
+@needs_mounts
+def test_the_link_from_the_log_serves_one_namespace_with_the_files_of_its_newest_run(tmp_path: Path) -> None:
+    host = Host(tmp_path, FORBIDDEN, home := str(tmp_path / "opt/airflow"))
+    assert host.task("[*view.missing]") == [home]
+    subprocess.run(["/bin/sh", "-c", host.log.split("`")[1]], check=True)
+    code = f"sh('cd {home}; cat dags/a.py >> data/seen; cat data/seen'), [*view.missing]"
+    assert host.task(code) == ["a", []]
+    assert host.task(code, FILES | {"dags/a.py": "n"}, day=3) == ["an", []]
+    assert "warning" not in host.log
+    assert host.task(code, day=2) == ["ann", []]
+    assert "warning" in host.log
+    assert host.task("[*view.missing]", namespace="other") == [home]
+
+
+def test_the_facts_have_no_password_unless_the_code_of_the_dag_shows_it() -> None:
+    def dag(file: str, **keys: str) -> dict[str, Any]:
+        empty = {"description": "", "schedule": {"condition": None}, "tasks": {}, "secrets": []}
+        return {**empty, "dag_id": file, "sources": {file: ""}, **keys}
+
+    dags = [dag("a", owner="airflow", description="with s3cr/t"), dag("b", owner="hunter22")]
+    facts = {"dags": dags, "errors": {"c": "bad login: hunter22"}, "read": {}, "lacking": [], "keys": {}}
+    hidden = {"DB": "airflow", "URL": "mysql://me:s3cr%2Ft@db", "JSON": json.dumps({"extra": '{"token": "hunter22"}'})}
+    withhold(facts, hidden, hidden, SENSITIVE, lambda _file: "import airflow")
+    assert [(one["dag_id"], one["description"]) for one in dags] == [("a", "with ***")]
+    assert sorted(facts["errors"]) == ["b", "c"]
+    assert "hunter22" not in json.dumps(facts)
