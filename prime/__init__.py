@@ -124,6 +124,7 @@ if TYPE_CHECKING:
         *,
         name: str = ...,
         cron: str | Sequence[str] = ...,
+        times: Iterable[str | date] = ...,
         start: str | date = ...,
         timezone: str = ...,
         window: str = ...,
@@ -149,6 +150,7 @@ def job(function: Callable[..., Any] | None = None, /, **keys: Any) -> Any:
     Args:
         name: default: that of the function.
         cron, start: the schedule, and the day or the time at which it begins.
+        times: in place of `cron`, a list of the times at which the job runs.
         timezone: that of the schedule and the window. Default: UTC.
         window: the span of data of a run, such as "1d", or "incremental". Default: that of the job in `after`.
         after: the job runs for each successful tick of this one. Of a list, the others count as `needs`.

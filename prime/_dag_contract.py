@@ -14,6 +14,7 @@ VARIABLE: Final = "AIRFLOW_VAR_"
 CONNECTION: Final = "AIRFLOW_CONN_"
 EXPAND: Final = "-expand"  # ends the name of the step that counts the items of a mapped task
 SETS: Final = "--sets"  # ends the name of the step that starts the DAGs for which a task completes `A & B`
+TIMES_MAX: Final = 2000  # of `schedule.times`, which a timetable becomes (P12)
 CALLBACKS: Final = "dag-callbacks"  # the hook
 IMAGE_HOMES: Final = (
     "/opt/airflow",

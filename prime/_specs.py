@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from datetime import date, timedelta
 from functools import cache
+from itertools import islice
 from pathlib import PurePath
 from typing import Any, Final
 
 import prime
 from prime._calls import RETRY, Calls, Spec, Upstreams, constant_items, layers, listed, merge, retry_of
+from prime._dag_contract import TIMES_MAX
 
-_SCHEDULE: Final = {"cron": "interval", "start": "start_date"}
+_SCHEDULE: Final = {"cron": "interval", "times": "times", "start": "start_date"}
 _SHORT: Final = {*_SCHEDULE, *RETRY, "after", "needs", "window", "timezone", "for_each", "args", "assets", "store"}
 _KEYS: Final = {
     *("revision", "revision_since", "requires_prime"),
@@ -161,6 +163,8 @@ def _depend(spec: Spec, upstreams: Upstreams, tick_inputs: Collection[str]) -> N
 def _timing(keys: Spec, *, has_steps: bool) -> Spec:
     """Return the schedule and the window. `agent/project/followers.py` adds what a job with `after` inherits."""
     schedule = {key: keys[short] for short, key in _SCHEDULE.items() if short in keys}
+    if isinstance(times := schedule.get("times"), Iterable) and not isinstance(times, str | list):
+        schedule["times"] = keys["times"] = list(islice(times, TIMES_MAX + 1))  # a generator may have no end
     if after := listed(keys.get("after", [])):
         schedule["after"] = _name_of(after[0])
     elif "timezone" in keys:

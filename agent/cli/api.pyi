@@ -380,6 +380,15 @@ class EdgeView(TypedDict, closed=True):
 class EnableBody(TypedDict):
     jobs: Sequence[str]
 
+class EndingScheduleView(TypedDict, closed=True):
+    project: str
+    namespace: str
+    job: str
+    last: str
+    ended: bool
+    why: str
+    advice: str
+
 EventState: TypeAlias = Literal["delivered", "given_up", "waiting"]
 
 class EventView(TypedDict, closed=True):
@@ -1109,6 +1118,8 @@ class ProblemsAnswer(TypedDict, closed=True):
     notes: list[str]
     failed_events: list[FailedEventView]
     failed_event_count: int
+    ending_schedules: list[EndingScheduleView]
+    ending_schedule_count: int
     meta: MetaView
 
 Progress: TypeAlias = Literal["late", "queued", "running", "waiting"]

@@ -8,10 +8,10 @@ from zoneinfo import ZoneInfo
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.jobspec import JobSpec, WindowSpec
-from agent.jobspec.python_calls import has_sources
+from agent.jobspec.python_calls import has_sources, is_dag
 from agent.jobspec.ticks import latest_tick, schedule_of
 from agent.jobspec.timeline import Timeline
-from agent.jobspec.timing import window
+from agent.jobspec.timing import time_lists, window
 from agent.jobspec.timing.cron import load_location
 from agent.jobspec.timing.window import Interval
 from agent.util.timestamps import milliseconds, moment
@@ -28,9 +28,19 @@ def interval_of(bundle: Bundle, scheduled_at: datetime) -> Interval:
     spec = bundle.preset or bundle.job.task.window
     if bundle.interval is not None:
         return _on_clock(bundle.interval, zone_of(bundle))
+    if _is_off_timetable(bundle, scheduled_at):  # its tasks then ask the timetable, as between two ticks of cron
+        return _incremental(bundle.job, scheduled_at)
     by_timeline = _by_timeline(bundle, scheduled_at)
     found = _between(bundle.timeline, scheduled_at) if by_timeline else window_at(bundle.job, spec, scheduled_at)
     return _on_clock(found, zone_of(bundle)) if _has_zone_of_schedule(bundle) else found
+
+
+def _is_off_timetable(bundle: Bundle, at: datetime) -> bool:
+    """Return whether a time is between the listed runs of a DAG. The job's window fits only these runs."""
+    if not (time_lists.is_list(bundle.job.schedule.interval) and is_dag(bundle.job)):
+        return False
+    around, at_ms = _incremental(bundle.job, at), milliseconds(at)
+    return around.start < at < around.end and bundle.timeline.latest_ms(at_ms) != at_ms
 
 
 def _on_clock(interval: Interval, zone: ZoneInfo) -> Interval:

@@ -18,6 +18,7 @@ from agent.enums import OnFailure as OnFailure
 from agent.enums import Overlap as Overlap
 from agent.enums import TriggerRule as TriggerRule
 from agent.enums import WhenDisabled as WhenDisabled
+from agent.jobspec.timing import time_lists
 
 RUN_TIMEOUT_S: Final = 72 * 3600.0
 QUEUE_TIMEOUT_S: Final = 24 * 3600.0
@@ -88,6 +89,7 @@ class ScheduleSpec:
     """When the job runs automatically; never without `interval` and `after`.
 
     Attributes:
+        interval: also has the keys `except`, `times` and `final` (`timing/cron_sets.py`, `timing/time_lists.py`).
         after: the job whose successful ticks are the ticks of this one, as `name` or `project/name`. In a bundle the
             other fields are then those of that job.
     """
@@ -101,7 +103,7 @@ class ScheduleSpec:
     @property
     def text(self) -> str:
         """When the job runs, for people; "" = only on request."""
-        return f"after {self.after}" if self.after else self.interval
+        return f"after {self.after}" if self.after else time_lists.shown(self.interval)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -31,6 +31,7 @@ programs:
   - programs/airflow/stand_in.py
   - programs/airflow/start.py
   - programs/airflow/task_process.py
+  - programs/airflow/timetables.py
   - programs/airflow/variables.py
   - programs/airflow/version2.py
   - programs/airflow/version3.py

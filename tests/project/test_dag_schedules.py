@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -10,7 +11,7 @@ from agent.jobspec.files.job import parse_job
 from agent.jobspec.intervals import window_at
 from agent.jobspec.ticks import next_ticks
 from agent.project.airflow import schedules
-from agent.project.airflow.facts import Timing
+from agent.project.airflow.facts import Listed, Timing
 from agent.project.jobs_files import as_yaml
 
 DATES = {"start": datetime(2026, 3, 1, 2, tzinfo=UTC), "end": datetime(2026, 3, 2, 2, tzinfo=UTC), "catchup": True}
@@ -47,3 +48,37 @@ def test_the_runs_between_the_dates_of_a_dag(name: str, fields: dict[str, object
 def test_a_dag_may_start_at_the_earliest_datetime() -> None:
     timing = Timing(timetable="CronTriggerTimetable", crons=("0 2 * * *",), start=datetime.min.replace(tzinfo=UTC))
     assert schedules.keys_of(timing)["schedule"]["start_date"] == "2019-12-31T02:00:00Z"
+
+
+def listed(*runs: str, **fields: object) -> Timing:
+    """A timetable in Berlin. Each run is its time and its data interval, without the year."""
+    zone = ZoneInfo("Europe/Berlin")
+    times = ([datetime.fromisoformat(f"2026-{at}").replace(tzinfo=zone) for at in run.split()] for run in runs)
+    seconds = tuple(tuple(int(at.timestamp()) for at in run) for run in times)
+    return Timing(timetable="Own", is_own=True, zone=zone.key, listed=Listed(runs=seconds, **fields))
+
+
+@pytest.mark.parametrize(
+    "runs",
+    [
+        ("03-02T06 03-01T16:30 03-02T06", "03-02T16:30 03-02T06 03-02T16:30"),
+        ("03-04T06 02-01 03-01", "04-07T06 03-01 04-01", "05-06T06 04-01 05-01"),
+        ("03-28T08:30 03-27 03-28", "03-30T08:30 03-29 03-30"),
+        ("03-25 03-16 03-23", "04-02 03-23 03-30"),
+        ("03-04 03-01 03-01", "03-31 03-28 03-28"),
+        ("03-04T20:45 03-04T20:45 03-04T20:45",),
+    ],
+)
+def test_listed_runs_get_their_data_intervals(runs: tuple[str, ...]) -> None:
+    timing = listed(*runs)
+    keys = {"version": 3, "name": "dag", "owner": "me", "steps": {"a": {"task": "shell"}}, **schedules.keys_of(timing)}
+    job = parse_job(as_yaml(keys), "job.yaml").job
+    found = {at: window_at(job, job.task.window, at) for at in next_ticks(job, datetime(2026, 1, 1, tzinfo=UTC), 9)}
+    seconds = tuple((at.timestamp(), one.start.timestamp(), one.end.timestamp()) for at, one in found.items())
+    assert (schedules.refusal(timing), seconds) == ("", timing.listed.runs)
+
+
+def test_a_timetable_that_fits_no_list_is_refused() -> None:
+    with pytest.raises(ValueError, match="2026-03-08T23:00"):
+        schedules.keys_of(listed("03-02 03-01 03-02", "03-09 03-06 03-09"))
+    assert all(schedules.refusal(listed(**one)) for one in ({"error": "x"}, {"is_too_long": True}, {"stray": 1}))

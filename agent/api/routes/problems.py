@@ -24,6 +24,7 @@ from agent.service.problems.dismissing import DismissalView, DismissRequest
 from agent.service.problems.lost_upstreams import upstream_notes
 from agent.service.problems.problem_views import ProblemReport
 from agent.service.problems.scopes import Scope
+from agent.service.schedules.ending_lists import ending_lists
 from agent.util.pacing import paced
 from agent.util.timestamps import milliseconds, moment
 
@@ -36,7 +37,7 @@ class ProblemsQuery(s.JobChoiceQuery, frozen=True):
     - `jobs`, `except`, `upstream`, `downstream`: as for the list of jobs.
     - `from`, `to`: only ticks with data of these days, both included, and failed events of these days in UTC.
     - `problem`: the id of one group. Its lists then have up to 1,000 jobs, and else 10.
-    - `limit`: of the groups of missing ticks, of those of stale ticks, and of failed events.
+    - `limit`: of the groups of missing ticks, of those of stale ticks, of failed events and of ending schedules.
     """
 
     project: s.Name | None = None
@@ -112,6 +113,11 @@ async def _list(request: web.Request, sent: ProblemsQuery) -> ProblemsAnswer:
         events = [one for one in events if days is None or days.first <= moment(one.received_ms).date() <= days.last]
         shown, index = await context.service.failed_events.views(events[: sent.limit]), min(index, report.index)
         report = msgspec.structs.replace(report, index=index, failed_events=shown, failed_event_count=len(events))
+        lists, readable = await paced(ending_lists(table, context.service.context.now_ms())), reach(request)
+        ending = [one for key, one in lists.items() if scope.has(table, key) and readable.has_job(table, key)]
+        report = msgspec.structs.replace(
+            report, ending_schedules=ending[: sent.limit], ending_schedule_count=len(ending)
+        )
     meta = views.meta(context)
     meta = msgspec.structs.replace(meta, outdated=report.index < meta.applied_index)
     return ProblemsAnswer(**msgspec.structs.asdict(report), meta=meta)

@@ -11,6 +11,7 @@ from agent.api.schemas import record_schema as c
 from agent.api.server.auth import reach
 from agent.api.server.routing import Route, Within, context_of
 from agent.jobspec.data_windows import DataDays
+from agent.jobspec.timing import time_lists
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.schedule_rows import Timetable
 from agent.service.board.day_grid import JobFilter
@@ -57,7 +58,7 @@ def _range(ticks: TickRange, data: DataDays | None) -> c.TickRangeView:
 
 def _timetable(timetable: Timetable, after: str, until_ms: int | None) -> c.TimetableView:
     return c.TimetableView(
-        interval=timetable.interval,
+        interval=time_lists.shown(timetable.interval),
         location=timetable.location,
         start_date=timetable.start_date,
         end_date=timetable.end_date,

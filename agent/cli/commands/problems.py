@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from agent.cli import api
 
     Group = api.ProblemGroupView | api.StaleGroupView
-    OfJob = api.JobTicksView | api.DeadlineView | api.StaleGroupView | api.FailedEventView
+    OfJob = api.JobTicksView | api.DeadlineView | api.StaleGroupView | api.FailedEventView | api.EndingScheduleView
 
 NAMES_MAX: Final = 4  # jobs in one line
 DEADLINES_MAX: Final = 3
@@ -64,13 +64,17 @@ _HAPPENED: Final = {
 @period_options
 @click.option("--problem", help="Show one problem with all its jobs.", metavar="ID")
 @click.option("-L", "--limit", default=10, show_default=True, type=click.IntRange(1, 200), help="Problems, at most.")
-@click.option("--check", is_flag=True, help="Exit with code 1 if a tick is missing or an event has failed.")
+@click.option(
+    "--check",
+    is_flag=True,
+    help="Exit with code 1 if a tick is missing, an event has failed or a list of times has ended.",
+)
 @format_option
 @click.pass_context
 def problems(context: click.Context, /, *, check: bool, **selection: Any) -> None:
     """Show the ticks whose data is missing or stale: their causes, what they block, and what repairs them.
 
-    It also shows the failed runs of events, until they are retried or dismissed.
+    It also shows the failed runs of events, until they are retried or dismissed, and lists of times that end.
     """
     if context.invoked_subcommand is not None:
         given = [name for name in selection if name != "limit" and selection[name]]
@@ -92,7 +96,8 @@ def _list(client: api.Client, selection: dict[str, Any], *, check: bool) -> None
     while response["unread"] and time.monotonic() < until_s:  # each request waits for more causes
         response = client.get(("problems",), **selection)
     formatting.output(response, lambda _: _show(response, whole=selection["problem"] is not None))
-    if check and (response["open_ticks"] or response.get("failed_event_count")):
+    ended = (one["ended"] for one in response.get("ending_schedules", ()))
+    if check and any((response["open_ticks"], response.get("failed_event_count"), *ended)):
         raise SystemExit(RUN_FAILED)
 
 
@@ -106,9 +111,13 @@ def _show(response: api.ProblemsAnswer, *, whole: bool) -> None:
     for stale in response["stale"]:
         lines += ["", *_stale(stale, names, response["problems"])]
     events = response.get("failed_events", [])  # older agents do not send them
+    ending = response.get("ending_schedules", [])
     projects = {one["project"] for one in entries} | {one["project"] for one in events}
+    projects |= {one["project"] for one in ending}
     for event in events:
         lines += ["", *_event(event, _Names(with_project=len(projects) > 1))]
+    for one in ending:
+        lines += ["", f"{_Names(with_project=len(projects) > 1).one(one)}: {one['why']}", _line("note", one["advice"])]
     click.echo("\n".join(lines).strip("\n"))
     if whole:
         click.echo()
@@ -118,6 +127,7 @@ def _show(response: api.ProblemsAnswer, *, whole: bool) -> None:
             formatting.note(f"{count(more, 'more job')} not shown")
     left_out = response["problem_count"] - len(response["problems"]) + response["stale_count"] - len(response["stale"])
     left_out += response.get("failed_event_count", 0) - len(events)
+    left_out += response.get("ending_schedule_count", 0) - len(ending)
     if left_out:
         formatting.note(f"\n{count(left_out, 'more problem')} not shown; use --limit, --project, --namespace or --job")
     if response["unread"]:
@@ -144,6 +154,7 @@ class _Names:
 def _summary(response: api.ProblemsAnswer) -> str:
     stale = f"; {count(response['stale_ticks'], 'stale tick')}" if response["stale_ticks"] else ""
     events = f"; {count(response['failed_event_count'], 'failed event')}" if response.get("failed_event_count") else ""
+    events += f"; {count(ending, 'ending schedule')}" if (ending := response.get("ending_schedule_count")) else ""
     if not response["open_ticks"]:
         return f"no missing ticks{stale}{events}"
     ticks, jobs = count(response["open_ticks"], "missing tick"), count(response["open_jobs"], "job")

@@ -170,7 +170,9 @@ function verdict(data, problems, all, more, paused) {
                 ? "Nothing has failed, but some data is stale"
                 : problems?.notes?.length
                   ? "Some jobs wait for an agent or a job that is gone"
-                  : "All jobs are healthy",
+                  : problems?.ending_schedule_count
+                    ? "Some schedules need more times"
+                    : "All jobs are healthy",
       ),
       el("span", { class: "quiet" }, open || rest.join(", ")),
       (problems?.problem_count ?? 0) > 1 &&
@@ -183,6 +185,9 @@ function verdict(data, problems, all, more, paused) {
     shown.length + (problems?.problems.length ?? 0) > 0 &&
       el("ul", { class: "attention" }, problems && problemLines(problems), shown.map(trouble)),
     problems?.notes?.map((note) => el("p", { class: "more", key: note }, withCode(note))),
+    problems?.ending_schedules?.map(({ project, job, why, advice }) =>
+      el("p", { class: "more", key: `ends ${project}/${job}` }, `${project}/${job}: ${why}; ${advice}.`),
+    ),
     problems && others(problems.problems.length, problems.problem_count, more),
     hidden > 0 &&
       el(

@@ -42,7 +42,11 @@ _OF_OTHER_VERSIONS: Final = {"1": ("shift_by", "location"), "2": ("shift_by", "l
 """For each version of a job, the keys that its window does not have."""
 
 _RIVALS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
-    "schedule": {"after": ("interval",), "interval": ("after",)},
+    "schedule": {
+        "after": ("interval", "times", "final"),
+        "interval": ("after", "times", "final"),
+        "times": ("after", "interval"),
+    },
     "task.window": {
         "preset": ("size", "offset", "shift_by", "truncate_to", "location"),
         **dict.fromkeys(("size", "offset", "truncate_to"), ("preset",)),

@@ -26,7 +26,7 @@ from agent.jobspec.files.instance import INSTANCE_NAME, VERSIONS, read_hook, rea
 from agent.jobspec.files.job_dump import dump_job
 from agent.jobspec.files.node_reader import CHARACTERS, Reader, Reading
 from agent.jobspec.files.retry import read_job_retry
-from agent.jobspec.files.schedule_dates import read_date, read_day
+from agent.jobspec.files.schedule_dates import read_date, read_day, read_times
 from agent.jobspec.files.steps import read_work
 from agent.jobspec.files.tables import read_tables
 from agent.jobspec.files.trigger import with_trigger
@@ -64,7 +64,7 @@ from agent.jobspec.jobspec import (
     WindowSpec,
 )
 from agent.jobspec.limits import ENTRIES_MAX
-from agent.jobspec.timing import cron
+from agent.jobspec.timing import cron, time_lists
 from agent.jobspec.timing.cron_sets import EXCEPT, EXCEPT_MAX, days_of
 from agent.jobspec.yaml_document import MappingNode, Problems, compose, shorten
 from agent.util import pod_templates
@@ -104,6 +104,7 @@ _MOVED = {
     "retry": "behavior.retry",
     "start_date": "schedule.start_date",
     "timeout": "behavior.timeout",
+    "times": "schedule.times",
     "wait_for_window": "behavior.wait_for_window",
     "webhook": "behavior.webhook",
     "workspace": "behavior.workspace",
@@ -256,13 +257,16 @@ def _version(reader: Reader) -> int:
 def _schedule(reader: Reader) -> ScheduleSpec:
     location = read_location(reader, "location", "UTC")
     start, end = (read_date(reader, key, location or "UTC") for key in ("start_date", "end_date"))
-    interval = _interval(reader)
+    interval, times = _interval(reader), read_times(reader, location or "UTC", start)
+    if interval and times:
+        reader.problem("times", "replaces `interval`; use one of the two")
+    key, interval = ("times", times) if times else ("interval", interval)
     after = reader.string("after", "", pattern=_JOB_REFERENCE, expected="a job's name, or project/name")
     if after and interval:
-        reader.problem("interval", f"contradicts `after`: the job runs for each successful run of {after}; use one")
+        reader.problem(key, f"contradicts `after`: the job runs for each successful run of {after}; use one")
         interval = ""
     if interval and (not reader.has("start_date") or reader.is_blank("start_date")):
-        reader.missing("start_date", "a job with an interval needs one, as YYYY-MM-DD")
+        reader.missing("start_date", f"a job with {'times' if times else 'an interval'} needs one, as YYYY-MM-DD")
     if start and end and end <= start:
         reader.problem("end_date", f"the end {end} must be after the start {start}")
     if interval and location:
@@ -272,7 +276,7 @@ def _schedule(reader: Reader) -> ScheduleSpec:
             cron.parse(interval, location=location, start=begin)
         except ValueError as error:
             if reader.check_items("interval", lambda text: cron.parse(text, location=location, start=begin)):
-                reader.problem("interval", str(error))  # no single item of a list is the cause
+                reader.problem(key, str(error))  # no single item of a list is the cause
             interval = ""
     if after:
         _warn_of_timetable(reader, after)
@@ -290,6 +294,9 @@ def _interval(reader: Reader) -> str:
     """Return one or several intervals and the days without ticks as one text (`cron_sets`)."""
     found = reader.texts("interval")
     interval = found.strip() if isinstance(found, str) else "; ".join(text.strip() for text in found)
+    if time_lists.WORD in interval:
+        reader.problem("interval", f"{time_lists.WORD} is no macro; list the times in schedule.times")
+        return ""
     days = reader.strings("except")
     if not (days and interval and reader.check_items("except", days_of)):
         return interval

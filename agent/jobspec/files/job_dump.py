@@ -13,7 +13,8 @@ from typing import Any
 import yaml
 
 from agent.jobspec.jobspec import JobSpec
-from agent.jobspec.timing import duration
+from agent.jobspec.timing import duration, time_lists
+from agent.jobspec.timing.cron import load_location
 
 _RARE_LINE_ENDS = re.compile("[\x85\u2028\u2029]")
 _DIRECTIONS = re.compile("[\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]")  # they reorder the text that a reader sees
@@ -22,6 +23,9 @@ _DIRECTIONS = re.compile("[\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]")  # th
 def plain_job(job: JobSpec) -> dict[str, Any]:
     """Return the keys and values of a job as its author writes them, without values that are defaults."""
     plain: dict[str, Any] = _plain(job)
+    if time_lists.is_list(job.schedule.interval):
+        listed, zone = time_lists.list_of(plain["schedule"].pop("interval")), load_location(job.schedule.location)
+        plain["schedule"] |= {"times": [at.astimezone(zone).isoformat() for at in listed.times], "final": listed.final}
     if job.steps:
         steps = {step.pop("instance"): {"task": step.pop("name"), **step} for step in plain.pop("steps")}
         window = {key: value for key, value in plain["task"].items() if key == "window"}

@@ -21,9 +21,10 @@ from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from agent.jobspec.timing import duration
+from agent.jobspec.timing import duration, time_lists
 from agent.jobspec.timing.cron_fields import Fields, read_fields
-from agent.jobspec.timing.cron_sets import EXCEPT, ExceptRule, Rule, UnionRule, split
+from agent.jobspec.timing.cron_sets import EXCEPT, ExceptRule, ListRule, Rule, UnionRule, split
+from agent.jobspec.timing.cron_sets import NoTick as NoTick
 
 _RESOLUTION = timedelta(microseconds=1)  # the resolution of datetime: turns "at or after" into "after"
 _ONE_HOUR = timedelta(hours=1)
@@ -46,10 +47,6 @@ _MACROS = {
 _ONCE = "@once"
 
 
-class NoTick(ValueError):
-    """The schedule `@once` has no tick in this direction."""
-
-
 @dataclass(frozen=True, slots=True)
 class Schedule:
     """The ticks of a job; made by `parse`.
@@ -69,7 +66,7 @@ class Schedule:
 
         Raises:
             ValueError: `after` has no zone, or there is no tick before the year 9998.
-            NoTick: the only tick of `@once` is not later.
+            NoTick: `@once` or a list has no later tick.
         """
         return self.rule.next(_instant(after))
 
@@ -78,7 +75,7 @@ class Schedule:
 
         Raises:
             ValueError: `before` has no zone, or there is no tick since the year 2.
-            NoTick: the only tick of `@once` is not earlier.
+            NoTick: `@once` or a list has no earlier tick.
         """
         return self.rule.prev(_instant(before))
 
@@ -101,10 +98,13 @@ class Schedule:
     def is_tick(self, t: datetime) -> bool:
         """Return whether the schedule has a tick exactly at `t` (aware)."""
         at = _instant(t)
-        return at == self.rule.at if isinstance(self.rule, _OnceRule) else self.rule.next(at - _RESOLUTION) == at
+        try:
+            return self.rule.next(at - _RESOLUTION) == at
+        except NoTick:
+            return False
 
     def iter(self, after: datetime) -> Iterator[datetime]:
-        """Yield the ticks later than `after` (aware), in order. Only `@once` ends, with NoTick."""
+        """Yield the ticks later than `after` (aware), in order. Only `@once` and lists end, with NoTick."""
         while True:
             after = self.next(after)
             yield after
@@ -119,6 +119,7 @@ def parse(expr: str, *, location: str = "UTC", start: datetime | None = None) ->
             nearest to the 15th), `LW` (last weekday of the month), `MON#2` (second Monday), `L5` (last Friday) and
             ranges over the end (`22-2`) are understood. If both day fields are given, a day needs to match only one.
             Several of these can be joined, and days left out (`agent.jobspec.timing.cron_sets`).
+            It can also be a list of times (`agent.jobspec.timing.time_lists`).
         location: an IANA zone; empty means UTC.
         start: the time from which `@every` counts, in both directions, and the tick of `@once`: aware, or naive on the
             location's wall clock. None = the epoch. Cron fields ignore it.
@@ -128,6 +129,9 @@ def parse(expr: str, *, location: str = "UTC", start: datetime | None = None) ->
     """
     zone = load_location(location)
     text = expr.strip()
+    if time_lists.is_list(text):
+        begin = _start(start, zone)
+        return Schedule(text, zone.key, ListRule((begin, *(at for at in time_lists.list_of(text).times if at > begin))))
     if ";" not in text and EXCEPT not in text:
         return Schedule(text, zone.key, _rule(text, zone, start))
     parts, days = split(text)

@@ -1,4 +1,4 @@
-"""Schedules made of others: several intervals at once, and days without ticks.
+"""Schedules beyond one cron expression: several intervals at once, days without ticks, and listed times.
 
 0 2 * * *; 30 14 * * FRI                 the ticks of both, each once
 0 2 * * * except 2026-12-25 2026-12-26   without those on these days, by the clock of the schedule's location
@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from typing import Protocol
@@ -18,6 +19,10 @@ EXCEPT_MAX = 1000  # days (P12)
 PARTS_MAX = 20  # intervals (P12)
 _RESOLUTION = timedelta(microseconds=1)
 _ONE_DAY = timedelta(days=1)
+
+
+class NoTick(ValueError):
+    """`@once` or a list of times has no tick in this direction."""
 
 
 class Rule(Protocol):
@@ -82,6 +87,26 @@ class ExceptRule:
     def _start(self, day: date) -> datetime:
         """Return the first instant of a day. Where 00:00 does not exist, the day begins after the gap."""
         return datetime.combine(day, time(), self.zone).astimezone(UTC)
+
+
+@dataclass(frozen=True, slots=True)
+class ListRule:
+    """Listed ticks, in order. The first is the start_date: as with cron, it only begins the first data interval."""
+
+    times: tuple[datetime, ...]
+
+    def next(self, after: datetime) -> datetime:
+        if after >= self.times[-1]:
+            raise NoTick(f"schedule.times has no tick after {after.isoformat()}")
+        return self.times[bisect_right(self.times, after)]
+
+    def prev(self, before: datetime) -> datetime:
+        if before <= self.times[0]:
+            raise NoTick(f"schedule.times has no tick before {before.isoformat()}")
+        return self.times[bisect_left(self.times, before) - 1]
+
+    def count(self, first: datetime, last: datetime) -> int:
+        return bisect_right(self.times, last) - bisect_left(self.times, first)
 
 
 def split(text: str) -> tuple[list[str], tuple[date, ...]]:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from datetime import datetime, timedelta
 from functools import lru_cache
 
-from agent.jobspec.timing import cron
+from agent.jobspec.timing import cron, time_lists
 
 _RESOLUTION = timedelta(microseconds=1)  # turns "at or after" into "after"
 
@@ -18,6 +18,8 @@ def schedule_of(interval: str, location: str, start_date: str) -> cron.Schedule:
 
 def is_anchored(interval: str) -> bool:
     """Return whether the start_date decides at which times an interval is due."""
+    if time_lists.is_list(interval):
+        return True
     text = interval.lower()
     return "@every" in text or "@once" in text
 

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import re
 from calendar import monthrange
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
 from functools import lru_cache
@@ -21,7 +22,7 @@ from typing import Final, Protocol
 from zoneinfo import ZoneInfo
 
 from agent.jobspec.timing import duration
-from agent.jobspec.timing.cron import Schedule, load_location
+from agent.jobspec.timing.cron import NoTick, Schedule, load_location
 
 _HOUR = timedelta(hours=1)
 _DAY = timedelta(days=1)
@@ -98,12 +99,16 @@ def incremental(schedule: Schedule, reference: datetime) -> Interval:
     """Return the incremental window: from the tick before `reference` (aware) up to it.
 
     Between two ticks it is the window of the coming tick: from the tick before to the tick after `reference`. With the
-    schedule `@once` it is empty, as without a schedule.
+    schedule `@once` it is empty, as without a schedule. So it is before a list begins. After its last time, it
+    ends at `reference`.
     """
     if schedule.is_once:
         return Interval(reference, reference)
-    end = reference.astimezone(UTC) if schedule.is_tick(reference) else schedule.next(reference)
-    return Interval(schedule.prev(reference), end)
+    start = end = reference.astimezone(UTC)
+    with suppress(NoTick):
+        start = schedule.prev(reference)
+        end = end if schedule.is_tick(reference) else schedule.next(reference)
+    return Interval(start, end)
 
 
 def _refuse_foreign(version: int, **given: str) -> None:

@@ -154,6 +154,8 @@ def _problem_summary(facts: ProblemFacts, *, gone: bool) -> str:
     jobs = _some(facts.jobs[:NAMES_MAX], facts.job_count)
     if gone:
         return f"the problem of {jobs} is gone ({facts.why})"
+    if not facts.ticks:  # of a schedule
+        return f"problem of {jobs}: {facts.why}"
     ticks = f"{facts.ticks} ticks" if facts.ticks > 1 else "1 tick"
     return f"problem of {jobs}: {ticks} {facts.kind.replace('_', ' ')} ({facts.why})"
 
@@ -182,7 +184,7 @@ def details_of(notice: Notice) -> list[str]:
     details = [f"run {event.run_id}"] if event.run_id else []
     if event.problem is None:
         details += [f"scheduled at {timestamp(event.scheduled_at_ms)}"]
-    else:
+    elif event.problem.ticks:
         details += [f"since {labelled(notice.cause.data, event.scheduled_at_ms)}"]
     details += [f"last at {missed['to']}", f"to run them: {missed['replay']}"] if missed is not None else []
     details += [f"severity {rule.severity}"] if rule.severity else []

@@ -63,6 +63,24 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     options: tuple[str, ...] = ()
 
 
+class Listed(msgspec.Struct, frozen=True, kw_only=True):
+    """The runs of an irregular timetable. Times are seconds since the epoch.
+
+    Attributes:
+        runs: the time of each, and the start and the end of its data interval.
+        final: the timetable has no later run.
+        is_too_long: the most runs that a list can have end within a year.
+        stray: the next run without catchup, if it is none of these.
+        error: why they cannot be listed.
+    """
+
+    runs: tuple[tuple[int, int, int], ...] = ()
+    final: bool = False
+    is_too_long: bool = False
+    stray: int | None = None
+    error: str = ""
+
+
 class Timing(msgspec.Struct, frozen=True, kw_only=True):
     """The timetable of a DAG.
 
@@ -75,6 +93,7 @@ class Timing(msgspec.Struct, frozen=True, kw_only=True):
 
     timetable: str = "NullTimetable"
     is_own: bool = False
+    listed: Listed | None = None
     crons: tuple[str, ...] = ()
     zone: str = "UTC"
     every_s: float | None = None

@@ -81,6 +81,10 @@ def warnings(dag: Dag, producers: Mapping[str, object]) -> Iterator[str]:
             yield f"{listed(tasks)}: {option} has no effect; {cure}"
     if tasks := [task_id for task_id, task in dag.tasks.items() if task.retries > RETRIES_MAX]:
         yield f"{listed(tasks)}: a task has at most {RETRIES_MAX} retries"
+    if (runs := dag.schedule.listed) is not None and not runs.runs:
+        yield "its timetable gives no run from the start_date on, so the DAG runs only on request"
+    elif runs is not None and runs.stray is not None:
+        yield "its runs count from the start_date; without catchup, Airflow counts from the day it finds the DAG"
     for asset in dag.schedule.assets:
         if asset not in producers:
             yield f"no DAG of this namespace has the outlet {asset}, so nothing updates it; use `prime job run`"

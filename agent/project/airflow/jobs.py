@@ -82,7 +82,11 @@ class Translation:
             "retry": {"count": 0, "rules": [*rules, {"exit_code": EXIT_CODES["failed"], "action": "fail"}]},
             **_given(starts_disabled=dag.starts_paused),
             **_given(timeout=dag.timeout_s and f"{dag.timeout_s:.3f}s"),
-            **_given(disable_after=dag.disable_after if dag.schedule.crons or dag.schedule.every_s else 0),
+            **_given(
+                disable_after=dag.disable_after
+                if dag.schedule.crons or dag.schedule.every_s or dag.schedule.listed
+                else 0
+            ),
         }
         hook = {
             "name": PLUGIN,

@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from agent.jobspec.timing.schedules import schedule_of
+from agent.project.airflow import listed_runs
 from agent.project.airflow.facts import Timing
 
 LONG_AGO: Final = datetime(2020, 1, 1, tzinfo=UTC)  # the start of a DAG that names none
@@ -21,21 +22,27 @@ _SECOND: Final = timedelta(seconds=1)
 def refusal(timing: Timing) -> str:
     """Return why prime cannot follow a timetable; "" = it can."""
     name, cure = timing.timetable, "use cron, a timedelta or assets"
-    if timing.is_own or name not in ("NullTimetable", _ONCE, *_ON_ASSETS, *_WITH_DATA, *_WITH_TRIGGERS):
+    is_known = not timing.is_own and name in ("NullTimetable", _ONCE, *_ON_ASSETS, *_WITH_DATA, *_WITH_TRIGGERS)
+    if not is_known and timing.listed is None:
         return f"the timetable {name} is not supported; {cure}"
     if timing.on_assets and timing.condition is None:
         return "an alias, a watcher or an unknown reference in the schedule is not supported; name the assets"
+    if timing.listed is not None:
+        why = listed_runs.refusal(timing.listed, is_own=timing.is_own)
+        return why and f"the timetable {name} {why}"
     if name.startswith("Delta") and not (timing.every_s or 0) >= 1:
-        return f"the timetable {name} with a relativedelta is not supported; {cure}"
+        return f"the timetable {name} is supported only with a distance of at least a second"
     if timing.size_s is None or timing.size_s % 3600:
         return f"the timetable {name} is supported only with an interval of whole hours"
     return ""
 
 
 def keys_of(timing: Timing) -> dict[str, Any]:
-    """Return `schedule` and `window`. Raises ValueError for a cron expression or a zone that prime cannot read."""
+    """Return `schedule` and `window`. Raises ValueError for a cron expression, a zone or intervals that do not fit."""
     name = timing.timetable
-    if name not in (_ONCE, *_WITH_DATA, *_WITH_TRIGGERS):
+    if timing.listed is not None and timing.listed.runs:
+        return listed_runs.keys_of(timing.listed, _zone(timing.zone))
+    if timing.listed is not None or name not in (_ONCE, *_WITH_DATA, *_WITH_TRIGGERS):
         return {"schedule": {"interval": ""}, "window": _EMPTY}
     start, end, zone = timing.start or LONG_AGO, timing.end, _zone(timing.zone)
     start = LONG_AGO if start.year < 1970 else start  # such as `datetime.min`
@@ -55,6 +62,8 @@ def keys_of(timing: Timing) -> dict[str, Any]:
 
 def catches_up(timing: Timing) -> bool:
     """Return whether past ticks get runs. Airflow runs `@once` whenever the DAG appears."""
+    if timing.listed is not None:
+        return timing.catchup and bool(timing.listed.runs)
     return timing.timetable == _ONCE or (timing.catchup and timing.timetable in (*_WITH_DATA, *_WITH_TRIGGERS))
 
 

@@ -3,6 +3,8 @@
 An endpoint gets the problems that include an open tick of a job which names it. It sees them as the job's namespace
 does. The id of a problem follows its cause, so it changes during a retry, or while a log is out of reach. An
 announcement therefore has an anchor too, one root tick. It stands for the problem with that id, or with that root.
+
+A list of times is a problem of its own, once when its end is near and once when it has ended.
 """
 
 from __future__ import annotations
@@ -11,7 +13,7 @@ import asyncio
 import hashlib
 import logging
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -21,6 +23,7 @@ from agent.errors import Refusal
 from agent.jobspec.render.notifications import NotificationTarget, targets_of
 from agent.runtable import commands as c
 from agent.runtable.rows.notification_rows import Announcement, EventKind, ProblemFacts
+from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
 from agent.service.alerts.alert_causes import reach_of_alerts
 from agent.service.context import Context
@@ -36,6 +39,7 @@ from agent.service.problems.scopes import ALL_JOBS, JOBS_MAX
 from agent.service.problems.survey import Group, Survey
 from agent.service.problems.tick_ranges import Ticks, job_of
 from agent.service.problems.wait_graph import UNREAD
+from agent.service.schedules.ending_lists import EndingScheduleView, ending_lists
 from agent.service.submit.tick_alerts import TickAlerts
 from agent.store.errors import StoreError
 from agent.util.clock import loop_time
@@ -48,6 +52,7 @@ LOOK_S: Final = 5.0  # between two looks; a message needs two that agree, so job
 IDLE_S: Final = 30.0  # the same while the table does not change; deadlines pass without a change
 NAMED_MAX: Final = 20  # jobs in each list of a message (P12)
 TEXT_MAX: Final = 500  # characters of a cause
+_ENDING: Final = ("schedule_ends", "schedule_ended")  # the kinds of these problems
 
 Place = tuple[str, str]  # project, namespace
 Subscribers = dict[str, Sequence[NotificationTarget]]  # by `project/job`
@@ -89,10 +94,13 @@ class ProblemAlerts:
         """Compare the problems with the announcements. Propose each difference that the last look has found too."""
         replica, seen = self._context.replica, set[str]()
         term = replica.term
-        places = await self._subscribers()
+        census, ending = await self._problems.census(), await paced(ending_lists(replica.table, self._context.now_ms()))
+        subscribers = await self._subscribers({*census.open, *ending})
+        places = {place: jobs for place, jobs in subscribers.items() if not census.open.keys().isdisjoint(jobs)}
         announced: dict[Place, dict[str, Announcement]] = {place: {} for place in places}
         for key, row in replica.table.rows.announced.items():
-            announced.setdefault((row.project, row.namespace), {})[key] = row
+            if row.facts.kind not in _ENDING:
+                announced.setdefault((row.project, row.namespace), {})[key] = row
         for place, rows in announced.items():
             try:
                 survey = await self._problems.survey(reach=reach_of_alerts(*place))
@@ -100,11 +108,39 @@ class ProblemAlerts:
             except (Refusal, StoreError) as error:
                 log.warning("a problem was not announced", extra={"namespace": "/".join(place), "error": str(error)})
         self._seen = seen
+        await self._reconcile_lists(ending, subscribers, term)
 
-    async def _subscribers(self) -> dict[Place, Subscribers]:
-        """Return the jobs with open ticks that want the event."""
-        census = await self._problems.census()
-        applied = [(key, self._catalog.applied(*job_of(key))) async for key in in_slices(list(census.open))]
+    async def _reconcile_lists(
+        self, ending: dict[str, EndingScheduleView], subscribers: dict[Place, Subscribers], term: int
+    ) -> None:
+        """Make the announcements of ending schedules match them."""
+        table, known = self._context.replica.table, set()
+        for key, row in [each for each in table.rows.announced.items() if each[1].facts.kind in _ENDING]:
+            one = ending.get(job := job_names.meant(table, row.root))
+            if one is not None and row.facts.kind in _ENDING[: 1 + one.ended]:
+                known.add((row.endpoint, job, row.facts.kind))
+            else:
+                await self._propose(key, None, term)
+        async for job, one in in_slices(ending.items()):
+            targets = subscribers.get((one.project, one.namespace), {}).get(job, ())
+            for endpoint, place in dict(_endpoints(table, job, targets)).items():
+                if (endpoint, job, _ENDING[one.ended]) not in known:
+                    await self._announce_list(one, endpoint, place, term)
+
+    async def _announce_list(self, one: EndingScheduleView, endpoint: str, place: str, term: int) -> None:
+        job, kind, last_ms = f"{one.project}/{one.job}", _ENDING[one.ended], milliseconds(one.last)
+        key = _key(endpoint, kind, job, last_ms)
+        facts = ProblemFacts(key, kind, one.why, "", last_ms, 0, (job,), 1, (), 0, "", (one.advice,))
+        try:
+            _bundle, digest = await self._alerts.stored_bundle(one.project, one.job)
+            row = Announcement(endpoint, place, one.project, one.namespace, one.job, digest, facts, kind, job, last_ms)
+            await self._propose(key, row, term)
+        except (Refusal, StoreError) as error:
+            log.warning("the end of a schedule was not announced", extra={"job": job, "error": str(error)})
+
+    async def _subscribers(self, keys: Iterable[str]) -> dict[Place, Subscribers]:
+        """Return those of some jobs that want the event."""
+        applied = [(key, self._catalog.applied(*job_of(key))) async for key in in_slices(list(keys))]
         jobs = {key: job for key, job in applied if job is not None}
         targets = {job.spec: self._targets[job.spec] for job in jobs.values() if job.spec in self._targets}
         unread = [job for job in jobs.values() if job.spec not in targets]
@@ -134,7 +170,7 @@ class ProblemAlerts:
         for wanted in await paced(_wanted(survey, subscribers)):
             if (wanted.endpoint, wanted.group.id) not in known:
                 root = _anchor(survey, wanted.group)
-                key = _key(wanted.endpoint, wanted.group.id, root)
+                key = _key(wanted.endpoint, wanted.group.id, root.key, root.first_ms)
                 seen.add(key)
                 if key in self._seen:
                     await self._propose(key, await self._announcement(survey, wanted, root, key), term)
@@ -220,15 +256,15 @@ def _wanted(survey: Survey, subscribers: Subscribers) -> Steps[list[_Wanted]]:
             continue
         nodes = (graph.nodes[number] for number in (*group.roots, *(yield from open_below(graph, group.roots))))
         for key in dict.fromkeys(node.ticks.key for node in nodes if node.kind is not None):
-            for endpoint, place in _endpoints(survey, key, subscribers.get(key, ())):
+            for endpoint, place in _endpoints(survey.census.finder.table, key, subscribers.get(key, ())):
                 found.setdefault((group.id, endpoint), _Wanted(group, endpoint, key, place))
             yield
     return list(found.values())
 
 
-def _endpoints(survey: Survey, key: str, targets: Sequence[NotificationTarget]) -> Iterator[tuple[str, str]]:
+def _endpoints(table: Table, key: str, targets: Sequence[NotificationTarget]) -> Iterator[tuple[str, str]]:
     project, name = job_of(key)
-    job = survey.census.finder.table.rows.jobs.get(project, {}).get(name)
+    job = table.rows.jobs.get(project, {}).get(name)
     if job is not None:
         yield from ((endpoint_name(project, job.namespace, target), target.place) for target in targets)
 
@@ -238,8 +274,8 @@ def _anchor(survey: Survey, group: Group) -> Ticks:
     return min((survey.graph.nodes[number].ticks for number in group.roots), key=lambda one: (one.first_ms, one.key))
 
 
-def _key(endpoint: str, problem: str, root: Ticks) -> str:
-    text = f"{endpoint}/{problem}/{root.key}/{root.first_ms}"
+def _key(endpoint: str, problem: str, job: str, tick_ms: int) -> str:
+    text = f"{endpoint}/{problem}/{job}/{tick_ms}"
     return hashlib.sha256(text.encode(errors="surrogatepass")).hexdigest()[:24]
 
 

@@ -16,7 +16,10 @@ import msgspec
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.intervals import interval_of, is_incremental
 from agent.jobspec.ticks import schedule_of
+from agent.jobspec.timeline import END_MS
+from agent.jobspec.timing import time_lists
 from agent.jobspec.timing.window import Interval
+from agent.util.timestamps import milliseconds, moment
 
 DATES: Final = "dates"  # the param with `Dates`
 ON_ASSETS: Final = ("asset_triggered", "dataset_triggered")
@@ -71,6 +74,10 @@ def inferred(timing: Bundle, logical_date: datetime, run_after: datetime) -> Dat
     """Return the dates of a manual run. Its data interval is the last complete one at its logical date."""
     at = logical_date.replace(microsecond=0)
     window, job = window_at(timing, at), timing.job
+    if time_lists.is_list(job.schedule.interval):
+        tick_ms = timing.timeline.latest_ms(milliseconds(at))
+        last = Interval(at, at) if tick_ms is None else window_at(timing, moment(tick_ms))
+        return Dates(run_after, logical_date, *((last.start, last.end) if last.start < last.end else (at, at)))
     if job.schedule.text.startswith("@every") or not is_incremental(job, timing.preset or job.task.window):
         return Dates(run_after, logical_date, logical_date - (window.end - window.start), logical_date)
     if at < window.end:
@@ -90,6 +97,9 @@ def window_at(timing: Bundle, at: datetime) -> Interval:
 def latest_time(timing: Bundle, logical_date: datetime) -> datetime:
     """Return a time before which all runs up to a logical date are scheduled."""
     after = logical_date.replace(microsecond=0) + _SECOND
+    if time_lists.is_list(timing.job.schedule.interval):  # its data can end long before a tick
+        ticks = map(moment, timing.timeline.within(milliseconds(after), END_MS))
+        return next((tick for tick in ticks if window_at(timing, tick).start >= after), moment(END_MS))
     window = window_at(timing, after)
     return after + (window.end - window.start)
 

@@ -347,6 +347,8 @@ def _flat(key: str, value: Any) -> Iterator[tuple[str, Any]]:
     if isinstance(value, dict) and value:
         for name, inner in value.items():
             yield from _flat(f"{key}.{name}" if key else name, inner)
+    elif key == "schedule.times":  # by number, one new time would change all later ones
+        yield key, "".join(f"{at}\n" for at in value)
     elif isinstance(value, list) and value:
         for number, inner in enumerate(value):
             yield from _flat(f"{key}[{number}]", inner)

@@ -16,6 +16,7 @@ import msgspec
 
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.template.functions import FUNCTIONS
+from agent.jobspec.timing import time_lists
 from agent.runtable import levels
 from agent.service.context import Context
 from prime._contract import MOUNTS
@@ -59,6 +60,8 @@ def _newer_keys(value: object, key: str) -> Iterator[str]:
 
 def _newer_values(blob: JobBlob, assets: Iterable[bytes]) -> Iterator[str]:
     """Yield the texts in a job to which only this release gives a meaning. These checks are written by hand."""
+    if time_lists.is_list(blob.job.schedule.interval):
+        yield "the key schedule.times"
     texts = (msgspec.json.encode(blob.job), *assets)
     if any(MOUNTS in task.config for task in (blob.job.task, *(blob.job.steps or ()))):
         yield "airflow.mounts"

@@ -13,6 +13,7 @@ from agent.runtable.table import Table
 from agent.service.auth.reach import namespace_of
 from agent.service.data_days import JobWindows
 from agent.service.problems.tick_ranges import Ticks, job_of
+from agent.service.schedules.ending_lists import EndingScheduleView
 from agent.util.timestamps import moment
 
 
@@ -167,6 +168,7 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     - `notes`: about lost or silent agents for which runs of the selected jobs wait, missing or not, and about
       selected jobs that get no more runs because the job that they run after is gone.
     - `failed_events`: the newest of the `failed_event_count` failed runs of events of the selected jobs.
+    - `ending_schedules`: the first of the `ending_schedule_count` selected jobs whose list of times ends.
     """
 
     open_ticks: int
@@ -181,6 +183,8 @@ class ProblemReport(msgspec.Struct, frozen=True, kw_only=True):
     notes: list[str] = []
     failed_events: list[FailedEventView] = []
     failed_event_count: int = 0
+    ending_schedules: list[EndingScheduleView] = []
+    ending_schedule_count: int = 0
 
 
 class RootCauseView(msgspec.Struct, frozen=True, kw_only=True):

@@ -19,6 +19,7 @@ from agent.jobspec.awaited import affected_ticks
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.data_windows import DataWindows, reading_ticks
 from agent.jobspec.intervals import interval_of
+from agent.jobspec.timing import time_lists
 from agent.leader.replay_scheduler import ticks_after
 from agent.leader.schedules.timelines import previous_ms
 from agent.lineage import job_links
@@ -123,7 +124,7 @@ class ReplayPlans:
         plan, at = await asyncio.to_thread(_add_job, ReplayPlan((), *options), job)
         if at is None:
             first, last = (text_of(moment(at_ms)) for at_ms in job.stretches[0])
-            text = f"the schedule {job.interval!r} has no tick from {first} to {last}"
+            text = f"the schedule {time_lists.shown(job.interval)!r} has no tick from {first} to {last}"
             raise Refusal("no_ticks", f"{text}; `job next` shows when it is due", 422)
         prepared = await self._runs.prepare(request.project, row.namespace, blob, request.run, at, scope)
         _check_order(plan, prepared)

@@ -16,6 +16,7 @@ from agent.jobspec.data_windows import DataDays, DataWindows, data_of, labelled
 from agent.jobspec.intervals import is_incremental, window_at
 from agent.jobspec.jobspec import JobSpec, WindowSpec
 from agent.jobspec.timeline import BEGINNING_MS, END_MS, Part, Timeline, reaching_back
+from agent.jobspec.timing import time_lists
 from agent.leader.schedules.due_ticks import spec_of
 from agent.leader.schedules.timelines import FOLLOWED_MAX, timeline_of
 from agent.runtable.rows.schedule_rows import ScheduleTerms
@@ -168,6 +169,9 @@ def _view(
         "the old schedule had no tick" if last_ms is None else f"the last old tick is {labelled(last_data, last_ms)}"
     )
     new_tick = "and no tick follows" if first_ms is None else f"the first new one is {labelled(first_data, first_ms)}"
+    if later is not None and time_lists.is_list(later.spec.interval):
+        passed = Timeline.of(later.spec).count(new.latest_ms(now_ms) or BEGINNING_MS, now_ms)
+        seam += f"; listed times between them that have passed, and get no run: {passed}" if passed else ""
     notes = [f"{old_tick}, {new_tick}{_of_window(window)}{seam}", *(_of_replay(one, windows) for one in replays)]
     return ScheduleChangeView(last, first, window, replays, notes, last_data, first_data)
 

@@ -86,3 +86,7 @@ def test_an_event_of_stripe_becomes_one_row(agents: Agents, reader: Shell, datab
     response = urllib3.request("POST", url, body=body, headers={"Stripe-Signature": f"t={now},v1={signature}"})
     assert reader.run(f"prime run wait {response.json()['run_id']}")[0] == 0
     assert rows(database, "SELECT * FROM payments") == [("pi_1", 1900, "eur")]
+
+
+def test_the_books_close_on_the_third_business_day(empty: Shell) -> None:
+    follow(document("docs/recipes/business-days.md"), empty)

@@ -6,6 +6,7 @@ import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -135,3 +136,25 @@ async def test_each_cause_has_its_message_and_other_jobs_have_none(tmp_path: Pat
         assert sent == {"failed": ["p/aaa", "p/bbb"], "cancelled": ["p/ccc"]}
         await dismiss(house, "aaa", "ccc")
         assert [(one["state"], one["problem"]["jobs"]) for one in await told.news()] == [("gone", ["p/ccc"])]
+
+
+@in_loop
+async def test_a_list_of_times_is_a_problem_from_60_days_before_its_end(tmp_path: Path) -> None:
+    async with alerted(tmp_path) as told:
+        agent, now = told.house.agent, datetime.now(UTC)
+
+        async def apply(*days: int, final: bool = False) -> tuple[list[bool], list[tuple[str, str]]]:
+            times = ["2024-01-03", "2024-01-09", *(f"{now + timedelta(days=one):%FT%TZ}" for one in days)]
+            spec = told.job("close", schedule={"start_date": "2024-01-01", "times": times, "final": final})
+            await settle(told.house, spec, ticks=2)
+            ending = (await agent.ok("GET", "/api/v1/problems"))["ending_schedules"]
+            return [one["ended"] for one in ending], sorted(
+                (one["problem"]["kind"], one["state"]) for one in await told.news()
+            )
+
+        assert await apply(61) == ([], [])
+        assert await apply(59) == ([False], [("schedule_ends", "open")])
+        assert await apply(58) == ([False], [])
+        assert await apply() == ([True], [("schedule_ended", "open")])
+        assert await apply(final=True) == ([], [("schedule_ended", "gone"), ("schedule_ends", "gone")])
+        assert len((await agent.ok("GET", "/api/v1/runs?job=close"))["runs"]) == 2

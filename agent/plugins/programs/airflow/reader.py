@@ -33,7 +33,7 @@ from prime._dag_contract import (
 )
 
 from ..reporting import Failure, job_folder
-from . import home, importing, mounts, version2, version3
+from . import home, importing, mounts, timetables, version2, version3
 from .mount_tree import is_within
 
 _SKIPPERS: Final = frozenset({"SkipMixin", "BranchMixIn"})
@@ -270,10 +270,15 @@ def _read_schedule(dag: Any, dates: Mapping[str, Any], defined: Mapping[str, Any
     zone, delta, size = field(parts[0], "timezone") or dag.timezone, field(table, "delta"), field(parts[0], "interval")
     on_assets = "Triggered" in _kind(whole) or table is not whole
     start, end = dates.values()
+    is_own = not all(type(one).__module__.startswith("airflow.") for one in (whole, table))
+    is_own = is_own or type(table).__module__.startswith("airflow.example_dags.")
+    is_irregular = is_own or _kind(table) == "EventsTimetable" or "relativedelta" in (_kind(delta), _kind(size))
+    by_time = not re.search("Triggered|Continuous|Partition", " ".join(one.__name__ for one in type(table).__mro__))
     return {
         "timetable": _kind(table),
-        "is_own": not all(type(one).__module__.startswith("airflow.") for one in (whole, table)),
-        "crons": [cron for part in parts if (cron := field(part, "expression"))],
+        "is_own": is_own,
+        "listed": timetables.listed(table, start, end, catchup=dag.catchup) if is_irregular and by_time else None,
+        "crons": [str(cron) for part in parts if (cron := field(part, "expression"))],
         "on_assets": on_assets,
         "zone": getattr(zone, "name", zone),
         "every_s": delta.total_seconds() if isinstance(delta, timedelta) else None,

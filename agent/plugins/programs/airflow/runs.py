@@ -288,9 +288,11 @@ class Runs:
     ) -> Run | None:
         """Return the last run before a logical date. state, scheduled: only runs in that state; of the schedule."""
         logical_date = logical_date.replace(microsecond=0)
+        own = self.own  # if its data ends before its tick, so does that of the run before it
+        delay = own.scheduled_at - own.logical_date if dag_id == self._dag_id else timedelta()
         for span in _SPANS if self.has_agent else ():
             earlier: dict[datetime, Run] = {}
-            for run in self.listed(dag_id, since=logical_date - span, until=logical_date + _SECOND):
+            for run in self.listed(dag_id, since=logical_date - span, until=logical_date + max(delay, _SECOND)):
                 if run.logical_date < logical_date and not (scheduled and run.is_manual):
                     earlier.setdefault(run.logical_date, run)  # a newer run has replaced the others of its date
             if dates := [date for date, run in earlier.items() if state in (None, run.state)]:

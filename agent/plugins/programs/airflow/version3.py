@@ -124,15 +124,25 @@ def _plain_log() -> None:
     structlog.get_config()["processors"].insert(0, keep)
 
 
+def of_scheduler(timetable: Any) -> Any:
+    """Return a timetable in the form that Airflow's scheduler uses. Those of `airflow.sdk` only hold arguments."""
+    if hasattr(timetable, "next_dagrun_info"):
+        return timetable
+    import pendulum
+    from airflow.serialization.encoders import coerce_to_core_timetable
+    from airflow.timetables.events import EventsTimetable
+
+    if type(timetable).__name__ == "EventsTimetable":  # Airflow 3.3 fails to convert it
+        return EventsTimetable(map(pendulum.instance, timetable.event_dates), timetable.restrict_to_events)
+    return coerce_to_core_timetable(timetable)
+
+
 def _infer_interval(dag: Any, context: Any) -> None:
     """Give a manual run between two ticks the data interval that Airflow would give it."""
     import pendulum
-    from airflow.serialization.encoders import coerce_to_core_timetable
 
     run = context["dag_run"]
-    found = coerce_to_core_timetable(dag.timetable).infer_manual_data_interval(
-        run_after=pendulum.instance(run.run_after)
-    )
+    found = of_scheduler(dag.timetable).infer_manual_data_interval(run_after=pendulum.instance(run.run_after))
     run.data_interval_start = context["data_interval_start"] = found.start
     run.data_interval_end = context["data_interval_end"] = found.end
 
