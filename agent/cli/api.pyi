@@ -599,6 +599,7 @@ class JobRunBody(TypedDict):
     given: NotRequired[Mapping[str, Sequence[GivenBody] | Literal["fails", "met", "real"]]]
     window: NotRequired[WindowBody | None]
     assets: NotRequired[Mapping[str, str]]
+    select: NotRequired[Sequence[str]]
 
 class JobSpecFile(TypedDict):
     path: str
@@ -753,6 +754,21 @@ class LimitsView(TypedDict, closed=True):
     replay_percent: int
     mask_secrets: bool
 
+LineageEdgeView = TypedDict("LineageEdgeView", {
+    "from": str,
+    "to": str,
+    "job": str,
+}, closed=True)
+
+class LineageTableView(TypedDict, closed=True):
+    name: str
+    state: TableState
+
+class LineageView(TypedDict, closed=True):
+    tables: list[LineageTableView]
+    edges: list[LineageEdgeView]
+    cut: bool
+
 class LogContextView(TypedDict, closed=True):
     lines: list[LogLineEvent]
     match: int
@@ -803,10 +819,25 @@ class MirrorView(TypedDict, closed=True):
     behind: int | None
     error: str | None
 
-class ModelView(TypedDict, closed=True):
+class ModelBuildView(TypedDict, closed=True):
+    run: str
+    finished_at: str
+    result: str
+    seconds: float | None
+    rows: int | None
+
+class ModelTestView(TypedDict, closed=True):
     id: str
     result: str
+    failures: int | None
+
+class ModelView(TypedDict, closed=True):
+    id: str
+    job: str
+    result: str
     failed_tests: list[str]
+    tests: list[ModelTestView]
+    builds: list[ModelBuildView]
 
 class MoveKeepBody(TypedDict):
     folder: str
@@ -1096,6 +1127,14 @@ class ProblemGroupView(TypedDict, closed=True):
     data: DataDays | None
     tables: list[str]
     table_count: int
+    models: list[ProblemModelView]
+    ready_readers: list[str]
+
+class ProblemModelView(TypedDict, closed=True):
+    id: str
+    table: str
+    result: str
+    failed_tests: list[str]
 
 class ProblemView(TypedDict, closed=True):
     file: str
@@ -1589,6 +1628,8 @@ class TableAnswer(TypedDict, closed=True):
     complete_day: str | None
     rows: int | None
     complete_data: DataDays | None
+    result: str | None
+    matched_columns: list[str]
     upstream: list[str]
     downstream: list[str]
     above: list[TableLinkView]
@@ -1596,7 +1637,16 @@ class TableAnswer(TypedDict, closed=True):
     jobs: list[TableJobView]
     ticks: list[TableTickView]
     model: ModelView | None
+    description: str
+    columns: list[TableColumnView]
+    columns_cut: bool
+    lineage: LineageView | None
     meta: MetaView
+
+class TableColumnView(TypedDict, closed=True):
+    name: str
+    type: str
+    description: str
 
 class TableJobView(TypedDict, closed=True):
     job: str
@@ -1608,6 +1658,11 @@ class TableLinkView(TypedDict, closed=True):
     table: str
     state: TableState
     job: str
+
+class TableSqlView(TypedDict, closed=True):
+    sql: str
+    run: str
+    cut: bool
 
 TableState: TypeAlias = Literal["complete", "empty", "external", "open", "stale", "unscheduled"]
 
@@ -1635,6 +1690,8 @@ class TableView(TypedDict, closed=True):
     complete_day: str | None
     rows: int | None
     complete_data: DataDays | None
+    result: str | None
+    matched_columns: list[str]
 
 class TablesAnswer(TypedDict, closed=True):
     tables: list[TableView]
@@ -1919,6 +1976,14 @@ class ShowTableQuery(TypedDict):
     consistent: NotRequired[bool | None]
     name: NotRequired[str | None]
     project: NotRequired[str | None]
+    lineage: NotRequired[bool | None]
+
+class ShowTableSqlQuery(TypedDict):
+    min_index: NotRequired[int | None]
+    consistent: NotRequired[bool | None]
+    name: NotRequired[str | None]
+    project: NotRequired[str | None]
+    test: NotRequired[str | None]
 
 class ShowRequestQuery(TypedDict):
     min_index: NotRequired[int | None]
@@ -2187,6 +2252,8 @@ class Client(client.Client):
     def get(self, path: tuple[Literal["tables"]], **query: Unpack[ListTablesQuery]) -> TablesAnswer: ...
     @overload
     def get(self, path: tuple[Literal["table"]], **query: Unpack[ShowTableQuery]) -> TableAnswer: ...
+    @overload
+    def get(self, path: tuple[Literal["table"], Literal["sql"]], **query: Unpack[ShowTableSqlQuery]) -> TableSqlView: ...
     @overload
     def get(self, path: tuple[Literal["projects"], str, Literal["requests"], str], **query: Unpack[ShowRequestQuery]) -> RunAnswer: ...
     @overload

@@ -12,13 +12,17 @@ programs:
   - programs/reporting.py
   - programs/dbt/__init__.py
   - programs/dbt/arguments.py
+  - programs/dbt/kept_parse.py
+  - programs/dbt/models.py
   - programs/dbt/packages.py
+  - programs/dbt/report.py
   - programs/dbt/results.py
   - programs/dbt/start.py
   - programs/dbt/task.py
   - lib/prime/__init__.py
   - lib/prime/_basics.py
   - lib/prime/_contract.py
+  - lib/prime/_dbt_contract.py
 plugin_versions:
   default:
     image: ghcr.io/astral-sh/uv

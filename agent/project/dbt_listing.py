@@ -15,18 +15,19 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
 
-import msgspec
+from msgspec.structs import replace
 
 from agent import __version__
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.checks.job_checks import relocate
-from agent.jobspec.errors import Problem, SpecError
+from agent.jobspec.errors import Problem, Severity, SpecError
 from agent.jobspec.instances import task_path
 from agent.jobspec.jobspec import TaskSpec
 from agent.jobspec.limits import asset_problems
 from agent.jobspec.render.compile import Compiled, render_instance
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.launch import attempt_environment
+from agent.jobspec.render.resources import listed_tasks
 from agent.jobspec.tables import dbt_models
 from agent.jobspec.tables.dbt_models import Graph
 from agent.jobspec.template_lookups import MASK, Masked
@@ -35,6 +36,7 @@ from agent.project.children import ChildFailed
 from agent.project.folder import Folder, FolderJob
 from agent.project.sent_files import Packed
 from prime._contract import CACHE
+from prime._dbt_contract import DESCRIPTIONS, LISTING
 
 AT: Final = datetime(2026, 1, 1, tzinfo=UTC)  # the scheduled time; always the same, so that the cache serves
 LIST_S: Final = 900.0  # with `dbt deps`
@@ -43,30 +45,33 @@ MESSAGE_CHARACTERS_MAX: Final = 1500
 _START: Final = "import sys; sys.path[0] = sys.argv[1]; from programs.dbt.listing import main; main(sys.argv[2])"
 
 
-def list_models(folder: Folder, job: FolderJob, bundle: Bundle) -> tuple[bytes | None, list[Problem]]:
-    """Return the asset with the graph of a job's models, and the problems. Raises nothing.
+def list_models(folder: Folder, job: FolderJob, bundle: Bundle) -> tuple[dict[str, bytes], list[Problem]]:
+    """Return the assets with the graph and the descriptions of a job's models, and the problems. Raises nothing.
 
-    There is no asset if the job asks for none, or has errors that other checks report.
+    There are no assets if the job asks for none, or has errors that other checks report.
     """
-    file, tasks = job.file, dbt_models.listed_tasks(bundle.job)
-    if not tasks or "dbt" in folder.plugins:
-        return None, []
+    file, tasks = job.file, listed_tasks(bundle)
+    if not tasks or any(bundle.plugins[task.name].origin != "dbt" for task in tasks.values()):
+        return {}, []
     packed, errors = folder.packer.pack(file.path, bundle.job.files or ())
     if errors or any(asset_problems(file.assets)):
-        return None, []
+        return {}, []
     key, graphs = "", list[Graph]()
     try:
         for name, task in tasks.items():
             key = f"{task_path(task)}.config.{dbt_models.KEY}"
             graphs += _graphs(folder, job, bundle, name, task, packed)
-        asset = dbt_models.encode(dbt_models.joined(graphs))
+        asset = dbt_models.encode(graph := dbt_models.joined(graphs))
         dbt_models.decode(asset)
     except SpecError:
-        return None, []
+        return {}, []
     except (ChildFailed, OSError, ValueError) as error:
         problem = Problem(file.path, 1, 1, key, f"the models cannot be listed: {error}")
-        return None, [relocate(problem, file.path, file.parsed.positions)]
-    return asset, []
+        return {}, [relocate(problem, file.path, file.parsed.positions)]
+    descriptions, left_out = dbt_models.encode_descriptions(graph)
+    text = f"the descriptions of {left_out} tables are left out, because all together are too large for an asset"
+    warning = relocate(Problem(file.path, 1, 1, key, text, Severity.WARNING), file.path, file.parsed.positions)
+    return {LISTING: asset, DESCRIPTIONS: descriptions}, [warning] if left_out else []
 
 
 def _graphs(
@@ -94,9 +99,9 @@ def _graphs(
             raise ChildFailed(f"expected true or false, got {wanted!r}")
         if wanted == "true":
             graph = _checked(_cached(folder, job, made.compiled, config, packed))
-            yield Graph(
-                tuple(msgspec.structs.replace(one, instance=name, item=item) for one in graph.models), graph.tested
-            )
+            models = tuple(replace(one, instance=name, item=item) for one in graph.models)
+            tests = tuple(replace(one, instance=name, item=item) for one in graph.tests)
+            yield replace(graph, models=models, tests=tests)
 
 
 def _checked(graph: Graph) -> Graph:

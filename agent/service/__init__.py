@@ -7,6 +7,8 @@ Everything that a run needs is checked and stored before the run is proposed, so
 
 from __future__ import annotations
 
+from functools import partial
+
 from agent.jobspec.job_blob import JobBlob
 from agent.service.access.access_files import AccessFiles
 from agent.service.actions.dismissals import Dismissals
@@ -52,6 +54,8 @@ from agent.service.submit.runs import Runs
 from agent.service.submit.scheduled_runs import ScheduledRuns
 from agent.service.submit.tick_alerts import TickAlerts
 from agent.service.submit.webhooks import Webhooks
+from agent.service.tables.affected import affected_by
+from agent.service.tables.look import Shared
 from agent.service.tables.tables import Tables
 from agent.service.tests import Tests
 
@@ -75,7 +79,8 @@ class Service:
         self.job_plans = JobPlans(context, self.catalog)
         self.stale = StaleTicks(context, self.catalog)
         self.queries = Queries(context)
-        self.problems = Problems(context, self.catalog, self.stale)
+        of_tables = Shared(context, self.catalog)
+        self.problems = Problems(context, self.catalog, self.stale, partial(affected_by, of_tables))
         self.data_days = self.problems.data_days
         self.runs = Runs(context, self.catalog, self.queries)
         self.dags = Dags(context, self.catalog)
@@ -96,9 +101,11 @@ class Service:
         self.tick_alerts = TickAlerts(context, self.catalog, self.runs)
         self.schedules = Schedules(context, self.catalog, self.queries)
         self.day_grids = DayGrids(context, self.catalog, self.graph, self.problems)
-        self.tables = Tables(context, self.catalog, self.problems)
+        self.tables = Tables(context, self.catalog, self.problems, of_tables)
         self.outlooks = Outlooks(self.problems)
-        self.alert_causes = AlertCauses(self.queries, self.problems.endings, self.outlooks, self.data_days)
+        self.alert_causes = AlertCauses(
+            self.queries, self.problems.endings, self.outlooks, self.data_days, of_tables.failed
+        )
         self.problem_alerts = ProblemAlerts(context, self.catalog, self.problems, self.tick_alerts)
         self.rerun_notes = RerunNotes(context, self.run_specs, self.outlooks, self.problems)
         self.dismissing = Dismissing(self.problems, self.dismissals, self.stale, self.failed_events)

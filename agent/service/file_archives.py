@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, TypeVar
 
 from agent.errors import Refusal
@@ -17,6 +17,7 @@ from agent.service.auth.caller import Caller
 from agent.service.context import Context, JobFile
 from agent.store.blobs import name_of
 from agent.store.errors import BlobDamaged, BlobMissing
+from agent.util.recent import Recent
 
 log: Final = logging.getLogger(__name__)
 
@@ -32,8 +33,7 @@ class FileArchives:
         self._context = context
         self._checked: dict[str, None] = {}
         self._sent: dict[tuple[str, str], None] = {}  # (principal, hash)
-        self._listings: dict[str, Listing] = {}  # the most recently used at the end
-        self._listed = 0
+        self._listings = Recent[str, Listing](LISTED_MAX)
 
     async def receive(
         self, project: str, files: Sequence[JobFile], caller: Caller, *, store: bool
@@ -95,11 +95,18 @@ class FileArchives:
             listing = await asyncio.to_thread(_listing_of, data)
         return self._remember(digest, listing)
 
-    async def contents(self, digests: Iterable[str], paths: Collection[str]) -> dict[str, bytes]:
-        """Return those of some files that these archives have, by path. Raises BlobError."""
+    async def contents(
+        self, digests: Iterable[str], paths: Collection[str], sent: Mapping[str, bytes] | None = None
+    ) -> dict[str, bytes]:
+        """Return those of some files that these archives have, by path. Raises BlobError.
+
+        sent: the checked archives of a request, which may not be stored.
+        """
         found: dict[str, bytes] = {}
-        for digest in digests:
-            if wanted := (await self.listing(digest)).files.keys() & paths:
+        for digest in digests if paths else ():
+            if sent and digest in sent:
+                found |= await asyncio.to_thread(_contents_of, sent[digest], paths)
+            elif wanted := (await self.listing(digest)).files.keys() & paths:
                 found |= await asyncio.to_thread(_contents_of, await self._context.load(digest), wanted)
         return found
 
@@ -111,12 +118,7 @@ class FileArchives:
         return self._remember(digest, listing)
 
     def _remember(self, digest: str, listing: Listing) -> Listing:
-        if self._listings.pop(digest, None) is None:
-            self._listed += _weight(listing)
-        self._listings[digest] = listing
-        while self._listed > LISTED_MAX:
-            self._listed -= _weight(self._listings.pop(next(iter(self._listings))))
-        return listing
+        return self._listings.put(digest, listing, _weight(listing))
 
 
 def _keep(keys: dict[KeyT, None], key: KeyT) -> None:

@@ -82,17 +82,28 @@ async def file_differences(archives: FileArchives, before: Entries, after: Entri
     """Return the files that differ, and both versions of the first texts that have changed."""
     try:
         changes = await Comparison(archives).changes(before, after)
-        paths = [change.path for change in changes if _has_lines(change)][:TEXTS_MAX]
-        old, new = [await archives.contents(side.values(), paths) for side in (before, after)]
+        texts = await changed_texts(archives, changes, before, after)
     except BlobError as error:
         return FileDifferences(unavailable=f"they differ, and an archive is no longer available: {error}")
-    texts = {}
-    for path in paths:
-        with suppress(UnicodeDecodeError):  # it is no text, and only named
-            texts[f"{KEY}/{path}"] = old[path].decode(), new[path].decode()
     lines = [f"{change.kind} {change.path}" for change in changes[:NAMED_MAX]]
     lines += [f"and {len(changes) - NAMED_MAX} more"] if len(changes) > NAMED_MAX else []
     return FileDifferences(values_of(changes, NAMED_MAX), texts, "\n".join(lines))
+
+
+async def changed_texts(
+    archives: FileArchives,
+    changes: Sequence[FileChange],
+    before: Entries,
+    after: Entries,
+    sent: Mapping[str, bytes] | None = None,
+) -> dict[str, tuple[str, str]]:
+    """Return both versions of the first texts among some changes. sent: as for `contents`. Raises BlobError."""
+    paths, texts = [change.path for change in changes if _has_lines(change)][:TEXTS_MAX], {}
+    old, new = await archives.contents(before.values(), paths), await archives.contents(after.values(), paths, sent)
+    for path in paths:
+        with suppress(UnicodeDecodeError):  # it is no text, and only named
+            texts[f"{KEY}/{path}"] = old[path].decode(), new[path].decode()
+    return texts
 
 
 def _has_lines(change: FileChange) -> bool:

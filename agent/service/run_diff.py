@@ -14,6 +14,7 @@ import msgspec
 
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.files.job_dump import dump_job
+from agent.jobspec.tables.dbt_models import compared
 from agent.runtable.rows.model import Run
 
 DIFF_LINES_MAX: Final = 2000
@@ -156,7 +157,7 @@ def _texts(side: Side, unavailable: Mapping[str, str]) -> Iterator[tuple[str, st
     for name, manifest in side.rendered.items():
         if rendered_of(name) not in unavailable:
             for path, text in manifest["assets"].items():
-                yield f"{name}/{path}", text if text is not None else NO_TEXT
+                yield f"{name}/{path}", compared(path, text) if text is not None else NO_TEXT
     for name, text in side.logs.items():
         if log_of(name) not in unavailable:
             yield log_of(name), text

@@ -10,6 +10,7 @@ import msgspec
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.file_entries import KEY
 from agent.jobspec.files.job_dump import dump_job
+from agent.jobspec.tables.dbt_models import ASSETS, compared
 from agent.runtable.rows.model import Run
 from agent.service.auth.rights import ALL, Rights
 from agent.service.context import Context
@@ -73,10 +74,10 @@ class RunSpecs:
     async def _differences(self, run: Run, own: Bundle, applied: Bundle) -> dict[str, str]:
         before, after = await asyncio.to_thread(lambda: (_texts(own), _texts(applied)))
         pairs = {name: (before.get(name, ""), after.get(name, "")) for name in {**before, **after}}
-        pairs = {name: pair for name, pair in pairs.items() if pair[0] != pair[1]}
         for path in sorted({*own.assets, *applied.assets}):
             if own.assets.get(path) != applied.assets.get(path):
                 pairs[f"assets/{path}"] = (await self._asset(own, path), await self._asset(applied, path))
+        pairs = {name: pair for name, pair in pairs.items() if pair[0] != pair[1] or _is_own_asset(name)}
         files = await file_differences(self._catalog.archives, own.files or {}, applied.files or {})
         pairs |= files.texts
         in_thread = self._context.renderer.in_thread
@@ -88,11 +89,15 @@ class RunSpecs:
         if path not in bundle.assets:
             return ""
         try:
-            return (await self._context.load(bundle.assets[path])).decode()
+            return await asyncio.to_thread(compared, path, (await self._context.load(bundle.assets[path])).decode())
         except UnicodeDecodeError:
             return f"{NO_TEXT} {bundle.assets[path]}"
         except BlobError:
             return f"(not available) {bundle.assets[path]}"
+
+
+def _is_own_asset(name: str) -> bool:
+    return name.startswith("assets/") and name.removeprefix("assets/") not in ASSETS
 
 
 def differ(own: Bundle, applied: Bundle) -> bool:

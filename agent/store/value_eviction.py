@@ -47,7 +47,7 @@ async def demands(values: Iterable[Held], size: int, demand: DemandOf) -> dict[s
     """Return the demand for values by their ids, oldest first, until each namespace has spent ones of a size."""
     found, spent = {}, Counter[tuple[str, str]]()
     async for held in in_slices(sorted(values, key=lambda held: held.at_ms)):
-        if spent[held.project, held.namespace] < size:
+        if not held.spare and spent[held.project, held.namespace] < size:
             found[held.id] = await demand(held)
             spent[held.project, held.namespace] += held.size if found[held.id] is Demand.SPENT else 0
     return found
@@ -62,7 +62,8 @@ def evicted(
 ) -> list[Held]:
     """Return values that have a size together, or less if the rest is needed.
 
-    Spent values come first. Then the largest namespace loses its least wanted values, and of those the oldest.
+    Spare files come first, and a new one displaces no value. Spent values are next.
+    Then the largest namespace loses its least wanted values, and of those the oldest.
 
     new: the value for which the room is. It displaces only spent values of a namespace that is smaller than its own.
     wanted: the result of `demands`.
@@ -71,6 +72,12 @@ def evicted(
     def demand(held: Held) -> Demand:
         return (wanted or {}).get(held.id, Demand.AWAITED)
 
+    values, found = sorted(values, key=lambda held: (held.spare, -held.at_ms)), []
+    while size > 0 and values and values[-1].spare:
+        found.append(values.pop())
+        size -= found[-1].size
+    if new is not None and new.spare:
+        return found
     used, spare = Counter[tuple[str, str]](), defaultdict[tuple[str, str], list[Held]](list)
     for held in sorted(values, key=lambda held: (demand(held), held.at_ms), reverse=True):
         used[held.project, held.namespace] += held.size
@@ -79,7 +86,6 @@ def evicted(
     own = None if new is None else (new.project, new.namespace)
     if new is not None:
         used[new.project, new.namespace] += new.size
-    found = []
     while size > 0:
         scopes = [scope for scope in used if spare[scope] and demand(spare[scope][-1]) is Demand.SPENT]
         scopes = scopes or [scope for scope in used if spare[scope] or scope == own]

@@ -33,7 +33,7 @@ class About(msgspec.Struct, frozen=True, omit_defaults=True):
     columns: tuple[Column, ...] = ()
 
 
-class Held(msgspec.Struct, frozen=True):
+class Held(msgspec.Struct, frozen=True, omit_defaults=True):
     """A value in the stores of the agents.
 
     Attributes:
@@ -41,6 +41,7 @@ class Held(msgspec.Struct, frozen=True):
         run, tick_ms: the run that has produced it, and its scheduled time.
         at_ms: when it was stored.
         pieces: the SHA-256 of each piece.
+        spare: no task reads it, as with the compiled SQL of dbt. It gives way to any value.
     """
 
     id: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$")]
@@ -52,6 +53,7 @@ class Held(msgspec.Struct, frozen=True):
     at_ms: int
     size: int
     pieces: tuple[str, ...] = ()
+    spare: bool = False
 
 
 class Header(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -63,6 +65,7 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
         gone: why there is no value.
         url, offset, size, hash: where a task has stored the file, and what it finds there.
         held: where the agents have stored it. Only they write this.
+        tables: what `prime.wrote` has reported, in the form of the output `tables`.
     """
 
     about: About = About()
@@ -76,6 +79,7 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
     size: _Count = 0
     hash: str = ""
     held: Held | None = None
+    tables: dict[str, object] = {}
 
 
 _decode: Final = msgspec.json.Decoder(Header).decode
@@ -105,7 +109,7 @@ def blob_of(header: Header, tree: bytes = b"") -> bytes:
 
 def gone_blob(cause: str, header: Header | None = None) -> bytes:
     """Return the outputs blob for a value that is gone. It keeps the description of `header`."""
-    return blob_of(Header(about=header.about if header else About(), gone=cause))
+    return blob_of(Header(about=header.about, tables=header.tables, gone=cause) if header else Header(gone=cause))
 
 
 def gone_value(cause: str, run_id: str, *, of_tick: bool, for_tick: bool) -> bytes:

@@ -19,6 +19,7 @@ import msgspec
 from agent.errors import Refusal
 from agent.executor_registry import fetch
 from agent.jobspec.errors import PluginError, SpecError
+from agent.jobspec.task_outputs import OutputsRefused
 from agent.leases.interface import FOREVER, LeaseGuard
 from agent.rendering.task_outputs import outputs_of_run
 from agent.replication.replica import Replica
@@ -34,6 +35,7 @@ from agent.worker.attempt_folder import AttemptFolder
 from agent.worker.attempt_records import MESSAGE_MAX, AttemptRecords
 from agent.worker.capabilities import new_capability
 from agent.worker.confinement import user_refusal
+from agent.worker.dbt_reports import store_report
 from agent.worker.engine_retry import DISK_FULL, FULL_WAIT_S, retry_until_answered, until_stopped
 from agent.worker.inputs import HistoryBehind
 from agent.worker.kept_folders import KeptFolders
@@ -464,10 +466,19 @@ class AttemptRunner:
             note = msgspec.structs.replace(note, reason=note.reason or Reason.AGENT_LOST)
         elif collected.large is not None:
             collected = await self._stored(collected.large, collected.note, run)
+        elif collected.report is not None and collected.data is not None:
+            collected = await self._with_report(collected.report, collected.data, collected.note, run)
         elif collected == CollectedOutputs(of_function=True) and note.exit_code == 0 and attempt.executor != GIVEN:
             collected = CollectedOutputs.gone("its process has ended without returning one")
         message = "; ".join(text for text in (note.message, collected.note) if text)
         return msgspec.structs.replace(note, outputs=collected.data, message=message[:MESSAGE_MAX])
+
+    async def _with_report(self, report: bytes, outputs: bytes, note: str, run: Run) -> CollectedOutputs:
+        try:
+            outputs = await store_report(report, outputs, self._reporter.values, run, self.replica.clock_ms())
+        except (ValueGone, OutputsRefused) as error:
+            note = "; ".join(filter(None, (note, f"its compiled SQL is not kept: {error}")))
+        return CollectedOutputs(outputs, note)
 
     async def _stored(self, value: LargeValue, note: str, run: Run) -> CollectedOutputs:
         try:

@@ -20,6 +20,7 @@ from typing import IO, Final
 from agent.jobspec.task_outputs import OutputsRefused, containing_secret, encode_outputs, parse_outputs, parse_return
 from agent.jobspec.yaml_document import shorten
 from agent.util.value_file import MAGIC, Header, gone_blob
+from agent.worker.dbt_reports import read_report
 from agent.worker.value_collector import HEAD_BYTES, LargeValue, collect_value
 from executors.base import ReadsOutputs
 from executors.errors import ExecutorError
@@ -41,7 +42,7 @@ class CollectedOutputs:
 
     data: the blob with them; None: there are none. note: which outputs were rejected, and why. large: the value
     of a function that has yet to be stored. of_function: the attempt was to return a value. elsewhere: its pod has
-    sent the value to the agent from which this one has adopted it.
+    sent the value to the agent from which this one has adopted it. report: that of dbt, yet to be stored.
     """
 
     data: bytes | None = None
@@ -49,6 +50,7 @@ class CollectedOutputs:
     large: LargeValue | None = None
     of_function: bool = False
     elsewhere: bool = False
+    report: bytes | None = None
 
     @classmethod
     def gone(cls, cause: str, header: Header | None = None) -> CollectedOutputs:
@@ -88,7 +90,7 @@ def collect(
         root: the directory of all attempts.
         directory: the directory of this attempt, below `root`.
         secrets: returns the secrets that outputs must not contain. Called only if there are outputs.
-        fetched: from `fetch_closed`. With the key `VALUE`, that file is not read.
+        fetched: from `fetch_closed`. With the key `VALUE`, that file is not read as a value.
 
     Blocks. Raises only what `secrets` raises. Rejected outputs do not fail the attempt: its work is done, and perhaps
     no instance reads them. An instance that does read them gets the reason.
@@ -110,6 +112,12 @@ def collect(
             notes.append(f"out/{name} {refused}: its outputs were ignored")
         except OSError as error:
             notes.append(f"out/{name} cannot be read ({error.strerror}): its outputs were ignored")
+    report = None
+    try:
+        report, more = read_report(partial(_opened, root, directory, VALUE), secrets) if values else (None, {})
+        values |= more
+    except (ValueError, RecursionError):  # its message could quote a secret
+        notes.append("its compiled SQL is not kept: the file is damaged")
     values_sought = secrets() if values else ()
     hidden = containing_secret(values, values_sought)
     if hidden:
@@ -119,7 +127,7 @@ def collect(
         encoded = encode_outputs(kept) if kept else None
     except OutputsRefused as refused:
         return CollectedOutputs(None, "; ".join([*notes, f"out/ {refused}: the outputs were ignored"]))
-    return CollectedOutputs(encoded, "; ".join(notes))
+    return CollectedOutputs(encoded, "; ".join(notes), report=report)
 
 
 def read_value(

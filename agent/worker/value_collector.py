@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from agent.jobspec.task_outputs import SHORT_SECRET, OutputsRefused, contains_secret, shown_value, sought_secrets
 from agent.store.errors import ValueGone
-from agent.util.value_file import BYTES_MAX, HEADER_BYTES_MAX, Header, Held, blob_of, body_of, header_of
+from agent.util.value_file import BYTES_MAX, HEADER_BYTES_MAX, MAGIC, Header, Held, blob_of, body_of, header_of
 from prime._contract import VALUE_BYTES_MAX
 
 if TYPE_CHECKING:  # `prime job exec` imports this module on systems on which no agent runs
@@ -87,6 +87,11 @@ def collect_value(
     texts = [header.about.type, header.gone, header.url, *header.warnings, *(one.name for one in header.about.columns)]
     if contains_secret(texts, long):
         return Header(gone=SECRET), None
+    if contains_secret(header.tables, long):
+        if size > BYTES_MAX:  # such a file is stored as it is
+            return Header(gone="a name that it has given to prime.wrote contains a secret"), None
+        header = replace(header, tables={}, warnings=(*header.warnings, "prime.wrote is ignored: a name has a secret"))
+        size = len(head := MAGIC + msgspec.json.encode(header) + b"\n" + body_of(head))
     body = body_of(head)
     tree = body[: header.tree] if header.tree <= BYTES_MAX else b""
     forms = {form for secret in long for form in (secret.encode(errors="replace"), _in_json(secret))}

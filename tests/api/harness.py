@@ -247,12 +247,16 @@ async def prime(
         stack.callback(logs.close)
         renderer = Renderer(blobs, keyring)
         stack.push_async_callback(renderer.close)
-        service = Service(Context(replica, blobs, renderer, keyring, AGENT, tests=root / "tests" if tests else None))
         thread = stack.enter_context(ThreadPoolExecutor(1))
         journal = await asyncio.wrap_future(thread.submit(Journal, root / "journal.db"))
         stack.callback(lambda: thread.submit(journal.close).result())
         engine = MockEngine()
         worker = _worker(replica, journal, thread, root, (engine, renderer, logs))
+        service = Service(
+            Context(
+                replica, blobs, renderer, keyring, AGENT, tests=root / "tests" if tests else None, values=worker.values
+            )
+        )
         metrics.watch(replica, worker)
         engines = Engines({"mock": MockExecutor(engine)})
         await engines.probe()

@@ -21,7 +21,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 DAILY = {"version": 3, "owner": "me", "schedule": {"start_date": "2024-01-01", "interval": "@daily"}}
 SCHEMA = {
     "sources": [{"name": "shop", "schema": "raw", "tables": [{"name": "orders"}]}],
-    "models": [{"name": "orders", "columns": [{"name": "id", "data_tests": ["unique"]}]}],
+    "models": [
+        {"name": "orders", "config": {"materialized": "table"}, "columns": [{"name": "id", "data_tests": ["unique"]}]}
+    ],
 }
 LOAD = "create schema raw; create table raw.orders as select 1 as id union all select 1"
 
@@ -30,6 +32,7 @@ def project(database: Path) -> dict[str, str]:
     script = f"import duckdb\nduckdb.connect({str(database)!r}).execute({LOAD!r})\n"
     load = {"name": "python", "config": {"REQUIREMENTS": "packages.txt"}}
     config = {"PACKAGES": DBT_DUCKDB, "ARGS": "build --exclude rates", "MODELS": "true", "KEY": "{{ .secret.KEY }}"}
+    config["TABLE_STATS"] = "true"
     report = {"name": "shell", "config": {"SCRIPT": "true"}}
     return {
         "optimus.yaml": "{project: {name: shop}, namespaces: [{name: n, job: {path: jobs}}]}",
@@ -86,7 +89,7 @@ def test_a_dbt_job_waits_for_the_writer_of_its_source_and_a_failed_test_shows_at
         typed("job", "plan")
     assert not database.exists()
     typed("secret", "set", "KEY")
-    assert table("main.orders")["model"] == {"id": "model.shop.orders", "result": "unknown", "failed_tests": []}
+    assert table("main.orders")["result"] == "unknown"
 
     typed("replay", "create", "models", "2024-01-02")
     typed("replay", "create", "load", "2024-01-02", "--wait")
@@ -102,6 +105,10 @@ def test_a_dbt_job_waits_for_the_writer_of_its_source_and_a_failed_test_shows_at
     assert (days["upstream"], days["readers"]) == (["main.orders", "main.rates"], ["shop/report"])
     assert (table("raw.orders")["downstream"], table("main.rates")["state"]) == (["main.orders"], "external")
     assert "unique_orders_id" in typed("table", "show", "main.orders").out
+    assert (orders["rows"], orders["columns"]) == (2, [{"name": "id", "type": "INTEGER", "description": ""}])
+    assert "-- *** 2024" in typed("table", "show", "main.orders", "--sql").out
+    (problem,) = typed("problems", "-o", "json").json()["problems"]
+    assert "having count(*) > 1" in typed(*problem["output"].split("`")[1].split()[1:]).out
 
     write(folder, {"dbt/models/daily.sql": "select * from {{ ref('misspelt') }}"})
     refused = typed("job", "apply", code=4).err

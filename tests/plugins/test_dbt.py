@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+import uuid
 from contextlib import nullcontext
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from agent.plugins.programs.dbt.packages import install_packages
 from agent.plugins.programs.dbt.task import find_project
 from agent.plugins.programs.reporting import FAILED, Failure
 from prime._contract import WRONG_CONFIG
+from tests.effort import effort
 from tests.plugins.attempts import Host, write
 from tests.plugins.real_packages import DBT_DUCKDB, online, online_host, outputs_of
 
@@ -60,6 +62,33 @@ def test_a_retry_runs_only_the_nodes_that_failed_or_were_skipped(tmp_path: Path)
     outputs = outputs_of(host)
     assert {node for node, *_ending in outputs.pop("details")} == {"model.shop.orders", "test.shop.window"}
     assert outputs == {"nodes": 6, "passed": 6, "warned": 0, "errors": 0, "skipped": 0, "ran": 2, "failed": []}
+
+
+STAMPED = "{{ config(post_hook='select ' ~ run_started_at.year) }} select 1 as a"
+PARSES = [
+    pytest.param({}, {"DSTART": "2026-03-02T00:00:00Z"}, True, id="another day"),
+    pytest.param({}, {"LABEL": "second"}, False, id="a variable of a macro"),
+    pytest.param({}, {"NAMESPACE": "other"}, False, id="another team"),
+    pytest.param({".secret": "LABEL='first'\n"}, {}, False, id="a secret"),
+    pytest.param({"dbt/models/stamped.sql": STAMPED}, {}, False, id="the time"),
+]
+
+
+@pytest.mark.slow
+@pytest.mark.no_cover
+@pytest.mark.parametrize(("more", "later", "is_kept"), effort(short=PARSES[:1], long=PARSES))
+def test_the_next_attempt_gets_the_parse_only_if_it_would_make_the_same(
+    tmp_path: Path, more: dict[str, str], later: dict[str, str], is_kept: bool
+) -> None:
+    alias = "{% macro generate_alias_name(own, node) %}{{ env_var('LABEL') }}_{{ node.name }}{% endmacro %}"
+    files = {name: PROJECT[name] for name in ("dbt/dbt_project.yml", "dbt/profiles.yml")}
+    files |= {"dbt/seeds/rates.csv": "rate\n19\n", "dbt/macros/alias.sql": alias, **more}
+    host, config = online_host(tmp_path), {**online(), "PACKAGES": DBT_DUCKDB, "LABEL": "first"}
+    config |= {"DATABASE": f"{tmp_path}/shop.duckdb", "PROJECT": uuid.uuid4().hex}  # the cache outlives the test
+    assert host.run("dbt", files, **config)[0] == 0
+    code, output = host.run("dbt", files, **config | later)
+    assert (code, "Unable to do partial parsing" not in output) == (0, is_kept), output
+    assert f"OK loaded seed file main.{(config | later)['LABEL']}_rates" in output
 
 
 def tax(folder: str, version: str, rate: int) -> dict[str, str]:

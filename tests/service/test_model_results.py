@@ -1,13 +1,14 @@
-"""The result of a dbt model, from outputs that a limit has cut at any size."""
+"""The result of a dbt model, from outputs without `results` that a limit has cut at any size."""
 
 from __future__ import annotations
 
 import msgspec
 import pytest
 
-from agent.jobspec.tables.dbt_models import Model
+from agent.jobspec.tables.dbt_models import Graph, Model
 from agent.plugins.programs.dbt.results import Progress, Result, digest, outputs_of
-from agent.service.tables.model_results import Outputs, view_of
+from agent.service.tables.model_history import model_result
+from agent.service.tables.model_results import Outputs, inferred
 
 MEANING = {"success": "built", "error": "failed", "skipped": "skipped"}
 
@@ -18,7 +19,7 @@ def results_in(results: list[Result], bytes_max: int, *, resumable: bool = True,
 
 
 def result_of(node: str, outputs: Outputs) -> str:
-    return view_of(Model(node, "main.t", digest(node)), outputs).result
+    return model_result([*inferred(Graph((Model(node, "main.t", digest(node)),)), outputs)])
 
 
 @pytest.mark.parametrize("resumable", [True, False])

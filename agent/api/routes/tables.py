@@ -13,14 +13,15 @@ from agent.api.server.auth import reach
 from agent.api.server.routing import Route, Within, context_of
 from agent.runtable.rows.catalog_rows import Role
 from agent.service.tables.tables import TableFilter
-from agent.service.tables.views import TableDetails, TableView
+from agent.service.tables.views import TableDetails, TableSqlView, TableView
 
 
 class TablesQuery(s.ReadQuery, frozen=True):
     """Which tables to list.
 
     - `project`, `namespace`: those that a job of these writes or reads.
-    - `search`: words, each of which is in the name.
+    - `search`: words, each of which is in the name or names a column. A word that is in no table's name also finds
+      parts of columns' names.
     - `only_problems`: only open and stale tables.
     - `cursor`: the `next_cursor` of the previous page.
     """
@@ -48,6 +49,18 @@ class TableQuery(s.ReadQuery, frozen=True, kw_only=True):
     project: s.Name | None = None
 
 
+class TableDetailsQuery(TableQuery, frozen=True, kw_only=True):
+    """One table, by its whole or its short name. `lineage`: with all tables above and below it."""
+
+    lineage: bool = False
+
+
+class TableSqlQuery(TableQuery, frozen=True, kw_only=True):
+    """The model of a table, by the table's whole or short name. `test`: one of its tests instead, by id or name."""
+
+    test: Annotated[str, msgspec.Meta(max_length=2000)] = ""
+
+
 class TableAnswer(TableDetails, frozen=True, kw_only=True):
     __doc__ = TableDetails.__doc__
 
@@ -68,11 +81,15 @@ async def _list(request: web.Request, sent: TablesQuery) -> TablesAnswer:
     return TablesAnswer(tables=tables, next_cursor=next_cursor, meta=views.meta(context))
 
 
-async def _show(request: web.Request, sent: TableQuery) -> TableAnswer:
+async def _show(request: web.Request, sent: TableDetailsQuery) -> TableAnswer:
     context = context_of(request)
     await context.service.stale.catch_up()
-    found = await context.service.tables.one(sent.name, sent.project, reach(request))
+    found = await context.service.tables.one(sent.name, sent.project, reach(request), with_lineage=sent.lineage)
     return TableAnswer(**msgspec.structs.asdict(found), meta=views.meta(context))
+
+
+async def _sql(request: web.Request, sent: TableSqlQuery) -> TableSqlView:
+    return await context_of(request).service.tables.sql(sent.name, sent.project, sent.test, reach(request))
 
 
 ROUTES: Final = (
@@ -94,6 +111,16 @@ ROUTES: Final = (
         role=Role.VIEWER,
         scope=Within.FILTERED,
         handler=_show,
+        refusals=(404, 409),
+    ),
+    Route(
+        method="GET",
+        path="/api/v1/table/sql",
+        name="showTableSql",
+        summary="The newest compiled SQL of a table's dbt model, or of one of its tests",
+        role=Role.VIEWER,
+        scope=Within.FILTERED,
+        handler=_sql,
         refusals=(404, 409),
     ),
 )

@@ -80,10 +80,13 @@ class JobRunBody(RunBody, frozen=True):
 
     - `window`: the data interval of the run. Default: the job's window at `scheduled_at`.
     - `assets`: new content for assets of the job, in base64, by path.
+    - `select`: of a dbt job with `MODELS`, the only models to build, with their tests. Each is the name of a model or
+      its table. A `+` before it adds all its parents, and one after it all its children.
     """
 
     window: WindowBody | None = None
     assets: dict[str, bytes] = {}
+    select: Annotated[list[Annotated[str, msgspec.Meta(max_length=500)]], msgspec.Meta(max_length=100)] = []
 
 
 class FileRunBody(Request, frozen=True):

@@ -24,6 +24,7 @@ from agent.cli.commands.submission import (
     interval_of,
     param_option,
     params_of,
+    selection_of,
     submit_once,
 )
 from agent.cli.common import (
@@ -109,6 +110,13 @@ job.add_command(install)
 @day_option
 @click.option("--at", help="Scheduled time of the run (RFC 3339). Default: now.", metavar="TIME")
 @click.option("--request-id", help="A repeated request with the same id returns the same run.", metavar="ID")
+@click.option(
+    "-s",
+    "--select",
+    multiple=True,
+    help="Build only this dbt model; + adds its parents or children. Can be repeated.",
+    metavar="[+]MODEL[+]",
+)
 @data_options
 @config_option
 @param_option
@@ -139,6 +147,7 @@ def run(
     day: date | None,
     at: str | None,
     request_id: str | None,
+    select: tuple[str, ...],
     since: str | None,
     until: str | None,
     asset: tuple[str, ...],
@@ -172,6 +181,7 @@ def run(
         fail("--depth needs --upstream, --downstream or --pipeline", USAGE)
     if scope is not None and body.keys() & {"window", "assets"}:
         fail("--from, --to and --asset are for a run of a single job, not for a pipeline", USAGE)
+    body |= selection_of(select, is_alone=scope is None and file is None)
     if check_dependencies and "window" in body:
         fail("--check-dependencies waits for ticks, and a run with --from and --to stands for none", USAGE)
     wait_for_dev(client)

@@ -27,6 +27,7 @@ from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 from agent.cli.terminal.suggestions import completed
 from agent.util.table_names import short_name
+from agent.util.text import listed
 
 if TYPE_CHECKING:
     from agent.cli import api
@@ -175,6 +176,7 @@ def _problem(problem: api.ProblemGroupView, names: _Names) -> Iterator[str]:
         yield _line("jobs", names.some(problem["roots"], problem["root_jobs"]))
     if problem["blocks"]:
         yield _line("blocks", names.some(problem["blocks"], problem["blocked_jobs"], problem["roots"]))
+    yield from _models(problem)
     yield from _tables(problem, "" if names.with_project else first["project"])
     for deadline in problem["deadlines"][:DEADLINES_MAX]:
         due = f"{'was' if deadline['passed'] else 'is'} due {when(deadline['due'])}"
@@ -230,6 +232,13 @@ def _first_day(view: api.ProblemGroupView | api.JobTicksView) -> str:
 def _why(cause: api.ProblemGroupView | api.RootCauseView) -> str:
     failed = {"hook": cause.get("hook"), "step": cause.get("step")}
     return "".join(f"{kind} {name}: " for kind, name in failed.items() if name) + cause["why"]
+
+
+def _models(problem: api.ProblemGroupView) -> Iterator[str]:
+    models = problem.get("models", [])  # older agents do not send them
+    failed = [one["id"] for one in models if one["result"] == "failed"]
+    if failed := [*failed, *{test: None for one in models for test in one["failed_tests"]}]:
+        yield _line("failed", formatting.cell(listed(failed, NAMES_MAX)))
 
 
 def _tables(group: Group, project: str) -> Iterator[str]:

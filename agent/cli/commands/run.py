@@ -508,7 +508,7 @@ def diff(client: api.Client, run_id: str, against: str | None) -> None:
 
 def _show_diff(response: api.DiffAnswer) -> None:
     click.echo(f"{response['against']} -> {response['run']}")
-    changes = _changes(response["changes"])
+    changes = _changes(one for one in response["changes"] if one["what"] not in response["texts"])
     if changes:
         formatting.table(["WHAT", "BEFORE", "AFTER", "OF"], changes)
     elif not response["texts"]:

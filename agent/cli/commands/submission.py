@@ -91,6 +91,15 @@ def data_of(since: str | None, until: str | None, assets: tuple[str, ...]) -> di
     return body
 
 
+def selection_of(options: tuple[str, ...], *, is_alone: bool) -> dict[str, list[str]]:
+    """Return what --select adds to the body of a request. is_alone: the request is for one applied job."""
+    if options and not is_alone:
+        fail("--select is for a run of one applied job, without --file, --upstream and --downstream", USAGE)
+    if not all(map(str.split, options)):
+        fail("--select: expected the name of a model, got nothing", USAGE)
+    return {"select": [word for option in options for word in option.split()]} if options else {}
+
+
 def submit_once(send: Callable[[str], Accepted], request_id: str | None, kind: str = "run") -> Accepted:
     """Submit a run, pipeline or replay, and print its warnings and notes. A repeated request returns the same one (P2).
 

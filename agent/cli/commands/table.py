@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from agent.cli.common import folder_here, format_option, list_format_option, online, project_name
+from agent.cli.common import USAGE, fail, folder_here, format_option, list_format_option, online, project_name
 from agent.cli.lazy import LazyGroup
 from agent.cli.terminal import formatting
 from agent.util.table_names import short_name
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 PAGE: Final = 500
 NAMES_MAX: Final = 3  # jobs in a cell
+BUILDS_MAX: Final = 5
 _PROJECT: Final = "Default: from optimus.yaml; outside a project folder, all."
 
 
@@ -38,7 +39,7 @@ def table() -> None:
 def list_tables(
     client: api.Client, words: Sequence[str], project: str | None, namespace: str | None, limit: int, *, problems: bool
 ) -> None:
-    """List tables with the end of their complete data. With words, only those that have all of them in their name."""
+    """List tables with the end of their complete data. With words, only those with each in their name or a column."""
     project = _project(project)
     query: api.ListTablesQuery = {
         "project": project,
@@ -61,12 +62,28 @@ def list_tables(
 @table.command()
 @click.argument("name")
 @click.option("-p", "--project", help=f"The project of a NAME without ://. {_PROJECT}")
+@click.option("--lineage", is_flag=True, help="Also show all tables above and below it.")
+@click.option("--sql", is_flag=True, help="Only print the newest compiled SQL of its dbt model.")
+@click.option("--test", help="With --sql: that of this failed test, by its id or name.", metavar="ID")
 @format_option
 @online
-def show(client: api.Client, name: str, project: str | None) -> None:
-    """Show a table with the tables directly above and below it, and its last 20 ticks."""
+def show(client: api.Client, name: str, project: str | None, test: str | None, *, lineage: bool, sql: bool) -> None:
+    """Show a table with its columns, its tests, the tables directly above and below it, and its last 20 ticks."""
+    if test is not None and not sql:
+        fail("--test needs --sql", USAGE)
+    if sql and lineage:
+        fail("--sql prints only the SQL; leave out --lineage", USAGE)
     project = _project(project)
-    formatting.output(client.get(("table",), name=name, project=project), lambda found: _show_table(found, project))
+    if sql:
+        formatting.output(client.get(("table", "sql"), name=name, project=project, test=test), _show_sql)
+        return
+    found = client.get(("table",), name=name, project=project, lineage=lineage or None)
+    formatting.output(found, lambda _: _show_table(found, project))
+
+
+def _show_sql(found: api.TableSqlView) -> None:
+    formatting.exact(found["sql"])
+    formatting.note(f"compiled in the run {found['run']}{', and cut after 64 KiB' if found['cut'] else ''}")
 
 
 def _project(name: str | None) -> str | None:
@@ -88,7 +105,7 @@ class _Names:
         return ", ".join(shown) + (f" and {len(keys) - len(shown)} more" if len(keys) > len(shown) else "") or None
 
 
-def _state(one: Table | api.TableLinkView) -> str:
+def _state(one: Table | api.TableLinkView | api.LineageTableView) -> str:
     return "missing" if one["state"] == "open" else one["state"]
 
 
@@ -98,12 +115,17 @@ def _through(one: Table) -> str | None:
     return one["complete_day"] or one["complete_until"] or one["complete_through"]
 
 
-def _rows(one: Table | api.TableTickView) -> str | None:
+def _rows(one: Table | api.TableTickView | api.ModelBuildView) -> str | None:
     return None if one["rows"] is None else f"{one['rows']:,}"
 
 
 def _show_list(tables: Sequence[api.TableView], project: str | None) -> None:
     names = _Names(tables, project)
+    more: dict[str, list[str | None]] = {  # older agents send neither
+        "MODEL": [one.get("result") for one in tables],
+        "COLUMNS": [", ".join(one.get("matched_columns", ())) or None for one in tables],
+    }
+    more = {title: cells for title, cells in more.items() if any(cells)}
     rows = [
         (
             names.table(one["name"]),
@@ -112,16 +134,18 @@ def _show_list(tables: Sequence[api.TableView], project: str | None) -> None:
             _through(one),
             _rows(one),
             names.jobs(one["readers"], NAMES_MAX),
+            *(cells[place] for cells in more.values()),
         )
-        for one in tables
+        for place, one in enumerate(tables)
     ]
-    formatting.table(["TABLE", "WRITER", "STATE", "COMPLETE THROUGH", "ROWS", "READERS"], rows)
+    formatting.table(["TABLE", "WRITER", "STATE", "COMPLETE THROUGH", "ROWS", "READERS", *more], rows)
 
 
 def _show_table(found: api.TableAnswer, project: str | None) -> None:
     names, model = _Names([found], project), found["model"]
     facts = {
         "table": found["name"],
+        **({"description": " ".join(text.split())} if (text := found.get("description")) else {}),
         "state": _state(found),
         "complete through": _through(found),
         "rows": _rows(found),
@@ -137,12 +161,40 @@ def _show_table(found: api.TableAnswer, project: str | None) -> None:
         }
     for label, value in facts.items():
         click.echo(f"{label:<18}{formatting.cell(value)}")
+    _show_parts(found, names)
     if found["ticks"]:
         click.echo()
         _show_ticks(found["ticks"], names)
-    for job in found["jobs"]:
+    for job in found["jobs"] if found["state"] in ("open", "stale") else ():
         if job["job"] in found["writers"] and job["state"] in ("open", "stale"):
             formatting.note(f"\n`prime problems --job {job['job']}` shows the cause and what repairs it")
+
+
+def _show_parts(found: api.TableAnswer, names: _Names) -> None:
+    """Print the columns, tests, last builds and lineage of a table. Older agents send none of them."""
+    model, lineage = found["model"], found.get("lineage")
+    columns = ((one["name"], one["type"], " ".join(one["description"].split())) for one in found.get("columns", ()))
+    _part(["COLUMN", "TYPE", "DESCRIPTION"], [[cell or None for cell in one] for one in columns])
+    if found.get("columns_cut"):
+        formatting.note("the table has more columns")
+    if model is not None:
+        tests = [(one["id"], one["result"], one["failures"]) for one in model.get("tests", ())]
+        _part(["TEST", "RESULT", "FAILURES"], tests)
+        builds = model.get("builds", [])[:BUILDS_MAX]
+        rows = [(one["finished_at"], one["result"], one["seconds"], _rows(one), one["run"]) for one in builds]
+        _part(["BUILD", "RESULT", "SECONDS", "ROWS", "RUN"], rows)
+    if lineage is not None:
+        shown = {one["name"]: f"{names.table(one['name'])} ({_state(one)})" for one in lineage["tables"]}
+        edges = [(shown[one["from"]], shown[one["to"]], names.jobs([one["job"]])) for one in lineage["edges"]]
+        _part(["FROM", "TO", "JOB"], edges)
+        if lineage["cut"]:
+            formatting.note("the lineage has only the nearest tables")
+
+
+def _part(titles: list[str], rows: Sequence[Sequence[object]]) -> None:
+    if rows:
+        click.echo()
+        formatting.table(titles, rows)
 
 
 def _neighbours(tables: Sequence[str], links: Sequence[api.TableLinkView], names: _Names) -> str | None:

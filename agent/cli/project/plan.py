@@ -217,7 +217,7 @@ def _lines(
         if job["effect"] == "unchanged" and job["next_tick"] is None:
             continue
         yield f"{MARKS.get(job['effect'], ' ')} {job['name']}{_ticks(job['next_tick'])}"
-        yield from _values(job["changes"])
+        yield from _values([one for one in job["changes"] if one["what"] not in job["texts"]])
         if job.get("renamed_to"):
             yield f"    this job was renamed to {job['renamed_to']}: change its file, or it runs as a second job"
         for note in schedule["notes"] if (schedule := job.get("schedule")) else ():  # an older agent sends none

@@ -68,11 +68,12 @@ def note_difference(client: api.Client, project: str, name: str) -> None:
         return  # other refusals are reported for the run itself
     if plan["name"] != name or plan["effect"] != "changed":
         return
-    from agent.jobspec.tables.dbt_models import ASSET as MODELS
+    from agent.jobspec.tables.dbt_models import ASSETS
 
     names = [*(change["what"] for change in plan["changes"]), *plan["texts"]]
-    if names != [f"assets/{MODELS}"]:
-        what = listed([one for one in names if one != f"assets/{MODELS}"])
+    own = [one for one in names if one.removeprefix("assets/") not in ASSETS]
+    if own or not names:
+        what = listed([*dict.fromkeys(own)])
         formatting.note(
             f"note: the applied job runs, and {file} differs from it{what and f' in {what}'}: "
             "`prime job apply` applies the folder"

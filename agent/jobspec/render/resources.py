@@ -26,6 +26,7 @@ from agent.jobspec.template.errors import ValueRefused
 from agent.jobspec.template_lookups import MASK, TaskOutputs
 from agent.jobspec.yaml_document import shorten
 from agent.util.table_names import DATE, whole_name
+from prime._dbt_contract import LISTING
 
 READS_MAX: Final = 2000  # P12: the tables of all values of a `for_each`
 SAME_CHARACTERS_MAX: Final = 256 * 1024  # of queries that are searched although the item seems to be in no name
@@ -100,7 +101,7 @@ def job_resources(
 ) -> Resources:
     """Return the `lasting_resources` of the rendered task or steps, with `reads`, `writes` and dbt's models."""
     declared = [_lasting_declared(bundle, at)] if declares_tables(bundle.job) else []
-    declared += [_of_models(bundle, assets)] if dbt_models.listed_tasks(bundle.job) else []
+    declared += [_of_models(bundle, assets)] if listed_tasks(bundle) else []
     return joined([*declared, *(lasting_resources(bundle, task, at, secrets, assets) for task in tasks)])
 
 
@@ -262,17 +263,23 @@ def _lasting_declared(bundle: Bundle, at: datetime) -> Resources:
     return replace(_of_names(tables.values()), problems=problems)
 
 
+def listed_tasks(bundle: Bundle) -> dict[str, TaskSpec]:
+    """Return the task or the steps that run dbt and whose config may ask for their models, by name."""
+    names = {"dbt", *(name for name, plugin in bundle.plugins.items() if plugin.origin == "dbt")}
+    return {name: task for name, task in dbt_models.asking_tasks(bundle.job).items() if task.name in names}
+
+
 def _of_models(bundle: Bundle, assets: Mapping[str, bytes]) -> Resources:
     """Return the tables of the dbt models that the command line has listed."""
-    task = next(iter(dbt_models.listed_tasks(bundle.job).values()))
+    task = next(iter(listed_tasks(bundle).values()))
     key = f"{task_path(task)}.config.{dbt_models.KEY}"
-    if dbt_models.ASSET not in assets:
+    if LISTING not in assets:
         text = "has no effect, because the request has no list of the models; `prime job apply` of 0.22.0 sends it"
         return Resources(problems=(_warning(bundle, key, text),) if task.config[dbt_models.KEY] == "true" else ())
     try:
-        graph = dbt_models.decode(assets[dbt_models.ASSET])
+        graph = dbt_models.decode(assets[LISTING])
     except ValueError as error:
-        return Resources(problems=(Problem(spec_file(bundle.job), 1, 1, key, f"{dbt_models.ASSET}: {error}"),))
+        return Resources(problems=(Problem(spec_file(bundle.job), 1, 1, key, f"{LISTING}: {error}"),))
     names, written = sorted(graph.writes | graph.reads), graph.writes
     return _of_names(
         [Named(whole_name(name, bundle.project), is_short=True, is_written=name in written) for name in names]

@@ -1,16 +1,18 @@
-"""The graph of a job's dbt models. The command line lists it, and sends it as an asset (docs/tables.md)."""
+"""The graph of a job's dbt models. The command line lists it, and sends it as an asset (docs/design/dbt.md)."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 import msgspec
 
 from agent.jobspec.instances import tasks_of
 from agent.jobspec.jobspec import JobSpec, TaskSpec
+from agent.jobspec.limits import ASSET_BYTES_MAX
+from prime._dbt_contract import DESCRIPTIONS, LISTING, in_order
 
-ASSET: Final = "prime-models.json"
+ASSETS: Final = (LISTING, DESCRIPTIONS)
 KEY: Final = "MODELS"  # in the config of the task `dbt`
 MODELS_MAX: Final = 5000  # P12: of one job. The same limit holds for the other tables that they read
 
@@ -24,6 +26,8 @@ class Model(msgspec.Struct, frozen=True, omit_defaults=True):
         reads: the tables directly above it, or above its ephemeral models.
         tests: the ids of its selected tests.
         instance, item: the task or step that builds it, and its value of `for_each` as JSON.
+        after: the tables of the job's models whose data reaches it through nodes that the job does not select.
+        checksum: changes with the node's own code and properties; "" = unknown.
     """
 
     id: str
@@ -33,13 +37,54 @@ class Model(msgspec.Struct, frozen=True, omit_defaults=True):
     tests: tuple[str, ...] = ()
     instance: str = ""
     item: str = ""
+    after: tuple[str, ...] = ()
+    checksum: str = ""
+
+
+class Node(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
+    """A selected test, with the fields of `Model`. reads: the tables that it tests. after: the others above it."""
+
+    id: str
+    reads: tuple[str, ...] = ()
+    instance: str = ""
+    item: str = ""
+    after: tuple[str, ...] = ()
+    checksum: str = ""
+
+
+class Description(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
+    """What a project declares about a model or a source. columns: the name, type and description of each."""
+
+    table: str
+    text: str = ""
+    columns: tuple[tuple[str, str, str], ...] = ()
 
 
 class Graph(msgspec.Struct, frozen=True):
-    """What dbt selects. tested: the tables of `dbt test`, which builds nothing."""
+    """What dbt selects.
+
+    Attributes:
+        tested: the tables of `dbt test`, which builds nothing.
+        files: those below `in/` whose effect the checksums cover.
+        descriptions: only on their way to an asset of their own.
+    """
 
     models: tuple[Model, ...] = ()
     tested: tuple[str, ...] = ()
+    tests: tuple[Node, ...] = ()
+    files: tuple[str, ...] = ()
+    descriptions: tuple[Description, ...] = ()
+
+    @property
+    def all_tests(self) -> tuple[Node, ...]:
+        """Its tests, also if 0.23.0 has listed them."""
+        of_models = (Node(test, (one.table,), one.instance, one.item) for one in self.models for test in one.tests)
+        return self.tests or tuple(of_models)
+
+    @property
+    def order(self) -> list[str]:
+        """The ids of its nodes, by their position in the output `results`."""
+        return in_order((one.id for one in self.models), (one.id for one in self.all_tests))
 
     @property
     def writes(self) -> set[str]:
@@ -52,17 +97,56 @@ class Graph(msgspec.Struct, frozen=True):
         return {*self.tested, *(table for model in self.models for table in model.reads)} - self.writes
 
 
-def listed_tasks(job: JobSpec) -> dict[str, TaskSpec]:
-    """Return the task or the steps that run dbt and whose config may ask for their models, by name."""
-    tasks = tasks_of(job).items()
-    return {name: task for name, task in tasks if task.name == "dbt" and task.config.get(KEY, "false") != "false"}
+def asking_tasks(job: JobSpec) -> dict[str, TaskSpec]:
+    """Return the task or the steps whose config may ask for their models, by name."""
+    return {name: task for name, task in tasks_of(job).items() if task.config.get(KEY, "false") != "false"}
+
+
+def assets_of(job: JobSpec, assets: Mapping[str, str]) -> dict[str, str]:
+    """Return those assets of a job that the command line has made of its models; none if it has no listing."""
+    return {name: assets[name] for name in ASSETS if name in assets} if LISTING in assets and asking_tasks(job) else {}
 
 
 def encode(graph: Graph) -> bytes:
-    """Return the asset. It has a line for each model, so a plan shows which have changed, and is no template."""
-    lines = b",\n".join(map(msgspec.json.encode, graph.models))
-    data = b'{"tested":%s,"models":[\n%s\n]}\n' % (msgspec.json.encode(graph.tested), lines)
+    """Return the listing. It has a line for each node, so that two can be compared."""
+    parts = msgspec.json.encode(graph.tested), *map(_lines, (graph.models, graph.tests, graph.files))
+    return _plain(b'{"tested":%s,"models":%s,"tests":%s,"files":%s}\n' % parts)
+
+
+def _lines(values: Iterable[object]) -> bytes:
+    return b"[\n%s\n]" % b",\n".join(map(msgspec.json.encode, values))
+
+
+def _plain(data: bytes) -> bytes:
+    """Return JSON that is no template."""
     return data.replace(b"{{", b"{\\u007b")
+
+
+def encode_descriptions(graph: Graph) -> tuple[bytes, int]:
+    """Return the asset with the descriptions of a graph's tables, and the number of those beyond its limit."""
+    tables, kept, room = graph.writes | graph.reads, [], ASSET_BYTES_MAX - len(_lines(()))
+    wanted = {one.table: one for one in graph.descriptions if one.table in tables}
+    for one in wanted.values():
+        room -= len(_plain(msgspec.json.encode(one))) + len(",\n")
+        kept += [one] if room >= 0 else []
+    return _plain(_lines(kept)), len(wanted) - len(kept)
+
+
+def decode_descriptions(data: bytes) -> dict[str, Description]:
+    """Return the descriptions in their asset, by table. Raises ValueError."""
+    return {one.table: one for one in msgspec.json.decode(data, type=list[Description])}
+
+
+def compared(path: str, text: str) -> str:
+    """Return an asset as a diff shows it. Checksums and descriptions only repeat the changes of the job's files."""
+    if path != LISTING:
+        return "" if path == DESCRIPTIONS else text
+    try:
+        graph = decode(text.encode())
+    except ValueError:
+        return text
+    lines = [f"{one.id} builds {one.table} from [{', '.join(one.reads)}]" for one in graph.models]
+    return "".join(f"{line}\n" for line in (*lines, *sorted({one.id for one in graph.all_tests})))
 
 
 def decode(data: bytes) -> Graph:
@@ -77,5 +161,10 @@ def decode(data: bytes) -> Graph:
 def joined(graphs: Iterable[Graph]) -> Graph:
     """Return the graph of several steps or items."""
     graphs = list(graphs)
-    tested = sorted({table for graph in graphs for table in graph.tested})
-    return Graph(tuple(model for graph in graphs for model in graph.models), tuple(tested))
+    return Graph(
+        models=tuple(one for graph in graphs for one in graph.models),
+        tested=tuple(sorted({one for graph in graphs for one in graph.tested})),
+        tests=tuple(one for graph in graphs for one in graph.tests),
+        files=tuple(sorted({one for graph in graphs for one in graph.files})),
+        descriptions=tuple(one for graph in graphs for one in graph.descriptions),
+    )

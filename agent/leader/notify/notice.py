@@ -36,11 +36,14 @@ class Cause:
         error: the masked last line of the failed attempt, which may be that of an upstream job.
         upstream: what holds up the run; "" = nothing.
         data: the days of the data of its ticks; None = the job has no window.
+        tables: the first of the `table_count` dbt models that a failed run affects, the failed ones first.
     """
 
     error: str = ""
     upstream: str = ""
     data: DataDays | None = None
+    tables: tuple[str, ...] = ()
+    table_count: int = 0
 
 
 NO_CAUSE: Final = Cause()
@@ -99,6 +102,7 @@ def described(notice: Notice) -> dict[str, object]:
         "url": link or None,
         "error": cause.error or None,
         "upstream": cause.upstream or None,
+        **({"tables": cause.tables, "table_count": cause.table_count} if cause.tables else {}),
         "problem": None if event.problem is None else _problem(event.problem),
     }
 
@@ -170,6 +174,7 @@ def explanation(notice: Notice) -> list[str]:
     if facts is not None and event.state == PROBLEM_GONE:
         return []
     lines = [f"error: {cause.error}"] if cause.error else []
+    lines += [f"tables: {_some(cause.tables, cause.table_count)}"] if cause.tables else []
     if facts is not None:
         lines += [f"blocks: {_some(facts.blocked, facts.blocked_count)}"] if facts.blocked else []
         lines += [f"repair: {facts.command}"] if facts.command else []

@@ -36,7 +36,6 @@ from agent.jobspec.limits import size_problems
 from agent.jobspec.render.compile import Compiled, compile_instance
 from agent.jobspec.render.config_names import ConfigNames, config_names
 from agent.jobspec.render.resources import Resources, job_resources, tried_resources
-from agent.jobspec.tables import dbt_models
 from agent.jobspec.template_lookups import Masked
 from agent.jobspec.yaml_document import nearest, nearest_to_few
 from agent.plugins import with_shipped
@@ -315,10 +314,10 @@ def with_models(job: FolderJob) -> tuple[FolderJob, list[Problem]]:
     from agent.project.dbt_listing import list_models
 
     try:
-        asset, problems = list_models(folder, job, bundle_of(folder, job, file.parsed.job))
+        assets, problems = list_models(folder, job, bundle_of(folder, job, file.parsed.job))
     except PluginError:  # `check` reports it
         return job, []
-    sent = file if asset is None else replace(file, assets={**file.assets, dbt_models.ASSET: asset})
+    sent = replace(file, assets={**file.assets, **assets}) if assets else file
     return replace(job, file=sent, folder=None), problems
 
 

@@ -22,12 +22,15 @@ from agent.service.data_days import DataDayFinder
 from agent.service.problems.endings import Endings
 from agent.service.problems.outlooks import Outlooks
 from agent.service.queries import Queries
+from agent.service.tables.failed_models import FailedModels
 from agent.store.errors import StoreError
+from agent.util.table_names import short_name
 from agent.util.timestamps import milliseconds
 
 log: Final = logging.getLogger(__name__)
 
 PATIENCE_S: Final = 5.0  # an alert waits no longer for its cause
+TABLES_MAX: Final = 5
 _WITH_CAUSE: Final = frozenset({EventKind.FAILURE, EventKind.RETRY, EventKind.SLA_MISS})
 
 
@@ -39,7 +42,10 @@ def reach_of_alerts(project: str, namespace: str) -> Reach:
 class AlertCauses:
     """The use case."""
 
-    def __init__(self, queries: Queries, endings: Endings, outlooks: Outlooks, days: DataDayFinder) -> None:
+    def __init__(
+        self, queries: Queries, endings: Endings, outlooks: Outlooks, days: DataDayFinder, models: FailedModels
+    ) -> None:
+        self._models = models
         self._queries, self._endings, self._outlooks, self._days = queries, endings, outlooks, days
 
     async def _data(self, event: Event) -> DataDays | None:
@@ -66,7 +72,10 @@ class AlertCauses:
             async with asyncio.timeout(PATIENCE_S):
                 run = await self._queries.run(event.run_id)
                 if event.failed:
-                    return Cause(error=await self._error_line(run, event))
+                    found = Cause(error=await self._error_line(run, event))
+                    damage = await self._models.of_run(run)
+                    tables = [short_name(one.table, run.project) for one in damage.models] if damage.spared else []
+                    return replace(found, tables=tuple(tables[:TABLES_MAX]), table_count=len(tables))
                 if run.shut_by is not None:
                     windows = await self._days.of_jobs([f"{run.shut_by.plan.project}/{run.shut_by.plan.job}"])
                     found = Cause(upstream=windows.dated(gate_sentence(run.shut_by), f"{run.project}/{run.job}"))

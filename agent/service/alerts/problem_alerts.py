@@ -44,6 +44,7 @@ from agent.service.submit.tick_alerts import TickAlerts
 from agent.store.errors import StoreError
 from agent.util.clock import loop_time
 from agent.util.pacing import Steps, in_slices, paced
+from agent.util.table_names import short_name
 from agent.util.timestamps import milliseconds, timestamp
 
 log: Final = logging.getLogger(__name__)
@@ -298,8 +299,16 @@ def _facts(view: ProblemGroupView, key: str) -> ProblemFacts:
         blocked=_names(view.blocks),
         blocked_count=view.blocked_jobs,
         command=command,
-        advice=tuple(view.advice),
+        advice=(*_affected(view), *view.advice),
     )
+
+
+def _affected(view: ProblemGroupView) -> Iterator[str]:
+    """Yield a note on the tables of a failed dbt job."""
+    names = [short_name(name, view.roots[0].project)[:TEXT_MAX] for name in view.tables[:NAMED_MAX]]
+    if view.models and names:
+        more = view.table_count - len(names)
+        yield f"it affects the tables {', '.join(names)}{f' and {more} more' if more else ''}"
 
 
 def _names(jobs: Sequence[JobTicksView]) -> tuple[str, ...]:

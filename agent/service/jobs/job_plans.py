@@ -17,8 +17,10 @@ from agent.jobspec.data_windows import DataDays, data_of
 from agent.jobspec.errors import has_errors
 from agent.jobspec.files.job_dump import plain_job
 from agent.jobspec.files.project import runs_elsewhere
+from agent.jobspec.instances import tasks_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.tables import dbt_models
 from agent.leader.schedules.due_ticks import Upcoming
 from agent.runtable.rows.catalog_rows import Job, Namespace, Project, Role
 from agent.runtable.rows.model import TableImage
@@ -29,7 +31,7 @@ from agent.runtable.ticks.schedules import key_of
 from agent.service.auth.caller import ANONYMOUS, Caller
 from agent.service.auth.reach import UNLIMITED, Reach
 from agent.service.context import Context, JobFile
-from agent.service.file_changes import Comparison, values_of
+from agent.service.file_changes import Comparison, changed_texts, values_of
 from agent.service.jobs.catalog import JOBS_AT_A_TIME, Catalog, check_assets, check_name
 from agent.service.jobs.dependency_plans import (
     DependencyPlanView,
@@ -172,6 +174,7 @@ class JobPlans:
                 edges = pattern_changes(project, old, blob)
                 if old is not None:
                     changes += await _changed_files(comparison, old, blob)
+                    texts |= await self._model_lines(project, comparison, old, blob, files)
                     effect = Effect.CHANGED if changes or edges else effect
                 next_tick = await self._next_tick(project, blob, before, scope.presets, external=external)
                 plan = PlannedJobView(blob.job.name, effect, changes, texts, next_tick, draft, dependencies=edges)
@@ -234,9 +237,25 @@ class JobPlans:
         for path in sorted({*old.assets, *blob.assets}):
             if old.assets.get(path) != blob.assets.get(path):
                 was, now = await self._text(old.assets.get(path)), _text(file.assets.get(path))
-                diff = self._context.renderer.in_thread(project, unified, was, now, APPLIED, PLANNED)
-                texts[f"assets/{path}"] = await diff
+                if diff := await self._context.renderer.in_thread(project, _asset_diff, path, was, now):
+                    texts[f"assets/{path}"] = diff
+                elif old.files == blob.files:
+                    texts[f"assets/{path}"] = "(the checksums or the descriptions of the models differ)"
         return Effect.CHANGED if changes or texts else Effect.UNCHANGED, changes, texts
+
+    async def _model_lines(
+        self, project: str, comparison: Comparison, old: JobBlob, new: JobBlob, files: Sequence[JobFile]
+    ) -> dict[str, str]:
+        """Return the changed lines in the `files` of a dbt job. Other jobs can share a folder by the hundred."""
+        if not any(task.name == "dbt" for task in tasks_of(new.job).values()):
+            return {}
+        sides, in_thread = (old.files or {}, new.files or {}), self._context.renderer.in_thread
+        sent = {digest: data for file in files for digest, data in file.archives.items()}
+        try:
+            texts = await changed_texts(self._catalog.archives, await comparison.changes(*sides), *sides, sent)
+        except BlobError:  # `_changed_files` reports it
+            return {}
+        return {name: await in_thread(project, unified, *pair, APPLIED, PLANNED) for name, pair in texts.items()}
 
     async def _text(self, digest: str | None) -> str:
         try:
@@ -297,6 +316,12 @@ def _with_change(plan: PlannedJobView, change: ScheduleChangeView | None) -> Pla
     if change is not None and tick is not None and tick.after == change.first_new_tick:
         tick = msgspec.structs.replace(tick, after_data=change.first_new_data)
     return msgspec.structs.replace(plan, schedule=change, next_tick=tick)
+
+
+def _asset_diff(path: str, applied: str, planned: str) -> str:
+    """Return the changed lines of an asset; "" if it only repeats changes of a dbt project's files."""
+    before, after = (dbt_models.compared(path, text) for text in (applied, planned))
+    return "" if before == after and path in dbt_models.ASSETS else unified(before, after, APPLIED, PLANNED)
 
 
 async def _changed_files(comparison: Comparison, applied: JobBlob, planned: JobBlob) -> list[PlannedValueView]:

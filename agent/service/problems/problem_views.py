@@ -62,6 +62,15 @@ class DeadlineView(msgspec.Struct, frozen=True, kw_only=True):
     data: DataDays | None = None
 
 
+class ProblemModelView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """A dbt model that a failed run has not built or not tested. `result`: as in `ModelView`, in that run."""
+
+    id: str
+    table: str
+    result: str
+    failed_tests: list[str]
+
+
 class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     """The ticks that have one cause (`roots`), and the missing ticks that they hold up (`blocks`).
 
@@ -80,7 +89,9 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
       jobs and the ticks that hold them up.
     - `narrowed`: some roots do not concern the selected jobs, so `command` need not repair them.
     - `dismissed_inputs`: the oldest dismissed ticks that the roots need. A repair runs them only if it names them.
-    - `tables`: the first of the `table_count` tables that the caller's jobs among roots and blocks write.
+    - `tables`: the first of the `table_count` tables that the caller's jobs among roots and blocks write. Of a dbt
+      job's models only the affected ones count, and the failed ones come first. `models`: the first 20 of these.
+    - `ready_readers`: the blocked jobs (`project/job`) that read only complete tables of a failed dbt job.
     """
 
     id: str
@@ -110,6 +121,8 @@ class ProblemGroupView(msgspec.Struct, frozen=True, kw_only=True):
     data: DataDays | None = None
     tables: list[str] = []
     table_count: int = 0
+    models: list[ProblemModelView] = []
+    ready_readers: list[str] = []
 
 
 class StaleGroupView(msgspec.Struct, frozen=True, kw_only=True):

@@ -5,11 +5,11 @@ from __future__ import annotations
 import heapq
 import math
 from bisect import bisect_left
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Container, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import chain, islice
 from operator import attrgetter
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -26,7 +26,7 @@ from agent.service.problems.changed_jobs import ChangedJobs
 from agent.service.problems.deadlines import Deadline, above_deadlines, deadlines_of
 from agent.service.problems.endings import Ending
 from agent.service.problems.expected_ends import End, ExpectedEnds, UsualDurations
-from agent.service.problems.open_ticks import OpenKind
+from agent.service.problems.open_ticks import OpenKind, OpenTickFinder
 from agent.service.problems.remedies import CHANGED_TASK, remedy_of, stale_remedy
 from agent.service.problems.scopes import JOBS_MAX, Scope, selection
 from agent.service.problems.survey import Census, Group, Survey, kind_of, stale_id, total
@@ -34,20 +34,35 @@ from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
 from agent.service.problems.wait_graph import RUNS_AGAIN, Node, WaitGraph, reach
 from agent.service.problems.waits import is_stuck
 from agent.util.pacing import Steps, in_slices, paced
-from agent.util.timestamps import moment
+from agent.util.timestamps import moment, timestamp
 
 LISTED: Final = 10  # jobs in each list of a group (P12)
 LISTED_OF_ONE: Final = 1000  # the same if one group is asked for
 COMPARED_MAX: Final = 10  # roots of a group whose job is compared with the applied one
+READERS_ADVISED: Final = 3
 
 ByJob = Mapping[str, Sequence[Ticks]]
+
+
+class Affected(NamedTuple):
+    """The keys of `ProblemGroupView` with these names. Only the models are cut."""
+
+    tables: list[str]
+    models: list[v.ProblemModelView]
+    ready_readers: list[str]
+
+
+AffectedBy = Callable[[OpenTickFinder, ByJob, Sequence[str]], Awaitable[Affected]]
+"""Takes the root ticks and the blocked jobs of a problem (`tables/affected.py`)."""
 
 
 class Reports:
     """The views of surveys."""
 
-    def __init__(self, durations: UsualDurations, changed: ChangedJobs, days: DataDayFinder) -> None:
-        self._durations, self._changed, self._days = durations, changed, days
+    def __init__(
+        self, durations: UsualDurations, changed: ChangedJobs, days: DataDayFinder, affected_by: AffectedBy
+    ) -> None:
+        self._durations, self._changed, self._days, self._affected_by = durations, changed, days, affected_by
 
     async def of(self, survey: Survey, scope: Scope, only: str | None, limit: int) -> v.ProblemReport:
         """Return what is wrong with some jobs. only: the id of the one group to show. limit: of groups."""
@@ -142,7 +157,13 @@ class Reports:
         lines = ((root.job, graph.cause(numbers[-1]).output) for root, numbers in zip(shown, first, strict=True))
         if group.kind != OpenKind.REPAIRING and differ_in_words(islice(lines, COMPARED_MAX)):
             remedy.advice.append("the errors of these jobs differ in a word; `prime run explain JOB` shows each")
-        tables = await paced(_tables(graph.finder.table, (key for key in newest if not graph.is_foreign(key))))
+        own = {
+            key: [graph.nodes[one].ticks for one in some] for key, some in roots.items() if not graph.is_foreign(key)
+        }
+        blocked = [key for key in blocks if not graph.is_foreign(key)]
+        tables, models, ready = await self._affected_by(graph.finder, own, blocked)
+        for key in ready[:READERS_ADVISED] if group.kind != OpenKind.REPAIRING else ():
+            remedy.advice.append(_ready_advice(graph.nodes[blocks[key][-1]].ticks, await self._days.of_jobs([key])))
         return v.ProblemGroupView(
             id=group.id,
             kind=group.kind,
@@ -170,11 +191,21 @@ class Reports:
             advice=remedy.advice,
             tables=tables[:listed],
             table_count=len(tables),
+            models=models,
+            ready_readers=ready[:LISTED_OF_ONE],
             dismissed_inputs=[
                 replace(v.ticks_view(graph.finder.table, [ticks], kind_of(Node(ticks, None)), inputs), closed=True)
                 for ticks in remedy.inputs
             ],
         )
+
+
+def _ready_advice(ticks: Ticks, windows: JobWindows) -> str:
+    """Return how to run the newest tick of a blocked job that reads no affected model."""
+    (project, job), data = job_of(ticks.key), windows.of(ticks.key, ticks.last_ms)
+    when = f"--day {data.label}" if data and data.label == str(data.first) else f"--at {timestamp(ticks.last_ms)}"
+    command = f"prime job run {job} {when} -p {project}"
+    return f"{job} reads only complete tables: `{command}` runs it now, and the repair runs that day again"
 
 
 def _tables(table: Table, keys: Iterable[str]) -> Steps[list[str]]:

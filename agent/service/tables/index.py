@@ -25,6 +25,7 @@ class Entry:
     """
 
     name: str
+    identity: str
     writers: tuple[str, ...] = ()
     readers: tuple[str, ...] = ()
     named_by: dict[str, None] = field(default_factory=dict)
@@ -54,7 +55,7 @@ class TableIndex:
 
     def add(self, name: str) -> Entry:
         """Return the table with a name, which is created if it is new."""
-        return self.by_identity.setdefault(identity(name), Entry(name))
+        return self.by_identity.setdefault(own := identity(name), Entry(name, own))
 
 
 def place_of(name: str) -> tuple[bool, str, str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Final
 
@@ -16,35 +16,43 @@ from agent.service.problems.run_causes import cause
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, job_of
 from agent.service.schedules.recorded_ticks import MEANING, TickRange, ranges_within
 from agent.service.schedules.undecided_ticks import EARLIER
-from agent.service.tables.progress import DataEnds, end_of
-from agent.service.tables.row_counts import TickRuns
+from agent.service.tables.index import Entry
+from agent.service.tables.look import Look
+from agent.service.tables.model_history import History
+from agent.service.tables.progress import end_of, without
+from agent.service.tables.row_counts import Tick
 from agent.service.tables.views import TableTickView
 from agent.util.timestamps import moment
 
 TICKS: Final = 20
+SPARED: Final = "its run has built this model, and failed at others"
 STALE: Final = "its data is stale"
 
 
 class LastTicks:
     """Reads the newest ticks of jobs."""
 
-    def __init__(self, runs: TickRuns, ends: DataEnds, endings: Endings) -> None:
-        self._runs, self._ends, self._endings = runs, ends, endings
+    def __init__(self, endings: Endings) -> None:
+        self._endings = endings
 
-    async def of(self, finder: OpenTickFinder, key: str, reach: Reach, *, with_rows: bool) -> list[TableTickView]:
-        """Return the newest ticks of a job (`project/job`), the newest first."""
+    async def of(self, look: Look, key: str, entry: Entry) -> list[TableTickView]:
+        """Return the newest ticks of a table's writer (`project/job`), the newest first."""
+        finder, reach, spared = look.finder, look.reach, look.spared(key, entry)
         ticks = list(islice(_newest(finder, key), TICKS)) if key in finder.table.rows.records else []
-        open_ticks, stale = finder.open_ticks(*job_of(key)), finder.stale_ticks(*job_of(key))
-        runs = await self._runs.runs([(key, tick_ms) for tick_ms, _range in ticks], reach)
-        rows = await self._runs.rows(runs) if with_rows else {}
+        missing, stale = finder.open_ticks(*job_of(key)), finder.stale_ticks(*job_of(key))
+        open_ticks = without(finder, missing, spared)
+        runs = await look.shared.runs.runs([(key, tick_ms) for tick_ms, _range in ticks], reach)
+        rows = await _rows(look, key, entry, runs)
         failed = {run.id: (run.id, run.finished_at_ms) for run in runs.values() if run.state in RUN_UNSUCCESSFUL}
         await self._endings.read(list(failed.values()), TICKS, PATIENCE_S)
-        windows, found = await self._ends.windows(finder, key), []
+        windows, found = await look.shared.ends.windows(finder, key), []
         for tick_ms, recorded in ticks:
             run, end = runs.get((key, tick_ms)), windows and end_of(windows, tick_ms)
             ending = self._ending(run, reach) if run is not None and run.id in failed else Ending()
             cell = _cell(recorded.state, is_open=_has(open_ticks, tick_ms), is_stale=_has(stale, tick_ms))
             cell = "running" if _has(finder.queued_ticks(*job_of(key)), tick_ms) else cell
+            if tick_ms in spared:
+                cell, ending = "complete", Ending(SPARED)
             view = TableTickView(
                 job=key,
                 scheduled_at=moment(tick_ms),
@@ -65,6 +73,15 @@ class LastTicks:
     def _ending(self, run: Run, reach: Reach) -> Ending:
         """Return how a run has failed. Its record says most of that if its log is not read yet."""
         return self._endings.get((run.id, run.finished_at_ms), reach) or Ending(cause(run)[1])
+
+
+async def _rows(look: Look, key: str, entry: Entry, runs: Mapping[Tick, Run]) -> dict[Tick, int | None]:
+    listing, shared = (await look.listings([key]))[key], look.shared
+    if entry.identity in listing.of:
+        histories = {tick: History(listing, [run], shared.outcomes, shared.reports) for tick, run in runs.items()}
+        return {tick: await one.rows(entry.identity) for tick, one in histories.items()}
+    is_only = look.has_one_table(key)
+    return {tick: one.rows(entry, is_only=is_only) for tick, one in (await shared.runs.written(runs)).items()}
 
 
 def _newest(finder: OpenTickFinder, key: str) -> Iterator[tuple[int, TickRange]]:

@@ -1,112 +1,131 @@
-"""What the newest attempt of a dbt job has made of a model, by the outputs of `plugins/programs/dbt/results.py`."""
+"""What an attempt of a dbt job has made of each node, by the outputs of `plugins/programs/dbt` (docs/design/dbt.md)."""
 
 from __future__ import annotations
 
-import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Iterator
+from dataclasses import dataclass
 from typing import Final
 
 import msgspec
 
-from agent.errors import Refusal
-from agent.jobspec.tables import dbt_models
-from agent.jobspec.tables.dbt_models import Model
-from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.model import Attempt, Run
+from agent.jobspec.tables.dbt_models import Graph, Model, Node
+from agent.runtable.rows.model import Run
 from agent.service.context import Context
-from agent.service.queries import Queries
-from agent.service.tables.views import ModelView
+from agent.service.tables.listings import Listings, Places
 from agent.store.errors import BlobError
-from agent.store.history.listing import RunFilter
+from agent.util.dbt_report import Place
 from agent.util.pacing import in_slices
+from agent.util.recent import Recent
+from prime._dbt_contract import ABSENT, ERROR, FAILED, KEPT, PASSED, SKIPPED, WARNED
 
 log = logging.getLogger(__name__)
 
-RUNS: Final = 50  # the newest ones, of which some may only wait
-UNKNOWN: Final = "unknown"
-_WORST_FIRST: Final = ("failed", "skipped", UNKNOWN, "built")
-_DONE: Final = frozenset({"success", "pass", "no-op", "reused", "warn"})
-_Builder = tuple[str, str]  # a task or step, and its item
+NODES_MAX: Final = 2_000_000  # P12: in the results that are in memory
+UNKNOWN: Final = "?"  # a letter for outputs without `results`
+_OF_STATUS: Final = {"warn": WARNED, "fail": FAILED, "skipped": SKIPPED}
+_OF_STATUS.update(dict.fromkeys(("success", "pass", "no-op", "reused"), PASSED))
+
+
+class Results(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The output `results`, by the positions of the nodes in the listing of the run.
+
+    Attributes:
+        states: a letter for each node.
+        seconds, rows: of the models, which come first.
+        failures: the rows that a test has found.
+        other_failure: something beside the listed nodes has failed, such as a hook of dbt.
+        resumable: a later attempt can rely on the nodes that are done.
+        host: the digest of the only host that has the database.
+    """
+
+    states: str
+    seconds: tuple[float | None, ...] = ()
+    rows: tuple[int | None, ...] = ()
+    failures: dict[int, int] = {}
+    other_failure: bool = False
+    resumable: bool = False
+    host: str = ""
 
 
 class Outputs(msgspec.Struct, frozen=True):
-    """The outputs of an attempt. `failed` and `details` can be cut, and `again` can be missing."""
+    """The outputs of an attempt. `failed` and `details` can be cut. Runs of 0.23.0 and some pods lack `results`."""
 
-    nodes: int
-    errors: int
-    skipped: int
+    nodes: int = 0
+    errors: int = 0
+    skipped: int = 0
     failed: list[str] = []
     again: str = ""
     details: list[tuple[str, str, float | None, str]] = []
+    results: Results | None = None
+    compiled: Place | None = None
 
 
-def view_of(model: Model, outputs: Outputs) -> ModelView:
-    """Return what the outputs of an attempt say about a model that its job has listed."""
-    statuses = {node: status for node, status, _seconds, _error in outputs.details}
-    failed = {*outputs.failed, *(node for node, status in statuses.items() if status not in {*_DONE, "skipped"})}
-    tests = [test for test in model.tests if test in failed]
-    return ModelView(id=model.id, result=_result(model, outputs, statuses, failed), failed_tests=tests)
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """The results of an attempt, by node. report: where its compiled SQL is."""
+
+    results: Results
+    places: Places
+    report: Place | None
+
+    def state(self, node: Node | Model) -> str:
+        """Return the letter of a node. A model is absent if it had another table then."""
+        place = self.places.of.get(node.id)
+        has_moved = isinstance(node, Model) and (node.id, node.table) not in self.places.tables
+        return ABSENT if place is None or has_moved else self.results.states[place]
+
+    def has_met(self, node: Node | Model) -> bool:
+        """Return whether the attempt has run or skipped a node."""
+        return self.state(node) not in (ABSENT, KEPT)
+
+    def numbers(self, model: Model) -> tuple[float | None, int | None]:
+        """Return the seconds and the rows of a model that it has met."""
+        own = slice(place := self.places.of[model.id], place + 1)
+        return next(iter(self.results.seconds[own]), None), next(iter(self.results.rows[own]), None)
 
 
-def _result(model: Model, outputs: Outputs, statuses: dict[str, str], failed: set[str]) -> str:
-    if model.id in failed:
-        return "failed"
-    if model.id in statuses:
-        return "built" if statuses[model.id] in _DONE else "skipped"
-    if len(statuses) >= outputs.nodes:  # the run has selected other nodes
-        return UNKNOWN
-    has_all_errors = sum(not node.startswith("operation.") for node in failed) >= outputs.errors
-    if model.digest in outputs.again.split():
-        return "skipped" if has_all_errors else UNKNOWN
-    has_all_skips = sum(status == "skipped" for status in statuses.values()) >= outputs.skipped
-    return "built" if outputs.again or (has_all_errors and has_all_skips) else UNKNOWN
+class Outcomes:
+    """The reader of outputs."""
 
+    def __init__(self, context: Context, listings: Listings) -> None:
+        self._context, self._listings = context, listings
+        self._known = Recent[tuple[str, str], tuple[Results, Place | None]](NODES_MAX)  # by bundle and outputs
 
-async def newest_result(
-    context: Context, queries: Queries, job: JobKey, namespace: str, models: Sequence[Model]
-) -> ModelView:
-    """Return a table's model as the last ended attempts have left it, among the newest runs of its job.
-
-    models: one for each step or item that builds the table. The worst result counts.
-    """
-    runs = (await queries.page(RunFilter(project=job[0], namespace=namespace, job=job[1]), RUNS)).runs
-    newest, views = await _newest_attempts(runs, {(one.instance, one.item) for one in models}), []
-    built: dict[str, set[tuple[str, str]]] = {}  # by run
-    for model in models:
-        view, found = ModelView(id=model.id, result=UNKNOWN, failed_tests=[]), newest.get((model.instance, model.item))
+    async def of(self, run: Run, outputs: str | None) -> Outcome | None:
+        """Return what a blob of outputs of a run says. None if it is missing, or dbt has not written it."""
+        if outputs is None:
+            return None
         try:
-            if found is not None and (outputs := found[1].outputs):
-                run = found[0]
-                if run.id not in built:
-                    built[run.id] = await _models_of(context, queries, run)
-                if (model.id, model.table) in built[run.id]:
-                    view = view_of(model, msgspec.json.decode(await context.load(outputs), type=Outputs))
-        except (BlobError, Refusal, ValueError) as error:  # retention is deleting the run, or dbt has not written them
-            log.debug("the outputs of a run are not available", extra={"job": "/".join(job), "error": str(error)})
-        views.append(view)
-    worst = min(views, key=lambda view: _WORST_FIRST.index(view.result))
-    tests = dict.fromkeys(test for view in views for test in view.failed_tests)
-    return ModelView(id=worst.id, result=worst.result, failed_tests=list(tests))
+            places = await self._listings.places(run)
+            if (found := self._known.get((run.bundle, outputs))) is None:
+                found = self._known.put((run.bundle, outputs), await self._read(run, outputs), 100 + len(places.of))
+        except (BlobError, ValueError) as error:  # retention is deleting the run
+            log.debug("the outputs of a run are not available", extra={"run": run.id, "error": str(error)})
+            return None
+        return Outcome(found[0], places, found[1]) if len(found[0].states) == len(places.of) else None
+
+    async def _read(self, run: Run, digest: str) -> tuple[Results, Place | None]:
+        outputs = msgspec.json.decode(await self._context.load(digest), type=Outputs)
+        if outputs.results is not None:
+            return outputs.results, outputs.compiled
+        letters = [one async for one in in_slices(inferred((await self._listings.of_run(run)).graph, outputs))]
+        return Results("".join(letters), other_failure=True), outputs.compiled
 
 
-async def _newest_attempts(runs: Sequence[Run], wanted: set[_Builder]) -> dict[_Builder, tuple[Run, Attempt]]:
-    """Return the attempt that has ended last, with its run, for each wanted builder that has one."""
-    ended = [
-        ((one.plan.in_job, one.plan.item), (run, attempt))
-        async for run in in_slices(reversed(runs))
-        for one in run.instances
-        if (one.plan.in_job, one.plan.item) in wanted
-        for attempt in one.attempts
-        if attempt.started_at_ms is not None and attempt.finished_at_ms is not None
-    ]
-    return dict(sorted(ended, key=lambda found: found[1][1].finished_at_ms or 0))
-
-
-async def _models_of(context: Context, queries: Queries, run: Run) -> set[tuple[str, str]]:
-    """Return the id and the table of each model that the job had for a run. Raises BlobError, Refusal, ValueError."""
-    asset = (await queries.bundle(run)).assets.get(dbt_models.ASSET)
-    if asset is None:
-        return set()
-    graph = await asyncio.to_thread(dbt_models.decode, await context.load(asset))
-    return {(one.id, one.table) for one in graph.models}
+def inferred(graph: Graph, outputs: Outputs) -> Iterator[str]:
+    """Yield the letter of each node, as far as the outputs beside `results` show it."""
+    named = dict.fromkeys(outputs.failed, ERROR) | {one[0]: _OF_STATUS.get(one[1], ERROR) for one in outputs.details}
+    letters = [letter for node, letter in named.items() if not node.startswith("operation.")]
+    has_all_errors = letters.count(ERROR) + letters.count(FAILED) >= outputs.errors
+    has_all_undone = bool(outputs.again) or (has_all_errors and letters.count(SKIPPED) >= outputs.skipped)
+    again, digests = {*outputs.again.split()}, {one.id: one.digest for one in graph.models}
+    for node in graph.order:
+        if node in named or len(letters) >= outputs.nodes:
+            yield named.get(node, ABSENT)
+        elif node not in digests:
+            yield UNKNOWN if outputs.errors or outputs.skipped else PASSED
+        elif digests[node] in again:
+            yield SKIPPED if has_all_errors else UNKNOWN
+        else:
+            yield PASSED if has_all_undone else UNKNOWN

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import date, time
 from enum import StrEnum
+from itertools import islice, pairwise
 from typing import NamedTuple
 
 from agent.errors import Refusal
@@ -48,23 +49,37 @@ class DataEnd(NamedTuple):
     data: DataDays | None = None
 
 
-def progress_of(finder: OpenTickFinder, key: str) -> Progress:
-    """Return the progress of a job (`project/job`)."""
+def progress_of(finder: OpenTickFinder, key: str, spared: Sequence[int] = ()) -> Progress:
+    """Return the progress of a job (`project/job`). spared: missing ticks that count as successful."""
     project, name = job_of(key)
     job, record = finder.table.rows.jobs.get(project, {}).get(name), finder.table.rows.records.get(key)
     if job is None or record is None or not job.interval:
         return Progress(TableState.UNSCHEDULED)
-    open_ticks, going = finder.open_ticks(project, name), finder.going(key)
-    stale = [*finder.stale_ticks(project, name), *(one for one in going if _is_stale(finder, one))]
-    first_runs = (one for one in going if _has_first_run(finder, one))
+    missing, going = finder.open_ticks(project, name), finder.going(key)
+    outdated = [*finder.stale_ticks(project, name), *(one for one in going if _is_stale(finder, one))]
+    open_ticks, stale = without(finder, missing, spared), without(finder, outdated, spared)
+    first_runs = (one for one in going if _has_first_run(finder, one) and one.last_ms not in spared)
     lacking_ms = min(
         (ticks.first_ms for ticks in (*open_ticks, *stale, *first_runs, *finder.queued_ticks(project, name))),
         default=FOR_EVER,
     )
-    through_ms = next(_fresh_before(finder, key, lacking_ms), None)
+    through_ms = max(
+        (*islice(_fresh_before(finder, key, lacking_ms), 1), *(one for one in spared if one < lacking_ms)), default=None
+    )
     if open_ticks or stale:
         return Progress(TableState.OPEN if open_ticks else TableState.STALE, through_ms)
-    return Progress(TableState.EMPTY if finder.succeeded_ms(key) == NEVER else TableState.COMPLETE, through_ms)
+    is_empty = finder.succeeded_ms(key) == NEVER and not spared
+    return Progress(TableState.EMPTY if is_empty else TableState.COMPLETE, through_ms)
+
+
+def without(finder: OpenTickFinder, ranges: Sequence[Ticks], spared: Sequence[int]) -> Sequence[Ticks]:
+    """Return those of a job's ticks that still lack data if some count as successful."""
+    if not (ranges and spared):
+        return ranges
+    gaps = [*pairwise((NEVER, *sorted(spared), FOR_EVER))]
+    gaps = gaps if finder.needs(*job_of(ranges[0].key)).all else gaps[-1:]
+    parts = (finder.timelines.cut(ticks, after_ms + 1, until_ms - 1) for ticks in ranges for after_ms, until_ms in gaps)
+    return [*filter(None, parts)]
 
 
 def state_of(writers: Sequence[Progress]) -> TableState:

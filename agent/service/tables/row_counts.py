@@ -1,27 +1,75 @@
-"""The runs of ticks, and the number of rows that each has written."""
+"""The runs of ticks, and the rows and columns that each has written."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterable, Sequence
-from typing import Final
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+import msgspec
 
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.task_outputs import decode_outputs
-from agent.runtable.rows.model import Instance, InstanceKind, InstanceState, Run, RunState
+from agent.runtable.rows.model import InstanceKind, InstanceState, Run, RunState
 from agent.runtable.ticks.tick_runs import tick_run
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.problems.tick_ranges import job_of
+from agent.service.tables.index import Entry, identity
 from agent.store.errors import BlobError
 from agent.store.run_records import run_of
+from agent.util.pacing import in_slices
+from agent.util.recent import Recent
+from agent.util.table_names import whole_name
+from agent.util.value_file import Column, header_of
+from prime._dbt_contract import COLUMNS_MAX
 
 log = logging.getLogger(__name__)
 
-KEPT_MAX: Final = 100_000  # P12: blobs of outputs whose `rows` are in memory
+KEPT_MAX: Final = 500_000  # P12: blobs of outputs, and their tables and columns, in memory
 Tick = tuple[str, int]  # `project/job`, and the time
+
+
+class _Column(msgspec.Struct, frozen=True, gc=False):
+    name: str
+    type: str = ""
+
+
+class _Table(msgspec.Struct, frozen=True, gc=False):
+    """An entry of the output `tables`."""
+
+    rows: int | str | None = None
+    columns: tuple[_Column, ...] = ()
+
+
+_Report = Mapping[str, _Table]  # of one attempt, by the identity of each table. "" has the output `rows`
+
+
+class Written(NamedTuple):
+    """What a successful run has reported.
+
+    Attributes:
+        tasks: the reports of each task or step, one for each of its items.
+        plain: those of the tasks whose output `rows` can be that of the job's table.
+    """
+
+    tasks: Sequence[Sequence[_Report]] = ()
+    plain: Sequence[Sequence[_Report]] = ()
+
+    def rows(self, entry: Entry, *, is_only: bool) -> int | None:
+        """Return the rows of a table, summed over items. The last step counts. is_only: the job has no other table."""
+        named = ([one[entry.identity] for one in task if entry.identity in one] for task in self.tasks)
+        plain = ([one.get("", _Table()) for one in task] for task in self.plain if is_only)
+        counts = [[_count(one.rows) for one in task] for task in (*plain, *named) if task]
+        return next((sum(filter(None, task)) for task in reversed(counts) if None not in task), None)
+
+    def columns(self, entry: Entry) -> tuple[Column, ...]:
+        """Return the columns of a table by the last step that has named some."""
+        found = (one[entry.identity].columns for task in reversed(self.tasks) for one in task if entry.identity in one)
+        return tuple(Column(one.name, one.type) for one in next(filter(None, found), ()))
 
 
 class TickRuns:
@@ -29,7 +77,7 @@ class TickRuns:
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
         self._context, self._catalog = context, catalog
-        self._rows: dict[str, int | None] = {}  # by the hash of outputs
+        self._reports = Recent[tuple[str, str], _Report](KEPT_MAX)  # by project and the hash of outputs
 
     async def runs(self, ticks: Iterable[Tick], reach: Reach) -> dict[Tick, Run]:
         """Return the run that stands for each tick, unless it is deleted or beyond the reach. Raises HistoryError."""
@@ -47,49 +95,46 @@ class TickRuns:
                 found[key, tick_ms] = run_of(row)
         return found
 
-    async def rows(self, runs: dict[Tick, Run]) -> dict[Tick, int | None]:
-        """Return the output `rows` of each run, summed over items. None: it has none, or the run has not succeeded."""
-        tasks = {tick: await self._writing(tick[0], run) for tick, run in runs.items() if run.state is RunState.SUCCESS}
-        digests = {one.outputs for some in tasks.values() for task in some for one in task if one.outputs}
-        counts = {digest: self._rows[digest] for digest in digests if digest in self._rows}
-        if unread := digests - counts.keys():
-            counts |= await self._read(unread)
-        totals = {tick: [_total(task, counts) for task in some] for tick, some in tasks.items()}
-        return {tick: next((one for one in reversed(totals.get(tick, ())) if one is not None), None) for tick in runs}
+    async def written(self, runs: Mapping[Tick, Run]) -> dict[Tick, Written]:
+        """Return what the successful ones of some runs have reported."""
+        runs = {tick: run for tick, run in runs.items() if run.state is RunState.SUCCESS}
+        blobs = {(run.project, one.outputs) for run in runs.values() for one in run.instances if one.outputs}
+        reports = {blob: known for blob in blobs if (known := self._reports.get(blob)) is not None}
+        if unread := blobs - reports.keys():
+            reports |= await self._read(unread)
+        return {tick: await self._written(tick[0], run, reports) async for tick, run in in_slices(runs.items())}
 
-    async def _writing(self, key: str, run: Run) -> list[list[Instance]]:
-        """Return the successful tasks or steps that may have written the job's table, each as its instances."""
-        tasks: dict[str, list[Instance]] = {}
+    async def _written(self, key: str, run: Run, reports: Mapping[tuple[str, str], _Report]) -> Written:
+        tasks: dict[str, list[_Report]] = {}
         for one in run.instances:
             is_work = one.plan.kind is InstanceKind.TASK and one.plan.at_once is None
             if is_work and one.state is InstanceState.SUCCESS and not one.dropped:
-                tasks.setdefault(one.plan.item_of or one.plan.name, []).append(one)
+                tasks.setdefault(one.plan.item_of or one.plan.name, []).append(
+                    reports.get((run.project, one.outputs or ""), {})
+                )
         steps = sum(one.plan.kind is InstanceKind.TASK and not one.plan.item_of for one in run.instances)
         job = self._catalog.applied(*job_of(key)) if steps > 1 else None
         blobs = await self._catalog.job_blobs([job]) if job is not None else {}
         named = {name for blob in blobs.values() for name in _steps_with_table(blob.job)}
-        return [instances for name, instances in tasks.items() if name in named or not named]
+        return Written([*tasks.values()], [found for name, found in tasks.items() if name in named or not named])
 
-    async def _read(self, digests: set[str]) -> dict[str, int | None]:
-        found = await asyncio.to_thread(self._read_here, digests)
-        for digest in digests - found.keys():
+    async def _read(self, blobs: set[tuple[str, str]]) -> dict[tuple[str, str], _Report]:
+        found = await asyncio.to_thread(self._read_here, blobs)
+        for project, digest in blobs - found.keys():
             try:
-                found[digest] = _rows_in(await self._context.load(digest))
+                found[project, digest] = _report_in(project, await self._context.load(digest))
             except BlobError as error:  # retention is deleting the run, or its agent is away
                 log.debug("the outputs of a run are not available", extra={"blob": digest, "error": str(error)})
                 break
-        if len(self._rows) + len(found) > KEPT_MAX:
-            self._rows.clear()
-        self._rows |= found
+        for blob, report in found.items():
+            self._reports.put(blob, report, sum(4 + len(one.columns) for one in report.values()))
         return found
 
-    def _read_here(self, digests: Iterable[str]) -> dict[str, int | None]:
+    def _read_here(self, blobs: Iterable[tuple[str, str]]) -> dict[tuple[str, str], _Report]:
         found = {}
-        for digest in digests:
-            try:
-                found[digest] = _rows_in(self._context.blobs.get(digest))
-            except BlobError:
-                continue  # `_read` asks the other agents
+        for project, digest in blobs:
+            with suppress(BlobError):  # `_read` asks the other agents
+                found[project, digest] = _report_in(project, self._context.blobs.get(digest))
         return found
 
 
@@ -97,13 +142,18 @@ def _steps_with_table(job: JobSpec) -> list[str]:
     return [step.instance for step in job.steps or () if step.writes or "TABLE" in step.config]
 
 
-def _total(instances: Sequence[Instance], counts: dict[str, int | None]) -> int | None:
-    """Return the rows of a task or of all its items, None unless each has a number."""
-    rows = [counts.get(instance.outputs or "") for instance in instances]
-    return None if None in rows else sum(filter(None, rows))
+def _report_in(project: str, blob: bytes) -> _Report:
+    """Return the outputs `rows` and `tables`, and what `prime.wrote` has added to a value."""
+    outputs, header = decode_outputs(blob), header_of(blob)
+    named, found = outputs.get("tables"), {"": _Table(_count(outputs.get("rows")))}
+    for name, entry in {**(named if isinstance(named, dict) else {}), **(header.tables if header else {})}.items():
+        with suppress(msgspec.ValidationError):  # any task may have an output of this name
+            table = msgspec.convert(entry, _Table)
+            found[identity(whole_name(name, project))] = _Table(_count(table.rows), table.columns[: COLUMNS_MAX + 1])
+    return found
 
 
-def _rows_in(outputs: bytes) -> int | None:
-    """Return the output `rows` if it is a count. A shell task writes it as a text."""
-    text = str(decode_outputs(outputs).get("rows"))
+def _count(value: object) -> int | None:
+    """Return a value if it is a count. A shell task writes it as a text."""
+    text = str(value)
     return int(text) if text.isascii() and text.isdigit() and len(text) < 16 else None

@@ -2,42 +2,42 @@
 
 from __future__ import annotations
 
-import asyncio
 import heapq
 import math
 from bisect import bisect_right
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
 from typing import Final
-from weakref import ref
 
 from msgspec.structs import asdict
 
 from agent.errors import Refusal
-from agent.runtable.rows.model import NEVER
-from agent.runtable.table import Table
+from agent.runtable.rows.model import NEVER, RunState
 from agent.service.auth.reach import UNLIMITED, Reach, namespace_of
 from agent.service.context import Context, not_found
 from agent.service.jobs.catalog import Catalog
-from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.problems import Problems
 from agent.service.problems.survey import Census
 from agent.service.problems.tick_ranges import job_of
 from agent.service.tables import views as v
-from agent.service.tables.index import Entry, TableIndex, build_index, place_of
+from agent.service.tables.columns import Columns
+from agent.service.tables.index import Entry, place_of
 from agent.service.tables.last_ticks import LastTicks
 from agent.service.tables.lineage import Lineage
-from agent.service.tables.progress import DataEnds, Progress, TableState, complete_ticks, progress_of, state_of
-from agent.service.tables.row_counts import TickRuns
-from agent.util.pacing import in_slices, paced
+from agent.service.tables.look import Look, Shared
+from agent.service.tables.progress import TableState, complete_ticks
+from agent.service.tables.row_counts import Written
+from agent.util.pacing import in_batches, in_slices
 from agent.util.table_names import SQL, whole_name
 from agent.util.text import listed
 from agent.util.timestamps import moment
+from prime._dbt_contract import COLUMNS_MAX
 
 LINKS_MAX: Final = 200  # P12: neighbours of a table that have their state
 WRITERS_MAX: Final = 10  # P12: of one table, whose ticks are shown
 SERIES_MAX: Final = 1000  # P12: tables in the metrics
+MATCHED_MAX: Final = 5  # columns that a search names
 _TROUBLED: Final = frozenset({TableState.OPEN, TableState.STALE})
 _URGENCY: Final = {state: place for place, state in enumerate(TableState)}
 
@@ -46,7 +46,7 @@ _URGENCY: Final = {state: place for place, state in enumerate(TableState)}
 class TableFilter:
     """Which tables to list: those that a job of the project and namespace writes or reads. None = all.
 
-    search: words that are all in the name. only_problems: only open and stale ones.
+    search: words that are all in the name, or name a column. only_problems: only open and stale ones.
     """
 
     project: str | None = None
@@ -56,85 +56,67 @@ class TableFilter:
     reach: Reach = UNLIMITED
 
 
-@dataclass(slots=True)
-class _Look:
-    """What one request sees."""
-
-    index: TableIndex
-    finder: OpenTickFinder
-    reach: Reach
-    known: dict[str, Progress]
-
-    def progress(self, keys: Iterable[str]) -> dict[str, Progress]:
-        """Return the progress of some jobs."""
-        self.known |= {key: progress_of(self.finder, key) for key in keys if key not in self.known}
-        return {key: self.known[key] for key in keys}
-
-    def state(self, entry: Entry) -> TableState:
-        """Return the state of a table."""
-        return state_of(list(self.progress(entry.writers).values()))
-
-    def own(self, keys: Iterable[str]) -> list[str]:
-        """Return those of some jobs that the caller may read."""
-        return [key for key in keys if self.reach.has_job(self.finder.table, key)]
-
-    def readers(self, entry: Entry) -> list[str]:
-        """Return the readers that the caller may know: as in the graph, its own and the neighbours of its jobs."""
-        return list(entry.readers) if self.own(entry.writers) else self.own(entry.readers)
-
-    def has_rows(self, key: str) -> bool:
-        """Return whether the output `rows` of a job is that of a table, and the caller may read it."""
-        return len(self.index.written[key]) == 1 and bool(self.own([key]))
-
-
 class Tables:
     """The use case. Its methods raise Refusal unless the cluster keeps tick records."""
 
-    def __init__(self, context: Context, catalog: Catalog, problems: Problems) -> None:
+    def __init__(self, context: Context, catalog: Catalog, problems: Problems, shared: Shared) -> None:
         self._context, self._catalog, self._problems = context, catalog, problems
-        self._ends, self._runs, self._lineage = DataEnds(catalog), TickRuns(context, catalog), Lineage(context, catalog)
-        self._ticks = LastTicks(self._runs, self._ends, problems.endings)
-        self._index = TableIndex()
-        self._made_of: tuple[ref[Table], int] | None = None  # the run table, and its `job_changes`
-        self._making = asyncio.Lock()
+        self._shared, self._ticks = shared, LastTicks(problems.endings)
         self._measured: tuple[Census, dict[str, float], int] | None = None
 
     async def page(self, wanted: TableFilter, limit: int, cursor: str = "") -> tuple[list[v.TableView], str | None]:
         """Return tables by name, and the cursor of the next ones. Raises Refusal for an unknown name."""
         wanted.reach.require_namespace(self._context.replica.table, wanted.project, wanted.namespace)
-        look, words, found = await self._look(wanted.reach), wanted.search.lower().split(), []
+        look, words, found = await self._look(wanted.reach), wanted.search.lower().split(), dict[Entry, list[str]]()
         entries = look.index.entries
         start = bisect_right(entries, place_of(cursor), key=lambda entry: place_of(entry.name)) if cursor else 0
-        async for entry in in_slices(islice(entries, start, None)):
-            if all(word in entry.name.lower() for word in words) and _is_wanted(look, entry, wanted):
-                found.append(entry)
-                if len(found) > limit:
-                    return await self._views(look, found[:limit]), found[limit - 1].name
+        in_names = {word async for one in in_slices(entries if words else ()) for word in _in_name(look, one, words)}
+        columns = Columns(look, written := dict[str, Written]())
+        async for batch in in_batches(islice(entries, start, None)):
+            some = [entry for entry in batch if _is_wanted(look, entry, wanted)]
+            await look.read(some if wanted.only_problems else ())
+            written |= await self._written(look, some if words else ())
+            async for entry in in_slices(some):
+                if wanted.only_problems and look.state(entry) not in _TROUBLED:
+                    continue
+                rest = [word for word in words if word not in entry.name.lower()]
+                matched = _matched((await columns.of(entry)).names, rest, in_names) if rest else []
+                if rest and not matched:
+                    continue
+                if len(found) == limit:
+                    return await self._views(look, found), [*found][-1].name
+                found[entry] = matched
         return await self._views(look, found), None
 
-    async def one(self, name: str, project: str | None, reach: Reach = UNLIMITED) -> v.TableDetails:
-        """Return a table by its whole or its short name. Raises Refusal("unknown_table", "ambiguous_table")."""
+    async def sql(self, name: str, project: str | None, test: str, reach: Reach = UNLIMITED) -> v.TableSqlView:
+        """Return the compiled SQL of a table's model, or that of one of its tests, by its id or its name.
+
+        Raises Refusal("no_sql", "unknown_test"), and as `one`.
+        """
         reach.require_project(self._context.replica.table, project)
         look = await self._look(reach)
         entry = await _find(look, name, project)
-        (view,), writers = await self._views(look, [entry]), look.own(entry.writers)
-        above = [
-            (key, one)
-            for key in writers
-            for one in await self._lineage.inputs(look.index, key, entry)
-            if one.is_visible(look.finder.table, reach)
-        ]
-        below = [
-            (key, one)
-            async for key in in_slices(dict.fromkeys((*writers, *view.readers)))
-            for one in await self._lineage.outputs(look.index, key, entry)
-            if one.is_visible(look.finder.table, reach)
-        ]
-        ticks = [
-            tick
-            for key in writers[:WRITERS_MAX]
-            for tick in await self._ticks.of(look.finder, key, reach, with_rows=look.has_rows(key))
-        ]
+        if (builder := await look.builder(entry)) is None:
+            raise Refusal("no_sql", f"{entry.name} is no model of a dbt job that you may read", 404)
+        key, history = builder
+        listing = (await look.listings([key]))[key]
+        tests = listing.tests.get(entry.identity, [])
+        chosen = [one for one in tests if test in (one.id, *one.id.split(".")[2:3])]
+        if test and not chosen:
+            raise not_found("unknown_test", "test", test, (one.id for one in tests))
+        return await history.sql(chosen or listing.of[entry.identity])
+
+    async def one(
+        self, name: str, project: str | None, reach: Reach = UNLIMITED, *, with_lineage: bool = False
+    ) -> v.TableDetails:
+        """Return a table by its whole or its short name. Raises Refusal("unknown_table", "ambiguous_table")."""
+        reach.require_project(self._context.replica.table, project)
+        look = await self._look(reach)
+        entry, lineage = await _find(look, name, project), Lineage(look)
+        (view,), writers = await self._views(look, {entry: []}), look.own(entry.writers)[:WRITERS_MAX]
+        above, below, builder = await lineage.above(entry), await lineage.below(entry), await look.builder(entry)
+        ticks = [tick for key in writers for tick in await self._ticks.of(look, key, entry)]
+        facts = await Columns(look, {} if builder else await self._written_last(look, writers)).of(entry)
         links_below = await _links(look, below)
         jobs = dict.fromkeys((*entry.writers, *view.readers[:LINKS_MAX], *(link.job for link in links_below)))
         return v.TableDetails(
@@ -145,7 +127,11 @@ class Tables:
             below=links_below,
             jobs=[self._job(look, key) async for key in in_slices(jobs)],
             ticks=sorted(ticks, key=lambda tick: tick.scheduled_at, reverse=True),
-            model=await self._lineage.model(writers, entry),
+            model=await builder[1].view(entry.identity, builder[0]) if builder else None,
+            description=facts.declared.text,
+            columns=facts.columns[:COLUMNS_MAX],
+            columns_cut=len(facts.names) > COLUMNS_MAX,
+            lineage=await lineage.whole(entry) if with_lineage else None,
         )
 
     async def ages(self, census: Census) -> tuple[dict[str, float], int]:
@@ -154,42 +140,49 @@ class Tables:
         The age is infinite for an open or stale table without complete data. These tables come first, then the oldest.
         """
         if self._measured is None or self._measured[0] is not census:
-            look, found = _Look(await self._indexed(), census.finder, UNLIMITED, {}), []
+            look, found = Look(self._shared, await self._shared.index(), census.finder, UNLIMITED), []
+            await look.read(look.index.entries)
             async for entry in in_slices(look.index.entries):
-                ticks, is_well = complete_ticks(look.progress(entry.writers)), look.state(entry) not in _TROUBLED
+                ticks, is_well = complete_ticks(look.progress(entry)), look.state(entry) not in _TROUBLED
                 if ticks or not is_well:
                     found.append((is_well, min(ticks.values(), default=NEVER), entry.name, ticks))
             ends_ms: dict[str, float] = {}
             async for _is_well, tick_ms, name, ticks in in_slices(heapq.nsmallest(SERIES_MAX, found)):
-                end = await self._ends.earliest(look.finder, ticks)
+                end = await self._shared.ends.earliest(look.finder, ticks)
                 ends_ms[name] = end.until_ms if end else tick_ms if ticks else -math.inf
             self._measured = census, ends_ms, len(found) - len(ends_ms)
         now_ms, (_census, ends_ms, left_out) = self._context.now_ms(), self._measured
         return {name: max(0, now_ms - end_ms) / 1000 for name, end_ms in ends_ms.items()}, left_out
 
-    async def _look(self, reach: Reach) -> _Look:
-        return _Look(await self._indexed(), await self._problems.finder(all_needs=False), reach, {})
+    async def _look(self, reach: Reach) -> Look:
+        return Look(self._shared, await self._shared.index(), await self._problems.finder(all_needs=False), reach)
 
-    async def _indexed(self) -> TableIndex:
-        """Return the index. It is made again only after a job has changed."""
-        async with self._making:
-            table = self._context.replica.table
-            if (made_of := (ref(table), table.job_changes)) != self._made_of:
-                self._index, self._made_of = await paced(build_index(table)), made_of
-                self._ends.keep_only(self._index.written)
-            return self._index
+    async def _written(self, look: Look, entries: Iterable[Entry]) -> dict[str, Written]:
+        """Return what the newest successful tick has reported, of each of the caller's writers of some tables."""
+        keys = look.own({key for entry in entries for key in entry.writers})
+        ticks = [(key, tick_ms) async for key in in_slices(keys) if (tick_ms := look.finder.succeeded_ms(key)) != NEVER]
+        runs = await self._shared.runs.runs(ticks, look.reach) if ticks else {}
+        return {key: one for (key, _tick_ms), one in (await self._shared.runs.written(runs)).items()}
 
-    async def _views(self, look: _Look, entries: Sequence[Entry]) -> list[v.TableView]:
-        keys = {key for entry in entries for key in entry.writers}
-        newest = {key: look.finder.succeeded_ms(key) async for key in in_slices(keys) if look.has_rows(key)}
-        runs = await self._runs.runs([tick for tick in newest.items() if tick[1] != NEVER], look.reach)
-        rows = {key: count for (key, _tick_ms), count in (await self._runs.rows(runs)).items()}
+    async def _written_last(self, look: Look, keys: Iterable[str]) -> dict[str, Written]:
+        """Return what the last successful run of each job has reported, which can be a manual one."""
+        pages = {key: await self._shared.queries.page(look.runs_of(key, RunState.SUCCESS), 1) for key in keys}
+        runs = {(key, run.scheduled_at_ms): run for key, page in pages.items() for run in page.runs}
+        return {key: one for (key, _tick_ms), one in (await self._shared.runs.written(runs)).items()}
+
+    async def _views(self, look: Look, entries: Mapping[Entry, list[str]]) -> list[v.TableView]:
+        """entries: each with the columns that a search has found."""
+        await look.read(entries)
+        written = await self._written(look, entries)
         views = []
         async for entry in in_slices(entries):
-            writers = look.progress(entry.writers)
+            writers = look.progress(entry)
             ticks = complete_ticks(writers)
-            end = await self._ends.earliest(look.finder, ticks)
-            counts = [rows.get(key) for key, one in writers.items() if one.state is not TableState.UNSCHEDULED]
+            end = await self._shared.ends.earliest(look.finder, ticks)
+            scheduled = (key for key, one in writers.items() if one.state is not TableState.UNSCHEDULED)
+            counts = [written.get(key, Written()).rows(entry, is_only=look.has_one_table(key)) for key in scheduled]
+            if builder := await look.builder(entry):
+                counts = [await builder[1].rows(entry.identity)]
             view = v.TableView(
                 name=entry.name,
                 writers=list(entry.writers),
@@ -200,27 +193,43 @@ class Tables:
                 complete_day=end.day if end else None,
                 complete_data=end.data if end else None,
                 rows=sum(filter(None, counts)) if counts and None not in counts else None,
+                result=await builder[1].result(entry.identity) if builder else None,
+                matched_columns=entries[entry],
             )
             views.append(view)
         return views
 
-    def _job(self, look: _Look, key: str) -> v.TableJobView:
-        job, state = self._catalog.applied(*job_of(key)), look.progress([key])[key].state
+    def _job(self, look: Look, key: str) -> v.TableJobView:
+        job, state = self._catalog.applied(*job_of(key)), look.progress_of(key).state
         return v.TableJobView(
             job=key, namespace=job.namespace if job else "", owner=job.owner if job else "", state=state
         )
 
 
-def _is_wanted(look: _Look, entry: Entry, wanted: TableFilter) -> bool:
+def _is_wanted(look: Look, entry: Entry, wanted: TableFilter) -> bool:
     jobs = map(job_of, look.own((*entry.writers, *entry.readers)))
     of_project = (job for job in jobs if wanted.project in {None, job[0]})
     if not any(wanted.namespace in {None, namespace_of(look.finder.table, job)} for job in of_project):
         return False
-    is_visible = entry.is_visible(look.finder.table, look.reach)
-    return is_visible and (not wanted.only_problems or look.state(entry) in _TROUBLED)
+    return look.sees(entry)
 
 
-async def _find(look: _Look, name: str, project: str | None) -> Entry:
+def _in_name(look: Look, entry: Entry, words: Sequence[str]) -> list[str]:
+    return [word for word in words if word in entry.name.lower() and look.sees(entry)]
+
+
+def _matched(columns: Sequence[str], words: Sequence[str], in_names: Collection[str]) -> list[str]:
+    """Return the columns that some words find, none unless each finds one.
+
+    in_names: the words in the name of any table. They find only whole names, or `order` would find most tables.
+    """
+    found = [
+        [one for one in columns if (word == one.lower() if word in in_names else word in one.lower())] for word in words
+    ]
+    return [*{one: None for some in found for one in some}][:MATCHED_MAX] if all(found) else []
+
+
+async def _find(look: Look, name: str, project: str | None) -> Entry:
     """Return a table. A short name that the project lacks can be that of another database, if only one has it."""
     table = look.finder.table
     entry = look.index.named(whole_name(name, project or ""))
@@ -238,6 +247,7 @@ async def _find(look: _Look, name: str, project: str | None) -> Entry:
     return found[0]
 
 
-async def _links(look: _Look, links: Sequence[tuple[str, Entry]]) -> list[v.TableLinkView]:
+async def _links(look: Look, links: Sequence[tuple[str, Entry]]) -> list[v.TableLinkView]:
+    await look.read(one for _key, one in links)
     found = [v.TableLinkView(table=one.name, state=look.state(one), job=key) async for key, one in in_slices(links)]
     return heapq.nsmallest(LINKS_MAX, found, key=lambda link: (_URGENCY[link.state], place_of(link.table)))

@@ -22,8 +22,10 @@ class TableView(msgspec.Struct, frozen=True, kw_only=True):
     - `complete_until`: the end of that tick's window, or the tick if the job has no window.
     - `complete_day`: the last day of that window, if it ends at midnight in its time zone.
     - `complete_data`: the data of that tick.
-    - `rows`: the output `rows` of the newest successful tick, summed over items and writers. Null if a writer has
-      several tables or belongs to another team, or if its run is deleted.
+    - `rows`: what the newest successful tick has reported, summed over items and writers. Of a dbt model, those of its
+      last build. Null if a writer belongs to another team, or if its run is deleted.
+    - `result`: that of its dbt model, as in `ModelView`. Null for other tables, and for those of other teams.
+    - `matched_columns`: at most 5 columns by which a search has found it.
     """
 
     name: str
@@ -35,6 +37,8 @@ class TableView(msgspec.Struct, frozen=True, kw_only=True):
     complete_day: date | None
     rows: int | None
     complete_data: DataDays | None = None
+    result: str | None = None
+    matched_columns: list[str] = []
 
 
 class TableTickView(msgspec.Struct, frozen=True, kw_only=True):
@@ -77,12 +81,77 @@ class TableJobView(msgspec.Struct, frozen=True, kw_only=True):
     state: TableState
 
 
-class ModelView(msgspec.Struct, frozen=True, kw_only=True):
-    """The dbt model of a table in the newest attempt. `result`: `built`, `failed`, `skipped` or `unknown`."""
+class ModelTestView(msgspec.Struct, frozen=True, kw_only=True):
+    """A test of a model. `result`: `pass`, `warn`, `fail`, `error`, `skipped` or `unknown`. `failures`: its rows."""
 
     id: str
     result: str
+    failures: int | None
+
+
+class ModelBuildView(msgspec.Struct, frozen=True, kw_only=True):
+    """A model in one attempt. `finished_at`: the end of the attempt. Unknown numbers are null."""
+
+    run: str
+    finished_at: datetime
+    result: str
+    seconds: float | None
+    rows: int | None
+
+
+class ModelView(msgspec.Struct, frozen=True, kw_only=True):
+    """The dbt model of a table. Each result is from the newest attempt that ran or skipped the node, in 50 runs.
+
+    - `job`: its writer, as `project/job`.
+    - `result`: `built`, `failed`, `skipped` or `unknown`.
+    - `tests`: the worst first. `builds`: the last 30, the newest first.
+    """
+
+    id: str
+    job: str
+    result: str
     failed_tests: list[str]
+    tests: list[ModelTestView]
+    builds: list[ModelBuildView]
+
+
+class TableSqlView(msgspec.Struct, frozen=True, kw_only=True):
+    """The newest compiled SQL of a model or a test, with masked secrets. `cut`: it had more than 64 KiB."""
+
+    sql: str
+    run: str
+    cut: bool
+
+
+class TableColumnView(msgspec.Struct, frozen=True, kw_only=True):
+    """A column of a table. `type` and `description` are "" if unknown."""
+
+    name: str
+    type: str
+    description: str
+
+
+class LineageTableView(msgspec.Struct, frozen=True, kw_only=True):
+    """A table in a lineage."""
+
+    name: str
+    state: TableState
+
+
+class LineageEdgeView(msgspec.Struct, frozen=True, kw_only=True):
+    """A job (`project/job`) makes the table `to` from the table `from`."""
+
+    source: str = msgspec.field(name="from")
+    to: str
+    job: str
+
+
+class LineageView(msgspec.Struct, frozen=True, kw_only=True):
+    """A table with all its ancestors and descendants. `cut`: it has only the nearest 500 tables, or 5,000 edges."""
+
+    tables: list[LineageTableView]
+    edges: list[LineageEdgeView]
+    cut: bool
 
 
 class TableDetails(TableView, frozen=True, kw_only=True):
@@ -93,6 +162,9 @@ class TableDetails(TableView, frozen=True, kw_only=True):
     - `jobs`: its writers, its first 200 readers, and the jobs of `below`.
     - `ticks`: the newest 20 of each writer that the caller may read, the newest first; of at most 10 writers.
     - `model`: null unless it is a model of a dbt job.
+    - `description`: what a dbt project says about it, at most 1,000 characters.
+    - `columns`: the actual ones if a run has reported them, else the declared ones. `columns_cut`: it has over 1,000.
+    - `lineage`: null unless the request asks for it.
     """
 
     upstream: list[str]
@@ -102,3 +174,7 @@ class TableDetails(TableView, frozen=True, kw_only=True):
     jobs: list[TableJobView]
     ticks: list[TableTickView]
     model: ModelView | None
+    description: str
+    columns: list[TableColumnView]
+    columns_cut: bool
+    lineage: LineageView | None

@@ -10,8 +10,9 @@ from typing import Any
 from urllib.parse import quote
 
 from agent.jobspec.tables import dbt_models
-from agent.jobspec.tables.dbt_models import Graph, Model
+from agent.jobspec.tables.dbt_models import Description, Graph, Model
 from agent.service.tables import tables as use_case
+from prime._dbt_contract import DESCRIPTIONS, LISTING
 from tests.api.asking import JOBS
 from tests.api.harness import Prime, in_loop, prime
 from tests.api.repairing import BAD, LATEST, day, job, settle, warehouse
@@ -37,14 +38,14 @@ async def ages(agent: Prime) -> dict[str, float]:
 
 
 async def write_rows(agent: Prime, root: Path, name: str, rows: dict[str, object], **sent: Any) -> None:
-    """Replay the first tick of a job whose instances wait at a gate, and let each of them leave an output `rows`."""
+    """Replay the first tick of a job whose instances wait at a gate, and let each of them leave `rows` or `tables`."""
     made = await agent.ok("POST", "/api/v1/replays", {"project": "p", "job": name, "start": day(1), **sent})
     await agent.until(lambda: agent.replica.table.rows.runs)
     (run_id,) = agent.replica.table.rows.runs
     for instance, count in rows.items():
         attempt = await agent.running(run_id, instance)
         (folder,) = (root / "attempts" / run_id / instance).glob("*/out")
-        (folder / "outputs.json").write_text(json.dumps({"rows": count}))
+        (folder / "outputs.json").write_text(json.dumps({"tables" if isinstance(count, dict) else "rows": count}))
         agent.engine.release(attempt)
     await agent.ok("GET", f"/api/v1/replays/{made['replay']['id']}/wait?timeout=60")
 
@@ -175,6 +176,21 @@ async def test_rows_are_those_of_all_items_or_of_the_step_with_the_table(tmp_pat
 
 
 @in_loop
+async def test_the_output_tables_has_the_rows_and_the_columns_of_each_table_that_a_job_writes(tmp_path: Path) -> None:
+    async with prime(tmp_path, slots=4) as agent:
+        task = {"config": {"IMAGE": "none", "MOCK_DURATION_MS": "gate"}, "for_each": {"values": ["de", "fr"]}}
+        file = job("load", behavior={}, writes=["a", "b", "c"], reads=["d"], task=task)
+        await agent.ok("POST", JOBS, {"specs": [{"path": "job.yaml", "yaml": json.dumps(file)}]})
+        columns = [{"name": f"price_{number}", "type": "int"} for number in range(1200)]
+        first = {"A": {"rows": 40, "columns": columns}, "b": {"rows": 0}, "c": [1], "d": {"rows": 5}}
+        await write_rows(agent, tmp_path, "load", {"container.0": first, "container.1": {"sql://p/a": {"rows": "2"}}})
+        assert [one["rows"] for one in (await listed(agent)).values()] == [42, 0, None, None]
+        page = await agent.ok("GET", f"{TABLE}?name=a")
+        assert (page["columns"][-1]["name"], page["columns_cut"], page["ticks"][0]["rows"]) == ("price_999", True, 42)
+        assert list(await listed(agent, "search=price")) == ["a"]
+
+
+@in_loop
 async def test_the_list_has_pages_follows_applies_and_takes_short_names(tmp_path: Path) -> None:
     async with warehouse(tmp_path) as house:
         agent, dated = house.agent, "events_{{ .DSTART | Date }}"
@@ -254,7 +270,9 @@ def dbt_job(*models: Model, **task: Any) -> dict[str, Any]:
     """The file of the job `models`, as the command line sends it after it has listed these."""
     config = {"IMAGE": "none", "MODELS": "true", "INSTALL": "false", "MOCK_DURATION_MS": "gate"}
     file = spec("models", task={"name": "dbt", "executor": "mock", "config": config, **task})
-    return file | {"assets": {dbt_models.ASSET: base64.b64encode(dbt_models.encode(Graph(models))).decode()}}
+    graph = Graph(models, descriptions=tuple(Description(one.table, MARKER, ((MARKER, "", ""),)) for one in models))
+    assets = {LISTING: dbt_models.encode(graph), DESCRIPTIONS: dbt_models.encode_descriptions(graph)[0]}
+    return file | {"assets": {name: base64.b64encode(data).decode() for name, data in assets.items()}}
 
 
 @in_loop
@@ -286,11 +304,16 @@ async def test_p8_only_the_team_of_a_dbt_job_sees_the_model_of_its_table(tmp_pat
         await world.apply("ads", dbt_job(model))
         await world.apply("pay", spec("refunds", reads=["main.clicks"]))
         ads, pay = [
-            await world.agent.ok("GET", f"{TABLE}?name=main.clicks", headers=await world.token(f"viewer@shop/{team}"))
+            await world.agent.ok(
+                "GET", f"{TABLE}?name=main.clicks&lineage=true", headers=await world.token(f"viewer@shop/{team}")
+            )
             for team in ("ads", "pay")
         ]
         assert (ads["model"]["id"], pay["model"], pay["writers"]) == (model.id, None, ["shop/models"])
-        assert MARKER not in json.dumps(pay)
+        assert (MARKER in json.dumps(pay), pay["result"], ads["description"]) == (False, None, MARKER)
+        assert await listed(world.agent, f"search={MARKER}", headers=await world.token("viewer@shop/pay")) == {}
+        operator, sent = await world.token("operator@shop/ads"), {"select": [MARKER]}
+        assert (await world.agent.ok("POST", f"{SHOP}/jobs/models/runs", sent, headers=operator))["run"]["id"]
 
 
 @in_loop

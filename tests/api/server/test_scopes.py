@@ -84,7 +84,8 @@ def inputs(names: Names) -> dict[str, dict[str, Any]]:
         "runValue": {"instance": "shell"},
         "runInputs": {"instance": "shell"},
         "searchLogs": {"q": "error"},
-        "showTable": {"name": f"of.{job}"},
+        "showTable": {"name": f"of.{job}", "lineage": "true"},
+        "showTableSql": {"name": f"of.{job}"},
         "listDays": {"until": "2024-01-05"},
     }
 

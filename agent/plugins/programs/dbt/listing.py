@@ -10,16 +10,20 @@ import os
 import sys
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from graphlib import TopologicalSorter
 from pathlib import Path
 from typing import Any, Final
 
 from prime._contract import WRONG_CONFIG
+from prime._dbt_contract import COLUMNS_MAX
 
 from .. import environment
 from ..reporting import Failure, job_folder
+from .checksums import Checksums
 from .results import digest
 from .task import find_project, install_declared, set_defaults
 
+TEXT_CHARACTERS_MAX: Final = 1000
 _TABLES: Final = ("model", "seed", "snapshot")
 _RELATIONS: Final = (*_TABLES, "source")
 _BUILDS: Final = {
@@ -83,9 +87,15 @@ def _table_names(nodes: Mapping[str, Any]) -> dict[str, str]:
     }
 
 
-def graph_of(manifest: Mapping[str, Any], selected: Collection[str], command: str) -> dict[str, Any]:
-    """Return the graph of the selected nodes of a manifest."""
-    nodes, parents = {**manifest["nodes"], **manifest["sources"]}, manifest["parent_map"]
+def graph_of(
+    manifest: Mapping[str, Any], selected: Collection[str], command: str, folders: tuple[Path, Path] | None = None
+) -> dict[str, Any]:
+    """Return the graph of the selected nodes of a manifest, with the descriptions of their tables.
+
+    folders: the project and `in/`, if only the job's files decide what dbt does. Otherwise there are no checksums.
+    """
+    kinds, parents = ("nodes", "sources", "unit_tests", "functions"), manifest["parent_map"]
+    nodes = {name: node for kind in kinds for name, node in (manifest.get(kind) or {}).items()}
     tables = _table_names({name: node for name, node in nodes.items() if name.partition(".")[0] in _RELATIONS})
 
     def is_ephemeral(node_id: str) -> bool:
@@ -103,17 +113,50 @@ def graph_of(manifest: Mapping[str, Any], selected: Collection[str], command: st
         {one for one in selected if one.startswith(("test.", "unit_test."))} if command in {"build", "test"} else set()
     )
     built = sorted(one for one in selected if one.partition(".")[0] in _BUILDS[command] and not is_ephemeral(one))
-    models = [
-        {
+    checksums, nearest = folders and Checksums(manifest, nodes, tables, *folders), _nearest(parents, {*built})
+
+    def entry(one: str, reads: set[str]) -> dict[str, Any]:
+        after = {*above(one), *map(tables.__getitem__, nearest[one])} - reads
+        return {
             "id": one,
-            "table": tables[one],
-            "digest": digest(one),
-            "reads": sorted(set(above(one))),
-            "tests": sorted(tests.intersection(manifest["child_map"][one])),
+            "reads": sorted(reads),
+            "after": sorted(after),
+            "checksum": checksums.of(one) if checksums else "",
         }
-        for one in built
-    ]
-    return {"models": models, "tested": sorted({name for one in tests if command == "test" for name in above(one)})}
+
+    def model(one: str) -> dict[str, Any]:
+        own = sorted(tests.intersection(manifest["child_map"][one]))
+        return {**entry(one, {*above(one)}), "table": tables[one], "digest": digest(one), "tests": own}
+
+    def test(one: str) -> dict[str, Any]:
+        return entry(one, {tables[each] for each in parents[one] if each in tables and not is_ephemeral(each)})
+
+    described = (_description(tables[one], nodes[one]) for one in (*sorted(manifest["sources"]), *built))
+    return {
+        "models": [*map(model, built)],
+        "tests": [*map(test, sorted(tests))],
+        "tested": sorted({name for one in tests if command == "test" for name in above(one)}),
+        "files": checksums.files if checksums else [],
+        "descriptions": [one for one in described if one["text"] or one["columns"]],
+    }
+
+
+def _nearest(parents: Mapping[str, Sequence[str]], built: Collection[str]) -> dict[str, set[str]]:
+    """Return the nearest built nodes above each node. A view that the job does not build passes their data on."""
+    found: dict[str, set[str]] = {}
+    for node in TopologicalSorter(parents).static_order():
+        found[node] = {one for each in parents.get(node, ()) for one in ([each] if each in built else found[each])}
+    return found
+
+
+def _description(table: str, node: Mapping[str, Any]) -> dict[str, Any]:
+    def cut(text: str | None) -> str:
+        text = (text or "").strip()
+        return text if len(text) <= TEXT_CHARACTERS_MAX else f"{text[: TEXT_CHARACTERS_MAX - 1]}…"
+
+    declared = [*(node.get("columns") or {}).values()][: COLUMNS_MAX + 1]  # one more shows that there are more
+    columns = [[cut(one.get(key)) for key in ("name", "data_type", "description")] for one in declared]
+    return {"table": table, "text": cut(node.get("description")), "columns": columns}
 
 
 def _list(arguments: Sequence[str], scratch: Path) -> dict[str, Any]:
@@ -135,9 +178,13 @@ def _list(arguments: Sequence[str], scratch: Path) -> dict[str, Any]:
     own += ["--target-path", str(scratch / "target"), "--log-path", str(scratch / "logs")]
     check("dbt ls", ending := dbtRunner().invoke(["ls", *selection, *own]))
     selected = {json.loads(line)["unique_id"] for line in ending.result or ()}
-    graph = graph_of(json.loads((scratch / "target" / "manifest.json").read_bytes()), selected, command)
-    folders = (get_flags().PROJECT_DIR, get_flags().PROFILES_DIR)
-    return {**graph, "self_contained": all(Path(folder).resolve().is_relative_to(scratch) for folder in folders)}
+    manifest, inputs = json.loads((scratch / "target" / "manifest.json").read_bytes()), scratch / "in"
+    project, profiles = (Path(folder).resolve() for folder in (get_flags().PROJECT_DIR, get_flags().PROFILES_DIR))
+    is_whole = project.is_relative_to(inputs) and profiles.is_relative_to(inputs)
+    return {
+        **graph_of(manifest, selected, command, (project, inputs) if is_whole else None),
+        "self_contained": is_whole,
+    }
 
 
 def main(result: str) -> None:

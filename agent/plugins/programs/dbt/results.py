@@ -7,7 +7,8 @@ test often has 100 characters. A retry intersects them with dbt's own selection,
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Collection, Mapping, Sequence
+import re
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from ..reporting import BAD_DATA, FAILED, Failure, encode_outputs
@@ -18,15 +19,26 @@ _PASSED: Final = frozenset({"success", "pass", "no-op", "reused"})
 _WARNED: Final = "warn"
 _SKIPPED: Final = "skipped"
 _TEST_FAILED: Final = "fail"
+_COMPILED_AT: Final = re.compile(r"\s*compiled code at .*/out/dbt-.*", re.IGNORECASE)  # deleted with the attempt
 
 
 class Result(NamedTuple):
-    """How a node has ended. node: its unique id, such as `model.shop.orders`."""
+    """How a node has ended.
+
+    node: its unique id, such as `model.shop.orders`. rows: what a model has written. failures: what a test has found.
+    """
 
     node: str
     status: str
     message: str = ""
     seconds: float | None = None
+    rows: int | None = None
+    failures: int | None = None
+
+    @property
+    def is_table(self) -> bool:
+        """Whether it is a model, a seed or a snapshot."""
+        return self.node.startswith(("model.", "seed.", "snapshot."))
 
     @property
     def done(self) -> bool:
@@ -50,11 +62,17 @@ class Progress(NamedTuple):
     Attributes:
         again: the digests of the nodes that are still to run; empty = all.
         passed, warned: how many nodes are done.
+        kept: in place of `again`: the ids of the nodes that need not run.
     """
 
     again: frozenset[str] = frozenset()
     passed: int = 0
     warned: int = 0
+    kept: frozenset[str] = frozenset()
+
+    def has_done(self, node: str) -> bool:
+        """Return whether a node need not run."""
+        return digest(node) not in self.again if self.again else node in self.kept
 
 
 def digest(text: str) -> str:
@@ -70,7 +88,14 @@ def result_of(entry: Mapping[str, Any]) -> Result:
         message = f"it is stale: last loaded at {entry['max_loaded_at']}, {age_s / 3600:.1f} hours ago"
         if count := limit.get("count"):
             message += f", and the limit is {count} {limit['period']}{'s' * (count != 1)}"
-    return Result(entry["unique_id"], entry["status"], message, entry.get("execution_time"))
+    numbers = entry.get("execution_time"), _rows(entry.get("adapter_response") or {}), entry.get("failures")
+    return Result(entry["unique_id"], entry["status"], _COMPILED_AT.sub("", message), *numbers)
+
+
+def _rows(response: Mapping[str, Any]) -> int | None:
+    """Return the rows that an adapter has reported. With the code SUCCESS, Snowflake counts the line of its status."""
+    rows = response.get("rows_affected")
+    return rows if type(rows) is int and rows >= 0 and response.get("code") not in ("SUCCESS", "CREATE VIEW") else None
 
 
 def progress_of(left: Mapping[str, Any], host: str) -> Progress:
@@ -154,8 +179,11 @@ def _short_message(result: Result) -> str:
     return " ".join(lines)[:MESSAGE_CHARACTERS_MAX]
 
 
-def failure_of(results: Sequence[Result]) -> Failure | None:
-    """Return the failure that names the first failed node. Errors come before failed tests."""
+def failure_of(results: Sequence[Result], sql_command: Callable[[str], str] = lambda _node: "") -> Failure | None:
+    """Return the failure that names the first failed node. Errors come before failed tests.
+
+    sql_command: returns the command that shows the SQL of a node, or "".
+    """
     failed = sorted((one for one in results if one.failed), key=lambda one: (one.status == _TEST_FAILED, one.node))
     if not failed:
         return None
@@ -163,6 +191,10 @@ def failure_of(results: Sequence[Result]) -> Failure | None:
     kind, _, name = first.node.partition(".")
     if kind == "test" and name.count(".") > 1:
         name = name.rpartition(".")[0]  # without dbt's checksum
-    message = _short_message(first) or first.status
     others = f" (and {len(failed) - 1} more)" if len(failed) > 1 else ""
-    return Failure(f"dbt {kind} {name} failed{others}: {message}", BAD_DATA if first.status == _TEST_FAILED else FAILED)
+    line = f"dbt {kind} {name} failed{others}: {_short_message(first) or first.status}"
+    hint = f"; see `{command}`" if (command := sql_command(first.node)) else ""
+    if 0 < len(hint) < MESSAGE_CHARACTERS_MAX // 2:  # a problem shows only so much of the line
+        room = MESSAGE_CHARACTERS_MAX - len(hint)
+        line = (line if len(line) <= room else f"{line[: room - 3]}...") + hint
+    return Failure(line, BAD_DATA if first.status == _TEST_FAILED else FAILED)

@@ -21,16 +21,20 @@ from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any, Final
 
-from prime._contract import LEFT_FILE, STOPPED, VALUE_ROOM, WRONG_CONFIG
+from prime._contract import CACHE, LEFT_FILE, OUTPUTS_BYTES_MAX, STOPPED, VALUE_ROOM, WRONG_CONFIG
+from prime._dbt_contract import RESULTS, SELECT
 
 from .. import environment
 from ..file_locks import when_unlocked
-from ..reporting import Failure, job_folder, masked, say, warn, write_outputs
+from ..reporting import Failure, encode_outputs, job_folder, masked, say, warn, write_outputs
+from . import report
 from .arguments import option, with_utc_times
+from .kept_parse import KeptParse
+from .models import Listed, chosen_nodes
 from .packages import PROJECT_FILE, install_packages
 from .results import Progress, Result, digest, failure_of, outputs_of, progress_of, result_of, with_unreached
 
-OUTPUTS_BYTES_MAX: Final = 60_000
+SUMMARY_BYTES_MAX: Final = 60_000  # of the outputs beside `results`
 POD_OUTPUTS_BYTES_MAX: Final = 4000
 _NODE_COMMANDS: Final = frozenset({"build", "run", "test", "seed", "snapshot", "clone"})
 _OF_DBT: Final = frozenset({"package-lock.yml", ".user.yml", "__pycache__"})  # what dbt itself writes into a project
@@ -92,8 +96,14 @@ def install_declared(arguments: Sequence[str], scratch: Path, check: Callable[[s
 class Attempt:
     """One invocation of dbt, and what is observed of it."""
 
-    def __init__(self, scratch: Path, before: Progress) -> None:
-        self._scratch, self._before = scratch.resolve(), before
+    def __init__(self, scratch: Path, before: Progress, listed: Listed | None) -> None:
+        self._scratch, self._before, self._listed = scratch.resolve(), before, listed
+        self._choices: list[str] = json.loads(os.environ.get(SELECT) or "[]")
+        self._wants_stats = environment.flag("TABLE_STATS", default=False)
+        self._parse: KeptParse | None = None
+        self._manifest: Any = None
+        self._kept: set[str] = set()  # the selected nodes that an earlier attempt has done
+        self._sql: dict[str, str] = {}  # what the agent gets of the compiled SQL
         self._stop = threading.Event()
         self._signals = 0
         self._selected: set[str] | None = None  # without ephemeral models, which have no result
@@ -117,6 +127,11 @@ class Attempt:
         self._watch_selection()
         self._watch_duckdb()
         files = files_of(self._scratch / "in")
+        if files and os.environ.get(CACHE):
+            self._parse = KeptParse(self._scratch, files, arguments)
+            self._parse.restore()
+        if self._wants_stats and self._listed is None:
+            warn('warning: TABLE_STATS has no effect without MODELS: "true"')
         started = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S")
         ending = dbtRunner(callbacks=[self._on_event]).invoke(list(arguments))
         flags = get_flags()
@@ -131,17 +146,23 @@ class Attempt:
         elif flags.WHICH == "freshness":
             results += _unreadable_sources(ending.result, {result.node for result in results})
         missing = self._before.again - {digest(result.node) for result in results}
-        self._write_outputs(results, resumable=self._selected is not None and not missing)
-        if not self._stop.is_set() and (failure := failure_of(results)):
+        defers = getattr(flags, "FAVOR_STATE", False)  # it would read each node that is left out from another target
+        self._write_outputs(results, resumable=self._selected is not None and not (missing or defers))
+        if not self._stop.is_set() and (failure := failure_of(results, self._sql_command)):
             raise failure
         self._raise_error("dbt", ending)
         if missing:
             raise Failure(f"dbt did not select {len(missing)} nodes of the attempt before; a retry runs all nodes")
         self._check_selection(flags)
 
+    def _sql_command(self, node: str) -> str:
+        return self._listed.sql_command(node) if self._listed is not None and node in self._sql else ""
+
     def _check_selection(self, flags: Any) -> None:
         """Raise Failure if the command has selected nothing, and warn about each criterion without a node."""
         if getattr(flags, "STATE", None):  # nothing may have changed
+            return
+        if self._choices or self._kept:  # another step or an earlier run can have all nodes
             return
         has_nodes = any(self._matches) if self._selected is None else bool(self._selected)
         if self._matches and not has_nodes and _needs_nodes(flags):
@@ -192,16 +213,23 @@ class Attempt:
         original = getattr(NodeSelector, "filter_selection", None)
         if original is None:
             warn("this version of dbt cannot be limited to the failed nodes: each attempt runs all nodes")
+            if self._choices:
+                raise Failure("this version of dbt cannot be limited by --select; select in ARGS", WRONG_CONFIG)
             self._before = Progress()
             return
 
         def filter_selection(selector: Any, *arguments: Any, **named: Any) -> set[str]:
             nodes: set[str] = original(selector, *arguments, **named)
             self._matches.append(bool(nodes))
+            self._manifest = selector.manifest
+            if self._parse is not None:
+                self._parse.parsed(selector.manifest, get_flags())
             if get_flags().WHICH not in _NODE_COMMANDS:
                 return nodes
-            if self._before.again:
-                nodes = {node for node in nodes if digest(node) in self._before.again}
+            if self._choices:
+                nodes = nodes & chosen_nodes(selector, self._choices, get_flags().INDIRECT_SELECTION)
+            self._kept.update(filter(self._before.has_done, nodes))
+            nodes = nodes - self._kept
             known = selector.manifest.nodes
             lasting = {node for node in nodes if not (node in known and known[node].is_ephemeral_model)}
             self._selected = lasting | (self._selected or set())  # `build` selects with and without unit tests
@@ -210,6 +238,8 @@ class Attempt:
         NodeSelector.filter_selection = filter_selection
         if self._before.again:
             say(f"running only the nodes that failed or were skipped in the attempt before: {len(self._before.again)}")
+        elif self._before.kept:
+            say(f"leaving out the nodes that are done and unchanged: {len(self._before.kept)}")
 
     def _watch_duckdb(self) -> None:
         """Note the files of DuckDB, and wait for those that are locked."""
@@ -241,14 +271,40 @@ class Attempt:
     def _write_outputs(self, results: Sequence[Result], *, resumable: bool) -> None:
         in_pod = "KUBERNETES_SERVICE_HOST" in os.environ  # agents before 0.23.0 do not state the room
         room = int(os.environ.get(VALUE_ROOM) or (POD_OUTPUTS_BYTES_MAX if in_pod else OUTPUTS_BYTES_MAX))
-        outputs = outputs_of(
-            results,
-            self._before,
-            resumable=resumable and not any(map(self._vanishes, self._databases)),
-            host=socket.gethostname() if any(Path(path).is_file() for path in self._databases) else "",
-            bytes_max=min(room, OUTPUTS_BYTES_MAX),
-        )
-        write_outputs(outputs)
+        resumable = resumable and not any(map(self._vanishes, self._databases))
+        host = socket.gethostname() if any(Path(path).is_file() for path in self._databases) else ""
+        most = min(room, SUMMARY_BYTES_MAX)
+        write_outputs(outputs := outputs_of(results, self._before, resumable=resumable, host=host, bytes_max=most))
+        if self._listed is None or self._selected is None:
+            return
+        stats = self._stats(results)
+        results = [one._replace(rows=stats.rows.get(one.node, one.rows)) for one in results]
+        outputs[RESULTS] = self._listed.results(results, self._kept, resumable=resumable, host=host)
+        if fits := len(encode_outputs(outputs)) <= room:
+            write_outputs(outputs)
+        self._leave_report(results, stats, None if fits else outputs[RESULTS])
+
+    def _stats(self, results: Sequence[Result]) -> report.TableStats:
+        stats = report.TableStats()
+        if self._wants_stats:
+            stats.read([one for one in results if one.done and one.is_table], self._manifest, self._stop)
+        for node, error in sorted(stats.errors.items())[:1]:
+            warn(_without_secrets(f"warning: TABLE_STATS has failed {len(stats.errors)} times, as for {node}: {error}"))
+        return stats
+
+    def _leave_report(self, results: Sequence[Result], stats: report.TableStats, unsent: object) -> None:
+        """unsent: the output `results` if a pod cannot return it, else None."""
+        sql = report.compiled_sql(results, self._manifest)
+        data, left_out = report.report_of(sql, stats.columns, unsent)
+        if left_out:
+            warn(f"warning: the compiled SQL and the columns of {left_out} nodes are beyond the limit, and not kept")
+        try:
+            report.leave(data)
+            self._sql = sql
+        except OSError as error:
+            warn(f"warning: the compiled SQL is not kept: {error}")
+            if unsent:
+                warn("warning: this run counts for all its models; set metadata.kubernetes.large_outputs")
 
 
 def _needs_nodes(flags: Any) -> bool:
@@ -317,14 +373,17 @@ def main() -> int:
     gc.set_threshold(50_000, 20, 100)  # with the defaults, the collector takes a fifth of dbt's start
     arguments = environment.words("ARGS")
     arguments = (arguments[1:] if arguments[:1] == ["dbt"] else arguments) or ["build"]
-    left = job_folder("in") / LEFT_FILE
-    before = progress_of(json.loads(left.read_bytes()) if left.exists() else {}, socket.gethostname())
+    file, listed, host = job_folder("in") / LEFT_FILE, Listed.of_attempt(), socket.gethostname()
+    left = json.loads(file.read_bytes()) if file.exists() else {}
+    before = progress_of(left, host) if listed is None or left.get("again") else listed.progress(left, host)
     try:
+        if listed is not None:
+            listed.check(json.loads(os.environ.get(SELECT) or "[]"))
         project = find_project(job_folder("in"), os.environ.get("DIR", "").strip())
         with tempfile.TemporaryDirectory(prefix="dbt-", dir=job_folder("out"), ignore_cleanup_errors=True) as folder:
             os.chdir(writable_project(project, Path(folder)))
-            set_defaults(Path(folder))
-            Attempt(Path(folder), before).run(with_utc_times(arguments, os.environ))
+            set_defaults(Path(folder).resolve())
+            Attempt(Path(folder), before, listed).run(with_utc_times(arguments, os.environ))
     except KeyboardInterrupt:
         return Failure("dbt was stopped", STOPPED).report()
     except Failure as failure:

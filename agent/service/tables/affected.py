@@ -1,0 +1,56 @@
+"""The tables and the dbt models that a problem affects, and the jobs that wait for it without need."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from agent.lineage.job_links import written_by
+from agent.service.auth.reach import UNLIMITED
+from agent.service.problems.open_ticks import OpenTickFinder
+from agent.service.problems.problem_views import ProblemModelView
+from agent.service.problems.reports import Affected
+from agent.service.problems.tick_ranges import Ticks, job_of
+from agent.service.tables.failed_models import urgency
+from agent.service.tables.index import identity
+from agent.service.tables.look import Look, Shared
+from agent.service.tables.progress import TableState, without
+from agent.util.pacing import in_slices
+
+MODELS_MAX: Final = 20
+_LACKING: Final = frozenset({TableState.OPEN, TableState.STALE, TableState.EMPTY})
+
+
+async def affected_by(
+    shared: Shared, finder: OpenTickFinder, roots: Mapping[str, Sequence[Ticks]], blocked: Sequence[str]
+) -> Affected:
+    """Return what the root ticks of a problem affect. All jobs are `project/job`, and the caller may read them."""
+    models, spared = dict[str, ProblemModelView](), dict[str, set[str]]()
+    for key, listing in (await shared.listings.of_jobs(roots)).items():
+        damage, is_spared = await shared.failed.of_ticks(finder, roots[key]), dict[tuple[int, ...], bool]()
+        async for table in in_slices(listing.of):
+            if (ticks := tuple(tick_ms for tick_ms, one in damage.items() if table in one.spared)) not in is_spared:
+                is_spared[ticks] = not without(finder, roots[key], ticks)
+            if is_spared[ticks]:
+                spared.setdefault(key, set()).add(table)
+        async for model in in_slices(model for one in damage.values() for model in one.models):
+            if model.table not in models and identity(model.table) not in spared.get(key, ()):
+                models[model.table] = model
+    first, tables = sorted(models.values(), key=urgency), dict[str, None]()
+    written = ((job, name) for job in (*roots, *blocked) for name in written_by(finder.table, job_of(job)))
+    async for key, name in in_slices(written):
+        if key not in spared or identity(name) not in spared[key]:
+            tables[name] = None
+    ready = await _ready(Look(shared, await shared.index(), finder, UNLIMITED), spared, blocked) if spared else []
+    return Affected([*{one.table: None for one in first if one.table in tables} | tables], first[:MODELS_MAX], ready)
+
+
+async def _ready(look: Look, spared: Mapping[str, set[str]], blocked: Sequence[str]) -> list[str]:
+    """Return the blocked jobs that read a table of a failed dbt job, and no table that lacks data."""
+    found = []
+    async for key in in_slices(blocked):
+        read = [one for one in look.index.read.get(key, ()) if key not in one.writers]
+        if any(writer in spared for one in read for writer in one.writers):
+            await look.read(read)
+            found += [key] if _LACKING.isdisjoint(map(look.state, read)) else []
+    return found

@@ -1,0 +1,145 @@
+"""The listings of dbt jobs and of their runs, read from their assets and kept in memory (docs/design/dbt.md)."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import sys
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from typing import Final, NamedTuple
+
+from agent.jobspec import bundle as bundles
+from agent.jobspec.tables import dbt_models
+from agent.jobspec.tables.dbt_models import Description, Graph, Model, Node
+from agent.runtable.rows.model import Run
+from agent.service.context import Context
+from agent.service.jobs.catalog import Catalog
+from agent.service.problems.tick_ranges import job_of
+from agent.service.tables.index import identity
+from agent.store.errors import BlobError
+from agent.util.pacing import in_slices
+from agent.util.recent import Recent
+from agent.util.table_names import whole_name
+from prime._dbt_contract import DESCRIPTIONS, LISTING
+
+log = logging.getLogger(__name__)
+
+BYTES_MAX: Final = 32 * 1024 * 1024  # P12: of the assets of one kind whose content is in memory
+PLACES_MAX: Final = 1_500_000  # the last 50 runs of the largest job can each have another listing
+NAMES_MAX: Final = 100_000  # jobs and bundles whose assets are known
+
+
+class Listing:
+    """The dbt models of a job. Tables are known by their `identity`.
+
+    Attributes:
+        of: the models that build each table, one for each step or item that selects it.
+        tests: the tests of each table.
+        above, below: the tables directly above each of its models, and its models directly below each table.
+    """
+
+    def __init__(self, project: str, graph: Graph) -> None:
+        self.project, self.graph = project, graph
+        self.of: dict[str, list[Model]] = {}
+        self.above: dict[str, list[str]] = {}
+        self.below: dict[str, list[str]] = {}
+        for model in graph.models:
+            table, *reads = map(self.table, (model.table, *model.reads))
+            self.of.setdefault(table, []).append(model)
+            self.above.setdefault(table, []).extend(reads)
+            for read in reads:
+                self.below.setdefault(read, []).append(table)
+        tests = defaultdict[str, list[Node]](list)
+        for test in graph.all_tests:
+            for read in test.reads:
+                tests[read].append(test)
+        self.tests = {self.table(name): found for name, found in tests.items()}
+
+    def table(self, name: str) -> str:
+        """Return the identity of a table of the graph."""
+        return identity(whole_name(name, self.project))
+
+
+NO_MODELS: Final = Listing("", Graph())
+
+
+class Places(NamedTuple):
+    """What is needed of a listing to read the output `results`. tables: the id and the table of each model."""
+
+    of: Mapping[str, int]
+    tables: frozenset[tuple[str, str]]
+
+
+def _places(asset: bytes) -> Places:
+    graph = dbt_models.decode(asset)
+    tables = frozenset((sys.intern(one.id), sys.intern(one.table)) for one in graph.models)
+    return Places({sys.intern(node): place for place, node in enumerate(graph.order)}, tables)
+
+
+class Listings:
+    """The reader. A job whose content is on no reachable agent has no models meanwhile."""
+
+    def __init__(self, context: Context, catalog: Catalog) -> None:
+        self._context, self._catalog = context, catalog
+        self._assets = Recent[str, Mapping[str, str]](NAMES_MAX)  # by the hash of a job or a bundle
+        self._listings = Recent[tuple[str, str], Listing](BYTES_MAX)
+        self._descriptions = Recent[str, Mapping[str, Description]](BYTES_MAX)
+        self._places = Recent[str, Places](PLACES_MAX)
+
+    async def of_jobs(self, keys: Iterable[str]) -> dict[str, Listing]:
+        """Return the listings of those of some applied jobs (`project/job`) that have one."""
+        found = {}
+        for key, assets in (await self._assets_of(keys)).items():
+            try:
+                found[key] = await self._listing(job_of(key)[0], assets[LISTING])
+            except BlobError as error:
+                log.warning("the content of a job is missing", extra={"job": key, "error": str(error)})
+        return found
+
+    async def descriptions(self, key: str) -> Mapping[str, Description]:
+        """Return what the project of a job says about its models and sources, by the tables of the graph."""
+        if (asset := (await self._assets_of([key])).get(key, {}).get(DESCRIPTIONS)) is None:
+            return {}
+        if (found := self._descriptions.get(asset)) is not None:
+            return found
+        try:
+            data = await self._context.load(asset)
+            found = await asyncio.to_thread(dbt_models.decode_descriptions, data)
+        except (BlobError, ValueError) as error:
+            log.warning("the descriptions of models cannot be read", extra={"job": key, "error": str(error)})
+            return {}
+        return self._descriptions.put(asset, found, len(data))
+
+    async def of_run(self, run: Run) -> Listing:
+        """Return the listing with which a run was accepted. Raises BlobError, ValueError."""
+        return await self._listing(run.project, await self._asset_of(run))
+
+    async def places(self, run: Run) -> Places:
+        """Return the positions of the nodes in the results of a run. Raises BlobError, ValueError."""
+        if (found := self._places.get(asset := await self._asset_of(run))) is None:
+            found = await asyncio.to_thread(_places, await self._context.load(asset))
+            self._places.put(asset, found, 1 + len(found.of))
+        return found
+
+    async def _listing(self, project: str, asset: str) -> Listing:
+        if (found := self._listings.get((project, asset))) is None:
+            data = await self._context.load(asset)
+            found = await asyncio.to_thread(lambda: Listing(project, dbt_models.decode(data)))
+            self._listings.put((project, asset), found, len(data))
+        return found
+
+    async def _assets_of(self, keys: Iterable[str]) -> dict[str, Mapping[str, str]]:
+        jobs = {key: job async for key in in_slices(keys) if (job := self._catalog.applied(*job_of(key)))}
+        if unread := [job for job in jobs.values() if self._assets.get(job.spec) is None]:
+            async for spec, blob in in_slices((await self._catalog.job_blobs(unread)).items()):
+                self._assets.put(spec, dbt_models.assets_of(blob.job, blob.assets))
+        return {key: assets for key, job in jobs.items() if (assets := self._assets.get(job.spec))}
+
+    async def _asset_of(self, run: Run) -> str:
+        if run.bundle and self._assets.get(run.bundle) is None:
+            bundle = await asyncio.to_thread(bundles.decode, await self._context.load(run.bundle))
+            self._assets.put(run.bundle, dbt_models.assets_of(bundle.job, bundle.assets))
+        if not (assets := self._assets.get(run.bundle)):
+            raise ValueError("the run has no listing of models")
+        return assets[LISTING]

@@ -1,0 +1,31 @@
+"""A cache of the most recently used values, within a limit of their weight (P12)."""
+
+from __future__ import annotations
+
+from typing import Generic, TypeVar
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+class Recent(Generic[K, V]):
+    """The cache. None is no value."""
+
+    def __init__(self, weight_max: int) -> None:
+        self._room = weight_max
+        self._known: dict[K, tuple[V, int]] = {}  # the most recently used at the end
+
+    def get(self, key: K) -> V | None:
+        """Return a value, None if it is not kept."""
+        if (found := self._known.pop(key, None)) is None:
+            return None
+        self._known[key] = found
+        return found[0]
+
+    def put(self, key: K, value: V, weight: int = 1) -> V:
+        """Keep a value, and return it."""
+        self._room += self._known.pop(key, (value, 0))[1] - weight
+        self._known[key] = value, weight
+        while self._room < 0:
+            self._room += self._known.pop(next(iter(self._known)))[1]
+        return value

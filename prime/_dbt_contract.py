@@ -1,0 +1,30 @@
+"""What an agent and the task `dbt` share for a job with `MODELS` (docs/design/dbt.md). Released values never change."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+LISTING: Final = "prime-models.json"  # the asset with the graph of the nodes
+DESCRIPTIONS: Final = "prime-descriptions.json"  # the asset with the descriptions and the declared columns
+SELECT: Final = "PRIME_SELECT"  # the config of a run with `--select`: a JSON list of `[+]ID[+]`
+RESULTS: Final = "results"  # the output with a letter for each node
+
+PASSED: Final = "p"
+WARNED: Final = "w"
+FAILED: Final = "f"  # a test has found rows
+ERROR: Final = "e"
+SKIPPED: Final = "s"
+KEPT: Final = "k"  # an earlier attempt or run has done it
+ABSENT: Final = "-"  # it was not selected
+DONE: Final = PASSED + WARNED + KEPT
+
+REPORT_MARK: Final = b"#prime-dbt 1\n"  # begins `out/value`, which has the compiled SQL and the actual columns
+SQL_BYTES_MAX: Final = 64 * 1024  # P12: of one node
+REPORT_BYTES_MAX: Final = 32 * 1024 * 1024
+COLUMNS_MAX: Final = 1000  # of one table
+
+
+def in_order(models: Iterable[str], tests: Iterable[str]) -> list[str]:
+    """Return the ids of a listing's nodes in the order of RESULTS."""
+    return [*sorted({*models}), *sorted({*tests})]
