@@ -6,10 +6,11 @@ import { highlighted } from "./highlight.js";
 import { session } from "./session.js";
 
 /** @typedef {import("./session.js").Schemas["JobCode"]} Code */
-/** @typedef {{path: string, line: number}} Place */
+/** @typedef {{path: string, line: number}} Place line 0 = the whole file */
 
 const FRAME = /File "([^"]+)", line (\d+)/g; // of Python
 const MENTION = /(?:^|[\s(])([^\s:()]+\.(?:sql|sh)):(?: line)? ?(\d+)\b/g; // of the task `sql`, and of shells
+const NODE = /(?:Error|Failure) in (?:model|seed|snapshot|test|unit_test) \S+ \((.+)\)$/gm; // of dbt
 /** After such an action, a rendered line can have another number. */
 const MOVES_LINES = /\{\{-|-\}\}|\{\{\s*(?:if|range|with)\b/;
 
@@ -19,6 +20,10 @@ const MOVES_LINES = /\{\{-|-\}\}|\{\{\s*(?:if|range|with)\b/;
  */
 export function lastPlace(output, paths) {
   const known = new Set(paths);
+  for (const [, file] of output.matchAll(NODE)) {
+    const [path] = paths.filter((one) => `/${one}`.endsWith(`/${file}`)).sort((a, b) => a.length - b.length);
+    if (path) return { path, line: 0 }; // the database counts the lines of the compiled SQL
+  }
   for (const pattern of [FRAME, MENTION]) {
     for (const [, file, line] of [...output.matchAll(pattern)].reverse()) {
       const parts = file.replace(/^\.\//, "").split("/");
@@ -113,7 +118,7 @@ export function codeView(base) {
       found.path_count > found.paths.length &&
         `the list has ${found.paths.length} of ${count(found.path_count, "file")}`,
     ];
-    const failed = failure?.path === file.path && `Failed at line ${failure.line}`;
+    const failed = failure?.path === file.path && (failure.line ? `Failed at line ${failure.line}` : "Failed");
     return [
       el("span", { class: "quiet small" }, told.filter(Boolean).join(", ")),
       failed && el("span", { class: "is-failed small" }, failed, movesLines(file) && " of the rendered file"),

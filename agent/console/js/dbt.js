@@ -21,7 +21,7 @@ const STATES = new Map([
 ]);
 
 /** "test.shop.unique_id.0123456789" → the kind "test" and the name "unique_id". @param {string} id */
-function named(id) {
+export function nodeName(id) {
   const [kind, , ...rest] = id.split(".");
   const name = (kind === "test" && rest.length > 1 ? rest.slice(0, -1) : rest).join(".");
   return { kind: kind.replace("_", " "), name: name || id };
@@ -30,7 +30,7 @@ function named(id) {
 /** @param {Node} node */
 function row([id, status, seconds, message]) {
   const [state, text] = STATES.get(status) ?? ["failed", "Failed"];
-  const { kind, name } = named(id);
+  const { kind, name } = nodeName(id);
   return el(
     "li",
     { key: id },
@@ -62,7 +62,7 @@ export function dbtNodes() {
     const told = Object.entries(counts).flatMap(([word, number]) => (number ? [`${number} ${word}`] : []));
     return [
       told.join(", "),
-      outputs.nodes > own && `${count(outputs.nodes - own, "node")} ran in earlier attempts`,
+      outputs.nodes > own && `${count(outputs.nodes - own, "node")} ran in earlier attempts or runs`,
       own > nodes.length && `the log has the ${count(own - nodes.length, "node")} that did not fit here`,
     ]
       .filter(Boolean)

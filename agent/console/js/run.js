@@ -184,6 +184,7 @@ export default function run(id) {
       findPlace(path);
     }
     const [line, place] = [lastLines.get(path), places.get(path)];
+    const at = place?.line ? `, line ${place.line}` : "";
     const click = async () => {
       await code.mark(place ?? null);
       tabs.show("code");
@@ -191,8 +192,7 @@ export default function run(id) {
     };
     return [
       line && el("samp", {}, line),
-      place &&
-        el("button", { type: "button", class: "link place", on: { click } }, `${place.path}, line ${place.line}`),
+      place && el("button", { type: "button", class: "link place", on: { click } }, place.path, at),
     ];
   }
   /** Look for a traceback in a log. The code opens on that of the first failure. @param {string} path */

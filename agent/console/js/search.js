@@ -1,4 +1,4 @@
-// The search field of the header: jobs and tables by name, runs by the beginning of their id.
+// The search field of the header: jobs, tables and columns by name, runs by the beginning of their id.
 import { get, getNewer } from "./api.js";
 import { at, draw, el } from "./dom.js";
 import { tickText } from "./format.js";
@@ -34,8 +34,10 @@ async function look() {
     href: jobPath(job),
   }));
   if (tables.status === "rejected") return show(found, `The search for tables failed: ${tables.reason.message}`);
-  for (const { name, state } of tables.value?.tables ?? [])
-    found.push({ state: STATES[state][0], name: shortName(name), kind: "table", href: tablePath(name) });
+  for (const { name, state, matched_columns: [column] = [] } of tables.value?.tables ?? []) {
+    const [shown, kind] = column ? [`${shortName(name)}.${column}`, "column"] : [shortName(name), "table"];
+    found.push({ state: STATES[state][0], name: shown, kind, href: tablePath(name) });
+  }
   if (runs.status === "rejected") return show(found, `The search for runs failed: ${runs.reason.message}`);
   for (const run of runs.value?.runs ?? []) {
     const name = `${run.job}, ${tickText(run)}`;

@@ -7,6 +7,7 @@ import { runPath } from "./states.js";
 import { rowCount } from "./table-names.js";
 
 /** @typedef {import("./session.js").Schemas["TableTickView"]} Tick */
+/** @typedef {Pick<Tick, "scheduled_at" | "data" | "state" | "cell" | "rows" | "seconds"> & {told?: string}} Point */
 /** @typedef {"rows" | "seconds"} Measure */
 
 const TICKS = 20;
@@ -15,12 +16,12 @@ const KNOWN_MIN = 4; // ticks with a value before there is a usual one
 const SECONDS_MIN = 10; // a shorter run does not stand out
 const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 
-/** The median of the ticks with data; 0 = there are too few. @param {Tick[]} ticks @param {Measure} measure */
+/** The median of the ticks with data; 0 = there are too few. @param {Point[]} ticks @param {Measure} measure */
 function usual(ticks, measure) {
   const values = ticks.flatMap((one) => (one.state === "success" ? (one[measure] ?? []) : [])).sort((a, b) => a - b);
   return values.length < KNOWN_MIN ? 0 : values[Math.floor(values.length / 2)];
 }
-/** What is unusual about a value; "" = nothing. @param {Tick} tick @param {Measure} measure @param {number} median */
+/** What is unusual about a value; "" = nothing. @param {Point} tick @param {Measure} measure @param {number} median */
 function oddity(tick, measure, median) {
   const value = tick[measure];
   if (value === null || !median || tick.state !== "success") return "";
@@ -30,18 +31,18 @@ function oddity(tick, measure, median) {
   if (value >= median * FACTOR) return `${times} the usual rows`;
   return value <= median / FACTOR ? `${Math.ceil((100 * value) / median)} % of the usual rows` : "";
 }
-/** @param {Tick} tick */
+/** @param {Point} tick */
 function hint(tick) {
   const facts = [tick.rows !== null && count(tick.rows, "row"), tick.seconds !== null && span(tick.seconds)];
-  return `${tickText(tick)}\n${[CELLS[tick.cell][1], ...facts].filter(Boolean).join(" · ")}`;
+  return `${tickText(tick)}\n${[tick.told ?? CELLS[tick.cell][1], ...facts].filter(Boolean).join(" · ")}`;
 }
 
-/** One measure as bars. @param {Tick[]} ticks oldest first @param {Measure} measure @param {string} title */
+/** One measure as bars. @param {Point[]} ticks oldest first @param {Measure} measure @param {string} title */
 function bars(ticks, measure, title) {
   if (ticks.every((one) => one[measure] === null)) return null;
   const [median, most] = [usual(ticks, measure), Math.max(...ticks.map((one) => one[measure] ?? 0))];
   const text = measure === "rows" ? COMPACT.format : span;
-  /** @param {Tick} tick */
+  /** @param {Point} tick */
   const bar = (tick) => {
     const [value, odd] = [tick[measure], oddity(tick, measure, median)];
     const height = value ? Math.max(3, (100 * value) / most) : 0;
@@ -67,13 +68,13 @@ function bars(ticks, measure, title) {
   );
   return el("tr", { class: "measure", key: measure }, head, ticks.map(bar), filler(ticks));
 }
-/** Keep the columns as narrow as those of a job with all its ticks. @param {Tick[]} ticks */
+/** Keep the columns as narrow as those of a job with all its ticks. @param {Point[]} ticks */
 const filler = (ticks) => Array.from({ length: TICKS - ticks.length }, () => el("td", { class: "unused" }));
 
-/** @param {Tick[]} newest those of one job, the newest first */
-export function tickChart(newest) {
+/** @param {Point[]} newest those of one job, the newest first */
+export function tickChart(newest, label = "Rows and durations by tick") {
   const ticks = newest.toReversed();
-  /** @param {Tick} tick */
+  /** @param {Point} tick */
   const state = (tick) =>
     el(
       "td",
@@ -83,7 +84,7 @@ export function tickChart(newest) {
   const ends = [...new Set([ticks[0], newest[0]])].map((one) => tickTime(one.scheduled_at, one.data));
   return el(
     "table",
-    { class: "tick-chart", "aria-label": "Rows and durations by tick" },
+    { class: "tick-chart", "aria-label": label },
     el(
       "tbody",
       {},
@@ -93,6 +94,15 @@ export function tickChart(newest) {
       el("tr", { class: "axis" }, el("td"), el("td", { colspan: ticks.length }, el("div", {}, ends))),
     ),
   );
+}
+
+/** @param {import("./session.js").Schemas["ModelBuildView"][]} builds of a dbt model, the newest first */
+export function buildChart(builds) {
+  const points = builds.map(({ finished_at, result, rows, seconds }) => {
+    const [state, cell] = result === "built" ? ["success", "complete"] : ["", result === "failed" ? "missing" : "gap"];
+    return { scheduled_at: finished_at, data: null, state, cell, rows, seconds, told: result };
+  });
+  return tickChart(points, "Rows and durations by build");
 }
 
 /** @param {Tick[]} ticks those of one job, the newest first */

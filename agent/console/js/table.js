@@ -1,4 +1,4 @@
-// One table: how complete it is, its lineage, and the newest ticks of its writers.
+// One table: how complete it is, its lineage, its content, and the newest ticks of its writers.
 import { get, query } from "./api.js";
 import { crown, el } from "./dom.js";
 import { count } from "./format.js";
@@ -6,12 +6,14 @@ import { repair } from "./repair.js";
 import { guarded, lacksAll, may } from "./rights.js";
 import { parameters, session } from "./session.js";
 import { LETTERS, stageView } from "./stage.js";
-import { fullName, fullyNamed, jobPath, word } from "./states.js";
+import { fullName, fullyNamed } from "./states.js";
+import { build, showSql, tableContent } from "./table-model.js";
 import {
   STATES,
   completeThrough,
   firstOf,
   jobOf,
+  resultBadge,
   rowCount,
   shortName,
   tableBadge,
@@ -21,75 +23,38 @@ import {
 import { tickChart, tickList } from "./table-ticks.js";
 
 /** @typedef {import("./session.js").Schemas["TableAnswer"]} Table */
-/** @typedef {import("./stage.js").Box & {href: string | null}} Box */
 
-const DRAWN = 10; // tables or jobs in a column of the lineage
 const NAMED = 5; // jobs in a line
 const LISTED = 500; // names of neighbours
-const HERE = "here";
 
-/**
- * The boxes and arrows around a table. What is both above and below it has two boxes.
- * @param {Table} table @param {Map<string, string>} states of its jobs; others have that of their data
- */
-function lineageOf(table, states) {
-  /** @type {Map<string, Box>} */
-  const boxes = new Map();
-  /** @type {import("./layout.js").Edge[]} */
-  const edges = [];
-  /** @param {string} id @param {string} name @param {string} state @param {string | null} href */
-  const addTable = (id, name, state, href) => {
+/** The boxes and arrows of a table's lineage. @param {Table} table @param {boolean} whole or only its neighbours */
+function lineageOf(table, whole) {
+  const { tables, edges } = (whole && table.lineage) || {
+    tables: [table, ...[...table.above, ...table.below].map((one) => ({ name: one.table, state: one.state }))],
+    edges: [
+      ...table.above.map((one) => ({ from: one.table, to: table.name, job: one.job })),
+      ...table.below.map((one) => ({ from: table.name, to: one.table, job: one.job })),
+    ],
+  };
+  const writers = new Map(edges.map((edge) => [edge.to, `\nWritten by ${fullName(jobOf(edge.job))}`]));
+  const boxes = [...new Map(tables.map((one) => [one.name, one.state]))].map(([name, state]) => {
     const [look, told] = STATES[state];
     const own = name.replace(/^sql:\/\/[^/]*\//, "");
     const end = own.replace(/^.*[/:](?=.)/, "…");
     const isFile = /\/\/.*\//.test(own); // its end after a dot says nothing
-    const short = [own, end].find((one) => one.length <= LETTERS) ?? (isFile ? end : end.replace(/^.*\./, "…"));
-    boxes.set(id, { id, lane: "", name: short, title: name, state: look, told, href });
-  };
-  addTable(HERE, table.name, table.state, null);
-  for (const side of /** @type {const} */ (["above", "below"])) {
-    /** @param {string} near @param {string} far */
-    const link = (near, far) =>
-      edges.push({ inferred: false, ...(side === "above" ? { job: near, on: far } : { job: far, on: near }) });
-    const names = [...new Set(table[side].map((one) => one.table))].slice(0, DRAWN);
-    const links = table[side].filter((one) => names.includes(one.table));
-    const keys = new Set([...links.map((one) => one.job), ...(side === "above" ? table.writers : table.readers)]);
-    const jobs = [...keys].flatMap((key) => table.jobs.find((one) => one.job === key) ?? []).slice(0, DRAWN);
-    for (const { job: key, namespace, state } of jobs) {
-      const [id, job] = [`${side} job ${key}`, { ...jobOf(key), namespace }];
-      const href = may("viewer", job) ? jobPath(job) : null;
-      const title = `Job ${key}${href ? "" : " of another team"}`;
-      const own = states.get(key);
-      const [look, told] = own ? [own, word(own)] : STATES[state];
-      boxes.set(id, { id, lane: "", name: fullName(job), title, state: look, told, href, round: true });
-      link(HERE, id);
-    }
-    for (const one of links.filter((each) => boxes.has(`${side} job ${each.job}`))) {
-      addTable(`${side} table ${one.table}`, one.table, one.state, tablePath(one.table));
-      link(`${side} job ${one.job}`, `${side} table ${one.table}`);
-    }
-  }
-  return { boxes, edges };
+    const short = [own, end].find((one) => one.length <= LETTERS) ?? (isFile ? end : end.replace(/^.*\./, ""));
+    return { id: name, lane: "", name: short, title: name + (writers.get(name) ?? ""), state: look, told };
+  });
+  return { boxes, edges: edges.map((edge) => ({ on: edge.from, job: edge.to, inferred: false })) };
 }
 
-/** Return the states of the drawn jobs that the user may read, as all screens have them. @param {Table} table */
-async function jobStates(table) {
-  const keys = [...lineageOf(table, new Map()).boxes.values()]
-    .filter((box) => box.round)
-    .map((box) => box.id.split(" ")[2]);
-  const names = keys.map((key) => jobOf(key).job).join();
-  /** @type {import("./session.js").Schemas["JobStateView"][]} */
-  const jobs = names ? (await get("/jobs", { names, limit: 1000 })).jobs : [];
-  return new Map(jobs.map((job) => [`${job.project}/${job.name}`, job.state]));
-}
-
-/** All neighbours, if some are not drawn. @param {string} word @param {string[]} names @param {number} drawn */
-const allOf = (word, names, drawn) =>
-  names.length > drawn &&
+/** All neighbours, if they are many. @param {string} word @param {string[]} names */
+const allOf = (word, names) =>
+  names.length > 2 * NAMED &&
   el(
     "details",
     { key: word },
-    el("summary", {}, count(names.length, `${word} table`), el("span", { class: "quiet" }, ` (${drawn} are drawn)`)),
+    el("summary", {}, count(names.length, `${word} table`)),
     el("p", { class: "choices" }, firstOf(names.slice(0, LISTED).map(tableLink), names.length)),
   );
 
@@ -98,14 +63,9 @@ export default function table() {
   const name = parameters().get("name") ?? "";
   /** @type {Table} */
   let found;
-  /** @type {ReturnType<typeof lineageOf>} */
-  let lineage;
-  const stage = stageView("Lineage", open, true);
-  /** @param {string} id */
-  function open(id) {
-    const href = lineage.boxes.get(id)?.href;
-    if (href) session.go(href);
-  }
+  let whole = true;
+  const stage = stageView("Lineage", (id) => id !== found.name && session.go(tablePath(id)), true);
+  const content = tableContent();
   /** @param {string[]} keys */
   const jobsOf = (keys) =>
     found.jobs.filter((one) => keys.includes(one.job)).map((one) => ({ ...one, ...jobOf(one.job) }));
@@ -133,13 +93,43 @@ export default function table() {
       el("button", guarded(lacksAll(troubled), { type: "button", class: "first", on: { click } }), "Repair")
     );
   }
+  function buttons() {
+    const { model, state } = found;
+    const lacksData = ["open", "stale"].includes(state);
+    if (!model?.builds) return lacksData && repairButton(); // older agents send no builds
+    const builds = guarded(lacksAll(jobsOf([model.job])), { type: "button", on: { click: () => build(found, model) } });
+    return [
+      model.builds.some((one) => one.result !== "skipped") &&
+        !model.id.startsWith("seed.") &&
+        el("button", { type: "button", key: "sql", on: { click: () => showSql(found) } }, "Compiled SQL"),
+      lacksData ? repairButton() : el("button", { ...builds, key: "build" }, "Build"),
+    ];
+  }
+  function lineageHead() {
+    const [all, near] = [true, false].map((one) => lineageOf(found, one).boxes.length);
+    const click = () => {
+      whole = !whole;
+      session.redraw();
+    };
+    return el(
+      "div",
+      { class: "head" },
+      el("h2", {}, "Lineage"),
+      el("span", { class: "quiet" }, found.lineage?.cut && "the nearest ", count(all, "table")),
+      all > near &&
+        el("button", { type: "button", class: "link", on: { click } }, whole ? "Only neighbours" : "Show all"),
+      all > 2 * NAMED && stage.sizes(),
+    );
+  }
   function head() {
     const [through, { model, rows }] = [completeThrough(found), found];
+    const failed = model?.failed_tests.length ?? 0;
     const owners = [...new Set(jobsOf(found.writers).map((one) => one.owner))].join(", ");
     return crown(
       [el("a", { href: `/ui/tables${query({ project: session.chosen })}` }, "Tables"), found.name],
       [el("h1", {}, shortName(found.name)), tableBadge(found.state)],
       [
+        found.description && el("p", { class: "prose" }, found.description),
         STATES[found.state][2] && el("p", { class: "soft" }, STATES[found.state][2]),
         el(
           "ul",
@@ -150,26 +140,26 @@ export default function table() {
               "li",
               { key: "rows" },
               el("b", {}, rowCount(rows)),
-              ` row${rows === 1 ? "" : "s"} in its last tick with data`,
+              ` row${rows === 1 ? "" : "s"} in its last ${model ? "build" : "tick with data"}`,
             ),
           jobFact("Written by ", found.writers),
           jobFact("Read by ", found.readers),
           owners && el("li", { key: "owner" }, "Owner ", owners),
-          model && el("li", { key: "model" }, "Model ", el("b", {}, model.id), `: ${model.result}`),
-          model?.failed_tests.map((test) => el("li", { key: test, class: "is-failed" }, `Failed test ${test}`)),
+          model && el("li", { key: "model" }, "Model ", el("b", {}, model.id), " ", resultBadge(model.result)),
+          failed > 0 && el("li", { key: "tests", class: "is-failed" }, count(failed, "failed test")),
         ),
       ],
-      el("div", { class: "row" }, repairButton()),
+      el("div", { class: "row" }, buttons()),
     );
   }
-  /** @param {string} side */
-  const drawn = (side) => [...lineage.boxes.keys()].filter((id) => id.startsWith(`${side} table `)).length;
 
   return {
     title: () => shortName(name),
     async read() {
-      const answer = await get("/table", { name, project: session.project });
-      [found, lineage] = [answer, lineageOf(answer, await jobStates(answer))];
+      const wanted = { name, project: session.project };
+      found = await get("/table", { ...wanted, lineage: true }).catch((error) =>
+        error.code === "invalid" ? get("/table", wanted) : Promise.reject(error),
+      ); // an older agent refuses the key
     },
     view: () =>
       el(
@@ -179,22 +169,26 @@ export default function table() {
         el(
           "section",
           { key: "lineage", class: "lineage" },
-          el("div", { class: "head" }, el("h2", {}, "Lineage"), el("span", { class: "quiet" }, "Round boxes are jobs")),
+          lineageHead(),
           stage.node,
-          allOf("upstream", found.upstream, drawn("above")),
-          allOf("downstream", found.downstream, drawn("below")),
+          allOf("upstream", found.upstream),
+          allOf("downstream", found.downstream),
         ),
+        content(found),
         [...Map.groupBy(found.ticks, (tick) => tick.job)].map(([key, ticks]) =>
           el(
             "section",
             { key },
             el("div", { class: "head" }, el("h2", {}, `Last ticks of ${fullName(jobOf(key))}`)),
-            tickChart(ticks),
+            !found.model?.builds?.length && tickChart(ticks),
             tickList(ticks),
           ),
         ),
       ),
-    drawn: () => stage.show([...lineage.boxes.values()], lineage.edges, HERE, null, true),
+    drawn() {
+      const { boxes, edges } = lineageOf(found, whole);
+      stage.show(boxes, edges, found.name, null, true);
+    },
     close: stage.close,
   };
 }

@@ -42,7 +42,7 @@ def test_a_table_shows_its_lineage_and_odd_days_and_is_repaired(
     expect(page.locator(".facts")).to_contain_text("Complete through Thu 4 Jan 2024")
     remarks = ["", "exit code 3", "", "10 times the usual rows", "no rows", ""]
     expect(page.locator("td.remark")).to_have_text(remarks)
-    expect(page.locator(".stage .node text")).to_have_text(["raw.orders", "load", MARKUP, "sum", "mart.daily"])
+    expect(page.locator(".stage .node text")).to_have_text(["raw.orders", MARKUP, "mart.daily"])
     page.set_viewport_size({"width": 360, "height": 900})
     assert cramped(page) == []
     (tmp_path / "mended").touch()

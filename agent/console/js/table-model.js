@@ -1,0 +1,176 @@
+// The parts of a table's page about its content: its columns, and the tests, builds and compiled SQL of its dbt model.
+import { get, part, postOnce } from "./api.js";
+import { nodeName } from "./dbt.js";
+import { ask, check } from "./dialogs.js";
+import { el, thead } from "./dom.js";
+import { count, sentence, withCode } from "./format.js";
+import { highlighted } from "./highlight.js";
+import { session } from "./session.js";
+import { badge, runPath } from "./states.js";
+import { jobOf, resultBadge, shortName } from "./table-names.js";
+import { buildChart } from "./table-ticks.js";
+import { PAGE, showMore } from "./tabs.js";
+
+/** @typedef {import("./session.js").Schemas} Schemas */
+/** @typedef {Schemas["TableAnswer"]} Table */
+/** @typedef {Schemas["ModelView"]} Model */
+/** @typedef {import("./dom.js").Child} Child */
+
+const FIRST = 12; // columns and tests that are shown until the user asks for more
+/** The look and the word of a test's result. @type {Record<string, [string, string]>} */
+const TESTS = {
+  pass: ["success", "Passed"],
+  warn: ["late", "Warning"],
+  fail: ["failed", "Failed"],
+  error: ["failed", "Error"],
+  skipped: ["skipped", "Skipped"],
+  unknown: ["none", "Not run"],
+};
+
+/** @param {string} title @param {Child} remark @param {...Child} content */
+const section = (title, remark, ...content) =>
+  el(
+    "section",
+    { key: title, "aria-label": title },
+    el("div", { class: "head" }, el("h2", {}, title), el("span", { class: "quiet" }, remark)),
+    content,
+  );
+
+/** Ask, and start a run of only this model. @param {Table} table @param {Model} model */
+export function build(table, model) {
+  const { project, job } = jobOf(model.job);
+  /** `form.children` is the DOM's. @param {HTMLFormElement} form @param {string} name */
+  const plus = (form, name) => (new FormData(form).has(name) ? "+" : "");
+  ask({
+    title: `Build ${shortName(table.name)}`,
+    word: "Build",
+    body: [
+      check({ name: "above" }, "With its parents", `All models of ${job} above it`),
+      check({ name: "below" }, "With its children", "In PostgreSQL, a build drops the views below it"),
+    ],
+    effect: (form) => [
+      `Starts a run of ${job} that builds and tests `,
+      el("code", {}, plus(form, "above") + nodeName(model.id).name + plus(form, "below")),
+      ". Does not affect the schedule.",
+    ],
+    act: async (form) => {
+      const select = [plus(form, "above") + model.id + plus(form, "below")];
+      const answer = await postOnce(`/projects/${part(project)}/jobs/${part(job)}/runs`, { select });
+      session.go(runPath(answer.run.id));
+      return answer.notes.length > 0 && withCode(answer.notes.join(" "));
+    },
+  });
+}
+
+/** Show the compiled SQL of a table's model, or of one of its tests. @param {Table} table @param {string} [test] */
+export async function showSql(table, test) {
+  /** @type {Schemas["TableSqlView"] | Error} */
+  const found = await get("/table/sql", { name: table.name, test }).catch((error) => error);
+  const title = `Compiled SQL of ${test ? nodeName(test).name : shortName(table.name)}`;
+  /** @param {import("./highlight.js").Piece[]} pieces @param {number} place */
+  const line = (pieces, place) => {
+    const parts = pieces.map(({ kind, text }) => (kind ? el("span", { class: kind }, text) : text));
+    return el("div", { "data-line": place + 1 }, el("span", {}, parts));
+  };
+  /** @param {Schemas["TableSqlView"]} compiled */
+  const content = ({ sql, run, cut }) => [
+    el(
+      "p",
+      { class: "quiet" },
+      "From the run ",
+      el("a", { href: runPath(run), on: { click: () => box.close() } }, run.slice(0, 8)),
+      cut && ", cut after 64 KiB",
+    ),
+    el(
+      "div",
+      { class: "log" },
+      el("div", { class: "code", tabindex: 0, role: "group", "aria-label": "SQL" }, highlighted(sql, "sql").map(line)),
+    ),
+  ];
+  /** @type {HTMLDialogElement} */
+  const box = el(
+    "dialog",
+    { class: "sql", "aria-label": title },
+    el(
+      "form",
+      { method: "dialog" },
+      el("h2", {}, title),
+      found instanceof Error ? el("p", {}, sentence(found.message)) : content(found),
+      el("div", { class: "last" }, el("button", { autofocus: true }, "Close")),
+    ),
+  );
+  box.addEventListener("close", () => box.remove());
+  document.body.append(box);
+  box.showModal();
+}
+
+/** Return a function that draws the sections. It remembers how much of each the user has opened. */
+export function tableContent() {
+  const most = { columns: FIRST, tests: FIRST };
+  /** @param {"columns" | "tests"} kind @param {unknown[]} all */
+  const more = (kind, all) =>
+    all.length > most[kind] &&
+    el(
+      "p",
+      { class: "more" },
+      showMore(() => (most[kind] += PAGE)),
+    );
+
+  /** Older agents send no columns. @param {Table} table */
+  function columns({ columns: all = [], columns_cut }) {
+    /** @param {Schemas["TableColumnView"]} column */
+    const row = ({ name, type, description }) =>
+      el(
+        "tr",
+        {},
+        el("td", {}, el("code", {}, name)),
+        el("td", { class: "soft" }, type),
+        el("td", { class: "soft prose" }, description),
+      );
+    const head = thead(["Name", "Type", "Description"].map((text) => el("th", { scope: "col" }, text)));
+    return (
+      all.length > 0 &&
+      section(
+        "Columns",
+        `${columns_cut ? "the first " : ""}${count(all.length, "column")}`,
+        el("table", { class: "plain-table table-columns" }, head, el("tbody", {}, all.slice(0, most.columns).map(row))),
+        more("columns", all),
+      )
+    );
+  }
+  /** @param {Table} table @param {Model["tests"]} all */
+  function tests(table, all) {
+    /** @param {Schemas["ModelTestView"]} test */
+    const row = ({ id, result, failures }) =>
+      el(
+        "li",
+        { key: id },
+        badge(...TESTS[result]),
+        el("span", { "data-hint": id }, nodeName(id).name),
+        el(
+          "span",
+          { class: "quiet" },
+          failures ? `${count(failures, "row")} ` : "",
+          ["fail", "warn", "error"].includes(result) &&
+            id.startsWith("test.") &&
+            el("button", { type: "button", class: "link", on: { click: () => showSql(table, id) } }, "SQL"),
+        ),
+      );
+    const counts = [...Map.groupBy(all, (one) => TESTS[one.result][1].toLowerCase())];
+    return section(
+      "Tests",
+      counts.map(([word, some]) => `${some.length} ${word}`).join(", "),
+      el("div", { class: "nodes" }, el("ul", { class: "list" }, all.slice(0, most.tests).map(row))),
+      more("tests", all),
+    );
+  }
+  /** @param {Model["builds"]} all */
+  function builds(all) {
+    const newest = el("a", { href: runPath(all[0].run) }, "the newest run");
+    return section("Builds", [resultBadge(all[0].result), " in ", newest], buildChart(all));
+  }
+  return (/** @type {Table} */ table) => {
+    const [tested, built] = [table.model?.tests ?? [], table.model?.builds ?? []];
+    return [built.length > 0 && builds(built), tested.length > 0 && tests(table, tested), columns(table)];
+  };
+}
