@@ -11,7 +11,7 @@ import asyncio
 import json
 import logging
 import os
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from functools import cache
 from importlib.metadata import EntryPoint, entry_points
 from typing import Final
@@ -39,7 +39,7 @@ def check_kernel(config: AgentConfig) -> None:
     """Raise ConfigError if this kernel cannot run the agent's local tasks."""
     from executors.pidfd import missing_call  # commands on other systems import this file too
 
-    if "process" in config.executors and (missing := missing_call()):
+    if "process" in config.executors and not config.plain and (missing := missing_call()):
         raise ConfigError(
             f"the executor process needs Linux 5.3 or newer; Linux {os.uname().release} refuses {missing}. Upgrade "
             "the kernel, allow the call in the seccomp filter of the container or service, or remove process from "
@@ -61,9 +61,22 @@ def load_executors(names: Iterable[str], settings: Mapping[str, Mapping[str, str
     return executors
 
 
+def _plain_executors(names: Collection[str], settings: Mapping[str, Mapping[str, str]]) -> dict[str, Executor]:
+    """Return executors as `load_executors` does, for an agent without a supervisor and a watchdog."""
+    from executors.plain.executor import create
+
+    executors = load_executors([name for name in names if name != "process"], settings)
+    for executor in executors.values():
+        executor.fenceable = executor.kind == "mock"  # which ends with the agent
+    try:
+        return {"process": create(settings["process"]), **executors} if "process" in names else executors
+    except ExecutorError as error:
+        raise ConfigError(str(error)) from error
+
+
 def executors_of(config: AgentConfig) -> dict[str, Executor]:
     """Return the executors of an agent, not connected yet. Raises ConfigError."""
-    executors = load_executors(config.executors, executor_settings(config))
+    executors = (_plain_executors if config.plain else load_executors)(config.executors, executor_settings(config))
     return {**executors, given.NAME: given.GivenExecutor()} if config.tests else executors
 
 

@@ -46,10 +46,11 @@ def prctl(option: int, value: int) -> None:
         raise OSError(code, f"prctl({option}): {os.strerror(code)}")
 
 
-def keep_no_copy() -> None:
+def keep_no_copy(*, plain: bool = False) -> None:
     """Protect this process's memory, which holds keys and secrets: no core dump, and no debugger of the same user."""
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    prctl(_PR_SET_DUMPABLE, 0)  # also covers cores piped to a program, which the limit does not
+    if not plain:
+        prctl(_PR_SET_DUMPABLE, 0)  # also covers cores piped to a program, which the limit does not
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,11 +1,11 @@
-"""What commands say on systems that cannot run them. Agents need Linux, and most other commands need POSIX."""
+"""What commands say on systems that cannot run them. Production needs Linux, and most commands need POSIX."""
 
 from __future__ import annotations
 
 import os
 import re
-import select
 import shlex
+import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -24,7 +24,7 @@ _WSL: Final = "install prime in WSL 2 (`wsl --install`), and run the command the
 
 def is_linux() -> bool:
     """Return whether this system has the calls that an agent needs."""
-    return hasattr(select, "epoll") and not _is_windows()
+    return sys.platform == "linux" and not _is_windows()
 
 
 def _is_windows() -> bool:
@@ -37,27 +37,39 @@ def typed_words() -> list[str]:
     return words
 
 
-def refuse_agent(
-    what: str, words: Sequence[str], *, root: Path | None = None, port: int = 0, then: str = ""
-) -> NoReturn:
-    """Exit with the command that runs an agent in a container instead.
+def refuse_windows(what: str) -> None:
+    """Exit on Windows, where no agent runs. what: the subject of the message."""
+    if _is_windows():
+        _fail(f"{what} needs Linux: {_WSL}")
+
+
+def refuse_agent(then: str) -> NoReturn:
+    """Exit with the command that runs an agent in a container instead. then: a sentence about its use."""
+    refuse_windows("an agent")
+    _fail(f"an agent needs Linux. {then}. {_in_container(['agent', 'start'], None, 0)}")
+
+
+def suggest_container(words: Sequence[str], root: Path, port: int = 0) -> None:
+    """Print the way out after a failed start in plain mode. The arguments are those of `_in_container`."""
+    way = _in_container(words, root, port)
+    click.echo(f"note: if plain mode does not work on this system, use a container. {way}", err=True)
+
+
+def _in_container(words: Sequence[str], root: Path | None, port: int) -> str:
+    """Return how to run a command in a container.
 
     Args:
-        what: the subject of the message.
         words: the arguments of prime in the container.
         root: the project folder, which has the same path in the container.
         port: the port of this machine that leads to the agent, 0 = none.
-        then: a sentence about its use.
     """
-    if _is_windows():
-        _fail(f"{what} needs Linux: {_WSL}")
     volume = "prime" if root is None else f"prime-{re.sub(r'[^a-zA-Z0-9_.-]+', '-', root.name)}"
     command = ["docker", "run", "--rm", "--init", "--no-healthcheck", "-v", f"{volume}:{DATA}"]
     command += ["-p", f"127.0.0.1:{port}:{PUBLISHED.partition(':')[2]}"] if port else []
     if root is not None:
         command += ["-v", f"{root}:{root}", "-w", str(Path.cwd() if Path.cwd().is_relative_to(root) else root)]
     build = "Build the image in a clone of prime (`docker build -t prime .`), then run"
-    _fail(f"{what} needs Linux. {then}{then and '. '}{build}:\n\n  {shlex.join([*command, 'prime', *words])}\n")
+    return f"{build}:\n\n  {shlex.join([*command, 'prime', *words])}\n"
 
 
 @contextmanager

@@ -16,6 +16,7 @@ FILES_PER_SLOT: Final = 4
 # For each of three lanes: an incoming connection, and a socket and its connection for each of two keys. A peer with a
 # name has five more, for a context of its own.
 FILES_PER_PEER: Final = 20
+PLAIN_FILES: Final = 10_240  # the most that every macOS allows; its default is 256
 FEW_AGENTS: Final = 9  # as many as may found a cluster; every limit is taken to allow them
 
 
@@ -34,6 +35,12 @@ def reserve(peers: int) -> None:
     if peers >= agents_allowed(0):
         text = "the limit of open files is too low for this cluster; raise it (ulimit -Hn; systemd: LimitNOFILE=)"
         log.warning(text, extra={"limit": hard, "agents": peers + 1})
+
+
+def raise_small_limit() -> None:
+    """Raise the soft limit of a laptop to what an agent in plain mode needs."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(PLAIN_FILES, hard)), hard))
 
 
 @cache

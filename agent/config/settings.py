@@ -345,6 +345,7 @@ class AgentConfig:
     fallback: tuple[tuple[str, str], ...] = _setting(
         (), kinds.PAIRS, "Executors to use instead of others that are not available (development).", hidden=True
     )
+    plain: bool = _setting(False, kinds.YES, "Run without supervisor and watchdog (development).", hidden=True)
 
     def __post_init__(self) -> None:
         """Raise SettingsError if any setting is invalid."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import resource
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -25,6 +26,7 @@ from executors.privileges import check_way, look_up
 # Estimates for an agent with its supervisor and watchdog, and for each attempt in addition.
 THREADS: Final = 100
 THREADS_PER_SLOT: Final = 4
+_IS_LINUX: Final = sys.platform == "linux"
 _UNLIMITED: Final = {
     "RLIMIT_FSIZE": ("the agent cannot write larger files than {} bytes", "-f", "LimitFSIZE"),
     "RLIMIT_CPU": ("the agent is killed after {} seconds of processor time", "-t", "LimitCPU"),
@@ -34,6 +36,9 @@ _UNLIMITED: Final = {
 
 def kernel(settings: LoadedSettings) -> Iterator[Finding]:
     """Check the system calls that the agent needs."""
+    if not _IS_LINUX:
+        yield Finding("kernel", "an agent needs Linux; run this check on the agent's host, or in its container")
+        return
     try:
         check_kernel(settings.config)
     except ConfigError as error:
@@ -70,7 +75,7 @@ def limits(config: AgentConfig) -> Iterator[Finding]:
 def local_tasks(settings: LoadedSettings) -> Iterator[Finding]:
     """Check what the executor `process` needs: marks, cgroups, folders, and the user of the tasks."""
     config = settings.config
-    if "process" not in config.executors:
+    if "process" not in config.executors or not _IS_LINUX:
         return
     if procfs.limit_mark(0) == procfs.NO_LIMIT_MARK:
         text = "is too small to mark local tasks, so only their session and JOB_DIR identify them"
@@ -80,7 +85,7 @@ def local_tasks(settings: LoadedSettings) -> Iterator[Finding]:
     except NoCgroups as error:
         text = "memory limits of local tasks would be measured, not enforced by the kernel"
         yield Finding("cgroups", f"{text}: {error}; see docs/executors.md", Level.NOTE)
-    if os.statvfs(nearest_existing(config.data_dir / ATTEMPTS)).f_flag & os.ST_NOEXEC:
+    if sys.platform == "linux" and os.statvfs(nearest_existing(config.data_dir / ATTEMPTS)).f_flag & os.ST_NOEXEC:
         text = "is mounted with noexec, so tasks cannot run their own programs; mount it with exec"
         yield Finding(settings.where("data_dir"), f"{config.data_dir} {text}")
     if config.python_cache and (why := unwritable(Path(config.python_cache))):

@@ -23,6 +23,7 @@ from agent.util.files import remove_tree
 
 AGENT_FILE: Final = "agent/agent.json"  # below the folder: where the agent responds
 LOG_FILE: Final = "agent.log"
+PLAIN: Final = "--plain"  # the option of an agent whose tasks end with it
 LOOK_S: Final = 0.1
 STOP_S: Final = 10.0  # for the end of the agent, and of all processes
 ATTEMPTS_S: Final = 13.0  # for the end of all attempts, which have 10 s after SIGTERM
@@ -39,12 +40,15 @@ def main(folder: Path, command: list[str]) -> int:
 
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _ignore)  # the end of the command is the only signal
-    prctl(PR_SET_CHILD_SUBREAPER, 1)  # processes of tests outlive their agent, and then belong to this one
+    plain = PLAIN in command
+    if not plain:
+        prctl(PR_SET_CHILD_SUBREAPER, 1)  # processes of tests outlive their agent, and then belong to this one
     with (folder / LOG_FILE).open("ab") as log:
         agent = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+    end_all = agent.kill if plain else _end_children
     while not select.select([sys.stdin], [], [], LOOK_S)[0]:
         if agent.poll() is not None:
-            _end_children()
+            end_all()
             return 1
     last_word = sys.stdin.buffer.read()
     if last_word == KEEP:
@@ -57,7 +61,7 @@ def main(folder: Path, command: list[str]) -> int:
     agent.terminate()  # at its end it removes the containers and pods of ended attempts
     with suppress(subprocess.TimeoutExpired):
         agent.wait(STOP_S)
-    _end_children()
+    end_all()
     remove_tree(folder)
     return 0
 

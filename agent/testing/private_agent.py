@@ -16,7 +16,7 @@ from typing import Final
 from agent.client import Client, ClientError, Unreachable
 from agent.config.settings import SHORT_LEASE_S
 from agent.config.task_environment import for_development, shared_python_cache
-from agent.testing.guardian import AGENT_FILE, DONE, KEEP, LOG_FILE
+from agent.testing.guardian import AGENT_FILE, DONE, KEEP, LOG_FILE, PLAIN
 from agent.util.files import remove_tree
 from agent.util.python import python_command
 
@@ -33,12 +33,13 @@ class PrivateAgent:
     At the end of the context, or if this process dies, a guardian ends everything and deletes the folder.
     """
 
-    def __init__(self, executors: Collection[str], fallback: str = "") -> None:
+    def __init__(self, executors: Collection[str], fallback: str = "", *, plain: bool = False) -> None:
         """Start the agent without waiting for it.
 
         Args:
             executors: those that the tests need.
             fallback: pairs such as `docker=process`, for executors that are not available.
+            plain: whether it runs in plain mode.
         """
         self.folder = Path(tempfile.mkdtemp(prefix="prime-test-"))
         command = python_command("agent.cli.main", "agent", "start", "--data-dir", str(self.folder / "agent"))
@@ -48,6 +49,7 @@ class PrivateAgent:
         command += ["--python-cache", shared_python_cache(os.environ), "--lease-ttl", f"{SHORT_LEASE_S}s"]
         command += ["--task-nice", "0"]  # tests must not wait for the other programs of a busy machine
         command += ["--fallback", fallback] if fallback else []
+        command += [PLAIN] if plain else []
         guardian = python_command("agent.testing.guardian", str(self.folder), *command)
         # Settings in the environment are for other agents: they may name a cluster and its database.
         environment = {name: value for name, value in os.environ.items() if not name.startswith("PRIME_")}

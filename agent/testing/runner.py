@@ -65,12 +65,13 @@ class Runner:
         *,
         at_a_time: int,
         keep: bool = False,
+        plain: bool = False,
     ) -> None:
         self._index = index
         self._environment = environment
         self._clients = clients
         self._at_a_time = at_a_time
-        self._keep = keep
+        self._keep, self._plain = keep, plain
         self.kept: PrivateAgent | None = None  # a private agent that keeps running, because a test has failed
 
     def run(self, cases: Sequence[Case]) -> Generator[Outcome, None, None]:
@@ -101,7 +102,7 @@ class Runner:
             yield lambda: Engine(self._clients(self._environment.host), keep=self._keep)
             return
         adopt_context(os.environ)
-        with PrivateAgent(*self._executors(cases)) as agent:
+        with PrivateAgent(*self._executors(cases), plain=self._plain) as agent:
             engine: Engine | None = None
 
             def ready() -> Engine:

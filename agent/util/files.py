@@ -8,7 +8,7 @@ import stat
 import struct
 import sys
 from codecs import BOM_UTF8
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -97,6 +97,26 @@ def write_all(file: int, data: bytes | memoryview) -> None:
     view = memoryview(data)
     while view:
         view = view[os.write(file, view) :]
+
+
+def open_if(wanted: Callable[[os.stat_result], bool], name: str, folder: int | None) -> int | None:
+    """Open a file of a task for reading if its status is wanted, else return None. No link is followed. Raises OSError.
+
+    The status is checked first, because opening a device or a pipe may have effects, or block.
+    """
+    if sys.platform == "linux":
+        found = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=folder)
+        try:
+            return os.open(f"/proc/self/fd/{found}", os.O_RDONLY) if wanted(os.fstat(found)) else None
+        finally:
+            os.close(found)
+    else:
+        if wanted(os.lstat(name, dir_fd=folder)):
+            found = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=folder)
+            if wanted(os.fstat(found)):  # it may have been replaced
+                return found
+            os.close(found)
+        return None
 
 
 def sync_directory(path: Path) -> None:

@@ -15,7 +15,7 @@ from agent.jobspec.file_archive import Unpacker, files_problems
 from agent.jobspec.limits import leaves_folder
 from agent.jobspec.render.compile import Compiled
 from agent.jobspec.render.launch import SCRIPT_FILE
-from agent.util.files import remove_tree, write_all
+from agent.util.files import open_if, remove_tree, write_all
 from prime._contract import PLUGIN_FOLDER, VALUES_FOLDER
 
 PIECE_BYTES: Final = 256 * 1024
@@ -125,23 +125,28 @@ def _tar_parts(name: str, path: PurePosixPath, folder: int | None = None) -> Ite
         path: its path in the archive.
         folder: the descriptor of its folder.
     """
-    found = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=folder)
+    if (found := open_if(_is_no_link, name, folder)) is None:
+        return
     try:
-        status, opened = os.fstat(found), Path(f"/proc/self/fd/{found}")
+        status = os.fstat(found)
         if stat.S_ISDIR(status.st_mode):
-            for inner in sorted(opened.iterdir()):
-                yield from _tar_parts(inner.name, path / inner.name, found)
-        elif stat.S_ISREG(status.st_mode) and status.st_nlink == 1:
+            for inner in sorted(os.listdir(found)):  # noqa: PTH208  a descriptor
+                yield from _tar_parts(inner, path / inner, found)
+        else:
             entry = tarfile.TarInfo(str(path))
             entry.size, entry.mode = status.st_size, status.st_mode & 0o777
             yield entry.tobuf(tarfile.GNU_FORMAT)
-            with opened.open("rb") as file:
+            with os.fdopen(found, "rb", closefd=False) as file:
                 while piece := file.read(PIECE_BYTES):
                     yield piece
             if left := -entry.size % tarfile.BLOCKSIZE:
                 yield bytes(left)
     finally:
         os.close(found)
+
+
+def _is_no_link(status: os.stat_result) -> bool:
+    return stat.S_ISDIR(status.st_mode) or (stat.S_ISREG(status.st_mode) and status.st_nlink == 1)
 
 
 def safe_path(path: str) -> PurePosixPath:

@@ -40,6 +40,7 @@ from agent.worker.engine_retry import DISK_FULL, FULL_WAIT_S, retry_until_answer
 from agent.worker.inputs import HistoryBehind
 from agent.worker.kept_folders import KeptFolders
 from agent.worker.log_copier import copy_logs_to_end
+from agent.worker.name_case import ignores_case, refuse_twin
 from agent.worker.output_collector import VALUE, CollectedOutputs, fetch_closed
 from agent.worker.preparation import STOP_GRACE_S, Blocked, Preparer, Settings
 from agent.worker.reporter import Reporter
@@ -81,6 +82,7 @@ class AttemptRunner:
         self._executors, self._preparer, self._reporter = executors, preparer, reporter
         self._logs, self._settings, self._lease, self._keyring = logs, settings, lease, keyring
         self.finder = AttemptFinder(replica, records, executors, preparer, settings, lease)
+        self._ignores_case = ignores_case(settings.attempts.parent)
         self.starts = 0
         self.on_started: Callable[[LocalAttempt, float], None] = lambda _attempt, _took_s: None
 
@@ -338,6 +340,9 @@ class AttemptRunner:
         """
         table = self.replica.table
         run = table.rows.runs[attempt.run_id]
+        if self._ignores_case:
+            refuse_twin("steps", attempt.instance, (instance.plan.name for instance in run.instances))
+            refuse_twin("namespaces", f"{run.project}/{run.namespace}", table.rows.kept)
         attempt.capability = attempt.capability or new_capability(attempt, self._keyring)
         attempt.sealed, attempt.masks = self._preparer.secrets(table, run), table.rows.limits.mask_secrets
         attempt.policy = policy_of(table.rows, run.project, run.namespace)

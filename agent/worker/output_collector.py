@@ -19,6 +19,7 @@ from typing import IO, Final
 
 from agent.jobspec.task_outputs import OutputsRefused, containing_secret, encode_outputs, parse_outputs, parse_return
 from agent.jobspec.yaml_document import shorten
+from agent.util.files import open_if
 from agent.util.value_file import MAGIC, Header, gone_blob
 from agent.worker.dbt_reports import read_report
 from agent.worker.value_collector import HEAD_BYTES, LargeValue, collect_value
@@ -174,10 +175,7 @@ def _read(root: Path, directory: Path, name: str) -> bytes | None:
 
 
 def _opened(root: Path, directory: Path, name: str) -> IO[bytes] | None:
-    """Open a file in an attempt's `out/`. Returns and raises as `_read`.
-
-    The file's type is checked before it is opened: opening a device or a pipe may have effects, or block.
-    """
+    """Open a file in an attempt's `out/`. Returns and raises as `_read`."""
     try:
         folder = _open_folder(root, directory)
     except FileNotFoundError:
@@ -185,17 +183,14 @@ def _opened(root: Path, directory: Path, name: str) -> IO[bytes] | None:
     except NotADirectoryError:  # also for a link
         raise OutputsRefused("is ignored: the attempt has replaced its folder") from None
     try:
-        found = os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=folder)
+        found = open_if(lambda status: stat.S_ISREG(status.st_mode), name, folder)
     except FileNotFoundError:
         return None
     finally:
         os.close(folder)
-    try:
-        if not stat.S_ISREG(os.fstat(found).st_mode):
-            raise OutputsRefused("is not a regular file; links are not followed")
-        return open(f"/proc/self/fd/{found}", "rb")  # noqa: PTH123 - a descriptor's own name, no path
-    finally:
-        os.close(found)
+    if found is None:
+        raise OutputsRefused("is not a regular file; links are not followed")
+    return os.fdopen(found, "rb")
 
 
 def _open_folder(root: Path, directory: Path) -> int:

@@ -38,7 +38,7 @@ from executors.local.priority import SESSION_WAIT_S, lower_session, lower_thread
 from executors.local.reaper import Reaper
 from executors.local.supervisor_order import Order
 from executors.local.task_output import TaskOutput
-from executors.local.task_start import NotInCgroup, TooLate, start_task, why_not_run
+from executors.local.task_start import NotInCgroup, TooLate, exit_of, start_task, why_not_run
 from executors.log_writer import SegmentWriter
 from executors.masking import mask_text
 from executors.pidfd import open_pidfd
@@ -399,23 +399,17 @@ class SupervisedAttempt:
         code = os.waitstatus_to_exitcode(self._status)
         # Without a valid record, the agent cannot ask for a stop: it kills the processes, after writing the stop file.
         stopped = self._stopped or (code == -signal.SIGKILL and (self._state / STOP).exists())
-        notes = []
-        if code < 0:
-            notes.append(
-                f"ended by {signal.Signals(-code).name if -code in set(signal.Signals) else f'signal {-code}'}"
-            )
-            code = 128 - code
+        code, ended_by = exit_of(code)
+        notes = [ended_by]
         out_of_memory = code != 0 and self._memory_used is not None
         if out_of_memory:
             notes.append(f"out of memory: {self._memory_used} bytes used, limit {self._order.memory_bytes} bytes")
         if self._left:
             notes.append(_describe_left(self._left.values()))
-        facts = self._facts
-        if self._output.error:
-            facts |= {"log_bytes_dropped": str(self._output.dropped_bytes), "log_error": self._output.error}
-            notes.append(f"its log is incomplete: {self._output.error}")
+        notes.append(self._output.loss)
+        facts = self._facts | self._output.facts
         reason = "oom" if out_of_memory else "exit_code" if code else None
-        self._write_exit(code, reason, "; ".join(notes), facts=facts, stopped=stopped)
+        self._write_exit(code, reason, "; ".join(filter(None, notes)), facts=facts, stopped=stopped)
         if self._finished_at_ms - self._started_at_ms >= _LONG_MS:
             with contextlib.suppress(OSError):  # the end is readable, and the agent's journal makes it durable too
                 sync_files(self._state)

@@ -23,6 +23,16 @@ class TaskLog:
         self.dropped_bytes = 0
         self.error = ""
 
+    @property
+    def loss(self) -> str:
+        """The note of lost output for the attempt's message; "" = nothing is lost."""
+        return self.error and f"its log is incomplete: {self.error}"
+
+    @property
+    def facts(self) -> dict[str, str]:
+        """The facts of lost output."""
+        return {"log_bytes_dropped": str(self.dropped_bytes), "log_error": self.error} if self.error else {}
+
     def add(self, stream: Stream, data: bytes) -> None:
         """Add output that was just read."""
         self._time_ns = max(self._time_ns, time.time_ns())  # keep the order, though the clock may be set back

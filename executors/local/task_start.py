@@ -58,6 +58,13 @@ def why_not_run(order: Order, error: OSError) -> str:
     return f"{program}: cannot be run in {order.directory}: {error.strerror}"
 
 
+def exit_of(code: int) -> tuple[int, str]:
+    """Return the exit code of a task as a shell gives it, and a note of its signal. code: negative for a signal."""
+    if code >= 0:
+        return code, ""
+    return 128 - code, f"ended by {signal.Signals(-code).name if -code in set(signal.Signals) else f'signal {-code}'}"
+
+
 def _check_time(order: Order) -> None:
     if boottime_s() > order.not_after_s:
         raise TooLate

@@ -45,8 +45,8 @@ def start(file: str | None, **flags: object) -> None:
 
     Each option can also be set as a variable PRIME_<OPTION> or as a key of the settings file; see `prime config`.
     """
-    if not is_linux():
-        refuse_agent("an agent", ["agent", "start"], then=AGENT_IN_CONTAINER)
+    if not is_linux() and not flags["plain"]:
+        refuse_agent(AGENT_IN_CONTAINER)
     with uncollected():  # it loads half of the agent's modules
         settings = read_settings(file, flags)
     if settings.errors:
@@ -104,6 +104,7 @@ def run_agent(config: AgentConfig, started: Any = None) -> None:
     with uncollected():  # modules stay, and collecting among them costs a sixth of the start
         from agent.daemon.installation import keep_in_memory
         from agent.daemon.main import serve
+    from agent.cluster.open_files import raise_small_limit
     from agent.errors import AgentRemoved, PrimeError
     from agent.store.errors import StoreError
     from agent.util.timed_loop import TimedLoop
@@ -112,7 +113,9 @@ def run_agent(config: AgentConfig, started: Any = None) -> None:
     from executors.privileges import keep_no_copy
 
     adopt_context(os.environ, only_without_default=True)
-    keep_no_copy()
+    keep_no_copy(plain=config.plain)
+    if config.plain:
+        raise_small_limit()
     try:
         keep_in_memory()
         with short_collections(), asyncio.Runner(loop_factory=TimedLoop) as runner:

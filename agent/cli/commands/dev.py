@@ -22,7 +22,7 @@ import click
 from agent.cli.commands.agent import run_agent
 from agent.cli.common import RUN_FAILED, USAGE, environment_name, environment_of, fail, python_option, user_name
 from agent.cli.project.environment import environment_option
-from agent.cli.systems import DATA, PUBLISHED, is_linux, refuse_agent
+from agent.cli.systems import DATA, PUBLISHED, refuse_windows, suggest_container
 from agent.cli.terminal import formatting
 from agent.client_errors import ClientError, Refused
 from agent.util import logging
@@ -42,6 +42,10 @@ ANSWER_S: Final = 5.0
 LOOK_S: Final = 0.2
 LOOPBACK: Final = "127.0.0.1"
 USUAL_PORT: Final = 9100
+PLAIN_LIMITS: Final = (
+    "tasks end with their agent, but a daemon that a task starts can escape. There are no memory limits, other users "
+    "or warm starts, and the containers of a lost agent are not stopped"
+)
 
 Ready = Callable[[list[str]], None]
 """Is called with the URLs of the agents, once they are ready."""
@@ -54,14 +58,14 @@ Ready = Callable[[list[str]], None]
     help="Data directory. Default: .prime in the project.",
 )
 @click.option("--http", default="127.0.0.1:9100", show_default=True, help="HTTP address of the first agent.")
-@click.option("--agents", default=3, show_default=True, type=click.IntRange(1, 9), help="Number of agents.")
+@click.option("--agents", type=click.IntRange(1, 9), help="Number of agents. Default: 3, and 1 in plain mode.")
 @click.option(
     "--log-level", default="warning", show_default=True, type=click.Choice(logging.LEVELS), help="Events to log."
 )
 @click.option("--no-watch", is_flag=True, help="Apply the project only at the start, not each saved file.")
 @environment_option
 @python_option
-def dev(data_dir: Path | None, http: str, agents: int, log_level: str, *, no_watch: bool) -> None:
+def dev(data_dir: Path | None, http: str, agents: int | None, log_level: str, *, no_watch: bool) -> None:
     """Run a development cluster on this machine, with SQLite. It applies the current project, and each saved file.
 
     It uses the environment `dev` if there is one, and never the `host` of an environment.
@@ -69,8 +73,12 @@ def dev(data_dir: Path | None, http: str, agents: int, log_level: str, *, no_wat
     On any address but loopback, as in a container, it creates a token and prints it.
 
     If Docker is not available, jobs with the executor docker run as local processes, without their images.
+
+    On macOS it runs in plain mode, where tasks end with their agent.
     """
+    refuse_windows("`prime dev`")
     from agent.config.election_time import MAX_S, shortest_lease_s
+    from agent.config.plain_mode import why_plain
     from agent.config.settings import SHORT_LEASE_S, AgentConfig, host_port, is_loopback
     from agent.config.task_environment import for_development, shared_python_cache
     from agent.errors import ConfigError
@@ -82,10 +90,10 @@ def dev(data_dir: Path | None, http: str, agents: int, log_level: str, *, no_wat
     data_dir = data_dir or root / ".prime"
     try:
         host, port = host_port(http, "--http")
-        if not is_linux():
-            words = ["dev", "--http", PUBLISHED, "--data-dir", f"{DATA}/dev", "--agents", str(agents)]
-            words += ["--environment", environment_name()] if environment_name() else []
-            refuse_agent("`prime dev`", [*words, *["--no-watch"] * no_watch], root=root, port=port or USUAL_PORT)
+        plain = why_plain(os.environ)
+        if plain:
+            formatting.note(f"plain mode, because {plain}: {PLAIN_LIMITS}")
+        agents = agents or ((_existing_count(data_dir) or 1) if plain else 3)
         formatting.note("starting the agent" if agents == 1 else f"starting {agents} agents")
         config = AgentConfig(
             data_dir=data_dir,
@@ -95,6 +103,7 @@ def dev(data_dir: Path | None, http: str, agents: int, log_level: str, *, no_wat
             fallback=(("docker", "process"),),
             lease_ttl_s=shortest_lease_s(MAX_S) if os.environ.get("PRIME_ELECTION_TIME") else SHORT_LEASE_S,
             tests=True,
+            plain=bool(plain),
             bootstrap_token="" if is_loopback(host) else str(data_dir / "bootstrap.token"),
             task_environment=for_development(os.environ),
             python_cache=shared_python_cache(os.environ),
@@ -115,6 +124,12 @@ def dev(data_dir: Path | None, http: str, agents: int, log_level: str, *, no_wat
             _run_one(config, ready)
         else:
             _run_many(config, agents, host, port, ready, log_level)
+    except (Exception, SystemExit):
+        if plain:
+            words = ["dev", "--http", PUBLISHED, "--data-dir", f"{DATA}/dev", "--agents", str(agents)]
+            words += ["--environment", environment_name()] if environment_name() else []
+            suggest_container([*words, *["--no-watch"] * no_watch], root, port or USUAL_PORT)
+        raise
     finally:
         _forget_context()
 
@@ -167,6 +182,7 @@ def _run_many(config: AgentConfig, count: int, host: str, port: int, ready: Read
             *("--bootstrap-expect", str(count), "--cluster-key", str(key), "--database", config.database),
             *("--lease-ttl", f"{config.lease_ttl_s}s"),
             *("--config", "", "--tests", "--log-level", log_level),
+            *["--plain"] * config.plain,
             *("--fallback", ",".join(map("=".join, config.fallback))),
             *(("--executors", ",".join(config.executors)) if len(config.executors) == 1 else ()),
             *(("--bootstrap-token", config.bootstrap_token) if config.bootstrap_token else ()),
@@ -251,10 +267,15 @@ def _watch(agents: list[subprocess.Popen[bytes]], urls: list[str]) -> None:
         time.sleep(LOOK_S)
 
 
+def _existing_count(data_dir: Path) -> int:
+    """Return the number of agents of a data directory; 0 = it is new."""
+    numbers = [int(file.parent.name) for file in data_dir.glob("[1-9]/identity.json")]
+    return 1 if (data_dir / "identity.json").exists() else max(numbers, default=0)  # directories may be missing
+
+
 def _refuse_other_count(data_dir: Path, agents: int) -> None:
     """Exit if the data directory has another number of agents: their database and their jobs belong together."""
-    numbers = [int(file.parent.name) for file in data_dir.glob("[1-9]/identity.json")]
-    existing = 1 if (data_dir / "identity.json").exists() else max(numbers, default=0)  # directories may be missing
+    existing = _existing_count(data_dir)
     if existing not in (0, agents):
         fail(
             f"{data_dir} has a cluster of {existing}: start it with --agents {existing}, or choose another --data-dir",
@@ -311,7 +332,8 @@ def _greet(urls: list[str], config: AgentConfig, root: Path, environment: str, *
     context = _add_context(urls, client.token)
     applier.option = _option(urls, context, root)
     subject = f"agent {agents[0]['id']} is ready at {urls[0]}" if len(urls) == 1 else f"{len(urls)} agents are ready"
-    click.echo(f"{subject}; Ctrl-C stops {'it; its' if len(urls) == 1 else 'them; their'} runs continue")
+    then = "running tasks end too" if config.plain else "runs continue"
+    click.echo(f"{subject}; Ctrl-C stops {'it; its' if len(urls) == 1 else 'them; their'} {then}")
     if len(urls) > 1:
         for agent in sorted(agents, key=lambda agent: agent["http"]):
             click.echo(f"  {agent['http']}  {agent['id']}  {agent['role']}")

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import tempfile
 import time
-from collections.abc import Iterable, Sequence
-from contextlib import closing
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing, contextmanager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -15,6 +16,7 @@ import click
 from agent.cli.common import (
     REFUSED,
     RUN_FAILED,
+    UNREACHABLE,
     USAGE,
     client_errors,
     client_of,
@@ -30,7 +32,7 @@ from agent.cli.common import (
 )
 from agent.cli.completion import folder_jobs
 from agent.cli.lazy import Command
-from agent.cli.systems import is_linux, refuse_agent, typed_words
+from agent.cli.systems import refuse_windows, suggest_container, typed_words
 from agent.cli.terminal import formatting
 
 if TYPE_CHECKING:
@@ -103,13 +105,12 @@ def test(
     if listing:
         _list(folder, chosen.cases)
         return
-    if not place.host and not is_linux() and running(place, chosen.cases):
-        refuse_agent("a test that runs its job (`--level render` selects the others)", typed_words(), root=folder.root)
+    plain = not place.host and bool(running(place, chosen.cases)) and _is_plain()
     if junit is not None:
         _make_room(junit)
     begin_s = time.monotonic()
-    runner = Runner(chosen.suite.index, place, client_of, at_a_time=at_a_time, keep=keep)
-    with client_errors():
+    runner = Runner(chosen.suite.index, place, client_of, at_a_time=at_a_time, keep=keep, plain=plain)
+    with _or_container(folder) if plain else nullcontext(), client_errors():
         outcomes = _run(folder, runner, chosen.cases, fail_fast=fail_fast, quiet=formatting.wants_document())
     took_s = time.monotonic() - begin_s
     gaps = coverage_of(chosen.suite.index, chosen.cases, outcomes) if coverage else None
@@ -127,6 +128,32 @@ def test(
             fail(f"{junit} cannot be written: {error.strerror}", USAGE)
     if any(outcome.state in ("failed", "error") for outcome in outcomes):
         raise SystemExit(RUN_FAILED)
+
+
+def _is_plain() -> bool:
+    """Return whether the private agent runs in plain mode, and note it. Exits if no agent can run here."""
+    refuse_windows("a test that runs its job (`--level render` selects the others)")
+    from agent.config.plain_mode import why_plain
+    from agent.errors import ConfigError
+
+    try:
+        why = why_plain(os.environ)
+    except ConfigError as error:
+        fail(str(error), USAGE)
+    if why:
+        formatting.note(f"plain mode, because {why}: memory limits have no effect")
+    return bool(why)
+
+
+@contextmanager
+def _or_container(folder: Folder) -> Iterator[None]:
+    """Print the command for a container if the private agent fails."""
+    try:
+        yield
+    except SystemExit as end:
+        if end.code == UNREACHABLE:
+            suggest_container(typed_words(), folder.root)
+        raise
 
 
 def _make_room(file: Path) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import json
 import os
 import select
@@ -16,12 +17,27 @@ from agent.cli.project.unapplied import dev_address
 from agent.cli.terminal import formatting
 from agent.client_errors import ClientError
 from agent.project.watch import Watch
+from agent.util.files import remove_tree
 
 LOOK_S: Final = 0.3  # the shortest time between two looks at the files
 IDLE_SHARE: Final = 0.01  # of a core that looking may take: a large project is looked at less often
 QUIET_S: Final = 0.1  # files are read when none has changed for this long
 QUIET_TRIES: Final = 20  # a file that changes all the time does not hold up the others
 AGAIN_S: Final = 5.0  # after the agents could not be reached
+
+
+def _bind(listener: socket.socket, address: str) -> None:
+    """Bind a socket to an abstract name, or to a file in a new private folder that lasts as long as this process."""
+    if address.startswith("/"):
+        remove_tree(folder := Path(address).parent)  # of a killed process with the same id
+        folder.mkdir(mode=0o700)
+        atexit.register(remove_tree, folder)
+        listener.bind(address)
+        return
+    try:
+        listener.bind(address)
+    except OSError:  # taken from another PID namespace; commands then only compare their job
+        listener.bind("")  # any free name
 
 
 class EditLoop:
@@ -33,10 +49,7 @@ class EditLoop:
         self._failure = ""
         self._listener = socket.socket(socket.AF_UNIX)
         if listens:
-            try:
-                self._listener.bind(dev_address(os.getpid()))
-            except OSError:  # taken from another PID namespace; commands then only compare their job
-                self._listener.bind("")  # any free name
+            _bind(self._listener, dev_address(os.getpid()))
             self._listener.listen()
 
     def apply(self) -> None:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import socket
+import sys
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
@@ -23,8 +25,11 @@ WAIT_S: Final = 60.0
 
 
 def dev_address(pid: int) -> str:
-    """Return the socket of the `prime dev` with this process id. It is in no folder, and ends with the process."""
-    return f"\0prime-dev-{pid}"
+    """Return the socket of the `prime dev` with this process id.
+
+    On Linux it is in no folder, and ends with the process. On macOS its path has at most 104 bytes, too few for TMPDIR.
+    """
+    return f"\0prime-dev-{pid}" if sys.platform == "linux" else f"/tmp/prime-dev-{os.getuid()}-{pid}/socket"  # noqa: S108
 
 
 def wait_for_dev(client: api.Client) -> None:

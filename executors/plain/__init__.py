@@ -1,0 +1,1 @@
+"""Local processes with calls that Linux and macOS share, for development (docs/design/plain-mode.md)."""

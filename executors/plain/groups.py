@@ -1,0 +1,53 @@
+"""The process groups of a task. The keeper imports this file, so it uses the standard library only."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import time
+from collections import defaultdict
+from typing import Final
+
+LOOK_S: Final = 0.01
+_KILLED_S: Final = 1.0  # what a group still has this long after SIGKILL are zombies that no process reaps
+_PS: Final = ("/bin/ps", "-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=")
+_PS_S: Final = 1.0
+
+
+def groups_below(group: int) -> set[int]:
+    """Return a group, and the groups of all descendants of its members. `timeout` and Airflow's Bash make such."""
+    try:
+        table = subprocess.run(_PS, stdin=subprocess.DEVNULL, capture_output=True, timeout=_PS_S, check=True).stdout
+    except (OSError, subprocess.SubprocessError):  # small images have no ps
+        return {group}
+    children, group_of = defaultdict[int, list[int]](list), {}
+    for pid, parent, its_group in (map(int, line.split()) for line in table.splitlines()):
+        children[parent].append(pid)
+        group_of[pid] = its_group
+    found, pids = {group}, [pid for pid in group_of if group_of[pid] == group]
+    while pids:
+        found.add(group_of[pid := pids.pop()])
+        pids += children.pop(pid, ())
+    return found - {0, 1}  # as the target of a signal, these mean other processes
+
+
+def signal_groups(groups: set[int], number: int) -> set[int]:
+    """Send a signal to groups, and return those that still have processes. The number 0 only looks."""
+    reached = set()
+    for group in groups:
+        try:
+            os.killpg(group, number)
+        except (ProcessLookupError, PermissionError):  # the second is from macOS, for a group of zombies
+            continue
+        reached.add(group)
+    return reached
+
+
+def kill_groups(groups: set[int], task: subprocess.Popen[bytes]) -> None:
+    """Kill the groups of a task, and return when their processes have ended."""
+    groups = signal_groups(groups, signal.SIGKILL)
+    task.wait()
+    until_s = time.monotonic() + _KILLED_S
+    while (groups := signal_groups(groups, signal.SIGKILL)) and time.monotonic() < until_s:
+        time.sleep(LOOK_S)
