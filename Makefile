@@ -103,6 +103,8 @@ binary-check: binary ## the same file on a bare Debian 12 without Python, as roo
 	.venv/bin/pytest -v -s --timeout 1200 tests/e2e/bare_host.py
 helm: setup ## install the Helm chart on a real Kubernetes, and upgrade it; as root
 	.venv/bin/pytest -v tests/e2e/documents/test_helm.py
+macos: ## check development on macOS: wheels, types, the README, the demo and a DAG; Linux simulates a Mac
+	scripts/macos
 audit: ## known weaknesses in what is installed and in the code; asks PyPI
 	scripts/audit
 pages: setup ## follow every page of the documentation to its end, on machines of their own; as root, 15 minutes

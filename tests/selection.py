@@ -53,6 +53,7 @@ SYSTEM: Final = (
     "e2e/test_full_disk.py",
     "e2e/test_hostile_tasks.py",
     "executors/test_watchdog.py",
+    "plain/test_commands.py",
     "testing/test_examples.py",
     "transport/test_hostile.py",
     # Containers and pods.
@@ -166,7 +167,7 @@ BATCHES: Final = {
     "leases": Batch("e2e/test_fence.py e2e/test_kill.py e2e/test_scaling.py e2e/test_schedules.py"),
     "agents": Batch("e2e/"),
     "docker": Batch("executors/docker_engine/ executors/test_watchdog.py", "docker"),
-    "executors": Batch("executors/"),
+    "executors": Batch("executors/ plain/"),
     "core": Batch("jobspec/ runtable/"),
     "callers": Batch(CALLERS),
     "commands": Batch("cli/ project/ testing/"),

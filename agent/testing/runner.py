@@ -55,6 +55,7 @@ class Runner:
         clients: returns a client for the hosts of an environment.
         at_a_time: how many tests run at a time.
         keep: keep the agent and the projects of failed tests.
+        plain: a private agent runs in plain mode.
     """
 
     def __init__(

@@ -16,7 +16,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -114,7 +114,7 @@ class PlainExecutor(LocalExecutor):
 
     async def _launch(self, spec: AttemptSpec) -> _Keeper | None:
         """Start a keeper and send its order, unless the attempt has or had one. Raises OSError, ValueError."""
-        state, order = self.state(spec.name), self._order(spec, None).encode()
+        state, order = self.state(spec.name), replace(self._order(spec, None), warm=spec.warm).encode()
         state.mkdir(mode=0o700, parents=True, exist_ok=True)
         ours, theirs = socket.socketpair()
         with theirs, contextlib.ExitStack() as unless_started:
@@ -148,9 +148,9 @@ class PlainExecutor(LocalExecutor):
 
     def _is_kept(self, name: str) -> bool:
         """Return whether a keeper or its sentinel has the attempt's lock."""
-        with as_executor_errors(name), contextlib.suppress(FileNotFoundError):
-            with (self.state(name) / LOCK).open("rb") as lock:
-                return not _take(lock.fileno(), fcntl.LOCK_SH)
+        path = self.state(name) / LOCK
+        with as_executor_errors(name), contextlib.suppress(FileNotFoundError), path.open("rb") as lock:
+            return not _take(lock.fileno(), fcntl.LOCK_SH)
         return False
 
     async def _until_decided(self, name: str) -> None:

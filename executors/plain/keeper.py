@@ -33,6 +33,7 @@ _CHECK_S: Final = 0.25  # a wait does not count the time asleep, and a lease doe
 _READ_BYTES: Final = 64 * 1024
 _LAST_READS: Final = 64  # after the task's end; a process that has escaped may write for ever
 _SENTINEL: Final = ("/bin/sh", "-c", 'read group && { read never; kill -s KILL -- "-$group" 2>/dev/null; }')
+_COLD: Final = {"start": "cold", "why_cold": "plain mode has no fork servers"}
 _AGENT_ENDED: Final = ("agent_lost", "it was stopped, because tasks end with their agent in plain mode")
 _LEASE_ENDED: Final = ("fenced", "it was stopped, because its agent's lease had ended")
 _SIGNALED: Final = ("agent_lost", "it was stopped, because its keeper got a signal")
@@ -166,7 +167,7 @@ class Keeper:
             "refused": refused,
             "started_at_ms": self._started_at_ms,
             "finished_at_ms": max(self._started_at_ms, time.time_ns() // 10**6),
-            "facts": self._log.facts,
+            "facts": self._log.facts | (_COLD if self._order.warm else {}),
             "stopped": self._kill_at_s < math.inf,
         }
         while True:

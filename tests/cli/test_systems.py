@@ -1,11 +1,10 @@
-"""Commands on macOS and Windows, which are simulated by removing what Python lacks there, and on Linux desktops."""
+"""Commands on Windows, which is simulated by removing what Python lacks there, and on unusual Linux systems."""
 
 from __future__ import annotations
 
 import hashlib
 import json
 import resource
-import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -14,20 +13,11 @@ import pytest
 
 from executors.docker_engine.docker_context import adopt_context
 from tests.cli.terminal import prime
-from tests.e2e.agents import PROGRAM, AgentProcess
+from tests.e2e.agents import PROGRAM
+from tests.old_kernel import old_kernel
 
 pytestmark = [pytest.mark.e2e, pytest.mark.no_cover]
 
-MACOS = """
-import fcntl, os, resource, select, signal, socket, time
-for module, names in {
-    os: "fdatasync posix_fallocate O_PATH O_DIRECT pipe2 eventfd pidfd_open getxattr sched_getaffinity",
-    resource: "RLIMIT_RTTIME prlimit", time: "CLOCK_BOOTTIME", select: "epoll", socket: "SO_PEERCRED",
-    signal: "pidfd_send_signal", fcntl: "F_SETPIPE_SZ",
-}.items():
-    for name in names.split():
-        vars(module).pop(name, None)
-"""
 WINDOWS = """
 import asyncio, getpass, os, pathlib, select, shutil, socket, subprocess, sys, tempfile  # they look at the real system
 sys.modules.update(dict.fromkeys(("fcntl", "resource", "pwd", "grp", "termios")))
@@ -56,16 +46,10 @@ def on(system: str, folder: Path, *lines: str) -> dict[str, tuple[int, str]]:
     return {line: (code, text) for line, (code, text) in json.loads(done.stdout.splitlines()[-1]).items()}
 
 
-def test_on_macos_clients_work_and_agents_name_their_container(tmp_path: Path, agent: AgentProcess) -> None:
-    online = [f"--host {agent.url} {line}" for line in ("job apply", "job run hello --follow", "cluster status")]
-    done = on(MACOS, tmp_path, *OFFLINE, *online, *WITH_AGENT, "job exec hello", "job exec hello -- true")
-    assert 'outputs: {"rows": 42}' in done["job exec hello"][1]
-    assert {line: code for line, (code, _text) in done.items() if code} == dict.fromkeys(WITH_AGENT, 2)
-    dev, test, start = (shlex.split(done[line][1].strip().splitlines()[-1]) for line in WITH_AGENT)
-    assert dev[:2] == test[:2] == start[:2] == ["docker", "run"]
-    assert {f"{tmp_path}:{tmp_path}", "127.0.0.1:9200:9100", "0.0.0.0:9100"} <= set(dev)
-    assert test[test.index("-w") :] == ["-w", str(tmp_path), "prime", "test"]
-    assert not (tmp_path / ".prime").exists()
+def test_tests_run_in_plain_mode_on_a_linux_that_refuses_a_call_of_the_supervisor(tmp_path: Path) -> None:
+    assert prime("init", "--ci", "none", folder=tmp_path).code == 0
+    done = subprocess.run([*PROGRAM, "test"], cwd=tmp_path, capture_output=True, check=False, preexec_fn=old_kernel)
+    assert (done.returncode, b"pidfd_open" in done.stderr) == (0, True), done.stdout + done.stderr
 
 
 def test_on_windows_each_command_works_or_names_wsl(tmp_path: Path) -> None:

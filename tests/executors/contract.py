@@ -114,6 +114,25 @@ async def shell_release(spec: AttemptSpec) -> None:
     await asyncio.to_thread((spec.directory / "in" / "gate").write_text, "go\n")
 
 
+class ShellUnderTest:
+    """`ExecutorUnderTest` for local processes below a folder, except for the executor."""
+
+    def __init__(self, root: Path) -> None:
+        self.root = root
+        self._numbers = itertools.count(1)
+        self.specs: list[AttemptSpec] = []
+
+    def spec(self, work: Work) -> AttemptSpec:
+        self.specs.append(shell_spec(self.root, f"prime-test-{next(self._numbers)}", work))
+        return self.specs[-1]
+
+    def starts(self, spec: AttemptSpec) -> int:
+        return shell_starts(spec)
+
+    async def release(self, spec: AttemptSpec) -> None:
+        await shell_release(spec)
+
+
 SUCCESS = Work("exit 0")
 GATED = Work(
     f"echo before\n{AT_GATE}echo after",

@@ -20,36 +20,23 @@ from tests.executors.contract import (
     CapturedLogContract,
     ExecutorContract,
     ShellContract,
+    ShellUnderTest,
     Work,
-    shell_release,
-    shell_spec,
-    shell_starts,
 )
 from tests.executors.processes import left_of
 from tests.executors.shared_mock import SharedMockExecutor
 from tests.open_files import open_files, opened_since
 
 
-class ProcessUnderTest:
+class ProcessUnderTest(ShellUnderTest):
     """Local processes below a temporary directory."""
 
     def __init__(self, root: Path, user: User | None = None) -> None:
-        self._root, self._user = root, user
-        self._numbers = itertools.count(1)
-        self.specs: list[AttemptSpec] = []
+        super().__init__(root)
+        self._user = user
 
     def executor(self) -> Executor:
-        return ProcessExecutor(self._root / "attempts", self._user)
-
-    def spec(self, work: Work) -> AttemptSpec:
-        self.specs.append(shell_spec(self._root, f"prime-test-{next(self._numbers)}", work))
-        return self.specs[-1]
-
-    def starts(self, spec: AttemptSpec) -> int:
-        return shell_starts(spec)
-
-    async def release(self, spec: AttemptSpec) -> None:
-        await shell_release(spec)
+        return ProcessExecutor(self.root / "attempts", self._user)
 
 
 class MockUnderTest:

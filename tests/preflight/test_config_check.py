@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import ctypes
 import json
 import os
 import resource
 import socket
-import struct
 import subprocess
 import sys
 from collections.abc import Callable
@@ -20,9 +18,9 @@ from agent.store import data_dir
 from agent.store.identity import load_identity
 from tests import certificates
 from tests.cli.terminal import prime
+from tests.old_kernel import old_kernel
 from tests.small_disk import fill, small_disk
 
-PIDFD_OPEN = 434
 PATIENT = ("--timeout", "1h")  # a check that runs out of time ends its process, which is that of the tests
 
 
@@ -53,15 +51,6 @@ def areas(found: list[tuple[str, str]]) -> list[str]:
 def in_process_of_its_own(*words: Any, before: Callable[[], None]) -> subprocess.CompletedProcess[str]:
     command = [Path(sys.executable).with_name("prime"), *words]
     return subprocess.run(command, capture_output=True, text=True, preexec_fn=before, timeout=50, check=False)
-
-
-def old_kernel() -> None:
-    """Let pidfd_open fail with ENOSYS in this process, by a seccomp filter."""
-    lines = [(0x20, 0, 0, 0), (0x15, 0, 1, PIDFD_OPEN), (6, 0, 0, 0x50000 | 38), (6, 0, 0, 0x7FFF0000)]
-    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *line) for line in lines))
-    libc = ctypes.CDLL(None)
-    assert libc.prctl(38, 1, 0, 0, 0) == 0  # no new privileges
-    assert libc.prctl(22, 2, struct.pack("HP", len(lines), ctypes.addressof(code)), 0, 0) == 0
 
 
 def test_a_sound_host_has_no_warning_and_is_not_changed(tmp_path: Path) -> None:

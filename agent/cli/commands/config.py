@@ -37,7 +37,9 @@ def settings_options(command: F) -> F:
 def _option(setting: Setting) -> Callable[[F], F]:
     text = f"{setting.help} [default: {setting.default_text}]" if setting.default_text else setting.help
     if bool in setting.kind.types:
-        return click.option(f"{setting.flag}/--no-{setting.key}", setting.field, default=None, help=text)
+        return click.option(
+            f"{setting.flag}/--no-{setting.key}", setting.field, default=None, hidden=setting.hidden, help=text
+        )
     choices = setting.kind.choices
     complete = (
         (lambda _ctx, _option, typed: [choice for choice in choices if choice.startswith(typed)]) if choices else None
