@@ -48,6 +48,13 @@ def test_actions_are_pinned_and_only_uploads_may_write() -> None:
     for file in ROOT.glob(".github/workflows/*"):
         workflow = yaml.safe_load(file.read_text())
         for name, job in workflow["jobs"].items():
-            assert all(re.search(r"@[0-9a-f]{40}$", step["uses"]) for step in job["steps"] if "uses" in step), name
+            used = [step["uses"] for step in job.get("steps", [job]) if "uses" in step]
+            assert all(re.search(r"^\./|@[0-9a-f]{40}$", one) for one in used), name
             writers |= {name} if "write" in job.get("permissions", workflow["permissions"]).values() else set()
     assert writers == {"publish", "site"}
+
+
+def test_a_tag_is_published_only_after_its_checks() -> None:
+    jobs = yaml.safe_load((ROOT / ".github/workflows/release.yml").read_text())["jobs"]
+    assert "./.github/workflows/ci.yml" in [jobs[name].get("uses") for name in jobs["publish"]["needs"]]
+    assert jobs["site"]["needs"] == "publish"

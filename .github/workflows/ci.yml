@@ -4,6 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call: # for a tag, before release.yml publishes it
 
 permissions:
   contents: read
@@ -15,7 +16,7 @@ concurrency:
 jobs:
   check:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 90 # the runner of a private repository has two cores
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -32,3 +33,34 @@ jobs:
           docker run --rm --init --privileged --env CI=true --volume /tmp --volume "$PWD:/src" --workdir /src
           --volume "$RUNNER_TEMP/micromamba:/usr/local/bin/micromamba" python:3.11-bookworm
           bash -c 'scripts/enable-cgroups && git config --global --add safe.directory /src && exec .ci/run'
+
+  # The README's two commands as an ordinary user, with /tmp in memory. Tests that need an engine are skipped.
+  contributor:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        image: ["debian:13", "python:3.14-trixie"]
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+          fetch-depth: 0
+      - name: Run scripts/demo and scripts/check
+        env:
+          IMAGE: ${{ matrix.image }}
+        run: >-
+          docker run --rm --init --tmpfs /tmp:exec,mode=1777 --volume "$PWD:/src" --workdir /src "$IMAGE"
+          bash -c 'scripts/apt-install ca-certificates git python3-venv && useradd --create-home me &&
+          cp -r /src /home/me/prime && cd /home/me/prime && chown -R me: . &&
+          runuser -u me -- scripts/demo && runuser -u me -- scripts/check'
+
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: make macos

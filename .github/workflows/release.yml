@@ -14,8 +14,31 @@ env:
   TAG: ${{ github.ref_name }}
 
 jobs:
-  # It runs the code of all dependencies, so it has no right to write.
+  checks:
+    uses: ./.github/workflows/ci.yml
+    permissions:
+      contents: read
+
+  # The builds run the code of all dependencies, so they have no right to write.
+  arm:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 30
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: make dist-version dist-image
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: arm
+          path: dist
+          compression-level: 0
+          if-no-files-found: error
+
   build:
+    needs: arm
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -24,6 +47,10 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: arm
+          path: dist
       - run: make dist-version dist-image dist-chart
       # The single file needs a C library as new as that of its build, and Debian 12 has an older one than the runner.
       - name: Build the wheel, the single file and the site
@@ -43,7 +70,7 @@ jobs:
           path: site
 
   publish:
-    needs: build
+    needs: [checks, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
