@@ -72,7 +72,7 @@ def _no_settings_of_the_user(tmp_path_factory: pytest.TempPathFactory) -> Iterat
 
 @pytest.fixture(scope="session")
 def docker_host() -> Iterator[str]:
-    """The URL of a Docker engine that has the image `busybox:1.36`. Skips without one; fails where CI=true."""
+    """The URL of a Docker engine that has `docker_engine.IMAGE`. Skips without one; fails where CI=true."""
     with ExitStack() as stack:
         try:
             url = stack.enter_context(any_engine())

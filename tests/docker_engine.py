@@ -18,7 +18,7 @@ from executors.pidfd import open_pidfd, send_signal
 from tests.freezing import freeze
 
 SCRIPTS = Path(__file__).parent.parent / "scripts"
-IMAGE = "busybox:1.36"
+IMAGE = "prime-test-busybox:1"
 START_TIMEOUT_S = 300  # an installation of packages included
 
 

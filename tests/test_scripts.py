@@ -1,8 +1,9 @@
-"""The choices of scripts: the busybox of `scripts/test-image`, and the interpreter of `scripts/fast-python`."""
+"""The scripts that set up and sum up the checks."""
 
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -62,3 +63,27 @@ def test_a_python_that_was_built_with_optimisations_is_preferred(tmp_path: Path)
     assert chosen("plain", "missing", "fast", "system") == "fast"
     assert chosen("plain", "system") == "system"
     assert chosen("plain", "missing") == "plain"
+
+
+def test_the_totals_count_each_batch_and_give_the_reasons_of_skips(tmp_path: Path) -> None:
+    def totals(exit_code: int) -> list[str]:
+        command = [sys.executable, SCRIPT.with_name("totals"), tmp_path, str(exit_code)]
+        return subprocess.check_output(command, text=True).strip().splitlines()
+
+    assert totals(1) == ["0 passed, 1 failed, 0 skipped"], "a static check has failed"
+    (tmp_path / "skipped").write_text("no npm\n")
+    program(
+        tmp_path / "first/a/output", "SKIPPED [2] tests/a.py:7: no engine\n5 passed, 2 skipped in 61.0s (0:01:01)\n"
+    )
+    program(tmp_path / "first/b/output", "12 deselected in 0.1s\n")
+    assert totals(0) == ["skipped 2: no engine", "skipped 1: no npm", "5 passed, 0 failed, 3 skipped"]
+    program(tmp_path / "rest/a/output", "9 passed in 1.0s\nwas a test's output\n1 failed, 1 passed, 2 errors in 3.0s\n")
+    program(tmp_path / "rest/b/output", "...Killed\n")
+    assert totals(1)[-1] == "6 passed, 4 failed, 3 skipped"
+
+
+def test_the_checks_announce_each_package_that_a_test_installs() -> None:
+    files = [file for file in Path(__file__).parent.rglob("*.py") if "bench" not in file.parent.parent.name]
+    texts = [text for file in files if "\nfrom tests.packages import install" in (text := file.read_text())]
+    installed = {name for text in texts for name in re.findall(r'\binstall\("([\w.-]+)"\)', text)}
+    assert {"nginx"} < installed <= set(re.findall(r"[\w.-]+", SCRIPT.with_name("system-packages").read_text()))

@@ -7,6 +7,7 @@ from typing import Final
 
 from agent.client import path
 from prime._contract import OUTPUTS_BYTES_MAX
+from tests.docker_engine import IMAGE
 from tests.e2e.agents import AgentProcess
 
 LENGTH: Final = OUTPUTS_BYTES_MAX - len('{"text":""}')
@@ -21,11 +22,10 @@ CURL: Final = "curl -sSf -o /dev/null -H Content-Type:application/json -d {}"
 def check_api_and_outputs(agent: AgentProcess, executor: str) -> None:
     """Run the job, and check what its hook has read and which run its task has started."""
     local = executor == "process"
+    image = IMAGE if executor == "docker" else "busybox:1.36"
 
     def instance(script: str) -> dict[str, object]:
-        config = (
-            {"SCRIPT": script, "POST": CURL} if local else {"COMMAND": script, "POST": WGET, "IMAGE": "busybox:1.36"}
-        )
+        config = {"SCRIPT": script, "POST": CURL} if local else {"COMMAND": script, "POST": WGET, "IMAGE": image}
         return {"name": plugin, "executor": executor, "config": config}
 
     plugin = "shell" if local else "container"

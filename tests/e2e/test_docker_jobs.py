@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from tests.docker_engine import IMAGE
 from tests.e2e import python_jobs
 from tests.e2e.agents import PROGRAM, AgentProcess, submit_file
 from tests.e2e.conftest import Start
@@ -28,7 +29,7 @@ owner: tests
 task:
   name: container
   config:
-    IMAGE: busybox:1.36
+    IMAGE: prime-test-busybox:1
     COMMAND: |
       echo "start $PRIME_ATTEMPT" >> /data/out/evidence
       for n in 1 2 3 4 5 6 7 8 9 10; do echo before $n; done
@@ -42,7 +43,9 @@ version: 3
 name: with-files
 owner: tests
 files: [shared]
-task: {name: container, config: {IMAGE: "busybox:1.36", COMMAND: su nobody -s /bin/sh -c /data/in/shared/tool}}
+task:
+  name: container
+  config: {IMAGE: "prime-test-busybox:1", COMMAND: su nobody -s /bin/sh -c /data/in/shared/tool}
 """,
     "shared/tool": "#!/bin/sh\ncat '/data/in/shared/my models/größe.sql'\n",
     "shared/my models/größe.sql": "{{ ref('größe') }}\n",
@@ -84,6 +87,8 @@ def test_the_main_example_runs_in_order_and_leaves_its_record(
 ) -> None:
     folder = tmp_path / "examples"
     shutil.copytree(EXAMPLES, folder)
+    for plugin in folder.glob("plugins/*.yaml"):
+        plugin.write_text(plugin.read_text().replace("busybox:1.36", IMAGE))
     write(folder, WITH_FILES)
     (folder / "shared/tool").chmod(0o700)
     prime(agent, folder, "plugin", "apply")
@@ -98,7 +103,7 @@ def test_the_main_example_runs_in_order_and_leaves_its_record(
     assert "open sesame" not in shown
     (run,) = agent.client().get("/api/v1/runs")["runs"]
     facts = run["instances"][1]["attempts"][0]["facts"]
-    assert facts["image"] == "busybox:1.36"
+    assert facts["image"] == IMAGE
     assert facts["image_id"].startswith("sha256:")
     (assets,) = agent.client().get(f"/api/v1/runs/{run['id']}/assets", instance="sql")["assets"]
     assert assets["secrets"] == {"WAREHOUSE_PASSWORD": "***"}
@@ -150,8 +155,8 @@ def test_a_container_outlives_its_agent_and_ran_once_with_all_its_output_p3(
     ("config", "reason", "words"),
     [
         ("IMAGE: Nowhere:1", "image", "Nowhere:1"),
-        ("IMAGE: busybox:1.36\n    COMMAND: exec tail /dev/zero", "oom", ""),
-        ("IMAGE: busybox:1.36\n    COMMAND: exit 9", "exit_code", ""),
+        ("IMAGE: prime-test-busybox:1\n    COMMAND: exec tail /dev/zero", "oom", ""),
+        ("IMAGE: prime-test-busybox:1\n    COMMAND: exit 9", "exit_code", ""),
     ],
 )
 def test_how_a_container_fails_is_said(agent: AgentProcess, config: str, reason: str, words: str) -> None:
@@ -174,7 +179,7 @@ metadata: {pull: never}
 task:
   name: container
   config:
-    IMAGE: busybox:1.36
+    IMAGE: prime-test-busybox:1
     COMMAND: |
       cd $WORKSPACE && mkdir made && su nobody -s /bin/sh -c "
         set -e; echo 43 >> rows; wc -l < rows > made/count
@@ -245,7 +250,7 @@ owner: tests
 task:
   name: container
   config:
-    IMAGE: busybox:1.36
+    IMAGE: prime-test-busybox:1
     GREETING: hello {{ .DSTART }}
     COMMAND: |
       body='{"scheduled_at": "'"$SCHEDULED_AT"'", "instance_name": "container", "instance_type": "TYPE_TASK"}'

@@ -28,7 +28,6 @@ from executors.pods.kubernetes_client import KubernetesClient
 from executors.pods.kubernetes_manifest import NOTE_BYTES_MAX, object_name
 from executors.pods.kubernetes_parse import ENDED_ANNOTATION
 from tests.cli import terminal
-from tests.docker_engine import IMAGE
 from tests.e2e import python_jobs
 from tests.e2e.agents import AgentProcess, submit_file
 from tests.e2e.conftest import Start
@@ -49,7 +48,7 @@ from tests.executors.contract import (
     shell_spec,
     until_seen,
 )
-from tests.executors.kubernetes_api import SETTINGS, Cluster
+from tests.executors.kubernetes_api import IMAGE, SETTINGS, Cluster
 from tests.executors.pods.rules import RIGHTS
 from tests.kubernetes_cluster import NoCluster, RunningCluster, load, real_cluster, without_cluster
 from tests.project.trees import lib

@@ -39,14 +39,14 @@ owner: tests
 task:
   name: container
   config:
-    IMAGE: busybox:1.36
+    IMAGE: prime-test-busybox:1
     COMMAND: |
       echo '{"table": "orders"}' > /airflow/xcom/return.json
 hooks:
   - name: container
     hooktype: post
     config:
-      IMAGE: busybox:1.36
+      IMAGE: prime-test-busybox:1
       TABLE: '{{ .tasks.container.outputs.table }}'
       COMMAND: echo "found $TABLE"
 """
@@ -100,7 +100,7 @@ task:
   name: container
   for_each: {values: "[1234567890123456789]"}
   config:
-    IMAGE: busybox:1.36
+    IMAGE: prime-test-busybox:1
     COMMAND: |
       #!/bin/awk -f
       BEGIN { print "awk loads {{ .item }} as " ENVIRON["PRIME_INSTANCE"] }
