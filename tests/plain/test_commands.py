@@ -125,11 +125,12 @@ def test_a_job_is_executed_and_tested_and_nothing_is_left(mac: Mac) -> None:
     assert not list(Path(mac.variables["TMPDIR"]).glob("prime-*"))
 
 
+@pytest.mark.walk
 def test_p3_a_task_runs_again_and_alone_after_a_kill_and_after_ctrl_c(mac: Mac, tmp_path: Path) -> None:
     mac.write("jobs/alone_jobs.py", ALONE.format(marks=str(marks := tmp_path / "marks"), attempts=3))
     mac.run("prime init --ci none")
     with mac.dev() as dev:
-        run = json.loads(mac.run("prime job run alone -o json 2>/dev/null"))["id"]
+        run = json.loads(mac.run("prime job run alone -o json 2>/dev/null"))["run"]["id"]
         until(marks.read_text)
         dev.kill()
     shutil.rmtree(f"/tmp/prime-dev-{os.getuid()}-{dev.pid}")
@@ -155,7 +156,7 @@ def test_p3_the_task_of_a_frozen_agent_ends_before_another_agent_runs_it(mac: Ma
     mac.write("jobs/alone_jobs.py", ALONE.format(marks=str(marks := tmp_path / "marks"), attempts=2))
     mac.run("prime init --ci none")
     with mac.dev("--agents", "3"):
-        run = json.loads(mac.run("prime job run alone -o json 2>/dev/null"))["id"]
+        run = json.loads(mac.run("prime job run alone -o json 2>/dev/null"))["run"]["id"]
         until(marks.read_text)
         [state] = mac.folder.glob(".prime/*/attempts-state/*")
         os.kill(agent := json.loads((state.parents[1] / "agent.json").read_text())["pid"], signal.SIGSTOP)
