@@ -66,10 +66,10 @@ time.sleep(1)
 
 @in_loop
 async def test_a_mapped_file_does_not_count(processes: Processes) -> None:
-    """The kernel can take its pages back at any time."""
+    """The kernel can take its pages back at any time. That needs a disk, and /tmp may be in memory."""
     read = """
-import mmap, time
-with open("out/file", "w+b") as file:
+import mmap, tempfile, time
+with tempfile.TemporaryFile(dir="/var/tmp") as file:
     for _ in range(200): file.write(b"x" * (1 << 20))
     file.flush()
     pages = mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)
