@@ -91,6 +91,19 @@ def call_text(function: str, split: str, sources: Iterable[tuple[str, str]]) -> 
     return f'{head}, "sources": {{{lines}\n}}}}'
 
 
+def call_tick_inputs(text: str) -> list[str]:
+    """Return the jobs of which a config CALL reads each tick. Such a source has no template."""
+    import json
+
+    found: list[str] = []
+    for line in text.splitlines()[1:]:
+        source = line.partition(": ")[2].rstrip(",")
+        if source.startswith('{"ticks": '):
+            jobs = json.loads(source)["ticks"]
+            found += [jobs] if isinstance(jobs, str) else jobs
+    return found
+
+
 def call_head(text: str) -> tuple[str, str]:
     """Return `function` and `split` of a config CALL that is not rendered yet; "" for one that it lacks."""
     import json

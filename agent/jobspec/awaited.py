@@ -1,4 +1,4 @@
-"""The upstream ticks that a run waits for, and the inverse. Times are milliseconds since the epoch."""
+"""The upstream ticks that a run waits for by time, and the inverse: a part of rule 1 in `reads.py`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from collections.abc import Callable
 from typing import Final
 
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.data_windows import Bounds, DataWindows, read_ticks
 from agent.jobspec.intervals import span_before
 from agent.jobspec.timeline import END_MS, Timeline
 from agent.util.timestamps import milliseconds, moment, timestamp
@@ -39,7 +38,7 @@ def awaited_ticks(downstream: Bundle, upstream: Timeline, at_ms: int, at_most: i
     last_ms = upstream.latest_ms(at_ms)
     if last_ms is None:
         return ()
-    after_ms = _awaited_after_ms(downstream, at_ms, last_ms)
+    after_ms = awaited_after_ms(downstream, at_ms, last_ms)
     found = upstream.listed(after_ms, last_ms, at_most + 1)
     if len(found) > at_most:
         raise ValueError(
@@ -49,28 +48,7 @@ def awaited_ticks(downstream: Bundle, upstream: Timeline, at_ms: int, at_most: i
     return found
 
 
-def with_read_ticks(
-    awaited: tuple[int, ...], downstream: DataWindows, upstream: DataWindows, at_ms: int, at_most: int
-) -> tuple[int, ...]:
-    """Return the awaited ticks of a run and the others whose data it reads, in order. Raises like `awaited_ticks`."""
-    read = read_ticks(downstream, upstream, at_ms)
-    if read is None:
-        return awaited
-    found = tuple(sorted({*awaited, *upstream.timeline.listed(read[0] - 1, read[1], at_most + 1)}))
-    if len(found) > at_most:
-        raise ValueError(f"the window of {timestamp(at_ms)} has the data of more than {at_most} of its ticks")
-    return found
-
-
-def unawaited_ticks(downstream: DataWindows, upstream: DataWindows, at_ms: int) -> Bounds | None:
-    """Return the first and the last tick that a run reads and `awaited_ticks` lacks, or None. Raises ValueError."""
-    read, last_ms = read_ticks(downstream, upstream, at_ms), upstream.timeline.latest_ms(at_ms)
-    if read is None or last_ms is None:
-        return None
-    return upstream.timeline.bounds(read[0] - 1, min(read[1], _awaited_after_ms(downstream.bundle, at_ms, last_ms)))
-
-
-def _awaited_after_ms(downstream: Bundle, at_ms: int, last_ms: int) -> int:
+def awaited_after_ms(downstream: Bundle, at_ms: int, last_ms: int) -> int:
     """Return the time after which a run waits for an upstream's ticks, if it waits for none later than `last_ms`."""
     return min(milliseconds(span_before(downstream, moment(last_ms), moment(at_ms)).start), last_ms - 1)
 
@@ -121,7 +99,7 @@ def _by_window(
         return found
 
     def is_past(at_ms: int) -> bool:
-        return _awaited_after_ms(downstream, bounds[0], tick_ms(upstream, at_ms)) >= last_ms
+        return awaited_after_ms(downstream, bounds[0], tick_ms(upstream, at_ms)) >= last_ms
 
     low_ms, high_ms = bounds[0], min(bounds[1], _first_ms(is_past, *bounds) + _slack_ms(downstream))
     while low_ms <= high_ms and is_past(low_ms):  # all runs before the upstream's next tick wait for the same ticks

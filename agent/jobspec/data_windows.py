@@ -148,21 +148,6 @@ def times_around(windows: DataWindows | None, first: date, last: date) -> Bounds
     return max(0, start_ms - margin_ms), min(END_MS, end_ms + margin_ms)
 
 
-def read_ticks(downstream: DataWindows, upstream: DataWindows, at_ms: int) -> Bounds | None:
-    """Return the upstream's ticks up to a run's time whose windows overlap its own, or None."""
-    if not (downstream.has_length and upstream.has_length):
-        return None
-    return upstream.overlapping(*downstream.at(at_ms), at_ms)
-
-
-def reading_ticks(downstream: DataWindows, upstream: DataWindows, ticks: Bounds, until_ms: int) -> Bounds | None:
-    """Return the ticks up to a time that read some of the upstream's, or None. This is the inverse of `read_ticks`."""
-    if not (downstream.has_length and upstream.has_length):
-        return None
-    found = downstream.overlapping(upstream.at(ticks[0])[0], upstream.at(ticks[1])[1], until_ms)
-    return found and downstream.timeline.bounds(max(found[0], ticks[0]) - 1, found[1])
-
-
 @lru_cache(maxsize=4096)
 def _window(windows: DataWindows, tick_ms: int) -> tuple[int, int]:
     interval = intervals.interval_of(windows.bundle, moment(tick_ms))
@@ -172,11 +157,11 @@ def _window(windows: DataWindows, tick_ms: int) -> tuple[int, int]:
 @lru_cache(maxsize=4096)
 def _overlapping(windows: DataWindows, start_ms: int, end_ms: int, until_ms: int) -> Bounds | None:
     timeline = windows.timeline
-    last_ms = _last_where(timeline, lambda tick_ms: windows.at(tick_ms)[0] < end_ms, until_ms)
-    return timeline.bounds(_last_where(timeline, lambda at_ms: windows.at(at_ms)[1] <= start_ms, last_ms), last_ms)
+    last_ms = last_where(timeline, lambda tick_ms: windows.at(tick_ms)[0] < end_ms, until_ms)
+    return timeline.bounds(last_where(timeline, lambda at_ms: windows.at(at_ms)[1] <= start_ms, last_ms), last_ms)
 
 
-def _last_where(timeline: Timeline, holds: Callable[[int], bool], until_ms: int) -> int:
+def last_where(timeline: Timeline, holds: Callable[[int], bool], until_ms: int) -> int:
     """Return the last tick up to a time for which a condition holds, or BEGINNING_MS. It holds for all before it too.
 
     The tick is usually near, so the search goes back in growing steps before it bisects.

@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from agent.jobspec.jobspec import JobSpec, ParamType, RetryAction, RetryRule, RetrySpec, TaskSpec
-from prime._contract import CALL, DAG_ROLE, IDLE, NO_RETRY, VALUES, call_head
+from prime._contract import CALL, DAG_ROLE, IDLE, NO_RETRY, VALUES, call_head, call_tick_inputs
 
 
 class Kind(StrEnum):
@@ -70,6 +70,11 @@ class _Call(msgspec.Struct):
 def has_sources(job: JobSpec) -> bool:
     """Return whether a job calls functions whose arguments the agent resolves. Those of 0.22.0 keep their call."""
     return VALUES in (job.steps[-1] if job.steps else job.task).config
+
+
+def jobs_read_by_tick(job: JobSpec) -> set[str]:
+    """Return the upstream jobs that a function of a job reads with `prime.Ticks`."""
+    return {name for task in job.steps or (job.task,) for name in call_tick_inputs(task.config.get(CALL, ""))}
 
 
 def is_dag(job: JobSpec) -> bool:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import takewhile
 from typing import Final
 
 from agent.runtable.indexes.dependencies import JobKey
-from agent.runtable.rows.model import FinishedRow
+from agent.runtable.rows.model import NEVER, FinishedRow
 from agent.runtable.rows.schedule_rows import OffReason
 from agent.runtable.rows.tick_rows import WROTE, TickState
 from agent.runtable.table import Table
@@ -42,6 +43,18 @@ def changed_at(table: Table, job: JobKey, ticks: Iterable[int]) -> int:
     run_ids = (run_id for tick_ms in ticks for run_id in table.awaiting.runs_of(*job, tick_ms))
     rows = (table.rows.runs.get(run_id) or table.rows.finished.get(run_id) for run_id in run_ids)
     return max((row.changed_index for row in rows if row is not None), default=0)
+
+
+def has_changed_up_to(table: Table, job: JobKey, until_ms: int, index: int) -> bool:
+    """Return whether any tick up to a time has changed after a log index.
+
+    Cost: proportional to the job's known runs, or to all runs that have ended since, whichever is less.
+    """
+    ticks: Iterable[int] = (known := table.past.within(job, NEVER, until_ms))
+    if len(known) > table.rows.index - index:
+        since = takewhile(lambda row: row.index > index, reversed(table.rows.finished.values()))
+        ticks = (row.scheduled_at_ms for row in since if (row.project, row.job) == job)
+    return changed_at(table, job, (tick_ms for tick_ms in ticks if tick_ms <= until_ms)) > index
 
 
 def may_have_forgotten(table: Table, index: int, *, stale: bool) -> bool:

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable
+from typing import Final
 
 from agent.runtable.indexes.dependencies import JobKey, reached
 from agent.runtable.rows.tick_rows import TickRecord
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names
+
+BUILDS_LEVEL: Final = 20  # the feature level from which all rules of docs/design/reads.md hold
 
 
 def meant(table: Table, key: JobKey, named: JobKey, at_ms: int | None = None) -> JobKey:
@@ -41,6 +45,34 @@ def downstreams(table: Table, key: JobKey) -> list[JobKey]:
         named = (key[0], former.name)
         found.update(dict.fromkeys(job for job in table.graph.downstreams(named) if meant(table, job, named) == key))
     return list(found)
+
+
+def knows_builds(table: Table) -> bool:
+    """Return whether all agents have the rules for builds."""
+    return table.rows.level >= BUILDS_LEVEL
+
+
+def may_be_build(table: Table, key: JobKey) -> bool:
+    """Return whether a job is a build, at least for readers with a window."""
+    row = table.rows.schedules.get("/".join(key))
+    return row is not None and row.terms.can_build and row.terms.scheduled and knows_builds(table)
+
+
+def is_written_build(table: Table, key: JobKey) -> bool:
+    """Return whether a job is a build because its user has written `needs_ticks: latest`."""
+    return may_be_build(table, key) and table.rows.schedules["/".join(key)].terms.supersedes
+
+
+def across_builds(table: Table, key: JobKey, edges: Callable[[Table, JobKey], list[JobKey]]) -> list[JobKey]:
+    """Return the `upstreams` or `downstreams` of a job, and those of each among them that may be a build."""
+    found = edges(table, key)
+    seen = {key, *found}
+    for job in found:  # grows in the loop
+        if may_be_build(table, job):
+            new = [other for other in edges(table, job) if other not in seen]
+            seen.update(new)
+            found += new
+    return found
 
 
 def _present(table: Table, key: JobKey) -> JobKey:

@@ -202,12 +202,12 @@ class Pipelines:
     async def _check_inputs(self, bundle: bundles.Bundle, keys: Sequence[JobKey], at_ms: int) -> None:
         """Raise Refusal if a job reads the values of several ticks of another one, which has only one run here."""
         inputs = [name for name in bundle.job.inputs or () if (bundle.project, name) in keys]
-        upstreams = await upstreams_of(self._catalog, bundle, inputs=True) if inputs else None
+        upstreams = await upstreams_of(self._catalog, bundle) if inputs else None
         for name in inputs:
             if upstreams is not None and await asyncio.to_thread(
                 upstreams.reads_several, (bundle.project, name), at_ms
             ):
-                data, job = data_of(upstreams.own, at_ms), bundle.job.name
+                data, job = data_of(upstreams.reader.own, at_ms), bundle.job.name
                 days = f"--from {data.first} --to {data.last}" if data else "--from DAY --to DAY"
                 text = (
                     f"{job} reads the values of several ticks of {name}, and a pipeline runs {name} only once; "

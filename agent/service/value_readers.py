@@ -6,7 +6,11 @@ from contextlib import suppress
 from typing import Final
 
 from agent.errors import Refusal
+from agent.jobspec.reads import readers
+from agent.leader.schedules.timelines import timeline_of
 from agent.lineage import job_links
+from agent.lineage.builds import newest_tick
+from agent.lineage.readers import upstream_keys
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.tick_rows import TickState
 from agent.runtable.ticks import job_names
@@ -14,7 +18,6 @@ from agent.runtable.ticks.replay_ticks import claimants
 from agent.runtable.ticks.tick_data import is_stale
 from agent.runtable.ticks.tick_record import state_of
 from agent.service.jobs.catalog import Catalog
-from agent.service.submit.gates import upstreams_of_job
 from agent.store.errors import BlobError
 from agent.store.value_eviction import Demand
 from agent.util.value_file import Held
@@ -43,19 +46,22 @@ class ValueReaders:
             return Demand.SPENT
         if state is not TickState.SUCCESS:  # a repair keeps the values of successful steps
             return Demand.AWAITED if any(claimants(table, *tick)) else Demand.OPEN
+        key = held.project, job
+        if job_links.may_be_build(table, key) and newest_tick(table, key, timeline_of(table, *key)) == held.tick_ms:
+            return Demand.AWAITED  # it stands for all earlier ticks
         if tick not in known:
             with suppress(Refusal, BlobError, ValueError):  # its readers are unknown, and it is neither first nor last
-                known[tick] = await self._readers((held.project, job), held.tick_ms)
+                known[tick] = await self._readers(key, held.tick_ms)
         return max(map(self._demand_of, known.get(tick, ())), default=Demand.OPEN)
 
     async def _readers(self, key: JobKey, tick_ms: int) -> list[_Tick]:
-        found: list[_Tick] = []
-        for reader in job_links.downstreams(self._catalog.table, key):
-            upstreams = await upstreams_of_job(self._catalog, *reader)
-            if key not in map(upstreams.keys.get, upstreams.bundle.job.inputs or ()):
+        table, jobs, found = self._catalog.table, self._catalog.readers(), list[_Tick]()
+        for reader in job_links.downstreams(table, key):
+            job = await jobs.of_job(reader)
+            if job is None or key not in map(upstream_keys(table, job.own.bundle).get, job.own.bundle.job.inputs or ()):
                 continue
-            for first_ms, last_ms in upstreams.below(key, tick_ms - 1, tick_ms, tick_ms + AHEAD_MS):
-                ticks = {*upstreams.bundle.timeline.listed(first_ms - 1, last_ms, TICKS_MAX), last_ms}
+            for first_ms, last_ms in readers(job, key, tick_ms - 1, tick_ms, tick_ms + AHEAD_MS):
+                ticks = {*job.own.timeline.listed(first_ms - 1, last_ms, TICKS_MAX), last_ms}
                 found += ((*reader, one) for one in ticks)
         return found
 

@@ -10,7 +10,6 @@ from datetime import timedelta
 from functools import cache, cached_property
 from typing import Final
 
-from agent.jobspec.awaited import awaited_ticks, with_read_ticks
 from agent.jobspec.bundle import Bundle, before, plan, with_upper_case
 from agent.jobspec.checks.job_checks import relocate
 from agent.jobspec.data_windows import DataWindows
@@ -18,6 +17,7 @@ from agent.jobspec.errors import Problem, SpecError
 from agent.jobspec.files import params
 from agent.jobspec.instances import has_items, item_of, tasks_of, with_config
 from agent.jobspec.intervals import interval_of
+from agent.jobspec.reads import Link, Reader, direct_read
 from agent.jobspec.render.compile import Compiled, compile_instance
 from agent.jobspec.render.for_each import items_of
 from agent.jobspec.render.resources import Resources, run_resources, with_declared
@@ -243,10 +243,10 @@ class Compilation:
         job, at_ms = self._index.job(name), milliseconds(self._case.at)
         spec = self._index.with_ticks(job.spec)
         try:
-            ticks = awaited_ticks(self._bundle, Timeline.of(spec.schedule), at_ms, TICKS_MAX)
-            if self._bundle.job.behavior.wait_for_window:
-                above = DataWindows.of(bundle_of(self._index.folder, job.source, spec, {}))
-                ticks = with_read_ticks(ticks, DataWindows.of(self._bundle), above, at_ms, TICKS_MAX)
+            waits = self._bundle.job.behavior.wait_for_window
+            above = DataWindows.of(bundle_of(self._index.folder, job.source, spec, {})) if waits else None
+            reader = Reader(DataWindows.of(self._bundle), {(project, name): Link(Timeline.of(spec.schedule), above)})
+            ticks = direct_read(reader, (project, name), at_ms, TICKS_MAX).awaited
         except ValueError as error:
             raise ValueError(f"dependency {name}: {error}") from error
         return [rfc3339(moment(tick_ms)) for tick_ms in ticks]

@@ -17,14 +17,15 @@ import msgspec
 
 from agent.errors import PrimeError
 from agent.jobspec import bundle as bundles
-from agent.jobspec.awaited import awaited_ticks, with_read_ticks
 from agent.jobspec.bundle import Bundle, timing_bundle
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.given import INPUT, GivenResult
 from agent.jobspec.job_blob import JobBlob
+from agent.jobspec.reads import JobKey, Link, direct_read, value_ticks
 from agent.jobspec.task_outputs import decode_outputs, explained_outputs, is_own_outputs
-from agent.jobspec.timeline import Timeline
 from agent.leader.schedules.timelines import timeline_of
+from agent.lineage.builds import value_ticks_of_build
+from agent.lineage.readers import Readers, upstream_keys
 from agent.rendering.task_outputs import items_of
 from agent.replication.replica import Replica
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
@@ -169,31 +170,36 @@ class Inputs:
         if run.origin is Origin.TEST:
             raise NoInput(f"the test has no value for it; add `/{INPUT}{name}` to `given`, or use `scope: upstream`")
         results = []
-        for tick_ms in await self._awaited(job, gate):
+        for tick_ms in await self._awaited((run.project, job), gate):
             tick = f"its tick {timestamp(tick_ms)}"
             if (run_id := await tick_run_id(self._replica, run.project, job, tick_ms)) is None:
                 raise NoInput(f"{tick} has no run; replay that tick, or run this job with --upstream")
             results.append(await self._result(run_id, tick, lenient=lenient))
         return results
 
-    async def _awaited(self, job: str, gate: GatePlan | None) -> Sequence[int]:
-        """Return the ticks that a scheduled run awaits. With `wait_for_window`, only those with data of its window.
+    async def _awaited(self, key: JobKey, gate: GatePlan | None) -> Sequence[int]:
+        """Return the ticks of a job whose values the run gets.
 
         A manual run has no gate. That of a replay can have fewer or more ticks, or those of another timetable.
         """
-        bundle, at_ms = self._bundle, self._run.scheduled_at_ms
-        timeline = timeline_of(self._replica.table, self._run.project, job)
+        table, at_ms = self._replica.table, self._run.scheduled_at_ms
+        keys = upstream_keys(table, self._bundle, self._run.created_at_ms)
+        reader = await Readers(table, self._windows).of_bundle(
+            self._bundle, {n: k for n, k in keys.items() if k == key}
+        )
+        if key not in reader.links:  # a run with its own file can lack the dependency
+            reader = replace(reader, links={key: Link(timeline_of(table, *key), await self._windows(key))})
+        is_scheduled, of_gate = gate is not None and not gate.replay, () if gate is None else gate.ticks_ms
         ticks: Sequence[int] = ()
-        if bundle.job.behavior.wait_for_window and (windows := await self._windows(job, timeline)):
-            ticks = await asyncio.to_thread(with_read_ticks, (), DataWindows.of(bundle), windows, at_ms, TICKS_MAX)
-        if gate is not None and not gate.replay:
-            return sorted({*ticks} & {*gate.ticks_ms}) or gate.ticks_ms
-        ticks = ticks or await asyncio.to_thread(awaited_ticks, bundle, timeline, at_ms, TICKS_MAX)
-        return gate.ticks_ms if gate is not None and gate.ticks_ms and {*ticks}.isdisjoint(gate.ticks_ms) else ticks
+        if self._bundle.job.behavior.wait_for_window or not is_scheduled:
+            ticks = value_ticks(reader, await asyncio.to_thread(direct_read, reader, key, at_ms, TICKS_MAX))
+        if is_scheduled or (of_gate and {*ticks}.isdisjoint(of_gate)):
+            ticks = sorted({*ticks} & {*of_gate}) or of_gate
+        return value_ticks_of_build(table, reader, at_ms, key, ticks) if key in reader.builds else ticks
 
-    async def _windows(self, name: str, timeline: Timeline) -> DataWindows | None:
+    async def _windows(self, key: JobKey) -> DataWindows | None:
         """Return the windows of an upstream job, None if it has no ticks."""
-        rows, project = self._replica.table.rows, self._run.project
+        rows, (project, name), timeline = self._replica.table.rows, key, timeline_of(self._replica.table, *key)
         row = rows.jobs.get(project, {}).get(name)
         if row is None or not timeline.parts:
             return None

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
+from agent.jobspec.reads import Read, Reader
 from agent.leader.repairs.goal_ticks import InputsAt, TickInputs
 from agent.leader.repairs.reconciler import QUIET_MS, Command, Reconciler
 from agent.runtable import codec
@@ -54,11 +55,12 @@ class Source:
         async def inputs_at(tick_ms: int) -> TickInputs:
             gates = tuple(replace(on(each), ticks_ms=(tick_ms,)) if isinstance(each, str) else each for each in awaited)
             of_jobs = tuple(gate for gate in gates if gate.job)
-            return TickInputs(gates, of_jobs, of_jobs)
+            reads = [Read((one.project, one.job), *[one.ticks_ms] * 3, tick_ms) for one in of_jobs]
+            return TickInputs(gates, reads, of_jobs, Reader(None, {}))
 
         return inputs_at
 
-    async def inheritance(self, job: ReplayJob, tick_ms: int, gates: tuple[GatePlan, ...]) -> c.Inheritance:
+    async def inheritance(self, job: ReplayJob, tick_ms: int, above: TickInputs) -> c.Inheritance:
         """See `TickSource`."""
         run_id, row = last_run(self.table, job.project, job.job, tick_ms)
         return replace(self.earlier, run_id=run_id, index=row.index if isinstance(row, FinishedRow) else 0)

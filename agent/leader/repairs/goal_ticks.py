@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from enum import Enum, auto
 from typing import NamedTuple, Protocol
 
+from agent.jobspec.reads import Read, Reader
 from agent.leader.schedules.timelines import previous_ms
+from agent.lineage.builds import lacks_build
 from agent.runtable import codec
 from agent.runtable.commands import Inheritance, StartRepairTick
 from agent.runtable.indexes.dependencies import JobKey
@@ -28,13 +30,19 @@ class TickInputs(NamedTuple):
 
     Attributes:
         gates: what its run waits for.
-        reads: the ticks that it awaits, and those whose windows overlap its own, in the form of gates.
+        reads: the ticks that it reads.
         needs: the gates that must be met before it gets a run.
     """
 
     gates: tuple[GatePlan, ...]
-    reads: tuple[GatePlan, ...]
+    reads: Sequence[Read]
     needs: tuple[GatePlan, ...]
+    reader: Reader
+
+    def ticks(self) -> Iterator[tuple[str, str, int]]:
+        """Yield the ticks whose staleness it takes over, the latest of each job first. Those of builds do not count."""
+        of_data = (read for read in self.reads if read.job not in self.reader.builds)
+        return ((*read.job, tick_ms) for read in of_data for tick_ms in reversed(read.ticks))
 
 
 InputsAt = Callable[[int], Awaitable[TickInputs]]
@@ -49,7 +57,7 @@ class TickSource(Protocol):
     async def inputs_of(self, job: ReplayJob, *, backfill: bool) -> InputsAt:
         """Return the inputs of a job's ticks. They are valid until a job is applied, renamed or deleted."""
 
-    async def inheritance(self, job: ReplayJob, tick_ms: int, reads: tuple[GatePlan, ...]) -> Inheritance:
+    async def inheritance(self, job: ReplayJob, tick_ms: int, above: TickInputs) -> Inheritance:
         """Return what the run of a tick takes from the earlier one."""
 
 
@@ -61,7 +69,7 @@ class NoStart(Enum):
 
 
 async def judge(
-    table: Table, replay: Replay, position: int, tick_ms: int, inputs_at: InputsAt, source: TickSource
+    table: Table, replay: Replay, position: int, tick_ms: int, above: TickInputs, source: TickSource
 ) -> StartRepairTick | NoStart:
     """Return the command that starts a tick, without its time, or why it does not start."""
     job, terms = replay.plan.jobs[position], terms_of(replay)
@@ -74,18 +82,18 @@ async def judge(
         return NoStart.NOTHING_TO_DO if position in terms.latest else NoStart.BLOCKED
     if may_be_forgotten(table, replay, position, tick_ms):
         return NoStart.BLOCKED
-    (gates, reads, needs), before_ms = await inputs_at(tick_ms), previous_ms(table, *tick)
-    if not _are_met(table, needs):
+    before_ms = previous_ms(table, *tick)
+    if not _are_met(table, above.needs) or lacks_build(table, above.reader, tick_ms):
         return NoStart.BLOCKED
     if codec.run_of(job).depends_on_past and missing_past(table, *tick, before_ms) is not None:
         return NoStart.BLOCKED
-    inputs = awaited((*reads, *past.as_input(table, job.project, job.job, before_ms)))
+    inputs = (*above.ticks(), *awaited(past.as_input(table, job.project, job.job, before_ms)))
     if terms.stale and any(is_stale(table, *each) for each in inputs) and (position, tick_ms) not in terms.ends_stale:
         return NoStart.BLOCKED  # it would have to run again
-    earlier = await source.inheritance(job, tick_ms, reads)
+    earlier = await source.inheritance(job, tick_ms, above)
     if earlier.task_again and not may_repeat(replay, position):
         return NoStart.BLOCKED
-    return StartRepairTick(0, replay.id, position, replay.round, tick_ms, gates, before_ms, earlier)
+    return StartRepairTick(0, replay.id, position, replay.round, tick_ms, above.gates, before_ms, earlier)
 
 
 def _runs_if_fresh(table: Table, replay: Replay, position: int, source: TickSource) -> bool:

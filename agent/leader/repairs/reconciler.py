@@ -270,7 +270,11 @@ class Reconciler:
             if part not in goal.inputs:
                 is_backfill = terms_of(replay).backfill is not None
                 goal.inputs[part] = await self._source.inputs_of(replay.plan.jobs[position], backfill=is_backfill)
-            start = await judge(now.table, replay, position, tick_ms, goal.inputs[part], self._source)
+            above = await goal.inputs[part](tick_ms)
+            if any(read.until_ms >= above_ms for read in above.reads):  # an input is due after the tick
+                next_ms, own_ms = min(next_ms, tick_ms), min(own_ms, tick_ms)
+                break
+            start = await judge(now.table, replay, position, tick_ms, above, self._source)
             if isinstance(start, NoStart):
                 goal.judged[tick_ms, part] = start
             else:

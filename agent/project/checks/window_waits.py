@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from functools import lru_cache
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from agent.jobspec import bundle as bundles
-from agent.jobspec.awaited import unawaited_ticks
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.checks.job_checks import relocate
 from agent.jobspec.checks.window_checks import window_warnings
-from agent.jobspec.data_windows import Bounds, DataWindows
+from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.files.job import ParsedJob
-from agent.jobspec.jobspec import JobSpec, ScheduleSpec
+from agent.jobspec.jobspec import JobSpec, NeedsTicks, ScheduleSpec
+from agent.jobspec.needed_ticks import is_whole_function
+from agent.jobspec.reads import JobKey, Link, Reader, reads, takes_whole
 from agent.project.folder import Folder
 from agent.util.text import listed
 from agent.util.timestamps import milliseconds, timestamp
@@ -26,7 +26,17 @@ if TYPE_CHECKING:
 
 TRIED: Final = 2  # ticks of each job
 SETTLED: Final = timedelta(days=400)  # after the start of a job, when its window has upstream ticks all through
+TICKS_MAX: Final = 10_000  # that a run can wait for
+_HOUR_MS: Final = 3_600_000  # by which days can differ
+_WAIT: Final = "write `behavior.wait_for_window: true`"
 _EARLIEST: Final = "2025-01-01"
+
+
+class _Lack(NamedTuple):
+    """A tick, and an upstream tick with data of its window that it does not wait for."""
+
+    tick_ms: int
+    above_ms: int
 
 
 def between_windows(
@@ -36,12 +46,18 @@ def between_windows(
     specs = {name: parsed.job for name, (_path, parsed) in jobs.items() if parsed.job is not None}
     timed = {name: _timing(folder, project, spec, specs) for name, spec in specs.items()}
     windows = {name: _endless(bundle) for name, bundle in timed.items() if bundle.job.schedule.interval}
-    for name, own in windows.items():
+    links = {(project, name): Link(own.timeline, own) for name, own in windows.items()}
+    direct = {
+        (project, name): Reader(own, {key: links[key] for key in graph.upstreams((project, name)) if key in links})
+        for name, own in windows.items()
+    }
+    known: dict[Hashable, _Lack | None] = {}
+    for name in windows:
         path, parsed = jobs[name]
         found = window_warnings(timed[name], datetime.now(UTC), path) if specs[name].schedule.after else []
-        above = (other for owner, other in graph.upstreams((project, name)) if owner == project and other in windows)
-        if not specs[name].behavior.wait_for_window:
-            found += _unawaited(path, own, {other: windows[other] for other in above if not windows[other].latest})
+        reader = _with_builds(direct[project, name], direct)
+        messages = (*_unawaited(reader, known), *_undeclared_builds(reader))
+        found += (Problem(path, 1, 1, "task.window", message, Severity.WARNING) for message in messages)
         yield from (relocate(problem, path, parsed.positions) for problem in found)
 
 
@@ -67,29 +83,103 @@ def _endless(bundle: Bundle) -> DataWindows:
     return DataWindows.of(replace(bundle, job=replace(bundle.job, schedule=replace(bundle.job.schedule, end_date=""))))
 
 
-def _unawaited(path: str, own: DataWindows, upstreams: Mapping[str, DataWindows]) -> list[Problem]:
-    """Return one warning if a job does not wait for all upstream ticks with data of its window."""
-    lacking = {name: found for name, other in upstreams.items() if (found := _example(own, other)) is not None}
-    if not lacking:
-        return []
-    name, (tick_ms, (first_ms, _last_ms)) = next(iter(lacking.items()))
-    message = (
-        f"runs do not wait for all ticks of {listed(lacking)} with data of this window (the run of "
-        f"{timestamp(tick_ms)} lacks {name} {timestamp(first_ms)}); write `behavior.wait_for_window: true`"
-    )
-    return [Problem(path, 1, 1, "task.window", message, Severity.WARNING)]
+def _with_builds(reader: Reader, direct: Mapping[JobKey, Reader]) -> Reader:
+    builds, line = dict[JobKey, Reader](), [reader]
+    for below in line:  # grows in the loop
+        for key in (key for key in below.links if key not in builds):
+            job = direct[key].own.bundle.job
+            by_default = is_whole_function(job) and takes_whole(reader.own, below.own, key[1])
+            if by_default or job.behavior.needs_ticks is NeedsTicks.LATEST:
+                builds[key] = direct[key]
+                line.append(direct[key])
+    return replace(reader, builds=builds)
 
 
-@lru_cache(maxsize=4096)
-def _example(own: DataWindows, upstream: DataWindows) -> tuple[int, Bounds] | None:
-    """Return a tick of a job, and the upstream ticks that it reads without waiting for them. None = there are none."""
-    start = max(_EARLIEST, *(each.bundle.job.schedule.start_date for each in (own, upstream)))
+def _undeclared_builds(reader: Reader) -> Iterator[str]:
+    """Yield a warning if a job needs all its ticks, and an upstream job only its latest one, by default."""
+    others = {key: link.windows for key, link in reader.links.items() if key not in reader.builds}
+    names = [key[1] for key, windows in others.items() if windows is not None and windows.latest]
+    if names and not reader.own.latest:
+        yield (
+            f"this job needs all its ticks, but a later success hides a failed tick of {listed(names)}; there, write "
+            "`behavior.needs_ticks: latest` if each run replaces all data, or else `all`"
+        )
+
+
+def _unawaited(reader: Reader, known: dict[Hashable, _Lack | None]) -> Iterator[str]:
+    """Yield a warning for each cure, if a job does not wait for all upstream ticks with data of its window.
+
+    known: the results for other jobs, most of which have the same windows and schedules.
+    """
+
+    def lack_of(job: Reader, key: JobKey) -> _Lack | None:
+        way = (key, *job.links, *job.builds) if job.builds else job.links[key]
+        if (case := (job.own, job.own.bundle.job.behavior.wait_for_window, way)) not in known:
+            known[case] = _example(job, key)
+        return known[case]
+
+    alone, by_cure = Reader(reader.own, reader.links), dict[str, dict[str, _Lack]]()
+    for key in filter(lambda key: _has_days(reader, reader.links[key]), reader.links):
+        if lack := lack_of(alone, key):
+            cure = "schedule this job later" if lack_of(_waiting(alone), key) else _WAIT
+            by_cure.setdefault(cure, {})[key[1]] = lack
+    for key in filter(lambda key: _has_days(reader, reader.behind[key]), () if reader.own.latest else reader.behind):
+        if lack := lack_of(reader, key):
+            builds = listed([name for _project, name in reader.builds])
+            by_cure.setdefault(f"schedule {builds} after these ticks, and before this job", {})[key[1]] = lack
+    for cure, lacking in by_cure.items():
+        name, lack = next(iter(lacking.items()))
+        yield (
+            f"runs do not wait for all ticks of {listed(lacking)} with data of this window (the run of "
+            f"{timestamp(lack.tick_ms)} lacks {name} {timestamp(lack.above_ms)}); {cure}"
+        )
+
+
+def _has_days(reader: Reader, link: Link) -> bool:
+    """Return whether each tick of an upstream job has its own part of the data that a job reads."""
+    above = link.windows
+    return above is not None and not above.latest and all((above.has_length, reader.own.has_length))
+
+
+def _waiting(reader: Reader) -> Reader:
+    """Return a job as it would be with `wait_for_window`."""
+    bundle = reader.own.bundle
+    job = replace(bundle.job, behavior=replace(bundle.job.behavior, wait_for_window=True))
+    return replace(reader, own=replace(reader.own, bundle=replace(bundle, job=job)))
+
+
+def _example(reader: Reader, key: JobKey) -> _Lack | None:
+    """Return what a job lacks of another one: through its builds if it has any, or else directly."""
+    own, above = reader.own, (reader.behind if reader.builds else reader.links)[key].windows
+    assert above is not None
+    jobs = (own, above, *(build.own for build in reader.builds.values()))
+    start = max(_EARLIEST, *(each.bundle.job.schedule.start_date for each in jobs))
     try:
         tick_ms: int | None = milliseconds(datetime.fromisoformat(start).replace(tzinfo=UTC) + SETTLED)
         for _ in range(TRIED):
             tick_ms = tick_ms and own.timeline.next_ms(tick_ms)
-            if tick_ms and (ticks := unawaited_ticks(own, upstream, tick_ms)):
-                return tick_ms, ticks
-    except (ValueError, OverflowError):  # the window leaves the calendar, which other checks report
+            if tick_ms and (lacking_ms := _first_lacking(reader, key, above, tick_ms)):
+                return _Lack(tick_ms, lacking_ms)
+    except (ValueError, OverflowError):  # a window that leaves the calendar, or a circle; other checks report these
         return None
     return None
+
+
+def _first_lacking(reader: Reader, key: JobKey, above: DataWindows, tick_ms: int) -> int | None:
+    """Return the first upstream tick with data of a tick's window that it does not await, or None.
+
+    Later ticks count only up to the one that completes the window, and only if the upstream is due in each window:
+    an hourly job that reads a daily table means its last day.
+    """
+    read, (start_ms, end_ms) = reads(reader, tick_ms, TICKS_MAX, {key})[-1], reader.own.at(tick_ms)
+    completing = above.overlapping(end_ms - 1, end_ms, tick_ms + 2 * (end_ms - start_ms)) if end_ms <= tick_ms else None
+    is_part = completing is not None and _gap_ms(above, completing[0]) <= end_ms - start_ms + _HOUR_MS
+    found = above.overlapping(start_ms, end_ms, max(read.until_ms, completing[0] if completing and is_part else 0))
+    if found is None or above.timeline.count(found[0] - 1, found[1]) > TICKS_MAX:
+        return None
+    return min({*above.timeline.listed(found[0] - 1, found[1], TICKS_MAX)} - {*read.awaited}, default=None)
+
+
+def _gap_ms(windows: DataWindows, tick_ms: int) -> int:
+    """Return the time from a tick to the next one."""
+    return (windows.timeline.next_ms(tick_ms) or tick_ms) - tick_ms

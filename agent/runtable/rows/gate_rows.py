@@ -52,6 +52,7 @@ class GatePlan(msgspec.Struct, array_like=True, gc=False, frozen=True):
         replay: of a ticks gate: if this replay has created the run of a tick, its failure is final; "" = none.
         disabled: of a ticks gate: whether it waits for ticks that the schedule of the job has missed while it was
             disabled. None = it waits for a run of every tick, as replays and manual runs do.
+        on_build: of a ticks gate: a later success stands for its ticks, also without `ScheduleTerms.supersedes`.
     """
 
     kind: GateKind
@@ -66,6 +67,7 @@ class GatePlan(msgspec.Struct, array_like=True, gc=False, frozen=True):
     every_ms: Count = POKE_MS
     replay: str = ""
     disabled: WhenDisabled | None = None
+    on_build: bool = False
 
 
 class Gate(msgspec.Struct, array_like=True, gc=False):

@@ -107,6 +107,7 @@ class RepairTerms(msgspec.Struct, array_like=True, gc=False, frozen=True):
         relied_on: only the rules of 0.21.0 use it.
         ends_stale: (position, tick) of the ticks that run with `stale` although an input is stale.
         backfill: None = it is no backfill.
+        builds: those of `latest` whose success may run again without `stale`, also in a repair.
     """
 
     parts: tuple[str, ...]
@@ -120,6 +121,7 @@ class RepairTerms(msgspec.Struct, array_like=True, gc=False, frozen=True):
     relied_on: tuple[str, ...] = ()
     ends_stale: tuple[tuple[Count, Count], ...] = ()
     backfill: BackfillTerms | None = None
+    builds: tuple[Count, ...] = ()
 
     def relies_on(self, key: str) -> bool:
         """Return whether a job is in `relied_on`."""

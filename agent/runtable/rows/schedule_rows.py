@@ -43,6 +43,7 @@ class ScheduleTerms(FrozenRow, frozen=True):
         deadlines: when a tick's run must be done, as in the job file (`3h`, `07:00`).
         supersedes: the file has `needs_ticks: latest`, so a success meets dependencies on the earlier ticks too.
         revision, revision_since: as in the job file (`revisions.py`).
+        whole_function: it is a function without a window and `needs_ticks`, and so a build for readers with a window.
     """
 
     timetable: Timetable
@@ -56,6 +57,12 @@ class ScheduleTerms(FrozenRow, frozen=True):
     supersedes: bool = False
     revision: Count = 1
     revision_since: str = ""
+    whole_function: bool = False
+
+    @property
+    def can_build(self) -> bool:
+        """Whether the job is a build for some readers (docs/design/reads.md)."""
+        return self.supersedes or self.whole_function
 
     @property
     def scheduled(self) -> bool:

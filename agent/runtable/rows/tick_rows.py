@@ -19,6 +19,7 @@ PERIODS_MAX: Final = 100  # replaced timetables of one job; older ticks are forg
 NAMES_MAX: Final = 10  # former names of one job (P12)
 DISMISSED_MAX: Final = 2 * RANGES_MAX  # ranges of one job, with those between the dismissed ones (P12)
 REVISIONS_MAX: Final = 20  # former revisions of one job; the work of an older one is always stale (P12)
+BUILDS_MAX: Final = 64  # successes of a build whose start is known (P12)
 ROOTS_MAX: Final = 20  # jobs because of which the ticks of one job are stale (P12)
 RESULTS_MAX: Final = 100_000  # that are not examined yet; older ones are dropped (P12)
 FOR_EVER: Final = 2**62  # a time after all times
@@ -203,6 +204,7 @@ class TickResult(FrozenRow, frozen=True):
         fresh: the tick cannot be stale, because it was skipped or another scheduler has run it.
         resumed: some of its work is from before an earlier end of this run, or before a change of an awaited tick.
         outdated_since: the date from which a revision has outdated the work of the run, or all earlier work.
+        is_first: it is the first end of a scheduled run. None = the rules of 0.23.0 or earlier have queued it.
     """
 
     key: str
@@ -214,6 +216,7 @@ class TickResult(FrozenRow, frozen=True):
     fresh: bool
     resumed: bool = False
     outdated_since: str | None = None
+    is_first: bool | None = None
 
 
 class TickRecord(FrozenRow, frozen=True):
@@ -228,6 +231,9 @@ class TickRecord(FrozenRow, frozen=True):
         stale_by: the same ticks by their roots, the oldest root first.
         unfollowed: of a job with `after`: ticks that only replays or another scheduler have run. They are `due`.
         revisions: oldest first.
+        builds: of a job that can be a build: the log indexes at which its last successes began and ended.
+        revised_index: the log index of its last new revision.
+        closed: ticks that were older than a success at the upgrade to level 20, until their state changes.
     """
 
     states: Ranges = Ranges()
@@ -239,6 +245,9 @@ class TickRecord(FrozenRow, frozen=True):
     stale_by: tuple[StaleBy, ...] = ()
     unfollowed: Ranges = Ranges()
     revisions: tuple[FormerRevision, ...] = ()
+    builds: tuple[tuple[Count, Count], ...] = ()
+    revised_index: Count = 0
+    closed: Ranges = Ranges()
 
     @property
     def at_limit(self) -> bool:

@@ -22,7 +22,7 @@ def replaced(table: Table, key: str, old: ScheduleTerms, new: ScheduleTerms) -> 
     record, since = table.rows.records[key], new.revision_since
     earlier = (replace(one, since=min(one.since, since)) for one in record.revisions if one.revision != new.revision)
     revisions = (*earlier, FormerRevision(old.revision, since, table.rows.time_ms))
-    table.put_record(key, replace(record, revisions=revisions[-REVISIONS_MAX:]))
+    table.put_record(key, replace(record, revisions=revisions[-REVISIONS_MAX:], revised_index=table.rows.index))
 
 
 def outdated_since(table: Table, key: str, revision: int) -> str | None:

@@ -19,7 +19,7 @@ from agent.runtable.views.run_progress import progress_of
 from agent.service.auth.reach import Reach
 from agent.service.context import Context
 from agent.service.replays.replays import Replays
-from agent.service.submit.gates import replayed_timeline
+from agent.service.submit.gates import replayed_link
 from agent.util.pacing import in_slices
 from agent.util.timestamps import moment
 
@@ -96,7 +96,7 @@ class ReplayGrids:
 
     async def _by_day(self, job: ReplayJob) -> _Days:
         bundle = bundles.decode(await self._context.load(job.bundle))
-        windows, found = DataWindows.of(bundle, replayed_timeline(job, bundle)), defaultdict(list)
+        windows, found = DataWindows.of(bundle, replayed_link(job, bundle).timeline), defaultdict(list)
         ticks = (tick for first, last in job.stretches for tick in windows.timeline.within(first - 1, last))
         async for tick_ms in in_slices(ticks):
             found[windows.days(tick_ms)[1]].append(tick_ms)

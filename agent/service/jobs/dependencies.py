@@ -14,9 +14,10 @@ from agent.jobspec.jobspec import DependencySpec, JobSpec
 from agent.jobspec.render.compile import spec_file
 from agent.jobspec.yaml_document import nearest_to_few
 from agent.lineage import job_links
+from agent.lineage.readers import job_key
 from agent.runtable.indexes.dependencies import JobKey, awaited_jobs, circle, edges_of
 from agent.runtable.indexes.job_graph import Circle, JobGraph
-from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job, tested_project
+from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job
 from agent.runtable.runs.gates import GATES_MAX
 from agent.runtable.table import Table
 from agent.service.auth.reach import UNLIMITED, Reach
@@ -31,17 +32,6 @@ CROWDED: Final = (
     f"it depends on more than {GATES_MAX} jobs, so its scheduled runs cannot start; "
     "put /* @ignoreupstream */ before some tables, and name the jobs that matter under `dependencies`"
 )
-
-
-def job_key(project: str, dependency: DependencySpec) -> JobKey:
-    """Return the key of the job that a dependency names. project: the project of the dependent job.
-
-    In the project of a test, the name of the tested project stands for the project of the test.
-    """
-    named, slash, name = dependency.job.partition("/")
-    if slash and named == tested_project(project):
-        return project, name
-    return (named, name) if slash else (project, named)
 
 
 def relative_name(project: str, key: JobKey) -> str:

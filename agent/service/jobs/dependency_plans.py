@@ -15,6 +15,7 @@ from agent.jobspec.checks.dry_run import trial_time
 from agent.jobspec.errors import PluginError
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.render.resources import tried_resources
+from agent.lineage.readers import job_key
 from agent.project.resource_rows import resource_row
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.job_graph import JobGraph
@@ -30,7 +31,6 @@ from agent.service.jobs.dependencies import (
     circle_text,
     dependency_rows,
     is_crowded,
-    job_key,
     relative_name,
     seen_resource,
 )

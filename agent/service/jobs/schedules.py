@@ -17,6 +17,7 @@ from agent.errors import Refusal
 from agent.jobspec.files.job import JOB_NAME
 from agent.jobspec.files.node_reader import CHARACTERS
 from agent.jobspec.python_calls import is_dag
+from agent.lineage import job_links
 from agent.runtable import commands as c
 from agent.runtable import levels
 from agent.runtable.rows.catalog_rows import Job, JobResources, Role
@@ -196,7 +197,8 @@ class Schedules:
         resources = table.rows.resources.get(project, {}).get(name, JobResources())
         if self._catalog.applied(project, name) is not row:
             raise Refusal("stale", f"the job {name} was changed meanwhile; try again", 409)
-        terms, holders = terms_of(project, blob.job), caller.rights.namespaces(Role.USER, project)
+        terms = terms_of(project, blob.job, builds=job_links.knows_builds(table))
+        holders = caller.rights.namespaces(Role.USER, project)
         command = c.RenameJob(
             now_ms, project, name, new_name, new_row, resources, terms, caller.by(context.agent), holders
         )

@@ -9,13 +9,13 @@ from datetime import timedelta
 from typing import Final
 
 from agent.errors import Refusal
-from agent.jobspec.awaited import awaited_ticks, with_read_ticks
 from agent.jobspec.bundle import Bundle
 from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.instances import task_called, tasks_of
 from agent.jobspec.job_blob import JobBlob
 from agent.jobspec.jobspec import JobSpec
+from agent.jobspec.reads import Link, Reader, direct_read, value_ticks
 from agent.jobspec.render.compile import spec_file
 from agent.jobspec.timeline import END_MS
 from agent.jobspec.timing import duration
@@ -57,10 +57,10 @@ def _has_config(job: JobSpec, key: str) -> bool:
 def _age_ms(reader: Bundle, producer: Bundle, now_ms: int) -> int:
     """Return the age of the oldest tick that a job reads: at its next ticks, and just before those of the producer."""
     own, above, ages = reader.timeline, producer.timeline, [0]
+    key = producer.project, producer.job.name
+    job = Reader(DataWindows.of(reader), {key: Link(above, DataWindows.of(producer))})
     before = (own.latest_ms(tick_ms - 1) or 0 for tick_ms in above.listed(now_ms, END_MS, SAMPLES))
     for at_ms in {*own.listed(now_ms, END_MS, SAMPLES), *(at_ms for at_ms in before if at_ms > now_ms)}:
-        ticks = awaited_ticks(reader, above, at_ms, TICKS_MAX)
-        if reader.job.behavior.wait_for_window:
-            ticks = with_read_ticks((), DataWindows.of(reader), DataWindows.of(producer), at_ms, TICKS_MAX) or ticks
+        ticks = value_ticks(job, direct_read(job, key, at_ms, TICKS_MAX))
         ages.append(at_ms - min(ticks, default=at_ms))
     return max(ages)

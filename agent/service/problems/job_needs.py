@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from agent.jobspec.bundle import find_preset
 from agent.jobspec.jobspec import JobSpec, WindowSpec
 from agent.jobspec.needed_ticks import needed_ticks
+from agent.lineage import job_links
 from agent.runtable.rows.catalog_rows import Job
 from agent.runtable.rows.tick_rows import WROTE, TickRecord, TickState
 from agent.service.context import Context
@@ -31,11 +32,13 @@ class Needs(NamedTuple):
         all: every tick must succeed. If not, a later success closes earlier ticks.
         by_window: only the window implies `all`.
         incremental: no other run covers the time of a tick that is left out.
+        dated: as in `NeededTicks`.
     """
 
     all: bool = True
     by_window: bool = True
     incremental: bool = False
+    dated: bool = False
 
 
 class JobNeeds:
@@ -58,7 +61,9 @@ class JobNeeds:
             missing = await paced(self._missing(changed, every=every))
             for at in range(0, len(missing), BATCH):
                 await self._read(missing[at : at + BATCH])
-            return dict(self._known)
+            if job_links.knows_builds(self._context.replica.table):
+                return dict(self._known)
+            return {key: needs._replace(all=False) if needs.dated else needs for key, needs in self._known.items()}
 
     def _missing(self, changed: Container[str], *, every: bool) -> Steps[list[tuple[str, Job]]]:
         """Forget what is outdated, and return the jobs to read. changed: the projects that have other presets now."""
@@ -93,4 +98,4 @@ def _matter(record: TickRecord) -> bool:
 def _needs(job: JobSpec, presets: Presets) -> Needs:
     preset = find_preset(presets, job.task.window.preset) if job.task.window is not None else None
     found = needed_ticks(job, None if preset is None else WindowSpec(**preset))
-    return Needs(not found.latest, found.by_window, found.incremental)
+    return Needs(not found.latest, found.by_window, found.incremental, found.dated)

@@ -222,7 +222,10 @@ class OpenTickFinder:
 
     def is_superseded(self, key: str, tick_ms: int) -> bool:
         """Return whether a later success has closed a tick."""
-        return not self._needs.get(key, _ALL).all and tick_ms < self.succeeded_ms(key)
+        needs = self._needs.get(key, _ALL)
+        if needs.dated and self.table.rows.records.get(key, _EMPTY).closed.at(tick_ms) is not _NONE:
+            return True
+        return not needs.all and tick_ms < self.succeeded_ms(key)
 
     # -- ticks that wait for nothing -----------------------------------------------------------------------------------
 
@@ -251,7 +254,7 @@ class OpenTickFinder:
             after_ms, through_ms = states.ends[place - 1] if place else NEVER, states.ends[place]
             older = place < last_success and through_ms < self.succeeded_ms(key)
             now = self._counts_as(key, state)
-            for times in _undismissed(record, after_ms, through_ms) if needs.all or not older else ():
+            for times in _unclosed(record, needs, after_ms, through_ms) if needs.all or not older else ():
                 ticks = self.timelines.within(key, *times, now)
                 if ticks is not None and now in UNFINISHED:
                     going += (one_tick(key, at, now) for at in self.timelines.newest(ticks, UNFINISHED_MAX)[::-1])
@@ -506,6 +509,14 @@ class OpenTickFinder:
         if run is None or not run.wants:
             return due_ms
         return min(filter(None, (due_ms, *sla.durations(run))), default=None)
+
+
+def _unclosed(record: TickRecord, needs: Needs, after_ms: int, through_ms: int) -> list[tuple[int, int]]:
+    """Return `_undismissed`, without the ticks of a DAG that a later success had closed before the upgrade."""
+    found = _undismissed(record, after_ms, through_ms)
+    if not needs.dated:
+        return found
+    return [span[:2] for times in found for span in record.closed.within(*times) if span.state is TickState.NONE]
 
 
 def _undismissed(record: TickRecord, after_ms: int, through_ms: int) -> list[tuple[int, int]]:

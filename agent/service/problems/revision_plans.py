@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from functools import partial
 
 from agent.jobspec.needed_ticks import needed_ticks
 from agent.runtable.rows.tick_rows import Ranges, Span, TickState
@@ -19,7 +18,6 @@ from agent.service.jobs.schedule_notes import NO_EFFECT
 from agent.service.problems.survey import stale_id
 from agent.service.stale.examination import Examination
 from agent.service.stale.tick_links import TickLinks, job_of, parts
-from agent.service.submit.gates import upstreams_of_job
 
 
 async def plan_revisions(catalog: Catalog, project: str, drafts: Sequence[bytes], reach: Reach) -> DependencyPlanView:
@@ -28,7 +26,7 @@ async def plan_revisions(catalog: Catalog, project: str, drafts: Sequence[bytes]
     It counts only the ticks of jobs within the reach, by the dependencies that are applied now.
     """
     planned = await asyncio.to_thread(terms_in, drafts)
-    table, read = catalog.table, partial(upstreams_of_job, catalog)
+    table, read = catalog.table, catalog.readers().of_job
     plan, links, together = DependencyPlanView([], []), TickLinks(table, read), dict[str, Ranges]()
     examination = Examination(table, read, table.rows.results_count)
     for name, terms in planned.items():
@@ -57,7 +55,7 @@ async def _view(table: Table, links: TickLinks, key: str, found: Mapping[str, Ra
     below = [await _count(links, name, ticks) for name, ticks in found.items() if name != key]
     older = any([await _has_later_data(table, links, *each) for each in found.items()])
     job = await links.job(key)
-    latest = job is not None and needed_ticks(job.bundle.job, job.bundle.preset).latest
+    latest = job is not None and job.own.latest
     chosen = f"--problem {stale_id(key)}" if latest and below else job_of(key)[1]  # the readers of older ticks too
     command = f"prime repair {chosen} --stale{' --older' if older else ''}" if found else ""
     return PlannedRevisionView(key, await _count(links, key, found.get(key, Ranges())), sum(below), len(below), command)
@@ -65,13 +63,13 @@ async def _view(table: Table, links: TickLinks, key: str, found: Mapping[str, Ra
 
 async def _count(links: TickLinks, key: str, ticks: Ranges) -> int:
     job = await links.job(key)
-    return 0 if job is None else sum(job.bundle.timeline.count(*part) for part in parts(ticks))
+    return 0 if job is None else sum(job.own.bundle.timeline.count(*part) for part in parts(ticks))
 
 
 async def _has_later_data(table: Table, links: TickLinks, key: str, ticks: Ranges) -> bool:
     """Return whether a repair needs `--older` for the first of these ticks."""
     job = await links.job(key)
-    if job is None or not needed_ticks(job.bundle.job, job.bundle.preset).by_window:
+    if job is None or not needed_ticks(job.own.bundle.job, job.own.bundle.preset).by_window:
         return False
-    first_ms = job.bundle.timeline.next_ms(next(parts(ticks))[0])
+    first_ms = job.own.bundle.timeline.next_ms(next(parts(ticks))[0])
     return first_ms is not None and has_newer_data(table, *job_of(key), first_ms)

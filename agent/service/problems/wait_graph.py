@@ -191,14 +191,18 @@ class WaitGraph:
             if self.is_foreign(key) or job_of(key) not in job_links.upstreams(table, job_of(node.ticks.key)):
                 continue
             for ticks in self.finder.unsuccessful(key, first_ms, last_ms):
-                is_met = table.rows.schedules[key].terms.supersedes and self.finder.is_superseded(key, ticks.last_ms)
-                if ticks.state in _WITH_RUN and not is_met:
+                if ticks.state in _WITH_RUN and not self._is_rebuilt(ticks):
                     yield ticks
         key, tick_ms = node.ticks.key, node.ticks.first_ms
         previous_ms = self.finder.timelines.of(key).previous_ms(tick_ms) if is_needed(table, key) else None
         before = None if previous_ms is None else tick_before(table, *job_of(key), tick_ms, previous_ms)
         if before is not None and not before.done and before.state in _WITH_RUN:
             yield one_tick(key, before.tick_ms, before.state)
+
+    def _is_rebuilt(self, ticks: Ticks) -> bool:
+        """Return whether a later success stands for some ticks, so that a new run would not wait for them."""
+        terms = self.finder.table.rows.schedules[ticks.key].terms
+        return (terms.supersedes or terms.whole_function) and self.finder.is_superseded(ticks.key, ticks.last_ms)
 
     def _follows_success(self, ticks: Ticks) -> bool:
         table = self.finder.table
@@ -330,13 +334,14 @@ class WaitGraph:
     def _blockers(self, ticks: Ticks) -> tuple[int, ...]:
         """Return the open nodes for which a backfill could not start some ticks. These have no run with gates.
 
-        They are those of upstream jobs since the tick before. Without any it is the newest earlier one, as for a long
-        window, or in the job's own past.
+        They are those of upstream jobs and sources since the tick before, and later ones of builds. Without any it is
+        the newest earlier one, as for a long window, or in the job's own past.
         """
         table, after_ms = self.finder.table, self.finder.timelines.before_ms(ticks.key, ticks.first_ms)
         earlier: list[int] = []
-        for key in map("/".join, job_links.upstreams(table, job_of(ticks.key))):
-            earlier += _last_up_to(self.nodes, self.of_job(key), ticks.last_ms)
+        for job in job_links.across_builds(table, job_of(ticks.key), job_links.upstreams):
+            until_ms = self.finder.now_ms if job_links.may_be_build(table, job) else ticks.last_ms
+            earlier += _last_up_to(self.nodes, self.of_job("/".join(job)), until_ms)
         if near := tuple(number for number in earlier if self._last_ms(number) > after_ms):
             return near
         if is_needed(table, ticks.key):

@@ -12,7 +12,7 @@ from agent.runtable.rows.tick_rows import TickRecord, TickState
 from agent.runtable.runs.past import past_of
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.table import Table
-from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick, awaited_tick_states, is_met, stranded
+from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick, awaited_tick_states, is_met, stranded, supersedes
 from agent.runtable.ticks.tick_runs import ENDED_AS
 from agent.service.problems.tick_ranges import UNFINISHED, Ticks, one_tick
 
@@ -67,7 +67,7 @@ def _at_gate(table: Table, plan: GatePlan) -> Iterator[Ticks]:
     record, row = table.rows.records.get(key), table.rows.schedules.get(key)
     lenient = plan.rule is not TriggerRule.ALL_SUCCESS
     may_open = lenient and decide(plan.rule, awaited_tick_states(table, plan)) is Decision.WAIT
-    as_recorded = not lenient and row is not None and not row.terms.supersedes
+    as_recorded = not lenient and row is not None and not supersedes(table, plan)
     for after_ms, through_ms, recorded in (record or TickRecord()).states.within(ticks[0] - 1, ticks[-1]):
         within = ticks[bisect_right(ticks, after_ms) : bisect_right(ticks, through_ms)]
         if not within or recorded is TickState.SUCCESS:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import dataclass, field
+from datetime import date
 
 from agent.errors import Refusal
 from agent.jobspec.data_windows import DataWindows
+from agent.jobspec.needed_ticks import needed_ticks
 from agent.runtable.indexes.dependencies import JobKey
 from agent.service.auth.reach import Reach
 from agent.service.jobs.catalog import Catalog
@@ -50,14 +52,14 @@ class _DayTicks:
     def of(self, key: JobKey, windows: DataWindows) -> Times:
         """Return the due ticks with data of the days. Of a job that needs only its latest tick, return that one."""
         timeline = windows.timeline
-        if windows.latest:
+        if windows.latest and not needed_ticks(windows.bundle.job, windows.bundle.preset).dated:
             latest_ms = timeline.latest_ms(self.now_ms)
             if latest_ms is None:
                 self.lacking["no tick is due yet"].append(key)
             return [] if latest_ms is None else [(latest_ms, latest_ms)]
         start_ms, end_ms = windows.period(self.days.first, self.days.last)
         first_ms, last_ms = timeline.next_ms(-1), timeline.latest_ms(self.now_ms)
-        if first_ms is not None and windows.has_length and windows.at(first_ms)[0] > start_ms:
+        if first_ms is not None and _begins_later(windows, first_ms, start_ms, self.days.first):
             what = f"the days before {windows.days(first_ms)[0]} have no ticks; set an earlier schedule.start_date"
             self.lacking[what].append(key)
         next_ms = timeline.next_ms(self.now_ms)
@@ -66,3 +68,8 @@ class _DayTicks:
         elif next_ms is None and last_ms is not None and windows.days(last_ms)[1] < self.days.last:
             self.lacking[f"the days after {windows.days(last_ms)[1]} have no ticks, as the schedule ends"].append(key)
         return list(filter(None, [windows.overlapping(start_ms, end_ms, self.now_ms)]))
+
+
+def _begins_later(windows: DataWindows, first_ms: int, start_ms: int, day: date) -> bool:
+    """Return whether the first tick of a job lacks data from the start of a day."""
+    return windows.at(first_ms)[0] > start_ms if windows.has_length else windows.days(first_ms)[0] > day

@@ -10,6 +10,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from agent.leader.repairs.goal_ticks import TickInputs
+from agent.lineage.builds import lacks_build, newest_tick
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.indexes.gate_index import TICK_ORIGINS
 from agent.runtable.rows.gate_rows import GateKind, GatePlan, WhenDisabled
@@ -21,7 +22,7 @@ from agent.runtable.runs.lifecycle import has_failed
 from agent.runtable.runs.tick_waits import is_to_come, missing_past
 from agent.runtable.runs.trigger_rules import Decision, decide
 from agent.runtable.ticks import job_names
-from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states, is_under_way, no_run
+from agent.runtable.ticks.awaited_ticks import NoRun, awaited_tick_states, is_under_way, no_run, supersedes
 from agent.runtable.ticks.replay_ticks import claimants, is_ahead
 from agent.runtable.ticks.tick_data import awaited, has_newer_data, is_stale
 from agent.runtable.ticks.tick_record import state_of
@@ -29,7 +30,7 @@ from agent.service.auth.reach import ask_owner
 from agent.service.jobs.dependencies import relative_name
 from agent.service.problems.open_ticks import OpenTickFinder
 from agent.service.problems.tick_ranges import job_of, one_tick
-from agent.service.repair.plan import ELSEWHERE, Hold, LeftOut, PlannedJob, PlannedTick, RepairPlan
+from agent.service.repair.plan import ELSEWHERE, Hold, LeftOut, PlannedJob, PlannedTick, RepairPlan, Unread
 from agent.service.repair.request import Rules, Selection
 from agent.service.schedules.undecided_ticks import UNINTENDED, stopped
 from agent.util.timestamps import timestamp
@@ -44,6 +45,8 @@ ONLY_NAMED: Final = {
     TickState.FAILED_ELSEWHERE: "another scheduler ran it, and may run it again",
     TickState.LOST: "its work was lost, and may have ended or may still run",
 }
+_REPEATS: Final = "its task or a step has succeeded and would run again, so a load that appends would double its rows"
+_UNREAD: Final = "it has succeeded, and no tick that runs needs another build; include it with --stale"
 
 Reason = tuple[LeftOut, str]
 Tick = tuple[str, str, int]
@@ -66,9 +69,9 @@ class Candidate:
     own: Sequence[GatePlan]
 
     @property
-    def inputs(self) -> Sequence[GatePlan]:
-        """All that it reads."""
-        return (*self.above.reads, *self.own)
+    def inputs(self) -> Sequence[Tick]:
+        """The ticks whose staleness it takes over."""
+        return (*self.above.ticks(), *awaited(self.own))
 
     @property
     def unfinished(self) -> Run | None:
@@ -87,11 +90,13 @@ class Exclusions:
     def decide(self, case: Candidate, *, again: bool) -> None:
         """Leave a tick out if there is a reason. again: a task that has succeeded would run again."""
         tick = case.tick
-        tick.stale_input = next((each for each in awaited(case.inputs) if self._stays_stale(*each)), None)
+        tick.stale_input = next((each for each in case.inputs if self._stays_stale(*each)), None)
         lacking = self._lacking(case)
         reason = self._taken(case) or (None if lacking else self._needs_no_repair(case))
         reason = reason or self._excepted(tick) or self._danger(case, again=again) or lacking or self._stale_again(tick)
         if reason is None:
+            if again and tick.unread is Unread.RUNS and not (self._rules.stale or self._rules.backfill):
+                tick.unread = Unread.NEEDS_STALE
             return
         tick.leave(*reason)
         if lacking and tick.left in {LeftOut.STALE, LeftOut.OLDER, LeftOut.NAMED}:
@@ -103,7 +108,7 @@ class Exclusions:
 
     def is_renewed(self, tick: PlannedTick) -> bool:
         """Return whether the repair, or the retry that it follows, runs an input of a tick."""
-        return any(each.runs or (each.gets_result and self._rules.retried) for each in tick.inputs)
+        return any(each.runs or (each.gets_result and self._rules.retried) for each in (*tick.inputs, *tick.builds))
 
     def follows(self, tick: PlannedTick) -> bool:
         """Return whether `schedule.after` makes a tick without a run due, once the followed one has succeeded."""
@@ -128,20 +133,38 @@ class Exclusions:
             tick.why += "; its waiting run goes on by itself, with the spec that it has"
 
     def spare_older_ticks(self) -> None:
-        """Of a job that needs only its latest tick, run that one, those with a waiting run, and the awaited ones."""
-        needed: set[tuple[JobKey, int]] = set()
-        for job in reversed(self._plan.jobs.values()):
+        """Of a job that needs only its latest tick, run that one and the awaited ones.
+
+        Those with a waiting run get one too, unless the job is a build.
+        """
+        needed, built = set[tuple[JobKey, int]](), set[JobKey]()
+        for job in reversed([*self._plan.jobs.values()]):
+            if job.latest and job.key not in built:
+                self._spare_unread(job)
             if job.latest:
                 self._spare(job, {at for at in job.ticks if (job.key, at) in needed})
-            coming = (tick for tick in job.ticks.values() if tick.gets_result)
+            coming = [tick for tick in job.ticks.values() if tick.gets_result]
             needed.update((each.key, each.tick_ms) for tick in coming for each in tick.inputs)
+            built.update(each.key for tick in coming if tick.runs for each in tick.builds)
+
+    def _spare_unread(self, job: PlannedJob) -> None:
+        """Take out the ticks of a build that were planned only for its readers, none of which runs."""
+        job.ticks = {at: tick for at, tick in job.ticks.items() if not (tick.runs and tick.unread is Unread.DROPPED)}
+        for tick in job.ticks.values():
+            if tick.runs and tick.unread is Unread.NEEDS_STALE:
+                tick.leave(LeftOut.STALE, _UNREAD)
+                tick.cured_by = (LeftOut.STALE,)
+        if not job.ticks:
+            del self._plan.jobs[job.key]
 
     def _spare(self, job: PlannedJob, awaited_ms: set[int]) -> None:
         ticks = [tick for tick in job.ticks.values() if tick.runs]
+        ends_runs = job.is_build and self._rules.retried is None
         for tick in ticks[:-1]:
-            if tick.tick_ms not in awaited_ms and tick.state is not TickState.RUNNING:
+            waits = tick.state is TickState.RUNNING
+            if tick.tick_ms not in awaited_ms and (ends_runs or not waits):
                 tick.leave(LeftOut.SUPERSEDED, "the job needs only its latest tick, whose success closes this one")
-                tick.hold = Hold.WITHHOLD if self.follows(tick) else None  # else it might run after the latest
+                tick.hold = Hold.END_RUN if waits else Hold.WITHHOLD if self.follows(tick) else None
         if any(tick.tick_ms in awaited_ms and tick.state is not TickState.STALE for tick in ticks):
             job.awaited = not self._table.rows.schedules["/".join(job.key)].terms.supersedes
 
@@ -210,7 +233,7 @@ class Exclusions:
         if run is not None and not (tick.changed or _awaits_others(run, case.above.gates)):
             return LeftOut.RUNNING, "its run waits, and a repair would not help it"
         is_asked_for = self._rules.backfill is not None or self._selection.names(tick.key, tick.tick_ms)
-        if self._is_left_to_schedule(tick) and not is_asked_for:
+        if self._is_left_to_schedule(tick) and not (is_asked_for or tick.unread is Unread.DROPPED):
             return self._held_catch_up(tick) or (LeftOut.RUNNING, "its schedule will run it")
         return None
 
@@ -222,6 +245,8 @@ class Exclusions:
         return LeftOut.BELOW, f"its catch-up is held up: {self._advice(tick, (*job_of(last.key), last.last_ms))}"
 
     def _follows_retry(self, case: Candidate) -> bool:
+        if any(each.runs for each in case.tick.builds):
+            return False
         if case.unfinished is not None:
             return not case.tick.changed or self._is_older(case.job, case.tick)
         row = self._table.rows.schedules["/".join(case.tick.key)]
@@ -261,9 +286,8 @@ class Exclusions:
             found.append(
                 (LeftOut.NAMED, doubt, "--again" if self._rules.backfill else _option(*tick.key, tick.tick_ms))
             )
-        if again and not (self._rules.stale or job.renewed):
-            why = "its task or a step has succeeded and would run again, so a load that appends would double its rows"
-            found.append((LeftOut.STALE, why, "--stale"))
+        if again and not (self._rules.stale or job.renewed or job.is_build):
+            found.append((LeftOut.STALE, _REPEATS, "--stale"))
         if older:
             why = "a later tick has run or begun, so old data might replace new data"
             found.append((LeftOut.OLDER, why, "--older"))
@@ -321,7 +345,7 @@ class Exclusions:
     def _lacking(self, case: Candidate) -> Reason | None:
         """Return the input that keeps a run from beginning, even if all planned and unfinished ticks succeed."""
         tick, text = case.tick, "/".join(case.tick.key)
-        missing = next(filter(None, map(self._shut_by, case.above.needs)), None)
+        missing = next(filter(None, map(self._shut_by, case.above.needs)), None) or self._unbuilt(case)
         if missing is None and past.is_needed(self._table, text):
             previous_ms = self._finder.timelines.of(text).previous_ms(tick.tick_ms)
             before_ms = missing_past(self._table, *tick.key, tick.tick_ms, previous_ms)
@@ -331,9 +355,26 @@ class Exclusions:
             None if missing is None else (LeftOut.BELOW, f"its input would not arrive: {self._advice(tick, missing)}")
         )
 
+    def _unbuilt(self, case: Candidate) -> Tick | None:
+        """Return the tick of a build that would have to run again before a tick, and does not."""
+        reader, rebuilt, outdated = case.above.reader, {each.key for each in case.tick.builds}, []
+        for key, build in (each for each in reader.upwards if each[0] not in rebuilt):
+            timeline = build.own.timeline
+            due_ms = timeline.latest_ms(self._finder.now_ms)
+            if due_ms is not None and self._may_succeed(*key, due_ms):
+                rebuilt.add(key)
+            else:
+                outdated.append((*key, newest_tick(self._table, key, timeline) or due_ms or timeline.next_ms(-1) or 0))
+        if not outdated:
+            return None
+        written = {each.key for each in case.tick.inputs if each.writes}
+        if not lacks_build(self._table, reader, case.tick.tick_ms, rebuilt, written):
+            return None
+        return next((each for each in outdated if self._plan.find(*each) or is_stale(self._table, *each)), outdated[0])
+
     def _shut_by(self, gate: GatePlan) -> Tick | None:
         """Return an awaited tick because of which a gate cannot open, or None."""
-        key, stood_for_ms = (gate.project, gate.job), self._stood_for_ms(gate.project, gate.job)
+        key, stood_for_ms = (gate.project, gate.job), self._stood_for_ms(gate)
         rest = tuple(at for at in gate.ticks_ms if at >= stood_for_ms and not self._may_succeed(*key, at))
         states = awaited_tick_states(self._table, replace(gate, ticks_ms=rest))
         if len(rest) < len(gate.ticks_ms):
@@ -343,10 +384,10 @@ class Exclusions:
         alone = ((at, awaited_tick_states(self._table, replace(gate, ticks_ms=(at,)))) for at in rest)
         return *key, next((at for at, state in alone if set(state) - {RunState.SUCCESS}), gate.ticks_ms[0])
 
-    def _stood_for_ms(self, project: str, job: str) -> int:
+    def _stood_for_ms(self, gate: GatePlan) -> int:
         """Return the planned tick whose success would stand for the earlier ones (`needs_ticks`); else NEVER."""
-        row, planned = self._table.rows.schedules.get(f"{project}/{job}"), self._plan.jobs.get((project, job))
-        if row is None or not row.terms.supersedes or planned is None:
+        planned = self._plan.jobs.get((gate.project, gate.job))
+        if planned is None or not supersedes(self._table, gate):
             return NEVER
         return next((at for at, tick in reversed(planned.ticks.items()) if tick.gets_result), NEVER)
 

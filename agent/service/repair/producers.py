@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
 from agent.errors import Refusal
+from agent.jobspec.reads import Reader, reads, value_ticks
+from agent.lineage.builds import value_ticks_of_build
 from agent.runtable.rows.model import INSTANCE_SUCCESSFUL, Run
 from agent.runtable.rows.tick_rows import TickState
+from agent.runtable.runs.gates import TICKS_MAX
 from agent.service.actions.run_actions import RunActions
 from agent.service.auth.caller import Caller
 from agent.service.context import Context
@@ -19,7 +22,6 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.repair.inheritance import EarlierRuns
 from agent.service.repair.plan import LeftOut, PlannedJob, PlannedTick, RepairPlan
 from agent.service.repair.request import NamedTick, Rules, Selection
-from agent.service.repair.tick_inputs import inputs_at
 from agent.service.submit.gates import upstreams_of
 from agent.util.pacing import in_slices
 from agent.util.text import listed
@@ -50,7 +52,7 @@ class Producers:
                 selection.gone.add(((project, job), tick_ms))
             plan, known = await make(), len(self._gone)
             async for job_plan in in_slices([*plan.jobs.values()]):
-                await self._examine(plan, job_plan, rules)
+                await self._examine(plan, job_plan)
             if rules.stale and len(self._gone) == known:
                 await self._make_room(plan, parallel)
             if not rules.stale or len(self._gone) == known:
@@ -69,17 +71,15 @@ class Producers:
         plan.notes += [note async for note in self._notes_on_steps(plan)]
         return plan
 
-    async def _examine(self, plan: RepairPlan, job: PlannedJob, rules: Rules) -> None:
+    async def _examine(self, plan: RepairPlan, job: PlannedJob) -> None:
         """Find the gone values among the inputs of a job's ticks that the plan does not run anyway."""
         if job.prepared is None or not any(one.jobs for one in wanted_in(job.prepared.bundle).values()):
             return
         wanted = wanted_in(job.prepared.bundle)
-        upstreams = await upstreams_of(self._catalog, job.prepared.bundle, inputs=True)
+        upstreams = await upstreams_of(self._catalog, job.prepared.bundle)
         async for tick in in_slices([tick for tick in job.ticks.values() if _may_run(tick)]):
             read = {name for step in wanted.keys() - tick.keeps for name in wanted[step].jobs}
-            above = await inputs_at(upstreams, tick.tick_ms, backfill=rules.backfill is not None)
-            gates = (gate for gate in above.reads if gate.project == job.key[0] and gate.job in read)
-            for one in (NamedTick(gate.project, gate.job, at) for gate in gates for at in gate.ticks_ms):
+            for one in self._with_values(upstreams.reader, tick, {(job.key[0], name) for name in read}):
                 planned = plan.find(*one)
                 if one in self._seen or (planned is not None and planned.writes):
                     continue
@@ -114,6 +114,14 @@ class Producers:
             run = await successful_run(self._context, *_tick_of(held))
             if run is not None and run.id == held.run:
                 self._gone[_tick_of(held)] = run, DISPLACED
+
+    def _with_values(self, reader: Reader, tick: PlannedTick, jobs: Container[tuple[str, str]]) -> Iterator[NamedTick]:
+        """Yield the ticks of some jobs whose values a tick would get now."""
+        for read in reads(reader, tick.tick_ms, TICKS_MAX, jobs):
+            ticks = [*value_ticks(reader, read)] if read.direct else []
+            if read.direct and read.job in reader.builds:
+                ticks = value_ticks_of_build(self._context.replica.table, reader, tick.tick_ms, read.job, ticks)
+            yield from (NamedTick(*read.job, at_ms) for at_ms in ticks)
 
     async def _notes_on_steps(self, plan: RepairPlan) -> AsyncIterator[str]:
         """Yield a note for each cause for which successful steps must run again."""

@@ -4,40 +4,62 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Sequence
+from typing import Final
 
 from msgspec.structs import replace
 
-from agent.jobspec.data_windows import read_ticks
+from agent.jobspec.reads import Read, Reader, reads
 from agent.leader.repairs.goal_ticks import TickInputs
-from agent.runtable.rows.gate_rows import GateKind, GatePlan
+from agent.lineage.builds import newest_tick
+from agent.runtable.rows.gate_rows import GateKind, GatePlan, TriggerRule
+from agent.runtable.rows.tick_rows import WROTE, TickState
+from agent.runtable.runs.gates import TICKS_MAX
+from agent.runtable.table import Table
 from agent.service.submit.gates import INLINE_TICKS_MAX, Upstreams, gates_at
 from agent.util.timestamps import moment
 
+_TRIED: Final = WROTE | {
+    *(TickState.FAILED, TickState.FAILED_ELSEWHERE, TickState.MARKED_FAILED),
+    *(TickState.LOST, TickState.CANCELLED, TickState.OVERLAP_CANCELLED),
+}  # of a build's ticks whose runs have ended, and may have written
 
-async def inputs_at(upstreams: Upstreams, tick_ms: int, *, backfill: bool) -> TickInputs:
-    """Return the inputs of a tick. upstreams: with their windows. Raises Refusal, ValueError."""
-    gates = await gates_at(upstreams, moment(tick_ms), strict=False, scheduled=True)
+
+async def inputs_at(table: Table, upstreams: Upstreams, tick_ms: int, *, backfill: bool) -> TickInputs:
+    """Return the inputs of a tick. Raises Refusal, ValueError."""
+    reader, gates = upstreams.reader, await gates_at(upstreams, moment(tick_ms), strict=False, scheduled=True)
     of_jobs = [gate for gate in gates if gate.kind is GateKind.TICKS]
-    try:
-        read = [upstreams.inputs((gate.project, gate.job), tick_ms, INLINE_TICKS_MAX) for gate in of_jobs]
-    except ValueError:  # many ticks
-        keys = [(gate.project, gate.job) for gate in of_jobs]
-        read = await asyncio.to_thread(lambda: [upstreams.known_inputs(key, tick_ms) for key in keys])
-    reads = tuple(replace(gate, ticks_ms=ticks) for gate, ticks in zip(of_jobs, read, strict=True))
-    return TickInputs(gates, reads, (*of_jobs, *(_loaded(upstreams, reads, tick_ms) if backfill else ())))
+    if sum(len(gate.ticks_ms) for gate in of_jobs) > INLINE_TICKS_MAX:
+        found = await asyncio.to_thread(reads, reader, tick_ms, TICKS_MAX)
+    else:
+        found = reads(reader, tick_ms, TICKS_MAX)
+    built = _built(table, reader, of_jobs, backfill=backfill)
+    return TickInputs(gates, found, (*of_jobs, *built, *(_loaded(reader, found, of_jobs) if backfill else ())), reader)
 
 
-def _loaded(upstreams: Upstreams, reads: Sequence[GatePlan], tick_ms: int) -> Iterator[GatePlan]:
+def _built(table: Table, reader: Reader, gates: Sequence[GatePlan], *, backfill: bool) -> Iterator[GatePlan]:
+    """Yield a gate for the newest tick of each build that has run, because a new run reads what that one has left.
+
+    A backfill needs the first run of a build that has had none.
+    """
+    for gate in gates:
+        key = gate.project, gate.job
+        if key not in reader.builds or not reader.links[key].strict:
+            continue
+        timeline = reader.links[key].timeline
+        if (tick_ms := newest_tick(table, key, timeline, _TRIED)) is not None:
+            yield replace(gate, ticks_ms=(tick_ms,))
+        elif backfill and (tick_ms := timeline.latest_ms(table.rows.time_ms)) is not None:
+            yield replace(gate, ticks_ms=(tick_ms,), disabled=None)
+
+
+def _loaded(reader: Reader, found: Sequence[Read], gates: Sequence[GatePlan]) -> Iterator[GatePlan]:
     """Yield gates that need a run of each tick with a part of a tick's data.
 
     A scheduled run does without ticks from before the upstream's schedule began. A backfill is made of such ticks.
     """
-    if upstreams.own.latest:
-        return
-    for gate in reads:
-        above = upstreams.windows.get((gate.project, gate.job))
-        if above is None or above.latest:
-            continue
-        bounds = read_ticks(upstreams.own, above, tick_ms)
-        ticks = tuple(at for at in gate.ticks_ms if bounds is None or bounds[0] <= at <= bounds[1])
-        yield replace(gate, ticks_ms=ticks, disabled=None)
+    of_jobs = {(gate.project, gate.job): gate for gate in reversed(gates)}
+    for read in () if reader.own.latest else found:
+        if not read.direct:
+            yield GatePlan(GateKind.TICKS, *read.job, ticks_ms=read.awaited, rule=TriggerRule.NONE_FAILED)
+        elif (above := reader.links[read.job].windows) is not None and not above.latest:
+            yield replace(of_jobs[read.job], ticks_ms=read.of_window, disabled=None)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import cache, partial
@@ -15,14 +15,15 @@ from msgspec.structs import replace
 
 from agent.errors import Refusal
 from agent.jobspec import bundle as bundles
-from agent.jobspec.awaited import affected_ticks
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.data_windows import DataWindows, reading_ticks
+from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.intervals import interval_of
+from agent.jobspec.reads import Reader, readers
 from agent.jobspec.timing import time_lists
 from agent.leader.replay_scheduler import ticks_after
 from agent.leader.schedules.timelines import previous_ms
 from agent.lineage import job_links
+from agent.lineage.readers import upstream_keys
 from agent.runtable.indexes.dependencies import JobKey, in_order, reached
 from agent.runtable.rows.catalog_rows import Role
 from agent.runtable.rows.gate_rows import GatePlan
@@ -48,7 +49,7 @@ from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.dependencies import relative_name
 from agent.service.jobs.job_validation import Scope
 from agent.service.replays.request import ReplayRequest, past_period_of, period_of, text_of
-from agent.service.submit.gates import Replayed, Upstreams, replayed_timeline, upstream_keys, upstreams_of
+from agent.service.submit.gates import Replayed, Upstreams, replayed_link, upstreams_of
 from agent.service.submit.runs import Prepared, Runs, check_request
 from agent.util import ids
 from agent.util.pacing import in_slices
@@ -193,7 +194,9 @@ class ReplayPlans:
         bundle = self._catalog.with_timeline(scope.bundle(blob))
         bundle = dataclasses.replace(bundle, upstreams=self._catalog.inferred_upstreams(*key))
         positions = upstream_positions(self._context.replica.table, draft.plan, len(draft.prepared), bundle)
-        stretches = await asyncio.to_thread(_dependent_periods, draft, positions.values(), bundle, self._now())
+        links = {key: replayed_link(draft.plan.jobs[at], draft.prepared[at].bundle) for key, at in positions.items()}
+        reader = Reader(DataWindows.of(bundle), links, all_rules=job_links.knows_builds(self._catalog.table))
+        stretches = await asyncio.to_thread(_dependent_periods, draft.plan, reader, self._now())
         if not stretches:
             scheduled = bundle.timeline.parts
             why = "none of its past ticks depends on the replayed ones" if scheduled else "it has no schedule"
@@ -322,23 +325,15 @@ def _check_order(plan: ReplayPlan, prepared: Prepared) -> None:
         raise Refusal("invalid", f"{text}; leave out --reverse", 422)
 
 
-def _dependent_periods(draft: ReplayDraft, positions: Iterable[int], bundle: Bundle, now: datetime) -> Stretches:
-    """Return the periods in which runs of another job depend on the replayed ticks. Raises Refusal.
-
-    positions: those of its upstream jobs in the plan.
-    """
+def _dependent_periods(plan: ReplayPlan, reader: Reader, now: datetime) -> Stretches:
+    """Return the periods in which runs of another job read the replayed ticks. Raises Refusal."""
     overlapping: list[tuple[int, int]] = []
-    for position in positions:
-        job, above = draft.plan.jobs[position], draft.prepared[position].bundle
-        upstream = replayed_timeline(job, above)
+    for job in plan.jobs:
         for first_ms, last_ms in job.stretches:
             try:
-                awaiting = affected_ticks(bundle, upstream, first_ms - 1, last_ms, milliseconds(now))
-                ticks, windows = upstream.bounds(first_ms - 1, last_ms), DataWindows.of(above, upstream)
-                reading = ticks and reading_ticks(DataWindows.of(bundle), windows, ticks, milliseconds(now))
+                overlapping += readers(reader, (job.project, job.job), first_ms - 1, last_ms, milliseconds(now))
             except ValueError as error:
                 raise Refusal("invalid", f"its window: {error}", 422) from error
-            overlapping += filter(None, (awaiting, reading))
     merged: list[tuple[int, int]] = []
     for first_ms, last_ms in sorted(overlapping):
         if merged and first_ms <= merged[-1][1]:

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from agent.jobspec.jobspec import BehaviorSpec, JobSpec, NeedsTicks
+from agent.jobspec.needed_ticks import is_whole_function
 from agent.jobspec.render.notifications import deadlines_of
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import Overlap
 from agent.runtable.rows.schedule_rows import ScheduleTerms, Timetable
 
 
-def terms_of(project: str, job: JobSpec) -> ScheduleTerms:
-    """Return what a job says about its schedule. project: the job's project."""
+def terms_of(project: str, job: JobSpec, *, builds: bool = False) -> ScheduleTerms:
+    """Return what a job says about its schedule. project: the job's project. builds: all agents know builds."""
     schedule, behavior = job.schedule, job.behavior
     timetable = Timetable(
         schedule.interval, schedule.location, schedule.start_date, schedule.end_date, behavior.catch_up
@@ -31,6 +32,7 @@ def terms_of(project: str, job: JobSpec) -> ScheduleTerms:
         behavior.needs_ticks is NeedsTicks.LATEST,
         job.revision or 1,
         job.revision_since or "",
+        builds and is_whole_function(job),
     )
 
 

@@ -14,9 +14,12 @@ from functools import partial
 from itertools import takewhile
 from typing import Final
 
-from agent.jobspec.needed_ticks import needed_ticks
+from msgspec.structs import replace
+
+from agent.jobspec.reads import reads
 from agent.jobspec.revisions import kept_through_ms
 from agent.lineage import job_links
+from agent.lineage.builds import changed_inputs, newest_tick
 from agent.lineage.changes import (
     PARTLY_WRITTEN,
     can_be_stale,
@@ -25,13 +28,15 @@ from agent.lineage.changes import (
     is_undated,
     may_have_forgotten,
 )
+from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.model import NEVER, FinishedRow, Origin
 from agent.runtable.rows.tick_rows import FOR_EVER, WROTE, Ranges, Span, StaleEdit, TickRecord, TickResult, TickState
 from agent.runtable.runs import past
+from agent.runtable.runs.gates import TICKS_MAX
 from agent.runtable.table import Table
 from agent.runtable.ticks import job_names, stale_ticks
 from agent.runtable.ticks.tick_runs import counting_run
-from agent.service.stale.tick_links import JobSpan, Read, TickLinks, job_of, parts
+from agent.service.stale.tick_links import Cause, JobSpan, ReadJob, TickLinks, job_of, parts
 
 log = logging.getLogger(__name__)
 
@@ -47,9 +52,10 @@ class Examination:
         matters: a result has concerned stale ticks. Examined again after a dismissal, it might give other edits.
     """
 
-    def __init__(self, table: Table, read: Read, after: int) -> None:
+    def __init__(self, table: Table, read: ReadJob, after: int) -> None:
         """Begin after the result with this number."""
         self._table, self._links = table, TickLinks(table, read)
+        self._present, self._released = self._links, TickLinks(table, read, all_rules=False)
         self.through = self._listed = after
         self.edits: list[StaleEdit] = []
         self.matters = False
@@ -63,6 +69,7 @@ class Examination:
         if result is None:
             return False
         key = self._key(result)
+        self._links = self._released if result.is_first is None else self._present  # the upgrade finds nothing new
         self._list_results()
         self._later.get(key, {}).pop(self.through + 1, None)
         self._bare_ms[key] = max(self._bare_ms.get(key, FOR_EVER), result.tick_ms)
@@ -87,7 +94,16 @@ class Examination:
             roots = [*(before if before and result.read_index else (key,)), *now]
         if roots:
             visit = partial(self._reach, list(dict.fromkeys(roots)), imported=result.changed and result.fresh)
-            await self._links.walk([JobSpan(key, result.tick_ms - 1, result.tick_ms)], self._has_data_after, visit)
+            span = JobSpan(key, result.tick_ms - 1, result.tick_ms)
+            await self._links.walk([span], self._has_data_after, visit, self._cause(key, result, stale=bool(before)))
+
+    def _cause(self, key: str, result: TickResult, *, stale: bool) -> Cause:
+        if not result.changed:
+            return Cause.STALE
+        if result.is_first:
+            return Cause.NEW
+        is_marked = self._table.rows.records.get(key, _NO_RECORD).states.at(result.tick_ms) is TickState.MARKED_FAILED
+        return Cause.RENEWED if stale and not is_marked else Cause.CHANGED
 
     def _key(self, result: TickResult) -> str:
         return job_names.known_as(self._table, result.key, result.at_ms)
@@ -116,17 +132,19 @@ class Examination:
                     found[span.key] = found.get(span.key, Ranges()).put(stale)
             return [ticks[1:] for ticks in reached]
 
-        job = await self._links.job(key)
-        if job is not None:
-            own = await visit(JobSpan(key, kept_through_ms(job.bundle.timeline, since), through_ms))
-            await self._links.walk([JobSpan(key, *span) for span in own], self._has_data_after, visit)
+        if (job := await self._links.job(key)) is not None:
+            starts: list[JobSpan] = []
+            for name, each in {key: job, **await self._links.readers_of_build(key)}.items():
+                reached = await visit(JobSpan(name, kept_through_ms(each.own.timeline, since), through_ms))
+                starts += (JobSpan(name, *span) for span in reached)
+            await self._links.walk(starts, self._has_data_after, visit)
         return found
 
     async def _is_outdated(self, key: str, result: TickResult) -> bool:
         """Return whether the run of a result has another revision than its tick needs."""
         if result.outdated_since is None or (job := await self._links.job(key)) is None:
             return False
-        return result.tick_ms > kept_through_ms(job.bundle.timeline, result.outdated_since)
+        return result.tick_ms > kept_through_ms(job.own.timeline, result.outdated_since)
 
     # -- the tick of a result ----------------------------------------------------------------------------------------
 
@@ -137,37 +155,61 @@ class Examination:
         if not roots and not self._stale(key).stale.ends:
             return roots
         job = await self._links.job(key)
-        previous_ms = None if job is None else job.bundle.timeline.previous_ms(result.tick_ms)
+        previous_ms = None if job is None else job.own.timeline.previous_ms(result.tick_ms)
         span = JobSpan(key, result.after_ms if previous_ms is None else previous_ms, result.tick_ms)
         if has_run and set(before) - set(roots):
             self._edit(StaleEdit(*span))
         await self._mark(span, roots)
         if result.changed:
             self._edit(StaleEdit(key, NEVER, await self._superseded_ms(key)))
+        if result.changed and result.read_index and job_links.is_written_build(self._table, job_of(key)):
+            await self._refresh_newest(key, result)
         return roots
+
+    async def _refresh_newest(self, key: str, result: TickResult) -> None:
+        """End the staleness of a build's newest tick, if the run of an older one has built all that it reads."""
+        job, states = await self._links.job(key), self._table.rows.records[key].states
+        newest_ms = (job and newest_tick(self._table, job_of(key), job.own.timeline)) or NEVER
+        is_older = newest_ms > result.tick_ms and states.at(result.tick_ms) is TickState.SUCCESS
+        if is_older and not await self._causes(key, replace(result, tick_ms=newest_ms), stale=True):
+            self._edit(StaleEdit(key, NEVER, newest_ms))
 
     async def _causes(self, key: str, result: TickResult, *, stale: bool) -> list[str]:
         """Return the roots of the awaited ticks that are stale, and the jobs whose ticks changed after it read them."""
         table, roots = self._table, [key] if await self._is_outdated(key, result) else []
         in_doubt = result.resumed and result.changed and may_have_forgotten(table, result.read_index, stale=stale)
-        before = await self._past(key, result)
-        for upstream in (*job_links.upstreams(table, job_of(key)), *([job_of(key)] if before else ())):
-            above, changed = "/".join(upstream), table.changed.get(upstream, 0) > result.read_index
-            if changed or in_doubt or self._stale(above).stale.ends:
-                ticks = before if above == key else await self._links.inputs(key, result.tick_ms, upstream)
-                roots += self._roots(above, ticks)
-                if changed and changed_at(table, upstream, ticks) > result.read_index:
-                    roots.append(above)
-                if in_doubt and any(is_undated(table, upstream, tick_ms) for tick_ms in ticks):
-                    roots.append(above)  # it may have changed since the older work, and nothing can tell
-        return list(dict.fromkeys(roots))
+        inputs: list[tuple[JobKey, Sequence[int]]] = []
+        changed: list[JobKey] = []
+        if (in_doubt or self._may_be_stale(key, result)) and (job := await self._links.job(key)) is not None:
+            jobs = {one for one in (*job.links, *job.behind) if in_doubt or self._stale("/".join(one)).stale.ends}
+            found = reads(job, result.tick_ms, TICKS_MAX, jobs - job.builds.keys()) if jobs else ()
+            inputs += ((read.job, read.ticks) for read in found)
+            changed += changed_inputs(table, job, result.tick_ms, result.read_index)
+        if before := await self._past(key, result):
+            inputs.append((job_of(key), before))
+            changed += [job_of(key)] if changed_at(table, job_of(key), before) > result.read_index else []
+        for upstream, ticks in inputs:
+            roots += self._roots("/".join(upstream), ticks)
+            if in_doubt and any(is_undated(table, upstream, tick_ms) for tick_ms in ticks):
+                changed.append(upstream)  # it may have changed since the older work, and nothing can tell
+        return list(dict.fromkeys((*roots, *map("/".join, changed))))
+
+    def _may_be_stale(self, key: str, result: TickResult) -> bool:
+        """Return False if the table alone shows that the upstream jobs of a result are as it has read them."""
+        table = self._table
+        return any(
+            table.changed.get(upstream, 0) > result.read_index
+            or self._stale("/".join(upstream)).stale.ends
+            or job_links.may_be_build(table, upstream)
+            for upstream in job_links.upstreams(table, job_of(key))
+        )
 
     async def _past(self, key: str, result: TickResult) -> tuple[int, ...]:
         """Return the earlier tick of its own job that the tick of a result builds on, if there is one."""
         previous_ms: int | None = result.after_ms
         if previous_ms == result.tick_ms - 1 and past.is_needed(self._table, key):  # its run knew no tick before it
             job = await self._links.job(key)
-            previous_ms = None if job is None else job.bundle.timeline.previous_ms(result.tick_ms)
+            previous_ms = None if job is None else job.own.timeline.previous_ms(result.tick_ms)
         return tuple(gate.ticks_ms[0] for gate in past.as_input(self._table, *job_of(key), previous_ms))
 
     # -- the ticks below it ------------------------------------------------------------------------------------------
@@ -220,7 +262,7 @@ class Examination:
         """
         job = await self._links.job(span.key)
         assert job is not None
-        timeline, ticks = job.bundle.timeline, self._with_data(span)
+        timeline, ticks = job.own.timeline, self._with_data(span)
         for own, row in self._ended(span) if imported else ():
             ticks = ticks.put(own._replace(state=TickState.NONE)) if row.origin is Origin.EXTERNAL else ticks
         return [
@@ -245,12 +287,10 @@ class Examination:
     async def _superseded_ms(self, key: str) -> int:
         """Return the time up to which a later success has replaced the data of a job; NEVER = it needs all ticks."""
         job = await self._links.job(key)
-        if job is None or not needed_ticks(job.bundle.job, job.bundle.preset).latest:
+        if job is None or not job.own.latest:
             return NEVER
-        timeline, states = job.bundle.timeline, self._table.rows.records.get(key, _NO_RECORD).states
-        successes = (timeline.bounds(*span[:2]) for span in states.back_from(FOR_EVER) if span[2] is TickState.SUCCESS)
-        newest = next(filter(None, successes), None)
-        return (newest and timeline.previous_ms(newest[1])) or NEVER
+        newest_ms = newest_tick(self._table, job_of(key), job.own.timeline)
+        return (newest_ms and job.own.timeline.previous_ms(newest_ms)) or NEVER
 
     # -- stale ticks, with the edits so far --------------------------------------------------------------------------
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Sequence
-from functools import partial
 from typing import Final
 from weakref import ref
 
@@ -24,8 +23,7 @@ from agent.runtable.ticks.stale_ticks import examined
 from agent.service.context import Context
 from agent.service.jobs.catalog import Catalog
 from agent.service.stale.examination import Examination
-from agent.service.stale.tick_links import JobSpan, TickLinks, parts
-from agent.service.submit.gates import upstreams_of_job
+from agent.service.stale.tick_links import Cause, JobSpan, TickLinks, parts
 from agent.store.errors import BlobError
 
 log = logging.getLogger(__name__)
@@ -43,7 +41,7 @@ class StaleTicks:
     """The use cases."""
 
     def __init__(self, context: Context, catalog: Catalog) -> None:
-        self._context, self._read = context, partial(upstreams_of_job, catalog)
+        self._context, self._catalog = context, catalog
         self._passed: tuple[ref[Table], int] | None = None  # the results up to this one have no consequence
         self._examining = asyncio.Lock()
         self._failed = False
@@ -68,10 +66,12 @@ class StaleTicks:
                     found[span.key] = found.get(span.key, Ranges()).put(part)
             return [span[1:]]
 
-        start = JobSpan(root, after_ms, through_ms)
+        starts, links = [JobSpan(root, after_ms, through_ms)], TickLinks(table, self._catalog.readers().of_job)
         if table.rows.records.get(root, TickRecord()).revisions:  # it can be the root of its own ticks
-            await visit(start)
-        await TickLinks(table, self._read).walk([start], lambda *_span: True, visit)
+            starts += (JobSpan(key, after_ms, through_ms) for key in await links.readers_of_build(root))
+            for span in starts:
+                await visit(span)
+        await links.walk(starts, lambda *_span: True, visit, Cause.CHANGED)
         return {key: list(parts(ticks, NEVER, ticks.ends[-1])) for key, ticks in found.items() if ticks.ends}
 
     async def run_forever(self) -> None:
@@ -124,7 +124,7 @@ class StaleTicks:
         """Examine results up to a number, or enough for one command, and propose what follows from them."""
         table = self._context.replica.table
         after, jobs = examined(table), table.job_changes
-        found = Examination(table, self._read, self._last())
+        found = Examination(table, self._catalog.readers().of_job, self._last())
         through, edits = found.through, 0
         while through < count and await found.examine_next() and not (edits and len(found.edits) > EDITS_MAX):
             through, edits = found.through, len(found.edits)

@@ -4,32 +4,28 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from functools import cached_property
 from typing import Final
 
 from msgspec.structs import replace
 
 from agent.errors import Refusal
-from agent.jobspec.awaited import affected_ticks, awaited_ticks, with_read_ticks
 from agent.jobspec.bundle import Bundle
-from agent.jobspec.data_windows import Bounds, DataWindows, read_ticks, reading_ticks
+from agent.jobspec.data_windows import DataWindows
 from agent.jobspec.files.project import POKE_INTERVAL, seconds_of
 from agent.jobspec.given import HTTP
 from agent.jobspec.jobspec import DependencySpec
-from agent.jobspec.timeline import Part, Timeline
-from agent.lineage import job_links
+from agent.jobspec.reads import Link, Reader, direct_read, sources, value_ticks
+from agent.jobspec.timeline import Part
+from agent.lineage.readers import Readers, upstream_keys
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.catalog_rows import Project
-from agent.runtable.rows.gate_rows import POKE_MS, GateKind, GatePlan
+from agent.runtable.rows.gate_rows import POKE_MS, GateKind, GatePlan, TriggerRule, WhenDisabled
 from agent.runtable.rows.replay_rows import ReplayJob
 from agent.runtable.runs.gates import GATES_MAX, TICKS_MAX
-from agent.runtable.table import Table
 from agent.service.jobs.catalog import Catalog
-from agent.service.jobs.dependencies import job_key
 from agent.util.timestamps import milliseconds
 
 POKE_MS_MIN: Final = 1000  # each response is an entry in the log
@@ -60,56 +56,23 @@ class Upstreams:
     Args:
         bundle: the bundle of the job.
         keys: the jobs that it depends on, by the names in its dependencies.
-        timelines: the ticks of those that its runs wait for.
+        reader: the job with those that its runs wait for.
         every_ms: the time between two requests of an HTTP dependency.
         replayed: the upstream jobs in the same replay.
-        windows: those of the upstream jobs, as far as they were read.
     """
 
     bundle: Bundle
     keys: Mapping[str, JobKey]
-    timelines: Mapping[JobKey, Timeline]
+    reader: Reader
     every_ms: int
     replayed: Replayed
-    windows: Mapping[JobKey, DataWindows] = field(default_factory=dict)
-
-    @cached_property
-    def own(self) -> DataWindows:
-        """The windows of the job."""
-        return DataWindows.of(self.bundle)
-
-    def inputs(self, upstream: JobKey, tick_ms: int, at_most: int = TICKS_MAX) -> tuple[int, ...]:
-        """Return the ticks of an upstream job that a tick awaits or reads. Raises ValueError for too many."""
-        ticks = awaited_ticks(self.bundle, self.timelines[upstream], tick_ms, at_most)
-        if upstream not in self.windows:
-            return ticks
-        return with_read_ticks(ticks, self.own, self.windows[upstream], tick_ms, at_most)
-
-    def known_inputs(self, upstream: JobKey, tick_ms: int) -> tuple[int, ...]:
-        """Return `inputs`. If there are too many, return what a scheduled run waits for."""
-        with suppress(ValueError):
-            return self.inputs(upstream, tick_ms)
-        with suppress(ValueError):
-            return awaited_ticks(self.bundle, self.timelines[upstream], tick_ms, TICKS_MAX)
-        return (tick_ms,)
 
     def reads_several(self, upstream: JobKey, at_ms: int) -> bool:
-        """Return whether a run gets the values of more than one tick of an upstream job (`worker/inputs.py`)."""
-        windows = self.windows.get(upstream) if self.bundle.job.behavior.wait_for_window else None
+        """Return whether a run gets the values of more than one tick of an upstream job."""
         try:
-            read = windows and read_ticks(self.own, windows, at_ms)
-            ticks = read or awaited_ticks(self.bundle, self.timelines[upstream], at_ms, 1)
-        except ValueError:  # more than one; or it has no window, and fails with that reason
+            return len(value_ticks(self.reader, direct_read(self.reader, upstream, at_ms, TICKS_MAX))) > 1
+        except ValueError:  # too many; or it has no window, and fails with that reason
             return True
-        return len(set(ticks)) > 1
-
-    def below(self, upstream: JobKey, after_ms: int, through_ms: int, until_ms: int) -> list[Bounds]:
-        """Return the ticks up to a time that await a span of an upstream job, and those that read it."""
-        timeline, windows = self.timelines[upstream], self.windows.get(upstream)
-        awaiting = affected_ticks(self.bundle, timeline, after_ms, through_ms, until_ms)
-        ticks = timeline.bounds(after_ms, through_ms)
-        reading = reading_ticks(self.own, windows, ticks, until_ms) if windows and ticks else None
-        return list(dict.fromkeys(filter(None, (awaiting, reading))))
 
     def gates(
         self, at: datetime, *, strict: bool = True, scheduled: bool = False, ticks_max: int = TICKS_MAX
@@ -120,7 +83,7 @@ class Upstreams:
             at: the scheduled time of the run.
             strict: whether to raise Refusal("invalid") if a dependency has too many ticks. If not, the run waits only
                 for the upstream's run for the same time, as with a job without a schedule.
-            scheduled: whether a schedule creates the run. It does not wait for ticks that get no run.
+            scheduled: whether a schedule creates the run. It waits for its sources, but for no tick without a run.
             ticks_max: how many ticks all gates may have together.
         """
         gates: list[GatePlan] = []
@@ -144,67 +107,60 @@ class Upstreams:
             ticks_left -= len(ticks_ms)
             if job is not None and self.replayed.alone:
                 ticks_ms = tuple(filter(job.has, ticks_ms))
-            plan = _plan(GateKind.TICKS, dependency, key, ticks_ms=ticks_ms)
+            plan = _from_last_tick(_plan(GateKind.TICKS, dependency, key, ticks_ms=ticks_ms), at_ms)
+            plan = replace(plan, on_build=True) if key in self.reader.builds else plan
             plan = replace(plan, disabled=dependency.disabled) if scheduled else plan
             gates.append(plan if job is None else replace(plan, replay=self.replayed.replay))
-        return _check_count(gates)
+        return _check_count([*gates, *(self._of_sources(gates, at_ms) if scheduled and self.reader.builds else ())])
 
     def _awaited(self, key: JobKey, replayed: ReplayJob | None, at_ms: int, at_most: int) -> tuple[int, ...]:
         """Return the ticks that a run waits for. In a replay it also waits for the replayed ticks that it reads."""
-        if self.bundle.job.behavior.wait_for_window:
-            return self.inputs(key, at_ms, at_most)
-        ticks = awaited_ticks(self.bundle, self.timelines[key], at_ms, at_most)
-        if replayed is not None:
-            with suppress(ValueError):  # more ticks than a run can wait for
-                return tuple(sorted({*ticks, *filter(replayed.has, self.inputs(key, at_ms, at_most))}))
-        return ticks
+        read = direct_read(self.reader, key, at_ms, at_most)
+        return read.awaited if replayed is None else tuple(sorted({*read.awaited, *filter(replayed.has, read.ticks)}))
+
+    def _of_sources(self, gates: Sequence[GatePlan], at_ms: int) -> Iterator[GatePlan]:
+        """Yield the gates for the ticks that a run reads through builds, as far as the limits of gates allow."""
+        own = {(gate.project, gate.job): gate for gate in gates}
+        gates_left, ticks_left = GATES_MAX - len(gates), TICKS_MAX - sum(len(gate.ticks_ms) for gate in gates)
+        for read in sources(self.reader, at_ms, TICKS_MAX):
+            ticks = tuple(sorted({*read.awaited} - {*(own[read.job].ticks_ms if read.job in own else ())}))
+            if gates_left > 0 and 0 < len(ticks) <= ticks_left:
+                gates_left, ticks_left = gates_left - 1, ticks_left - len(ticks)
+                first = own[self.reader.needed[read.job]]
+                plan = GatePlan(GateKind.TICKS, *read.job, ticks_ms=ticks, rule=TriggerRule.NONE_FAILED)
+                terms = replace(plan, on_failure=first.on_failure, timeout_ms=first.timeout_ms)
+                yield _from_last_tick(replace(terms, disabled=WhenDisabled.MET), at_ms)
 
 
-def upstream_keys(table: Table, bundle: Bundle, read_ms: int | None = None) -> dict[str, JobKey]:
-    """Return the jobs that a job depends on, by the names in its dependencies.
-
-    read_ms: when the bundle was made, if that was not now.
-    """
-    own = (bundle.project, bundle.job.name)
-    named = (dependency for dependency in bundle.dependencies if dependency.job)
-    return {each.job: job_links.meant(table, own, job_key(bundle.project, each), read_ms) for each in named}
+def _from_last_tick(plan: GatePlan, at_ms: int) -> GatePlan:
+    """Return a gate whose timeout counts from its last tick, if that is due after the run."""
+    later_ms = max(plan.ticks_ms[-1:], default=at_ms) - at_ms
+    return replace(plan, timeout_ms=plan.timeout_ms + later_ms) if plan.timeout_ms and later_ms > 0 else plan
 
 
 async def upstreams_of(
-    catalog: Catalog, bundle: Bundle, replayed: Replayed | None = None, *, inputs: bool = False
+    catalog: Catalog, bundle: Bundle, replayed: Replayed | None = None, readers: Readers | None = None
 ) -> Upstreams:
-    """Read what is needed to compute the gates of a job's runs, and perhaps their inputs. Raises Refusal, BlobError."""
+    """Read what is needed to compute the gates and the inputs of a job's runs. Raises Refusal, BlobError.
+
+    readers: those of a task that reads many jobs.
+    """
     replayed = replayed or Replayed()
     keys = upstream_keys(catalog.table, bundle, replayed.created_ms)
-    timelines: dict[JobKey, Timeline] = {}
-    windows: dict[JobKey, DataWindows] = {}
-    for key in keys.values():
-        if key in replayed.jobs:
-            timelines[key] = replayed_timeline(*replayed.jobs[key])
-            windows[key] = DataWindows.of(replayed.jobs[key][1], timelines[key])
-        elif not replayed.alone:
-            timelines[key] = await catalog.timeline(*key)
-            if (inputs or bundle.job.behavior.wait_for_window) and catalog.applied(*key) is not None:
-                windows[key] = DataWindows.of(await catalog.timing(*key), timelines[key])
-    every_ms = _every_ms(catalog, bundle)
-    return Upstreams(
-        bundle=bundle, keys=keys, timelines=timelines, every_ms=every_ms, replayed=replayed, windows=windows
-    )
+    outside = {name: key for name, key in keys.items() if not (replayed.alone or key in replayed.jobs)}
+    reader = await (readers or catalog.readers()).of_bundle(bundle, outside)
+    if replayed.jobs:
+        inside = {key: replayed_link(*job) for key, job in replayed.jobs.items()}
+        reader = dataclasses.replace(reader, links={**reader.links, **inside})
+    return Upstreams(bundle=bundle, keys=keys, reader=reader, every_ms=_every_ms(catalog, bundle), replayed=replayed)
 
 
-async def upstreams_of_job(catalog: Catalog, project: str, name: str) -> Upstreams:
-    """Return `upstreams_of` for an applied job, with its inputs. Raises Refusal, BlobError."""
-    bundle = await catalog.timing(project, name)
-    bundle = dataclasses.replace(bundle, upstreams=catalog.inferred_upstreams(project, name))
-    return await upstreams_of(catalog, bundle, inputs=True)
-
-
-def replayed_timeline(job: ReplayJob, bundle: Bundle) -> Timeline:
+def replayed_link(job: ReplayJob, bundle: Bundle) -> Link:
     """Return the ticks of a job as a replay has them. It can run those of the present timetable for an earlier time."""
     timeline = bundle.timeline
     for first_ms, last_ms in job.stretches if bundle.timetables and not job.timetables else ():
         timeline = timeline.overlaid(Part(bundle.job.schedule, first_ms - 1, last_ms))
-    return timeline
+    return Link(timeline, DataWindows.of(bundle, timeline))
 
 
 async def ticks_gates(

@@ -21,6 +21,7 @@ from agent.jobspec.timeline import Timeline
 from agent.leader.schedules.scheduler import Tick, Unrunnable
 from agent.leader.schedules.tick_deadlines import without_superseded
 from agent.leader.schedules.timelines import FOLLOWED_MAX, timeline_of
+from agent.lineage.readers import Readers
 from agent.runtable import commands as c
 from agent.runtable.indexes.dependencies import JobKey
 from agent.runtable.rows.access_rows import Policy
@@ -33,7 +34,7 @@ from agent.service.context import Context, new_id
 from agent.service.jobs.catalog import Catalog
 from agent.service.jobs.job_validation import Scope
 from agent.service.notifications import with_deadlines
-from agent.service.submit.gates import ticks_gates
+from agent.service.submit.gates import gates_at, upstreams_of
 from agent.service.submit.runs import Prepared, Runs
 from agent.service.submit.tick_alerts import TickAlerts
 from agent.store.errors import BlobError
@@ -101,9 +102,10 @@ class ScheduledRuns:
         """
         refused = await self.prepare([(tick.project, tick.job) for tick in ticks])
         made: list[c.SubmitRun | Refusal] = []
+        readers = self._catalog.readers()
         async for tick in in_slices(ticks):
             refusal = refused.get((tick.project, tick.job))
-            made.append(await self._make(tick) if refusal is None else await self._with_rules(tick, refusal))
+            made.append(await self._make(tick, readers) if refusal is None else await self._with_rules(tick, refusal))
         return made
 
     async def _with_rules(self, tick: Tick, refusal: Refusal) -> Refusal:
@@ -115,7 +117,7 @@ class ScheduledRuns:
         except Exception:  # the rules cannot be rendered either
             return refusal
 
-    async def _make(self, tick: Tick) -> c.SubmitRun | Refusal:
+    async def _make(self, tick: Tick, readers: Readers) -> c.SubmitRun | Refusal:
         prepared = self._prepared.get((tick.project, tick.job))
         if prepared is None:
             return Refusal("not_prepared", "too many jobs are due at once", 503)
@@ -123,7 +125,8 @@ class ScheduledRuns:
         if prepared.bundle is not None:
             at = moment(tick.at_ms)
             try:
-                gates = await ticks_gates(self._catalog, prepared.bundle, at, strict=False, scheduled=True)
+                upstreams = await upstreams_of(self._catalog, prepared.bundle, readers=readers)
+                gates = await gates_at(upstreams, at, strict=False, scheduled=True)
             except BlobError as error:
                 return Refusal("blob_missing", str(error), 503)
             except Refusal as refusal:

@@ -214,12 +214,12 @@ class _Errors(logging.Handler):
 
 
 @contextmanager
-def _simulated(simulation: Simulation) -> Iterator[None]:
+def simulated(cluster: Cluster, seed: int) -> Iterator[None]:
     """Give the product the simulation's ids and network. Loops that only look again now and then do so rarely."""
-    cluster, logger = simulation.cluster, logging.getLogger("agent")
+    logger = logging.getLogger("agent")
     patches: list[Patch] = [
-        (context, "secrets", simulated_random(random.Random(f"{simulation.seed} ids"))),
-        (outbound_http, "session", Doors(simulation.tasks).session),
+        (context, "secrets", simulated_random(random.Random(f"{seed} ids"))),
+        (outbound_http, "session", Doors(cluster.tasks).session),
         (repair_reconciler, "AGAIN_MS", DAY),
         (orphans, "CHECK_S", DAY / 1000),
         (tick_deadlines, "FOLLOWER_MS", 6 * HOUR),
@@ -243,7 +243,7 @@ def run(seed: int, sought: str = "", focus: Focus = ANY) -> Outcome:
     focus = replace(focus, burst=1 + seed % 3, busy=seed % 2 == 1) if focus.varied else focus
     began_s, simulation = time.process_time(), Simulation(seed, sought, focus)
     model, failure, story = simulation.model, None, []
-    with _simulated(simulation):
+    with simulated(simulation.cluster, seed):
         try:
             simulation.run()
         except Wrong as wrong:

@@ -56,7 +56,7 @@ class Rendering(Preparer):
     broke: Callable[[BaseException], None]
 
     async def prepare_attempt(
-        self, attempt: LocalAttempt, run: Run, sealed: Any, outputs: Mapping[str, Any], inputs: None = None
+        self, attempt: LocalAttempt, run: Run, sealed: Any, outputs: Mapping[str, Any], inputs: Any = None
     ) -> tuple[AttemptSpec, str]:
         """See Preparer."""
         _masked, compiled = self._compile(attempt, run, sealed, outputs)
@@ -66,6 +66,8 @@ class Rendering(Preparer):
         intent = Intent(run.id, attempt.instance, attempt.number, attempt.epoch, attempt.executor, "", "")
         environment: Any = spec.environment
         environment["INTENT"] = msgspec.json.encode(intent).decode()
+        if inputs is not None:
+            environment["INPUTS"] = inputs.files[".inputs.json"].decode()
         if attempt.instance == COMMAND:  # which has a script, and no config
             environment["WORK"] = environment["SCRIPT"]
         try:

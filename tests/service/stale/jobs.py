@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 from msgspec.structs import replace
 
 from agent.jobspec.bundle import Bundle
+from agent.jobspec.data_windows import DataWindows
+from agent.jobspec.reads import Link, Reader
 from agent.leader.schedules.timelines import timeline_of
 from agent.lineage import job_links
 from agent.runtable import commands as c
@@ -17,7 +19,6 @@ from agent.runtable.rows.catalog_rows import Dependency, DependencyKind, Job
 from agent.runtable.rows.model import InstanceKind, tick_key
 from agent.runtable.ticks.stale_ticks import examined
 from agent.service.stale.examination import Examination
-from agent.service.submit.gates import Replayed, Upstreams
 from tests.jobspec.specs import job as spec_of
 from tests.runtable.builders import hook, task
 from tests.runtable.hourly import HOURLY, Hourly, hours
@@ -57,13 +58,16 @@ class Jobs(Hourly):
             self.examine()
         return applied
 
-    async def _read(self, project: str, name: str) -> Upstreams:
+    async def _read(self, key: tuple[str, str]) -> Reader | None:
+        project, name = key
+        if name not in self.table.rows.jobs[project]:
+            return None
         self.reads += 1
         head = f"version: 2\nname: {name}\nowner: me\nschedule: {{start_date: 2023-01-01, interval: '0 * * * *'}}\n"
         spec = spec_of(f"{head}task: {{name: shell, window: {{size: {self.sizes[name]}h}}}}")
-        timelines = {key: timeline_of(self.table, *key) for key in job_links.upstreams(self.table, (project, name))}
+        links = {one: Link(timeline_of(self.table, *one)) for one in job_links.upstreams(self.table, key)}
         bundle = Bundle(job=spec, project=project, namespace="n", plugins={})
-        return Upstreams(bundle=bundle, keys={}, timelines=timelines, every_ms=1, replayed=Replayed())
+        return Reader(DataWindows.of(bundle), links)
 
     def examine(self) -> Examination:
         """Examine all results, and store what follows."""

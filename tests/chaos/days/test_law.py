@@ -1,0 +1,30 @@
+"""Each shape with each incident. CI has a sample, and `make days` has all."""
+
+from functools import partial
+
+import pytest
+
+from tests.chaos.days.incidents import INCIDENTS, applies, story
+from tests.chaos.days.oracle import SHAPES
+from tests.chaos.days.project import Project
+from tests.effort import effort
+
+BY_NAME = {incident.__name__: incident for incident in INCIDENTS}
+CASES = [(shape, name) for shape, jobs in SHAPES.items() for name, one in BY_NAME.items() if applies(one, jobs)]
+SAMPLE = [
+    ("plain", "load_fails"),
+    ("plain", "load_fails_in_the_backfill"),
+    ("values", "load_gets_late_rows"),
+    ("two builds", "load_ends_during_a_build"),
+    ("daily between builds", "load_is_revised"),
+    ("build and load", "load_is_retried"),
+    ("weekly", "build_fails"),
+    ("due later", "load_gets_late_rows"),
+    ("list", "build_is_revised"),
+    ("dag", "outage"),
+]
+
+
+@pytest.mark.parametrize(("shape", "incident"), effort(short=SAMPLE, long=CASES))
+def test_without_problems_the_data_equals_a_build_from_scratch_p13(shape, incident):
+    Project(SHAPES[shape]).play(partial(story, BY_NAME[incident]))
