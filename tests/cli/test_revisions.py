@@ -117,7 +117,7 @@ def test_the_planned_command_repairs_the_readers_of_a_job_that_needs_only_its_la
     shop.write("load", f"{latest}revision: 2\n")
     assert shop.restates() == {"load": 1, "daily": 3}
     shop.repair_as_planned()
-    assert (shop.stale(), sorted(shop.written())) == ({}, ["daily 2", "daily 3", "daily 4", "load 4"])
+    assert (shop.stale(), sorted(shop.written())) == ({}, ["daily 2", "daily 3", "daily 4", "load 2024-01-10"])
 
 
 def test_a_run_that_began_before_the_apply_ends_stale_and_so_does_its_reader(shop: Shop, tmp_path: Path) -> None:

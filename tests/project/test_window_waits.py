@@ -42,7 +42,7 @@ def warnings(root: Path, *jobs: dict[str, Any]) -> list[tuple[str, str]]:
     [
         ((DAILY, "1d"), (DAILY, "1d"), False),
         ((DAILY, "1d"), ("0 5 * * *", "7d"), False),
-        ((DAILY, "1d"), ("0 1 * * *", "1d"), False),  # no tick up to its time has the data, so the key would not help
+        ((DAILY, "1d"), ("0 1 * * *", "1d"), True),  # its day is due later
         ((DAILY, "1d"), ("0 3 * * 1", "1w"), False),
         ((DAILY, "1d"), ("0 3 1 * *", "1M"), False),
         ((DAILY, "1d"), ("@once", "1w"), False),
@@ -73,4 +73,18 @@ def test_a_job_that_runs_after_another_has_the_gaps_of_that_schedule(tmp_path: P
     load = job("load", "0 1 * * *", "1d")
     load["schedule"]["location"] = load["task"]["window"]["location"] = "Europe/Berlin"
     found = warnings(tmp_path, load, job("report", "", "1d", schedule={"after": "load"}))
-    assert [name for name, _message in found] == ["report", "report"]
+    assert [name for name, _message in found] == ["report"] * 3
+
+
+@pytest.mark.parametrize(("hour", "warned"), [(1, True), (3, False), (5, True)])
+def test_a_build_must_be_due_between_the_load_and_the_report(tmp_path: Path, hour: int, warned: bool) -> None:
+    models = job("models", f"0 {hour} * * *", "1d", "select * from load", behavior={"needs_ticks": "latest"})
+    found = warnings(
+        tmp_path, job("load", DAILY, "1d"), models, job("report", "0 4 * * *", "1d", "select * from models")
+    )
+    assert ["load" in text and "models" in text for name, text in found if name == "report"] == [True] * warned
+
+
+def test_a_job_that_needs_only_its_latest_tick_by_default_is_named_above_a_daily_one(tmp_path: Path) -> None:
+    (found,) = warnings(tmp_path, job("copy", DAILY, "0h"), job("report", DAILY, "1d", "select * from copy"))
+    assert (found[0], "copy" in found[1], "needs_ticks" in found[1]) == ("report", True, True)

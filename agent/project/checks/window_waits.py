@@ -175,8 +175,10 @@ def _first_lacking(reader: Reader, key: JobKey, above: DataWindows, tick_ms: int
     completing = above.overlapping(end_ms - 1, end_ms, tick_ms + 2 * (end_ms - start_ms)) if end_ms <= tick_ms else None
     is_part = completing is not None and _gap_ms(above, completing[0]) <= end_ms - start_ms + _HOUR_MS
     found = above.overlapping(start_ms, end_ms, max(read.until_ms, completing[0] if completing and is_part else 0))
-    if found is None or above.timeline.count(found[0] - 1, found[1]) > TICKS_MAX:
+    if found is None:
         return None
+    if above.timeline.count(found[0] - 1, found[1]) > TICKS_MAX:  # no run can wait for them all
+        return None if reader.builds or reader.own.bundle.job.behavior.wait_for_window else found[0]
     return min({*above.timeline.listed(found[0] - 1, found[1], TICKS_MAX)} - {*read.awaited}, default=None)
 
 

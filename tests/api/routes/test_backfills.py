@@ -28,7 +28,7 @@ async def test_a_backfill_loads_each_day_once_in_order_and_a_latest_job_after_al
         assert written.index("join 4") > max(map(written.index, ("in.a 4", "in.b 4")))
 
         again = await house.agent.ok("POST", REPAIRS, days(3, 4))
-        assert (again["repair"], again["plan"]["done_total"]) == (None, 7)
+        assert (again["repair"], again["plan"]["done_total"]) == (None, 6), "the latest tick is none of these days"
         await house.repair(**days(4, 5))
         assert sorted(taken(house)) == ["in.a 5", "in.b 5", "join 5", "site 20"]
         await house.repair(**days(3, 3, again=True, jobs=["in.*"], downstream=True, **{"except": ["in.b"]}))

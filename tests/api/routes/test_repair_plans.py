@@ -51,9 +51,13 @@ async def test_one_repair_mends_bad_data_above_a_job_that_needs_only_its_latest_
         await settle(house, job("load", days=2), job("dim", "load", days=2), job("report", "dim", days=2), ticks=6)
         await house.apply(job("dim", "load", days=2, behavior=LATEST))
         await house.act("load", "mark", 1, **BAD)
-        assert await house.plan(stale=True, older=True) == (["load 1", "report 1"], {})
+        assert await house.plan(stale=True, older=True) == (["load 1", "dim 2", "report 1"], {})
         ended = await house.repair(stale=True, older=True)
-        assert (ended["state"], ended["passed"], house.written) == ("success", 0, ["load 1 v1", "report 1 v1"])
+        assert (ended["state"], ended["passed"], house.written) == (
+            "success",
+            0,
+            ["load 1 v1", "dim 2 v1", "report 1 v1"],
+        )
         assert await house.wrong() == (0, 0)
 
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from agent.jobspec.reads import Reader
+from agent.leader.repairs.goal_ticks import TickInputs
 from agent.runtable import commands as c
 from agent.runtable.rows.model import InstanceKind, Reason, RetryPolicy
 from agent.service.repair.inheritance import has_new_input
@@ -55,7 +57,10 @@ def test_a_task_has_the_inputs_of_the_hook_that_has_filled_its_workspace_p13(wor
     run_again(driver, above)
     driver.clear(run_id, "load")
     driver.go("load", Reason.EXIT_CODE, run_id)
-    assert has_new_input(driver.table, driver.run(run_id), [on("up", 1)]) is workspace, "a repair would not keep it"
+    nothing_else = TickInputs((), (), (), Reader(None, {}))
+    assert has_new_input(driver.table, driver.run(run_id), nothing_else, [on("up", 1)]) is workspace, (
+        "a repair would not keep it"
+    )
     driver.clear(run_id, "load")
     driver.go("load", run_id=run_id)
     assert has_read_before_change(driver) is workspace

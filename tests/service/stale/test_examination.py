@@ -30,7 +30,8 @@ def d(request: pytest.FixtureRequest) -> Jobs:
 
 def test_ticks_that_succeed_in_order_concern_nothing_and_no_job_is_read(d: Jobs) -> None:
     for hour in (1, 2, 3):
-        d.run_all(hour)
+        for name in d.sizes:
+            d.ran(name, hour, origin=Origin.SCHEDULE)
         assert (d.examine().matters, d.stale(), d.reads) == (False, {}, 0)
 
 
@@ -188,8 +189,6 @@ def test_of_a_job_that_needs_the_latest_only_the_newest_success_is_stale_and_old
     d.add("facts", "load", size=0)
     d.run_all(1, 2, 3, 4)
     d.ran("load", 1)
-    assert d.stale() == {"week": [1, 2, 3]}
-    d.ran("load", 4)
     assert d.stale() == {"facts": [4], "week": [1, 2, 3, 4]}
     d.run_all(5)
     assert "facts" not in d.stale()

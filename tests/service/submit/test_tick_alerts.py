@@ -76,7 +76,7 @@ async def test_an_error_in_the_dependencies_of_a_job_is_told_of_too(
     async with prime(tmp_path) as agent:
         text = JOB + "dependencies: [{job: other}]\n"
         await agent.service.catalog.put_jobs("p", "n", [file(text=text)], CALLER)
-        monkeypatch.setattr(scheduled_runs, "ticks_gates", fail)
+        monkeypatch.setattr(scheduled_runs, "gates_at", fail)
         agent.start("schedules")
         event = await first_event(agent)
         assert (event.kind, event.reason) == ("missed", "invalid")
