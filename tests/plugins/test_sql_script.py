@@ -237,9 +237,8 @@ def test_another_parser_reads_a_quoted_text_as_one_value(backend: str, text: str
     assert value.text == text
 
 
-def test_what_servers_and_drivers_remove_from_a_text_is_protected() -> None:
+def test_what_a_server_removes_from_a_text_is_protected() -> None:
     assert quoted("a\\\nb", "mssql") == "select N'a\\\\\n\nb'"
-    assert "%%" not in quoted("100%%", "bigquery")
 
 
 def test_a_backslash_is_refused_for_an_unknown_database() -> None:

@@ -11,7 +11,9 @@ def table(_now: str) -> str:
 
 
 def _row(dialect: Dialect) -> str:
-    name = dialect.name if dialect.tested or dialect is OTHER else f"{dialect.name} (read)"
+    name = (
+        dialect.name if dialect.tested == "real" or dialect is OTHER else f"{dialect.name} ({dialect.tested or 'read'})"
+    )
     command = f", with `{dialect.command}`" if dialect.command else ""
     sent = ("by statement" if dialect.split else "as one text") + command
     return f"| {name} | {_listed(dialect.schemes)} | {_rollback(dialect)} | {sent} | {dialect.cancel.value} |"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import uuid
 from collections.abc import Sequence
 from contextlib import closing, suppress
 from itertools import takewhile
@@ -46,7 +45,7 @@ class Other(Database):
             raise malformed(self._url) from None
         try:
             self._engine = sqlalchemy.create_engine(
-                url, poolclass=sqlalchemy.NullPool, connect_args=self._url.arguments
+                url, poolclass=sqlalchemy.NullPool, connect_args=self._arguments(url)
             )
         except (sqlalchemy.exc.NoSuchModuleError, ImportError) as error:
             message = f"there is no driver for {self._url.scheme}:// ({error}); name its package in the config PACKAGES"
@@ -61,6 +60,10 @@ class Other(Database):
             with suppress(self._engine.dialect.loaded_dbapi.Error):  # a server that only has the same protocol
                 self._session = int(self._send(self._url.dialect.session[0]).fetchall()[0][0])
             self._connection.rollback()
+
+    def _arguments(self, _url: Any, /) -> dict[str, Any]:
+        """Return the further arguments for the driver."""
+        return dict(self._url.arguments)
 
     def begin(self) -> None:
         self._owner.begin()
@@ -80,12 +83,16 @@ class Other(Database):
         cursor = self._run(statement)
         count = None
         while True:
-            if cursor.description:
-                count = Count(drain(cursor), statement.verb in WRITES)
-            elif (cursor.rowcount or 0) > 0 or (cursor.rowcount == 0 and statement.verb in WRITES):
-                count = Count(cursor.rowcount, written=True)
+            count = self._count(cursor, statement) or count
             if not self._next_result(cursor):  # a later statement of a batch reports its error only here
                 return count
+
+    def _count(self, cursor: Any, statement: Statement) -> Count | None:
+        """Read one result to its end, and return its number of rows."""
+        if cursor.description:
+            return Count(drain(cursor), statement.verb in WRITES)
+        has_written = (cursor.rowcount or 0) > 0 or (cursor.rowcount == 0 and statement.verb in WRITES)
+        return Count(cursor.rowcount, written=True) if has_written else None
 
     def _next_result(self, cursor: Any) -> bool:
         try:
@@ -110,9 +117,11 @@ class Other(Database):
             self.commit()
 
     def roll_back(self) -> str:
+        return "the connection has the option autocommit" if self._has_autocommit_option() else ""
+
+    def _has_autocommit_option(self) -> bool:
         given = {name.lower(): value for name, value in (self._url.options | self._url.arguments).items()}
-        autocommit = str(given.get("autocommit", "false")).lower() not in ("false", "0", "off", "no")
-        return "the connection has the option autocommit" if autocommit else ""
+        return str(given.get("autocommit", "false")).lower() not in ("false", "0", "off", "no")
 
     def cancel(self) -> None:
         """The standard for drivers has no way to cancel."""
@@ -176,24 +185,3 @@ class MySQL(Other):
         if re.search(f"Incorrect date(time)? value: '{window_ends()}'", found.message):
             return found._replace(message=f"{found.message}; for a time without T and zone, write {self._AS_DATETIME}")
         return found
-
-
-class BigQuery(Other):
-    """BigQuery. Its driver does not reveal the job of a statement that runs, so a label identifies it."""
-
-    _LABEL: Final = "prime_attempt"
-
-    def connect(self) -> None:
-        from google.cloud.bigquery import QueryJobConfig
-
-        super().connect()
-        self._client, self._id = self._connection._client, uuid.uuid4().hex  # noqa: SLF001 - as its dialect does
-        config = self._client.default_query_job_config or QueryJobConfig()
-        config.labels = {**config.labels, self._LABEL: self._id}
-        self._client.default_query_job_config = config
-
-    def cancel(self) -> None:
-        for state in ("running", "pending") if self._cursor is not None else ():
-            for job in self._client.list_jobs(state_filter=state):
-                if getattr(job, "labels", {}).get(self._LABEL) == self._id:
-                    job.cancel()

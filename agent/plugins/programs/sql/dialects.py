@@ -50,11 +50,6 @@ def _sql_server(text: str) -> str:
     return "N" + _standard(re.sub(r"\\\r?\n", lambda found: f"\\{found[0]}{found[0][1:]}", text))
 
 
-def _bigquery(text: str) -> str:
-    """The driver turns `%%` into `%`."""
-    return _backslashes(text).replace("%", r"\x25")
-
-
 def _unknown(text: str) -> str:
     if "\\" in text:
         message = "sqlQuote has got a text with a backslash, and prime does not know how this database reads one"
@@ -77,7 +72,7 @@ class Dialect(NamedTuple):
 
     Attributes:
         schemes: those of its URLs, without the name of a driver.
-        tested: whether prime's tests run it. The other rows follow the database's manual and its driver's source.
+        tested: what prime's tests run its driver against. "" = the row follows its manual and its driver's source.
         transactions: whether a rollback through its driver undoes changes; None = unknown.
         commits: the statements that commit the open transaction.
         may_commit: the statements that run other statements, which can commit.
@@ -94,7 +89,7 @@ class Dialect(NamedTuple):
 
     name: str
     schemes: tuple[str, ...]
-    tested: bool = False
+    tested: str = ""
     transactions: bool | None = True
     commits: tuple[str, ...] = ()
     may_commit: tuple[str, ...] = ()
@@ -123,7 +118,7 @@ REDSHIFT: Final = Dialect(
 MYSQL: Final = Dialect(
     "MariaDB and MySQL",
     ("mysql", "mariadb"),
-    tested=True,
+    tested="real",
     commits=(
         *("CREATE", "ALTER", "DROP", "RENAME", "TRUNCATE", "ANALYZE TABLE", "CHECK", "OPTIMIZE", "REPAIR"),
         *("LOCK", "FLUSH", "GRANT", "REVOKE"),
@@ -142,12 +137,12 @@ MYSQL: Final = Dialect(
     quote=_mysql,
 )
 DIALECTS: Final = (
-    Dialect("PostgreSQL", ("postgresql", "postgres"), tested=True, quote=_postgresql),
-    Dialect("DuckDB", ("duckdb",), tested=True),
+    Dialect("PostgreSQL", ("postgresql", "postgres"), tested="real", quote=_postgresql),
+    Dialect("DuckDB", ("duckdb",), tested="real"),
     Dialect(
         "SQLite",
         ("sqlite",),
-        tested=True,
+        tested="real",
         quotes=(_STRING, _NAME, _BACKTICKS, _BRACKETS),
         nested_comments=False,
         blocks=r"CREATE (TEMP\w* )?TRIGGER\b",
@@ -168,6 +163,7 @@ DIALECTS: Final = (
     Dialect(
         "Snowflake",
         ("snowflake",),
+        tested="mock",
         commits=("CREATE", "ALTER", "DROP", "UNDROP", "COMMENT", "GRANT", "REVOKE"),
         may_commit=("CALL", "EXECUTE"),
         quotes=(_ESCAPED_STRING, _NAME, _DOLLARS, _LOCATION),
@@ -180,18 +176,20 @@ DIALECTS: Final = (
     Dialect(
         "BigQuery",
         ("bigquery",),
+        tested="mock",
         transactions=False,
         quotes=(_TRIPLE, *_WITH_BACKSLASHES),
         comment=_HASH_COMMENT,
         nested_comments=False,
         split=False,
         cancel=Cancel.JOB,
-        quote=_bigquery,
+        quote=_backslashes,
     ),
     Dialect("Databricks", ("databricks",), transactions=False, quotes=_WITH_BACKSLASHES, quote=_backslashes),
     Dialect(
         "ClickHouse",
         ("clickhouse", "clickhousedb"),
+        tested="embedded",
         transactions=False,
         quotes=_WITH_BACKSLASHES,
         comment=r"(?:--|\#|//)[^\n]*",

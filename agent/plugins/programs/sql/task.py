@@ -25,10 +25,11 @@ from . import databases as sql_databases
 from . import script as sql_script
 from . import transaction as sql_transaction
 from .databases import Count, Database, Sample
-from .dialects import MYSQL, Cancel
+from .dialects import MYSQL
 from .files import WrittenFiles
 from .script import Statement
 from .url import DUCKDB, POSTGRESQL, SQLITE, Url, parse_url
+from .warehouses import BY_SCHEME
 
 ROWS_SHOWN: Final = 5
 VALUE_CHARACTERS_MAX: Final = 200
@@ -42,6 +43,7 @@ _OWN_DRIVERS: Final[dict[str, type[Database]]] = {
 }
 _CURES: Final = {  # by a pattern of the database's message
     r"(inside|within) (a|a user|multi-statement) transaction|transaction termination": 'set TRANSACTION: "false"',
+    r"Scoped transaction|at a different scope": 'for a procedure with DDL or COMMIT, set TRANSACTION: "false"',
     r"\$WORKSPACE/": "a job has that folder only with `behavior.workspace: true`",
     r"\bconnect_args\b": "move it from URL into the config CONNECT_ARGS",
 }
@@ -91,7 +93,7 @@ def _database_kind(url: Url) -> type[Database]:
         return _OWN_DRIVERS[url.driver]
     if url.dialect is MYSQL:
         return sql_alchemy.MySQL
-    return sql_alchemy.BigQuery if url.dialect.cancel is Cancel.JOB else sql_alchemy.Other
+    return BY_SCHEME.get(url.backend, sql_alchemy.Other)
 
 
 def _read(name: str) -> str:

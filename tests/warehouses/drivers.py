@@ -1,0 +1,138 @@
+"""The tests. The name of this file keeps them out of the checks, because they install about a gigabyte."""
+
+import json
+import ssl
+import subprocess
+import sys
+from contextlib import closing
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+from agent.jobspec.template import render
+from tests.plugins.real_packages import online, online_host, outputs_of
+from tests.plugins.sql_texts import HARD_TEXTS
+from tests.warehouses.servers import ClickHouse, Snowflake, new_key, serving
+
+NO_CLOUD = dict.fromkeys(("SNOWFLAKE_DISABLE_PLATFORM_DETECTION", "AWS_EC2_METADATA_DISABLED", "NO_GCE_CHECK"), "true")
+
+
+@pytest.fixture
+def sql(tmp_path):
+    """Return a function that runs a query, and returns its output `rows`, or its log if it has failed."""
+    host = online_host(tmp_path)
+
+    def run(query, port, files=None, **config):
+        files, config = {"query.sql": query, **(files or {})}, online() | NO_CLOUD | config
+        host.run("sql", files, **config | {"URL": "none://"})  # installs the driver, which then reaches only the mock
+        proxies = dict.fromkeys(("http_proxy", "https_proxy"), f"http://127.0.0.1:{port}") | {"no_proxy": "127.0.0.1"}
+        code, log = host.run("sql", files, **config | proxies | {name.upper(): one for name, one in proxies.items()})
+        return log if code else outputs_of(host)["rows"]
+
+    return run
+
+
+def on_snowflake(sql, query, checks=None, **config):
+    with serving(server := Snowflake()) as port:
+        arguments = {"private_key_file": "key.p8", "host": "127.0.0.1", "port": port, "protocol": "http"}
+        config["CONNECT_ARGS"] = json.dumps(arguments | {"platform_detection_timeout_seconds": 0})
+        config |= {"URL": "snowflake://etl@localhost/shop", "PACKAGES": "snowflake-sqlalchemy"}
+        return sql(query, port, {"key.p8": new_key(), **(checks or {})}, **config), server.committed
+
+
+@pytest.mark.parametrize(
+    ("query", "config", "result"),
+    [
+        ("CALL a(); CREATE TABLE t (a INT); EXECUTE IMMEDIATE $$ b $$", {}, (1, ["CALL", "EXECUTE"])),
+        ("BEGIN; CALL a(); INSERT INTO t SELECT 500; COMMIT", {}, (500, ["CALL", "INSERT"])),
+        ("CALL a(); INSERT INTO t SELECT 0", {"TRANSACTION": "false"}, (0, ["CALL", "INSERT"])),
+        ("COPY INTO t FROM @stage", {}, (7, ["COPY"])),
+    ],
+)
+def test_snowflake_commits_procedures_and_counts_written_rows(sql, query, config, result):
+    assert on_snowflake(sql, query, **config) == result
+
+
+def test_a_failed_check_undoes_a_procedure_on_snowflake(sql):
+    log, committed = on_snowflake(sql, "CALL a()", {"checks/none.sql": "SELECT 7"})
+    assert ("none.sql" in log, committed) == (True, [])
+
+
+@pytest.mark.parametrize("more", [{}, {"schema": {"fields": [{"name": "a", "type": "STRING"}]}}])
+def test_bigquery_gets_the_query_as_it_is_written(sql, more):
+    query, received = "INSERT INTO d.t SELECT '%', '%%name%%', '%%%', '%s %(a)s'", []
+
+    def respond(request, body):
+        if request.path == "/token":
+            return 200, {"access_token": "t", "expires_in": 3600}, {}
+        received.append(json.loads(body)["query"])
+        job = {"projectId": "shop", "jobId": "1", "location": "US"}
+        return 200, {"jobComplete": True, "jobReference": job, "numDmlAffectedRows": "500", **more}, {}
+
+    with serving(respond) as port:
+        url = f"http://127.0.0.1:{port}"
+        key = {"type": "service_account", "project_id": "shop", "client_email": "etl@example.com"}
+        files = {"key.json": json.dumps(key | {"private_key": new_key(), "token_uri": f"{url}/token"})}
+        config = {"URL": "bigquery://shop?credentials_path=key.json", "PACKAGES": "sqlalchemy-bigquery"}
+        config |= dict.fromkeys(("GCE_METADATA_HOST", "GCE_METADATA_IP"), f"127.0.0.1:{port}")
+        assert (sql(query, port, files, BIGQUERY_EMULATOR_HOST=url, **config), received) == (500, [query])
+
+
+@pytest.fixture(scope="module")
+def clickhouse(tmp_path_factory):
+    folder, uv = Path(sys.prefix, "chdb"), Path(sys.executable).with_name("uv")
+    subprocess.run([uv, "pip", "install", "--python", sys.executable, "--target", folder, "chdb-core"], check=True)
+    sys.path.append(str(folder))
+    with closing(import_module("chdb.session").Session(str(tmp_path_factory.mktemp("engine")))) as engine:
+        yield ClickHouse(engine)
+
+
+@pytest.mark.parametrize(
+    ("scheme", "package", "rows"),
+    [("clickhousedb", "clickhouse-connect", len(HARD_TEXTS)), ("clickhouse+http", "clickhouse-sqlalchemy", 0)],
+)
+def test_clickhouse_gets_texts_unchanged_and_a_failed_update_fails_its_task(sql, clickhouse, scheme, package, rows):
+    clickhouse.ask("CREATE OR REPLACE TABLE notes (note String, cents Int32) ENGINE MergeTree ORDER BY note")
+    query = render("INSERT INTO notes SELECT arrayJoin([{{ sqlQuote .texts }}]), 0", {"texts": HARD_TEXTS})
+    with serving(clickhouse) as port:
+        config = {"URL": f"{scheme}://default:@127.0.0.1:{port}/default?compress=false", "PACKAGES": package}
+        assert sql(f"{query}; ALTER TABLE notes UPDATE cents = 7 WHERE 1", port, **config) == rows
+        assert json.loads(clickhouse.ask("SELECT * FROM notes"))["data"] == [[one, 7] for one in sorted(HARD_TEXTS)]
+        assert "Cannot parse" in sql("ALTER TABLE notes UPDATE cents = toInt32(note) WHERE 1", port, **config)
+
+
+def test_trino_counts_written_rows(sql):
+    def respond(_request, _body):
+        column = {"name": "rows", "type": "bigint", "typeSignature": {"rawType": "bigint", "arguments": []}}
+        result = {"columns": [column], "data": [[500]], "updateType": "INSERT", "updateCount": 500}
+        return 200, {"id": "1", "infoUri": "", "stats": {}, **result}, {}
+
+    with serving(respond) as port:
+        assert sql("INSERT INTO t SELECT 1", port, URL=f"trino://etl@127.0.0.1:{port}/shop", PACKAGES="trino") == 500
+
+
+def test_a_service_principal_of_databricks_sends_its_token(sql, tmp_path):
+    key, certificate, tokens = tmp_path / "key.pem", tmp_path / "certificate.pem", []
+    key.write_text(new_key())
+    names = ("-subj", "/CN=mock", "-addext", "subjectAltName=IP:127.0.0.1")
+    subprocess.run(["openssl", "req", "-x509", "-key", key, "-out", certificate, *names], check=True)
+    (tls := ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)).load_cert_chain(certificate, key)
+
+    def respond(request, _body):
+        if request.path.endswith("oauth-authorization-server"):
+            return 200, dict.fromkeys(("authorization_endpoint", "token_endpoint"), f"https://{host}/token"), {}
+        if request.path == "/token":
+            return 200, {"access_token": "granted", "token_type": "Bearer", "expires_in": 3600}, {}
+        if request.path == "/sql":
+            tokens.append(request.headers["Authorization"])
+        return 403, {}, {}
+
+    with serving(respond, tls) as port:
+        host = f"127.0.0.1:{port}"
+        arguments = {"oauth_client_id": "etl", "oauth_client_secret": "hidden-text", "server_hostname": host}
+        arguments |= {"_connection_uri": f"https://{host}/sql", "_tls_trusted_ca_file": str(certificate)}
+        config = {"URL": f"databricks://{host}?http_path=/sql", "PACKAGES": "databricks-sqlalchemy databricks-sdk"}
+        config["CONNECT_ARGS"] = json.dumps(arguments | {"enable_telemetry": False})
+        log = sql("SELECT 1", port, REQUESTS_CA_BUNDLE=str(certificate), **config)
+    assert ({*tokens}, "hidden-text" in log) == ({"Bearer granted"}, False), log

@@ -1,0 +1,113 @@
+"""Servers on loopback that stand for warehouses."""
+
+import gzip
+import json
+import subprocess
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
+from urllib.parse import parse_qsl, urlsplit
+
+
+@contextmanager
+def serving(respond, tls=None):
+    """Yield the port of a server. respond(request, body) returns a status, bytes or JSON, and further headers."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            status, data, headers = respond(self, gzip.decompress(body) if body[:2] == b"\x1f\x8b" else body)
+            data = data if isinstance(data, bytes) else json.dumps(data).encode()
+            self.send_response(status)
+            for header in {"Content-Length": len(data), **headers}.items():
+                self.send_header(*header)
+            self.end_headers()
+            self.wfile.write(data)
+
+        def do_GET(self):
+            self.do_POST()
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        if tls is not None:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
+        Thread(target=server.serve_forever, args=(0.05,)).start()
+        try:
+            yield server.server_port
+        finally:
+            server.shutdown()
+
+
+def new_key():
+    return subprocess.check_output(["openssl", "genpkey", "-quiet", "-algorithm", "RSA"], text=True)
+
+
+class Snowflake:
+    """One session, by the page "Transactions" of Snowflake's manual. An INSERT writes as many rows as its last word."""
+
+    def __init__(self):
+        self.autocommit, self.open, self.committed = True, None, []
+
+    def __call__(self, request, body):
+        sent = json.loads(body or "{}")
+        if "login-request" in request.path:
+            self.autocommit = str(sent["data"].get("SESSION_PARAMETERS", {}).get("AUTOCOMMIT", True)).lower() == "true"
+            settings = {"AUTOCOMMIT": self.autocommit, "CLIENT_TELEMETRY_ENABLED": False}
+            data = {"token": "t", "masterToken": "m", "sessionId": 7, "sessionInfo": {}}
+            data |= dict.fromkeys(("validityInSeconds", "masterValidityInSeconds"), 3600)
+            data["parameters"] = [{"name": name, "value": value} for name, value in settings.items()]
+            return 200, {"success": True, "data": data}, {}
+        words = sent.get("sqlText", "none").upper().split()
+        if not self._execute(words):
+            data = {"sqlState": "25000", "queryId": "1"}
+            return 200, {"success": False, "code": "090232", "message": "Scoped transaction", "data": data}, {}
+        kind, names, rows = {
+            "INSERT": (0x3100, ["number of rows inserted"], [words[-1:]]),
+            "COPY": (0x3600, ["rows_parsed", "rows_loaded"], [["9", "3"], ["9", "4"]]),
+        }.get(words[0], (0x1000, ["A", "B"], [["7", "7"]]))
+        column = {"type": "text" if kind == 0x1000 else "fixed", "nullable": False, "precision": 18, "scale": 0}
+        columns = [{"name": name, "length": 9, "byteLength": 9, **column} for name in names]
+        data = {"queryId": "1", "queryResultFormat": "json", "statementTypeId": kind, "parameters": []}
+        data |= {"rowtype": columns, "rowset": rows, "total": len(rows), "returned": len(rows)}
+        return 200, {"success": True, "data": data}, {}
+
+    def _execute(self, words):
+        verb, text = words[0], " ".join(words)
+        if "AUTOCOMMIT" in text:
+            self.autocommit = "TRUE" in text
+        elif verb == "BEGIN":
+            self.open = self.open or []
+        elif verb in ("COMMIT", "CREATE", "ROLLBACK"):
+            self.committed += self.open or [] if verb != "ROLLBACK" else []
+            self.open = None
+        elif verb in ("CALL", "EXECUTE", "INSERT", "COPY"):
+            if self.open is None and self.autocommit:
+                self.committed.append(verb)
+            elif self.open is None and verb in ("CALL", "EXECUTE"):
+                return False
+            else:
+                self.open = [*(self.open or ()), verb]
+        return True
+
+
+class ClickHouse:
+    """The HTTP interface of a session of chdb. As behind a load balancer, no SET outlasts its request."""
+
+    def __init__(self, engine):
+        self._engine = engine
+
+    def ask(self, query):
+        return self._engine.query(query, "JSONCompact").bytes()
+
+    def _rows(self):
+        return int(json.loads(self.ask("SELECT count() FROM notes"))["data"][0][0])
+
+    def __call__(self, request, body):
+        options = dict(parse_qsl(urlsplit(request.path).query))
+        query, before = options.get("query", "") + body.decode(), self._rows()
+        self.ask(f"SET mutations_sync = {options.get('mutations_sync', 0)}")
+        form = "Native" if query.endswith("FORMAT Native") else options.get("default_format", "TSV")
+        try:
+            data = self._engine.query(query, form).bytes()
+        except RuntimeError as error:
+            return 500, str(error).encode(), {}
+        return 200, data, {"X-ClickHouse-Summary": json.dumps({"written_rows": str(max(0, self._rows() - before))})}
