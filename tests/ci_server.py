@@ -12,12 +12,18 @@ from typing import Any, Final
 import yaml
 
 FILES: Final = {"github": ".github/workflows/prime.yaml", "gitlab": ".gitlab-ci.yml"}
+COMMIT: Final = {"GITHUB_SHA": "1a", "CI_COMMIT_SHA": "1a", "token": ""}
+_REPOSITORY: Final = r"""
+gh() { echo 1a; }
+git() { printf '1a\trefs/heads/main\n'; }
+"""  # what the servers report of the main branch
 Script = tuple[str, dict[str, str]]
 
 
 def scripts_of(file: Path, job: str, variables: Mapping[str, str]) -> list[Script]:
     """Return the scripts of a job, each with its variables. The first installs prime. variables: of the server."""
     ci: dict[str, Any] = yaml.safe_load(file.read_text())
+    variables = {**COMMIT, **variables}
     if "jobs" not in ci:
         own = {name: Template(text).substitute(variables) for name, text in ci["variables"].items()} | {**variables}
         parts = (ci[job].get("before_script", ci["default"]["before_script"]), ci[job]["script"])
@@ -37,6 +43,8 @@ def run_scripts(scripts: list[Script], root: Path, machine: Mapping[str, str]) -
     files = {"GITHUB_STEP_SUMMARY": os.fspath(root / "plan.md"), "GITHUB_ENV": os.fspath(passed)}
     for text, own in scripts:
         earlier = dict(line.split("=", 1) for line in passed.read_text().splitlines())
-        if code := subprocess.call(["bash", "-ec", text], cwd=root, env={**machine, **files, **earlier, **own}):
+        if code := subprocess.call(
+            ["bash", "-ec", _REPOSITORY + text], cwd=root, env={**machine, **files, **earlier, **own}
+        ):
             return code
     return 0

@@ -24,6 +24,7 @@ _NAME_IMAGE: Final = 'echo "PRIME_TASK_IMAGE=ghcr.io/${GITHUB_REPOSITORY,,}/task
 _PLAN: Final = "prime job plan --environment production --prune"
 _PLUGINS: Final = "if ls plugins/*.y*ml > /dev/null 2>&1; then prime plugin apply --environment production; fi"
 _APPLY: Final = "prime job apply --environment production --prune --yes"
+_OUTDATED: Final = '{ echo "not deployed, because the branch has a newer commit"; exit 1; }'
 _GITHUB_START: Final = f"""\
     runs-on: ubuntu-latest
     steps:
@@ -44,6 +45,8 @@ on:
   pull_request:
   push: {{branches: [main]}}
 permissions: {{contents: read}}
+# One push of a branch at a time, so that slow tests of an older commit cannot displace the newest deploy.
+concurrency: prime-${{{{ github.ref }}}}-${{{{ github.run_attempt }}}}
 env:
   {_PACKAGE}
 jobs:
@@ -81,6 +84,12 @@ jobs:
 +          echo "$REGISTRY_TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
 +          docker push "$PRIME_TASK_IMAGE"
 +          docker logout ghcr.io
+      - name: Deploy only the newest commit, also in a re-run
+        env:
+          GH_TOKEN: ${{{{ github.token }}}}
+        run: |
+          newest=$(gh api "repos/$GITHUB_REPOSITORY/git/ref/heads/$GITHUB_REF_NAME" --jq .object.sha)
+          [ "$newest" = "$GITHUB_SHA" ] || {_OUTDATED}
       - name: Apply the project, and delete the jobs that it no longer has
         env:
           PRIME_HOST: ${{{{ vars.PRIME_HOST }}}}
@@ -148,6 +157,9 @@ deploy:
   environment: production
   resource_group: production
   script:
+    # Deploy only the newest commit, also in a retry.
+    - newest=$(git ls-remote --exit-code "$CI_REPOSITORY_URL" "refs/heads/$CI_COMMIT_BRANCH")
+    - test "${{newest%%[[:space:]]*}}" = "$CI_COMMIT_SHA" || {_OUTDATED}
     - export PRIME_TOKEN="$PRIME_DEPLOY_TOKEN"
     - {_PLUGINS}
     # It also deletes the jobs that the project no longer has.

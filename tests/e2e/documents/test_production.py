@@ -124,6 +124,7 @@ def test_ci_plans_as_a_viewer_and_deploys(
     assert (root / "plan.md").read_text().startswith(f"### Plan for `{ci}` in `production`\n\n1 job: 1 new")
     assert run("plan", PRIME_PLAN_TOKEN="") != 0, "only changes are no failure"
     assert run("deploy", PRIME_DEPLOY_TOKEN=variables["PRIME_PLAN_TOKEN"]) == 4
+    assert run("deploy", GITHUB_SHA="0f", CI_COMMIT_SHA="0f") == 1, "an older commit"
     assert run("deploy") == 0
     assert client.get(["projects", ci])["environment"] == "production"
     assert [job["name"] for job in client.get(["projects", ci, "jobs"])["jobs"]] == ["hello"]
