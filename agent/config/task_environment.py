@@ -5,6 +5,7 @@ Their values go from the agent to the process executor and nowhere else. They ar
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Iterator, Mapping
 from fnmatch import fnmatchcase
@@ -14,6 +15,7 @@ from typing import Final
 from agent.config.secret_sources import VARIABLE, read_sources
 from agent.config.settings import SETTINGS, AgentConfig
 from agent.config.types import parts
+from executors.local import cloud_identity
 
 _PROXIES: Final = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "http_proxy", "https_proxy", "all_proxy")
 _NO_PROXY: Final = ("no_proxy", "NO_PROXY")
@@ -48,6 +50,8 @@ def passed(config: AgentConfig, environment: Mapping[str, str]) -> dict[str, str
         if name in config.task_environment
         or (any(fnmatchcase(name, one) for one in patterns) and not any(fnmatchcase(name, one) for one in withheld))
     }
+    if cloud_identity.IDENTITY in config.task_environment:
+        found[cloud_identity.IDENTITY] = json.dumps(cloud_identity.chosen(environment, found))
     if found.get("PATH"):  # a task has another working directory
         folders = found["PATH"].split(os.pathsep)
         found["PATH"] = os.pathsep.join(str(Path(folder).absolute()) for folder in folders if folder)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import os
 import re
 import shutil
@@ -22,7 +23,7 @@ from executors.errors import (
     StartRefused,
     StateLost,
 )
-from executors.local import confinement
+from executors.local import cloud_identity, confinement
 from executors.local.process_records import End, Record, as_executor_errors, load
 from executors.local.python_tools import PythonCache
 from executors.local.supervisor_order import Order
@@ -53,6 +54,7 @@ class LocalExecutor(ABC):
     ) -> None:
         root = attempts_root.absolute()
         self._environment = dict(environment or {})
+        self._identity = json.loads(self._environment.pop(cloud_identity.IDENTITY, "{}"))
         folders = f"{self._environment.get('PATH', '')}:{_DEFAULT_PATH}".split(":")
         self._environment["PATH"] = ":".join(dict.fromkeys(filter(None, folders)))
         self._tools = python.variables(user) if python is not None else {}
@@ -98,6 +100,7 @@ class LocalExecutor(ABC):
             defaults |= {"HOME": user.home, "USER": user.name, "LOGNAME": user.name}
         if spec.confinement is None:
             defaults |= self._environment | self._tools
+            defaults |= cloud_identity.chosen(self._identity, {**self._environment, **spec.environment})
         else:
             defaults |= confinement.environment(self._environment, user, directory)
             defaults |= self._python.variables(user, spec.confinement.scope) if self._python is not None else {}

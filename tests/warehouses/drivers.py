@@ -120,6 +120,8 @@ def test_a_service_principal_of_databricks_sends_its_token(sql, tmp_path):
     (tls := ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)).load_cert_chain(certificate, key)
 
     def respond(request, _body):
+        if request.path.endswith("databricks-config"):
+            return 200, {"oidc_endpoint": f"https://{host}/oidc"}, {}
         if request.path.endswith("oauth-authorization-server"):
             return 200, dict.fromkeys(("authorization_endpoint", "token_endpoint"), f"https://{host}/token"), {}
         if request.path == "/token":

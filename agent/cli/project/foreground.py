@@ -29,6 +29,7 @@ from agent.worker.attempt_folder import AttemptFolder
 from agent.worker.output_collector import FILES, VALUE, CollectedOutputs, collect, read_value
 from executors.container_paths import DATA_DIRECTORY, KEEP_DIRECTORY, WORKSPACE_DIRECTORY, XCOM_DIRECTORY
 from executors.errors import ExecutorError
+from executors.local import cloud_identity
 from executors.local.python_tools import PythonCache
 from prime._contract import COMMAND, KEPT, OUTPUTS_BYTES_MAX
 
@@ -89,7 +90,12 @@ def execute(execution: Execution) -> tuple[int, CollectedOutputs]:
         if execution.in_container:
             code = _run(*_docker_run(start, variables, folder.directory, keep), folder.directory)
         else:
-            code = _run([*(start.entrypoint or ()), *start.argv], _of_this_machine(root) | variables, folder.directory)
+            variables = _of_this_machine(root) | variables
+            if execution.root is not None:
+                for note in cloud_identity.notes(os.environ, variables):
+                    formatting.note(note)
+                variables |= cloud_identity.chosen(os.environ, variables)
+            code = _run([*(start.entrypoint or ()), *start.argv], variables, folder.directory)
         return code, _outputs(folder.directory, {*compiled.secret_values, *compiled.secrets.values()})
 
 
