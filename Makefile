@@ -115,5 +115,7 @@ pictures: setup ## take the pictures of the web console for docs/console.md; as 
 	.venv/bin/python -m tests.e2e.console
 airflow: ## the example DAG in a real Airflow, which is installed beside .venv's own packages; 2.x also checks a year of ticks: AIRFLOW=2.11.2
 	scripts/airflow $(AIRFLOW)
+warehouses: setup ## the task sql with the drivers of Snowflake, BigQuery, ClickHouse, Trino and Databricks, on loopback
+	.venv/bin/pytest tests/warehouses/drivers.py
 airflow-examples: setup ## Airflow's example DAGs with its own scheduler and on prime, and compare the states: ARGS="--version 2.11.2"
 	.venv/bin/python -m tests.airflow_examples $(ARGS)

@@ -300,7 +300,7 @@ class AgentConfig:
     log_max_bytes: int = _setting(
         20 * 1024**3, kinds.SIZE, "Disk space for output on this agent. Beyond it the oldest is deleted."
     )
-    values_keep_s: float = _setting(30 * 86400.0, kinds.TIME, "How long large values of Python functions are kept.")
+    values_keep_s: float = _setting(45 * 86400.0, kinds.TIME, "How long large values of Python functions are kept.")
     values_max_bytes: int = _setting(
         10 * 1024**3,
         kinds.SIZE,

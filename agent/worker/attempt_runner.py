@@ -25,7 +25,7 @@ from agent.rendering.task_outputs import outputs_of_run
 from agent.replication.replica import Replica
 from agent.runtable.rows.model import Reason, Run, policy_of
 from agent.security.keyring import Keyring, SecretError
-from agent.store.errors import BlobDamaged, BlobMissing, StoreError, ValueGone, is_full
+from agent.store.errors import BlobDamaged, BlobLost, BlobMissing, StoreError, ValueGone, is_full
 from agent.store.journal import JournalEntry
 from agent.store.logs import LogStore
 from agent.util.clock import loop_time
@@ -46,6 +46,7 @@ from agent.worker.preparation import STOP_GRACE_S, Blocked, Preparer, Settings
 from agent.worker.reporter import Reporter
 from agent.worker.value_collector import LargeValue
 from agent.worker.value_delivery import deliver
+from agent.worker.wanted import NoInput
 from agent.worker.workspaces import WorkspaceLost, Workspaces
 from executors.base import AttemptSpec, Backlogged, Executor, Outcome
 from executors.errors import DiskFull, EngineUnreachable, ExecutorError, StartRefused, Unsettled
@@ -301,15 +302,17 @@ class AttemptRunner:
         return await prepare(attempt)
 
     async def _fetch_blobs(self, attempt: LocalAttempt) -> None:
-        """Fetch the blobs with which an attempt is rendered, unless they are here. Raises BlobError."""
+        """Fetch the blobs with which an attempt is rendered, unless they are here. Raises BlobError, NoInput."""
         network, run = self._reporter.network, self.replica.table.rows.runs.get(attempt.run_id)
         if network is None or run is None:
             return
         await network.fetch_whole("bundle", run.bundle, read=True)
         for instance in run.instances:
-            for outputs in (instance.outputs, instance.left):
-                if outputs is not None:
+            for outputs in filter(None, (instance.outputs, instance.left)):
+                try:
                     await network.fetch_whole("outputs", outputs, read=True)
+                except BlobLost:
+                    raise NoInput(f"no agent has the outputs of {instance.plan.name}; run that again") from None
 
     async def refill(self, attempt: LocalAttempt) -> None:
         """Write `in/` of an adopted attempt once, because its pod may not have fetched it yet. Raises Refusal."""

@@ -51,7 +51,7 @@ def test_a_backfill_and_a_repair_succeed_with_room_for_three_values(tmp_path):
         )
 
     try:
-        project.start("--values-max", "7Mi", "--values-keep", "1080h")
+        project.start("--values-max", "7Mi")
         (warning,) = (line for line in project("job", "apply").splitlines() if "values-keep" in line)
         assert "quarterly" in warning
         (broken := tmp_path / "broken").touch()

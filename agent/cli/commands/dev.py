@@ -80,10 +80,11 @@ def dev(data_dir: Path | None, http: str, agents: int | None, log_level: str, *,
     from agent.config.election_time import MAX_S, shortest_lease_s
     from agent.config.plain_mode import why_plain
     from agent.config.settings import SHORT_LEASE_S, AgentConfig, host_port, is_loopback
-    from agent.config.task_environment import for_development, shared_python_cache
+    from agent.config.task_environment import for_development, passed, shared_python_cache
     from agent.errors import ConfigError
     from agent.project.layout import find_folder
     from executors.docker_engine.docker_context import adopt_context
+    from executors.local import cloud_identity
 
     logging.set_up(log_level)
     root = find_folder(Path.cwd()) or Path.cwd()
@@ -105,7 +106,7 @@ def dev(data_dir: Path | None, http: str, agents: int | None, log_level: str, *,
             tests=True,
             plain=bool(plain),
             bootstrap_token="" if is_loopback(host) else str(data_dir / "bootstrap.token"),
-            task_environment=for_development(os.environ),
+            task_environment=(*for_development(os.environ), cloud_identity.IDENTITY),
             python_cache=shared_python_cache(os.environ),
         )
         config = _with_executor(config, root)
@@ -116,6 +117,8 @@ def dev(data_dir: Path | None, http: str, agents: int | None, log_level: str, *,
     _refuse_other_count(data_dir, agents)
     _keep_out_of_git(data_dir)
     adopt_context(os.environ)
+    for note in cloud_identity.notes(os.environ, passed(config, os.environ)):
+        formatting.note(note)
     if config.bootstrap_token:
         _create_token(Path(config.bootstrap_token))
     ready = partial(_greet, config=config, root=root, environment=environment_name(), watch=not no_watch)
