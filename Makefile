@@ -54,6 +54,8 @@ simulate: setup ## a whole cluster from each seed: SEEDS=5000 JOBS=2
 	.venv/bin/python -m tests.simulator --seeds $${SEEDS:-5000} --jobs $${JOBS:-2}
 chaos-sim: setup ## whole agents from each seed, for a time: BUDGET=60m JOBS=2 FIRST=0 LENGTH=600
 	.venv/bin/python -m tests.chaos --budget $${BUDGET:-60m} --jobs $${JOBS:-2} --first-seed $${FIRST:-0} --length $${LENGTH:-600}
+days: setup ## ten shapes of projects with ten incidents, against a build from scratch
+	LONG=1 .venv/bin/pytest -q tests/chaos/days
 warehouse: setup ## weeks of a project that mixes all features, from each seed: BUDGET=60m JOBS=2 FIRST=0
 	.venv/bin/python -m tests.chaos.warehouse --budget $${BUDGET:-60m} --jobs $${JOBS:-2} --first-seed $${FIRST:-0}
 warehouse-mutants: setup ## take out the mend of each known fault, and search seeds until it is found: FIRST=1000

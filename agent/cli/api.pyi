@@ -707,6 +707,11 @@ class LeasesBody(TypedDict):
 
 LeftOut: TypeAlias = Literal["below", "excepted", "in_repair", "invalid", "named", "older", "running", "stale", "superseded"]
 
+class LeftOutRangeView(TypedDict, closed=True):
+    first: LeftOutTickView
+    last: LeftOutTickView
+    count: int
+
 class LeftOutTickView(TypedDict, closed=True):
     project: str
     job: str
@@ -1244,6 +1249,8 @@ class RepairPlanView(TypedDict, closed=True):
     left_out: list[LeftOutTickView]
     others: list[str]
     notes: list[str]
+    more_ticks: list[RepairedRangeView]
+    more_left_out: list[LeftOutRangeView]
 
 class RepairRangeBody(TypedDict):
     project: str
@@ -1271,6 +1278,11 @@ class RepairView(TypedDict, closed=True):
     created_at: str
     finished_at: str | None
     backfill: BackfillView | None
+
+class RepairedRangeView(TypedDict, closed=True):
+    first: RepairedTickView
+    last: RepairedTickView
+    count: int
 
 class RepairedTickView(TypedDict, closed=True):
     project: str

@@ -203,3 +203,23 @@ tests:
     assert "--instance load --item VALUE" in named.err
     done = executed("flaky", "c\np item * 2\nq\n", "--debug")
     assert (done.returncode, "flakyflaky" in done.stdout) == (1, True), done
+
+
+def test_a_repair_names_an_earlier_step_whose_code_has_changed_and_repeats_it_only_with_stale(
+    ask: Prime, folder: Path, client: package.Client
+) -> None:
+    code = """import prime
+def extract(): return {"amount": 1250}
+def rate(): return 2
+@prime.job(cron="0 2 * * *", start="2025-01-01", window="1d", steps=[extract, rate])
+def load(extract, rate): return extract["amout"] * rate
+"""
+    write(folder, {"jobs/jobs.py": code})
+    ok(ask, "job", "apply")
+    assert ask("replay", "create", "load", "2025-03-02", "--wait").code == 1
+    write(folder, {"jobs/jobs.py": code.replace("1250", "12.5").replace("amout", "amount")})
+    ok(ask, "job", "apply")
+    (left,) = ask("repair", "--dry-run", "-o", "json").json()["plan"]["left_out"]
+    assert (left["include"], "extract" in left["why"], "rate" in left["why"]) == ("stale", True, False)
+    assert ask("repair", "--stale", "--yes", "--wait", "-o", "json").json()["plan"]["ticks"][0]["keeps"] == ["rate"]
+    assert client.value(client.request(f"runs?project={client.project}")["runs"][0]["id"]) == 25

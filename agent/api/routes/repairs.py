@@ -70,6 +70,49 @@ def _days(plan: RepairPlan, tick: PlannedTick) -> dict[str, Any]:
     return {"data_from": first, "data_to": last, "data": data_of(windows, tick.tick_ms)}
 
 
+def _repaired(plan: RepairPlan, tick: PlannedTick) -> r.RepairedTickView:
+    return r.RepairedTickView(
+        project=tick.key[0],
+        job=tick.key[1],
+        scheduled_at=moment(tick.tick_ms),
+        state=tick.state,
+        action=tick.action,
+        run=tick.run_id or None,
+        keeps=list(tick.keeps),
+        changed=tick.changed,
+        why=tick.why,
+        ends_stale=tick.ends_stale,
+        relies_on=tick.relies_on and "/".join(tick.relies_on),
+        **_days(plan, tick),
+    )
+
+
+def _left_out(plan: RepairPlan, tick: PlannedTick) -> r.LeftOutTickView:
+    assert tick.left is not None
+    return r.LeftOutTickView(
+        project=tick.key[0],
+        job=tick.key[1],
+        scheduled_at=moment(tick.tick_ms),
+        state=tick.state,
+        reason=tick.left,
+        why=tick.why,
+        include=INCLUDED_BY.get(tick.left),
+        run=tick.run_id or None,
+        ends_run=tick.hold is Hold.END_RUN,
+        under_way=tick.under_way,
+        **_days(plan, tick),
+    )
+
+
+async def _alike(ticks: Sequence[PlannedTick]) -> list[list[PlannedTick]]:
+    """Return ticks in groups of one job that the plan treats alike."""
+    groups: dict[tuple[object, ...], list[PlannedTick]] = {}
+    async for tick in in_slices(ticks):
+        kind = tick.state, tick.action, tick.left, tick.cured_by, tick.hold, tick.under_way, tick.ends_stale
+        groups.setdefault((tick.key, kind), []).append(tick)
+    return [*groups.values()]
+
+
 async def _plan_view(plan: RepairPlan) -> r.RepairPlanView:
     ticks, left_out = plan.ticks, plan.left_out
     return r.RepairPlanView(
@@ -81,39 +124,15 @@ async def _plan_view(plan: RepairPlan) -> r.RepairPlanView:
         stale_total=sum(LeftOut.STALE in tick.cured_by for tick in left_out),
         done_total=plan.done,
         jobs=len({tick.key for tick in ticks}),
-        ticks=[
-            r.RepairedTickView(
-                project=tick.key[0],
-                job=tick.key[1],
-                scheduled_at=moment(tick.tick_ms),
-                state=tick.state,
-                action=tick.action,
-                run=tick.run_id or None,
-                keeps=list(tick.keeps),
-                changed=tick.changed,
-                why=tick.why,
-                ends_stale=tick.ends_stale,
-                relies_on=tick.relies_on and "/".join(tick.relies_on),
-                **_days(plan, tick),
-            )
-            async for tick in in_slices(ticks[: r.LISTED_MAX])
+        ticks=[_repaired(plan, tick) async for tick in in_slices(ticks[: r.LISTED_MAX])],
+        left_out=[_left_out(plan, tick) async for tick in in_slices(left_out[: r.LISTED_MAX])],
+        more_ticks=[
+            r.RepairedRangeView(first=_repaired(plan, some[0]), last=_repaired(plan, some[-1]), count=len(some))
+            async for some in in_slices(await _alike(ticks[r.LISTED_MAX :]))
         ],
-        left_out=[
-            r.LeftOutTickView(
-                project=tick.key[0],
-                job=tick.key[1],
-                scheduled_at=moment(tick.tick_ms),
-                state=tick.state,
-                reason=tick.left,
-                why=tick.why,
-                include=INCLUDED_BY.get(tick.left),
-                run=tick.run_id or None,
-                ends_run=tick.hold is Hold.END_RUN,
-                under_way=tick.under_way,
-                **_days(plan, tick),
-            )
-            async for tick in in_slices(left_out[: r.LISTED_MAX])
-            if tick.left is not None
+        more_left_out=[
+            r.LeftOutRangeView(first=_left_out(plan, some[0]), last=_left_out(plan, some[-1]), count=len(some))
+            async for some in in_slices(await _alike(left_out[r.LISTED_MAX :]))
         ],
         others=list(plan.others),
         notes=plan.notes,

@@ -151,9 +151,26 @@ class LeftOutTickView(View, frozen=True):
     data: DataDays | None = None
 
 
-class RepairPlanView(View, frozen=True):
-    """What a repair does. Each list has at most the first 10,000 ticks, with the jobs in the order of dependencies.
+class RepairedRangeView(View, frozen=True):
+    """Ticks of one job that a repair runs for the same reason."""
 
+    first: RepairedTickView
+    last: RepairedTickView
+    count: int
+
+
+class LeftOutRangeView(View, frozen=True):
+    """Ticks of one job that a repair leaves out for the same reason."""
+
+    first: LeftOutTickView
+    last: LeftOutTickView
+    count: int
+
+
+class RepairPlanView(View, frozen=True):
+    """What a repair does. The jobs are in the order of their dependencies.
+
+    - `ticks`, `left_out`: the first 10,000 ticks of each kind. `more_ticks` and `more_left_out` have all others.
     - `total`, `jobs`: the number of ticks that it runs, and of their jobs.
     - `open_total`, `under_way_total`: how many of `left_out_total` are missing or stale now, and `under_way`.
     - `older_total`, `stale_total`: how many of them `older` and `stale` would include, alone or with the other.
@@ -173,6 +190,8 @@ class RepairPlanView(View, frozen=True):
     left_out: list[LeftOutTickView]
     others: list[str]
     notes: list[str]
+    more_ticks: list[RepairedRangeView] = []
+    more_left_out: list[LeftOutRangeView] = []
 
 
 class RepairView(View, frozen=True):

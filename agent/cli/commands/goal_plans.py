@@ -17,14 +17,16 @@ if TYPE_CHECKING:
 
     Tick = api.RepairedTickView | api.LeftOutTickView
 
-ROWS_MAX: Final = 100  # of each table
+ROWS_MAX: Final = 100  # of each table; beyond that, a row has all ticks of a job with one reason
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d(T[\d:.]+Z| \d\d:\d\d)?")
 
 
 def show_plan(plan: api.RepairPlanView, kind: str) -> None:
     """Print a plan. It shows the days of the data, and the times of ticks that have none."""
-    left_out = [tick for tick in plan["left_out"] if not tick["under_way"]]
-    _table("JOB", "WHAT", plan["ticks"], list(map(_what, plan["ticks"])))
+    ticks, left_out = [*plan["ticks"]], [tick for tick in all_left_out(plan) if not tick["under_way"]]
+    for more in plan.get("more_ticks", ()):
+        ticks += [*[more["first"]] * (more["count"] - 1), more["last"]]
+    _table("JOB", "WHAT", ticks, list(map(_what, ticks)))
     if plan["ticks"] and left_out:
         click.echo()
     _table("LEFT OUT", "WHY", left_out, [tick["why"] for tick in left_out])
@@ -34,6 +36,14 @@ def show_plan(plan: api.RepairPlanView, kind: str) -> None:
     if plan["under_way_total"]:
         formatting.note(f"not missing, and under way without a {kind}: {count(plan['under_way_total'], 'tick')}")
     show_applied(plan)
+
+
+def all_left_out(plan: api.RepairPlanView) -> list[api.LeftOutTickView]:
+    """Return an entry for each left-out tick. Within a range, the first tick stands for all but the last."""
+    ticks = [*plan["left_out"]]
+    for more in plan.get("more_left_out", ()):
+        ticks += [*[more["first"]] * (more["count"] - 1), more["last"]]
+    return ticks
 
 
 def excluded(plan: api.RepairPlanView) -> int:
@@ -61,9 +71,7 @@ def _what(tick: api.RepairedTickView) -> str:
 def _table(first: str, last: str, ticks: Sequence[Tick], texts: Sequence[str]) -> None:
     if rows := list(_rows(ticks, texts)):
         start = "DATA FROM" if any(map(formatting.day, ticks)) else "FROM"
-        formatting.table([first, "TICKS", start, "TO", last], rows[:ROWS_MAX])
-    if len(rows) > ROWS_MAX:
-        formatting.note(f"and {count(len(rows) - ROWS_MAX, 'more line')}; -o json shows the ticks")
+        formatting.table([first, "TICKS", start, "TO", last], rows)
 
 
 def _rows(ticks: Sequence[Tick], texts: Sequence[str]) -> Iterator[tuple[object, ...]]:
@@ -73,6 +81,12 @@ def _rows(ticks: Sequence[Tick], texts: Sequence[str]) -> Iterator[tuple[object,
         (f"{tick['project']}/{tick['job']}", period[0], period[-1], text)
         for tick, period, text in zip(ticks, periods, texts, strict=True)
     )
-    for _alike, group in groupby(rows, key=lambda row: (row[0], _TIME.sub("", row[3]))):
+    groups = [(kind, [*group]) for kind, group in groupby(rows, key=lambda row: (row[0], _TIME.sub("", row[3])))]
+    if len(groups) > ROWS_MAX:
+        merged: dict[tuple[str, str], list[tuple[str, str, str, str]]] = {}
+        for kind, group in groups:
+            merged.setdefault(kind, []).extend(group)
+        groups = [*merged.items()]
+    for _kind, group in groups:
         jobs, firsts, lasts, whys = zip(*group, strict=True)
         yield jobs[0], len(jobs), firsts[0], lasts[-1], whys[0] + (" (for the first tick)" if len({*whys}) > 1 else "")

@@ -8,17 +8,19 @@ from typing import TYPE_CHECKING, Final, Literal
 import click
 
 from agent.cli.commands import replay
-from agent.cli.commands.goal_plans import excluded, show_plan
+from agent.cli.commands.goal_plans import all_left_out, excluded, show_plan
 from agent.cli.commands.submission import submit_once
 from agent.cli.common import RUN_FAILED, USAGE, F, count, fail, format_option, listed, reason_option, with_reason
 from agent.cli.project.unapplied import wait_for_dev
 from agent.cli.terminal import formatting
+from agent.cli.terminal.progress import Progress
 from agent.cli.terminal.suggestions import completed
 
 if TYPE_CHECKING:
     from agent.cli import api
 
 
+PLAN_S: Final = 900.0  # for the largest plan on a busy agent
 _QUESTIONS: Final[dict[Literal["older", "stale"], str]] = {
     "older": (
         "Left out: {ticks} of {jobs}, because a later tick has run. If the task replaces all its data, old data would "
@@ -72,7 +74,7 @@ def start(
     shown, kind = None, "backfill" if "backfill" in body else "repair"
     wait_for_dev(client)
     if dry_run or not yes:
-        planned = client.post(("repair-plans",), body)
+        planned = _plan(client, body)
         if not dry_run and sys.stdin.isatty() and not formatting.wants_document():
             planned = _with_answers(client, body, planned)
         if dry_run or not planned["plan"]["total"]:
@@ -80,7 +82,7 @@ def start(
             _wait_for_others(client, planned["plan"] if wait and not dry_run else None)
             return
         shown = _confirmed(planned["plan"], kind)
-    response = submit_once(lambda key: client.post(("repairs",), with_reason(body, reason), key=key), request_id, kind)
+    response = submit_once(lambda key: _start(client, with_reason(body, reason), key), request_id, kind)
     plan, started = response["plan"], response["repair"]
     if plan != shown and not response["duplicate"] and not formatting.wants_document():
         if shown is not None:
@@ -95,17 +97,34 @@ def start(
         raise SystemExit(RUN_FAILED)
 
 
+def _plan(client: api.Client, body: api.RepairBody) -> api.RepairPlanAnswer:
+    with _planning(client):
+        return client.post(("repair-plans",), body, read_s=PLAN_S)
+
+
+def _start(client: api.Client, body: api.RepairBody, key: str) -> api.StartedRepairAnswer:
+    with _planning(client):
+        return client.post(("repairs",), body, key=key, read_s=PLAN_S)
+
+
+def _planning(client: api.Client) -> Progress:
+    """Return the progress of a long request. A short one first finds an agent that responds."""
+    if len(client.hosts) > 1:
+        client.get(("projects",))
+    return Progress("the agent is making the plan", counts=False)
+
+
 def _with_answers(client: api.Client, body: api.RepairBody, planned: api.RepairPlanAnswer) -> api.RepairPlanAnswer:
     """Ask once about each kind of left-out ticks that an option includes. Put the answers into the request."""
     unasked = dict(_QUESTIONS)
     while flag := next((flag for flag in unasked if _left_out(planned["plan"], flag)), None):
         plan = planned["plan"]
-        jobs = dict.fromkeys(tick["job"] for tick in plan["left_out"] if f"--{flag}" in tick["why"])
+        jobs = dict.fromkeys(tick["job"] for tick in all_left_out(plan) if f"--{flag}" in tick["why"])
         text = unasked.pop(flag).format(ticks=count(_left_out(plan, flag), "tick"), jobs=listed(list(jobs)))
         formatting.note(click.wrap_text(text, 100))
         if click.confirm(f"Include them (--{flag})?", err=True):
             body[flag] = True
-            planned = client.post(("repair-plans",), body)
+            planned = _plan(client, body)
     return planned
 
 
@@ -160,7 +179,7 @@ def _wait_for_others(client: api.Client, plan: api.RepairPlanView | None) -> Non
         ended = replay.until_ended(client, replay.whole_of(client, client.get(("replays", other))["replay"]))
         click.echo(_result(ended), err=formatting.wants_document())
         results.append(ended["state"])
-    if plan is not None and results and any(tick["reason"] == "below" for tick in plan["left_out"]):
+    if plan is not None and results and any(tick["reason"] == "below" for tick in all_left_out(plan)):
         formatting.note("the plan has left out ticks that wait for others; repair again to see if they can run now")
     if set(results) - {"success"}:
         raise SystemExit(RUN_FAILED)

@@ -41,21 +41,27 @@ def stripped(_context: click.Context, _param: click.Parameter, text: str | None)
     return text.strip() if text is not None else None
 
 
-def on_a_run(command: F) -> F:
+def on_the_run_of_a_tick(command: F) -> F:
+    """Do as `on_a_run` for a command that changes the data of a tick. `--day` prefers the tick's run to manual ones."""
+    return on_a_run(command, of_tick=True)
+
+
+def on_a_run(command: F, *, of_tick: bool = False) -> F:
     """Mark a command as `online`. Its `run_id` is an id, also if the user named a job."""
 
     @functools.wraps(command)
     def wrapped(*args: Any, client: api.Client, run_id: str | None, day: date | None, **kwargs: Any) -> Any:
         if day is not None and not run_id:
             fail("--day needs the name of a job in place of the run id", USAGE)
-        found = run_id and (find(client, run_id) if day is None else _of_day(client, run_id, day))
+        found = run_id and (find(client, run_id) if day is None else _of_day(client, run_id, day, of_tick=of_tick))
         return command(*args, client=client, run_id=found, **kwargs)
 
-    with_day = option_of_a_day("--day", text="With the name of a job: its latest run with the data of this day.")
+    which = "the run of its tick" if of_tick else "its latest run"
+    with_day = option_of_a_day("--day", text=f"With the name of a job: {which} with the data of this day.")
     return cast("F", with_day(online(wrapped)))
 
 
-def _of_day(client: api.Client, text: str, day: date) -> str:
+def _of_day(client: api.Client, text: str, day: date, *, of_tick: bool) -> str:
     """Return the id of a job's latest run with the data of a day. Exits if the day has runs of several ticks."""
     project, name = job_of(text)
     query: api.ListRunsQuery = {"job": name, "project": project or None, "limit": SEARCHED}
@@ -81,6 +87,11 @@ def _of_day(client: api.Client, text: str, day: date) -> str:
         more = [f"  ...; see `prime run list {text} --day {day}`"] if response["next_cursor"] else []
         fail("\n".join([f"{name} has runs of several ticks with the data of {day}; use one id:", *shown, *more]), USAGE)
     job = f"{runs[0]['project']}/{name}"
+    own = next((run for run in runs if run["origin"] in _OF_TICKS), runs[0]) if of_tick else runs[0]
+    if own is not runs[0]:
+        passed = f"the later manual run {runs[0]['id']} does not count for the tick, and stays as it is"
+        formatting.note(f"run {own['id']} is that of the tick of {job}, for {formatting.day(own) or day}; {passed}")
+        return own["id"]
     formatting.note(f"run {runs[0]['id']} is the latest of {job}, for {formatting.day(runs[0]) or day}")
     return runs[0]["id"]
 

@@ -14,7 +14,7 @@ from agent.cli.api_choices import MARKED_STATES, ORIGINS, RUN_STATES
 from agent.cli.commands import pipeline as pipelines
 from agent.cli.commands.days import option_of_a_day, period_of_days
 from agent.cli.commands.import_run import import_run
-from agent.cli.commands.named_run import IDS, on_a_run, run_argument, stripped
+from agent.cli.commands.named_run import IDS, on_a_run, on_the_run_of_a_tick, run_argument, stripped
 from agent.cli.commands.problems import show_outlook
 from agent.cli.common import (
     REFUSED,
@@ -310,7 +310,7 @@ def cancel(client: api.Client, run_id: str, teardown: bool, reason: str, assume_
 @reason_option
 @assume_stopped_option
 @format_option
-@on_a_run
+@on_the_run_of_a_tick
 def retry(
     client: api.Client,
     run_id: str,
@@ -375,7 +375,7 @@ def _repeat(
 @reason_option
 @assume_stopped_option
 @format_option
-@on_a_run
+@on_the_run_of_a_tick
 def clear(
     client: api.Client,
     run_id: str | None,
@@ -460,7 +460,7 @@ def _show_period(response: api.PeriodClearAnswer) -> None:
 @click.option("--reason", default="", help="Why. An ended run can only be marked with it.", metavar="TEXT")
 @assume_stopped_option
 @format_option
-@on_a_run
+@on_the_run_of_a_tick
 def mark(
     client: api.Client,
     run_id: str,

@@ -28,10 +28,13 @@ class Progress:
     A terminal gets one line, which is removed at the end. A thread prints, so the time goes on during a long request.
     """
 
-    def __init__(self, what: str, total: int = 0) -> None:
-        """Create the progress of a step. what: such as `checking jobs`. total: the number of things, if known."""
+    def __init__(self, what: str, total: int = 0, *, counts: bool = True) -> None:
+        """Create the progress of a step. what: such as `checking jobs`. total: the number of things, if known.
+
+        counts: False = it shows only the time.
+        """
         self.done = 0
-        self._what, self._total = what, total
+        self._what, self._total, self._counts = what, total, counts
         self._ended = threading.Event()
         self._thread = threading.Thread(target=self._show, name="progress", daemon=True)
 
@@ -52,12 +55,15 @@ class Progress:
     def _show(self) -> None:
         began_s, stream = time.monotonic(), sys.stderr
         terminal = stream if isinstance(stream, Guarded) and _can_erase(stream) else None
-        if self._ended.wait(LOG_S if terminal is None else QUIET_S) or (self._total or self.done) < THINGS_MIN:
+        if self._ended.wait(LOG_S if terminal is None else QUIET_S):
+            return
+        if self._counts and (self._total or self.done) < THINGS_MIN:
             return
         with suppress(OSError):  # the command reports lost output when it prints its result
             while True:
                 total = f" of {self._total}" if self._total else ""
-                line = f"{self._what}: {self.done}{total}, {time.monotonic() - began_s:.0f} s"
+                done = f"{self.done}{total}, " if self._counts else ""
+                line = f"{self._what}: {done}{time.monotonic() - began_s:.0f} s"
                 stream.write(f"{line}\n" if terminal is None else line[: shutil.get_terminal_size().columns - 1])
                 stream.flush()
                 has_ended = self._ended.wait(LOG_S if terminal is None else TERMINAL_S)

@@ -7,6 +7,7 @@ import { PREFIX, session } from "./session.js";
 
 const TOKEN = `prime-token${PREFIX}`; // in sessionStorage: for this tab, until it is closed
 const PATIENCE_MS = 20_000; // for the first byte of a response
+const PLAN_MS = 900_000; // for the largest plan of a repair on a busy agent
 const SILENCE_MS = 40_000; // without a heartbeat a stream is dead
 const PAUSE_MS = 1_000;
 const HOME = location.origin + PREFIX;
@@ -141,7 +142,7 @@ async function call(method, path, body, more = {}) {
         base,
         path,
         { method, headers: headers(sent), body: body === undefined ? undefined : stringify(body) },
-        method === "GET" ? PATIENCE_MS : 30_000,
+        method === "GET" ? PATIENCE_MS : path.startsWith("/api/v1/repair") ? PLAN_MS : 30_000,
       );
     } catch (error) {
       if (error instanceof LoggedOut) throw error;

@@ -24,6 +24,12 @@ function groups(all, key) {
   for (const one of all) if (!found.get(key(one))?.push(one)) found.set(key(one), [one]);
   return found;
 }
+/**
+ * An entry for each tick of a long plan. Within a range, the first tick stands for all but the last.
+ * @template T @param {T[]} ticks @param {{first: T, last: T, count: number}[]} [more] @returns {T[]}
+ */
+const whole = (ticks, more = []) =>
+  ticks.concat(more.flatMap((one) => [...Array(one.count - 1).fill(one.first), one.last]));
 /** The range from the first to the last of these ticks of a job. @param {Tick[]} ticks */
 function rangeOf(ticks) {
   const times = ticks.map((tick) => tick.scheduled_at).sort((one, other) => Date.parse(one) - Date.parse(other));
@@ -238,6 +244,8 @@ export function repair(title, selection, closed = [], asksDays = false) {
       if (asksDays && !(form.from.value && form.to.value)) throw new Error("Choose the first and the last day.");
       const body = sent(form);
       const { plan } = /** @type {{plan: Plan}} */ (await postOnce("/repair-plans", body));
+      plan.ticks = whole(plan.ticks, plan.more_ticks);
+      plan.left_out = whole(plan.left_out, plan.more_left_out);
       if (!body.ticks.length) ranges = byJob([...plan.ticks, ...plan.left_out]).map(rangeOf);
       const offered = [...new Set(plan.left_out.flatMap(offers))];
       const left = new Map(offered.map((name) => [name, plan.left_out.filter((tick) => offers(tick).includes(name))]));

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from agent.api.schemas import repair_schema
+from agent.cli.commands.goal_plans import show_plan
 from tests.api.backfilling import ALL, daily, days, taken, weekly
 from tests.api.harness import in_loop
 from tests.api.incidents import problems
@@ -214,3 +216,17 @@ async def test_a_job_whose_window_leaves_the_calendar_can_be_excepted(tmp_path: 
         await house.apply(daily("load"), daily("ages", version=3, task={"window": {"size": "2025y"}}))
         plan = (await house.agent.ok("POST", PLANS, days(3, 3, **{"except": ["ages"]})))["plan"]
         assert [short(one) for one in plan["ticks"]] == ["load 3"]
+
+
+@in_loop
+async def test_a_long_plan_shows_every_job_with_its_range_and_count(tmp_path: Path, monkeypatch, capsys) -> None:
+    async with warehouse(tmp_path) as house:
+        await house.apply(daily("load"), daily("join", "load"), daily("mail", "join"))
+        shown = []
+        for listed_max in (1000, 3):
+            monkeypatch.setattr(repair_schema, "LISTED_MAX", listed_max)
+            plan = (await house.agent.ok("POST", PLANS, days(3, 12, **{"except": ["mail"]})))["plan"]
+            show_plan(plan, "backfill")
+            shown.append(capsys.readouterr().out)
+        assert [one["count"] for one in plan["more_ticks"] + plan["more_left_out"]] == [7, 10, 7]
+        assert shown[0] == shown[1]

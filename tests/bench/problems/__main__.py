@@ -1,7 +1,7 @@
 """Measures the CPU time of `prime problems` and of a repair after an outage, and their longest stall of the loop.
 
 Of every five jobs, the first has two failed ticks, and the others wait for them. The last one has a
-deadline. It is a report: it never fails on a slow machine.
+deadline. Every tenth job is a build, through which the next three read. It is a report: it never fails on a slow machine.
 """
 
 from __future__ import annotations
@@ -23,17 +23,19 @@ from agent.daemon.main import SWITCH_S
 from agent.errors import Refusal
 from agent.leader.schedules.scheduler import Tick
 from agent.runtable import commands as c
+from agent.runtable.rows.model import Origin
 from agent.store.data_dir import SEGMENT_BYTES
 from agent.util.collector import short_collections
 from tests.api.harness import AGENT, Prime, job_yaml, prime
 from tests.api.incidents import CATCH_UP, after
-from tests.api.repairing import REPAIRS
+from tests.api.repairing import PLANS, REPAIRS
 
 FAMILY: Final = 5
 BATCH: Final = 250  # jobs in one request
 DEADLINE: Final = (
     'behavior: {catch_up: true, notify: [{on: sla_miss, config: {by: "07:00"}, channels: ["slack://#d"]}]}\n'
 )
+BUILD: Final = "behavior: {needs_ticks: latest}\n"
 DAY_MS: Final = 86_400_000
 FIRST_MS: Final = 1_704_157_200_000  # 2024-01-02T01:00Z
 PROBLEMS: Final = "/api/v1/problems?consistent=true"
@@ -63,6 +65,8 @@ async def _measure(folder: Path, jobs: int) -> None:
             found = await _request(agent, "after a change of the run table", PROBLEMS)
         await _request(agent, "a scrape of the metrics", "/metrics")
         print(f"{found['open_ticks']} open ticks of {found['open_jobs']} jobs in {found['problem_count']} problems")
+        for _ in range(2):
+            await _request(agent, "the plan of a repair of all", PLANS, {})
         started = await _request(agent, "the start of a repair of all", REPAIRS, {"parallel": 100})
         ended = started["repair"]
         while ended["finished_at"] is None:
@@ -88,7 +92,8 @@ async def _outage(agent: Prime, jobs: int) -> None:
 
 async def _submit(agent: Prime, run: c.SubmitRun | Refusal) -> None:
     assert isinstance(run, c.SubmitRun), run
-    assert (await agent.replica.propose(replace(run, previous_ms=run.scheduled_at_ms - DAY_MS))).ok
+    origin = Origin.REPLAY if agent.replica.table.rows.schedules[f"p/{run.job}"].terms.supersedes else run.origin
+    assert (await agent.replica.propose(replace(run, origin=origin, previous_ms=run.scheduled_at_ms - DAY_MS))).ok
 
 
 def _tick_ms(number: int, day: int) -> int:
@@ -98,12 +103,14 @@ def _tick_ms(number: int, day: int) -> int:
 def _job(number: int) -> str:
     minute, place = number // FAMILY % 60, number % FAMILY
     line = f"{{{{ .DEND }}}} ERROR: cannot write shop.table_{number}: connection refused"
+    has_build = number // FAMILY % 2 == 0
+    behavior = DEADLINE if place == FAMILY - 1 else BUILD if has_build and place == 1 else CATCH_UP
     return (
         job_yaml(f"job-{number}", MOCK_EXIT_CODE="2", MOCK_ERRORS=line)
         + "  window: {size: 24h}\n"
         + f'schedule: {{start_date: "2024-01-01", end_date: "2024-01-03", interval: "{minute} 1 * * *"}}\n'
-        + (DEADLINE if place == FAMILY - 1 else CATCH_UP)
-        + (after(f"job-{number - place}") if place else "")
+        + behavior
+        + (after(f"job-{number - place + (has_build and place > 1)}") if place else "")
     )
 
 

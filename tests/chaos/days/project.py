@@ -67,7 +67,8 @@ class Project:
         job, tick = self.jobs[name], hours(environment["SCHEDULED_AT"])
         above = [self.tables[one] for one in job.above]
         if job.values:
-            above = [only["outputs"] for (only,) in map(json.loads(environment["INPUTS"]).get, job.above)]
+            inputs = json.loads(environment["INPUTS"])
+            above = [inputs[one][0]["outputs"] if len(inputs[one]) == 1 else {} for one in job.above]
         rows = self.world.rows(job, tick, int(version), above)
         self.begun.append((name, tick))
 

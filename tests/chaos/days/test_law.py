@@ -4,6 +4,8 @@ from functools import partial
 
 import pytest
 
+from agent.jobspec import reads
+from agent.lineage import builds
 from tests.chaos.days.incidents import INCIDENTS, applies, story
 from tests.chaos.days.oracle import SHAPES
 from tests.chaos.days.project import Project
@@ -28,3 +30,20 @@ SAMPLE = [
 @pytest.mark.parametrize(("shape", "incident"), effort(short=SAMPLE, long=CASES))
 def test_without_problems_the_data_equals_a_build_from_scratch_p13(shape, incident):
     Project(SHAPES[shape]).play(partial(story, BY_NAME[incident]))
+
+
+@pytest.mark.system
+@pytest.mark.parametrize(
+    ("patch", "shape", "incident"),
+    [
+        ((reads, "_until_ms", lambda _reader, _link, tick_ms: tick_ms), "due later", "none"),
+        ((reads.Reader, "reads_all_earlier", False), "plain", "load_gets_late_rows"),
+        ((reads.Reader, "behind", {}), "plain", "load_fails_in_the_backfill"),
+        ((builds, "_last_start", lambda _record, index: index), "plain", "load_ends_during_a_build"),
+    ],
+    ids=["rule 2", "rule 3", "rule 4", "rule 5"],
+)
+def test_a_case_fails_without_each_rule(monkeypatch, patch, shape, incident):
+    monkeypatch.setattr(*patch)
+    with pytest.raises(AssertionError, match=r"no problem at|complete until|without its day|left after the repair"):
+        Project(SHAPES[shape]).play(partial(story, BY_NAME[incident]))

@@ -29,7 +29,8 @@ def d(request: pytest.FixtureRequest) -> Jobs:
 
 
 def test_ticks_that_succeed_in_order_concern_nothing_and_no_job_is_read(d: Jobs) -> None:
-    for hour in (1, 2, 3):
+    for hour in (11, 12, 13):
+        d.now_ms = at(hour)
         for name in d.sizes:
             d.ran(name, hour, origin=Origin.SCHEDULE)
         assert (d.examine().matters, d.stale(), d.reads) == (False, {}, 0)
