@@ -15,6 +15,9 @@ from tests.plugins.real_packages import CACHE, DBT_DUCKDB
 pytestmark = [pytest.mark.slow, pytest.mark.system, pytest.mark.timeout(600)]
 
 JOBS = """
+# /// script
+# dependencies = {dependencies}
+# ///
 import json, pathlib, duckdb, prime
 HERE = pathlib.Path({folder!r})
 DAYS = dict(start="2024-03-01", schedule={{"end_date": "2024-03-20"}})
@@ -51,8 +54,7 @@ def test_one_repair_mends_a_failed_load_and_another_one_late_rows_p13(agent, tmp
     folder, source = tmp_path / "project", {"2024-03-01": [1, 2], "2024-03-03": [30]}
     files = {
         "optimus.yaml": "{project: {name: shop}, namespaces: [{name: n, job: {path: jobs}}]}",
-        "requirements.txt": DBT_DUCKDB.replace(" ", "\n"),
-        "jobs/jobs.py": JOBS.format(folder=str(tmp_path), packages=DBT_DUCKDB),
+        "jobs/jobs.py": JOBS.format(folder=str(tmp_path), packages=DBT_DUCKDB, dependencies=DBT_DUCKDB.split()),
         "dbt/dbt_project.yml": "{name: shop, profile: shop, models: {+materialized: table}}",
         "dbt/profiles.yml": f"shop: {{target: a, outputs: {{a: {{type: duckdb, path: {tmp_path}/shop.duckdb}}}}}}",
         "dbt/models/revenue.sql": "select day, sum(amount) as total from orders group by day",

@@ -307,7 +307,7 @@ def _parts(now: _Pass, key: JobKey) -> dict[Part, Replay]:
 
 def _needs_latest(table: Table, key: JobKey, parts: dict[Part, Replay]) -> bool:
     row = table.rows.schedules.get("/".join(key))
-    if row is not None and row.terms.supersedes:
+    if row is not None and (row.terms.supersedes or row.terms.whole_function):
         return True
     return any(position in terms_of(replay).latest for (_id, position, _round), replay in parts.items())
 

@@ -1,7 +1,8 @@
 """Measures the CPU time of `prime problems` and of a repair after an outage, and their longest stall of the loop.
 
 Of every five jobs, the first has two failed ticks, and the others wait for them. The last one has a
-deadline. Every tenth job is a build, through which the next three read. It is a report: it never fails on a slow machine.
+deadline. Every tenth job is a build, through which the next three read.
+It is a report: it never fails on a slow machine.
 """
 
 from __future__ import annotations
