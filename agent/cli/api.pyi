@@ -848,6 +848,11 @@ class MoveKeepBody(TypedDict):
     folder: str
     agent: NotRequired[str]
 
+class MovedWindowView(TypedDict, closed=True):
+    tick: str
+    before: str
+    after: str
+
 class NamespaceBody(TypedDict, closed=True):
     config: dict[str, str]
     variables: dict[str, str]
@@ -1028,6 +1033,7 @@ class PlannedJobView(TypedDict, closed=True):
     renamed_to: str | None
     dependencies: list[PlannedDependencyView]
     ticks_with_data: int
+    window: MovedWindowView | None
 
 class PlannedRevisionView(TypedDict, closed=True):
     job: str

@@ -146,6 +146,7 @@ def _unchanged(selection: Selection) -> Iterator[api.PlannedJobView]:
             "renamed_to": None,
             "dependencies": [],
             "ticks_with_data": 0,
+            "window": None,
         }
 
 
@@ -214,10 +215,12 @@ def _lines(
     dependencies, revisions = between["dependencies"], {one["job"]: one for one in between["revisions"]}
     yield from lines_of(project, settings)
     for job in jobs:
-        if job["effect"] == "unchanged" and job["next_tick"] is None:
+        if job["effect"] == "unchanged" and not (job["next_tick"] or job.get("window")):
             continue
         yield f"{MARKS.get(job['effect'], ' ')} {job['name']}{_ticks(job['next_tick'])}"
         yield from _values([one for one in job["changes"] if one["what"] not in job["texts"]])
+        if moved := job.get("window"):
+            yield f"    the window moves: the tick {moved['tick']} gets {moved['after']} instead of {moved['before']}"
         if job.get("renamed_to"):
             yield f"    this job was renamed to {job['renamed_to']}: change its file, or it runs as a second job"
         for note in schedule["notes"] if (schedule := job.get("schedule")) else ():  # an older agent sends none

@@ -44,6 +44,7 @@ from agent.service.jobs.dependency_plans import (
 from agent.service.jobs.followed_jobs import all_stranded
 from agent.service.jobs.job_parser import JobParser, parser_of
 from agent.service.jobs.job_validation import Scope, invalid, scope_of
+from agent.service.jobs.moved_windows import MovedWindowView, moved_window
 from agent.service.jobs.name_owners import refuse_foreign_names
 from agent.service.run_diff import NO_TEXT, unified
 from agent.service.schedules.changes import ScheduleChangeView, planned_windows, schedule_changes, ticks_with_data
@@ -99,6 +100,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     - `renamed_to`: of a new job: the present name of a job that had this one's name; else null.
     - `dependencies`: those that its patterns would add or remove.
     - `ticks_with_data`: of a changed job with the same `revision`: the ticks that keep what its old code wrote.
+    - `window`: null if its ticks keep their windows.
     - `draft`: for the plan of dependencies. Its content is not specified.
     """
 
@@ -112,6 +114,7 @@ class PlannedJobView(msgspec.Struct, frozen=True):
     renamed_to: str | None = None
     dependencies: list[PlannedDependencyView] = []
     ticks_with_data: int = 0
+    window: MovedWindowView | None = None
 
 
 class JobPlans:
@@ -182,6 +185,10 @@ class JobPlans:
                     kept = ticks_with_data(self._catalog.table, project, plan.name, terms_of(project, blob.job))
                     plan = msgspec.structs.replace(plan, ticks_with_data=kept)
                     await asyncio.sleep(0)  # a job can have thousands of ranges
+                if old is not None:
+                    now_ms = self._context.now_ms()
+                    window = await moved_window(self._catalog, project, old.job, blob.job, scope.presets, now_ms)
+                    plan = msgspec.structs.replace(plan, window=window)
                 plans.append(plan)
         table = self._context.replica.table
         changed = await schedule_changes(table, project, jobs, scope.presets, self._context.now_ms())
