@@ -89,6 +89,7 @@ class Calls:
         self._sources: dict[str, dict[str, Source]] = {}
         self._steps: dict[str, Spec] = {}
         self._inputs: list[str] = []
+        self.warnings: list[str] = []
         *before, last = self._functions
         for name in before:
             try:
@@ -105,7 +106,7 @@ class Calls:
         self.tick_inputs = {name for source in every for name in listed(source.get("ticks", []))}
         self.has_run = any("run" in source for source in every)
         remedy = "only variables such as {{ .proj.schema }} are rendered; use `run`, a param or prime.Secret"
-        self.warnings = [f"args: {text} stays as it is, because {remedy}" for text in map(unrendered, every) if text]
+        self.warnings += [f"args: {text} stays as it is, because {remedy}" for text in map(unrendered, every) if text]
 
     def _spec(self, function: _Function, last: str) -> Spec:
         keys, has_event = self._keys, "webhook" in self._keys.get("trigger", ())
@@ -173,6 +174,8 @@ class Calls:
         values, jobs = block["values"], [job for jobs in self._upstreams.values() for job in listed(jobs)]
         if not (callable(values) or (isinstance(values, str) and values in (*[*self._functions][:-1], *jobs))):
             text, form = constant_items(values)
+            if isinstance(values, set | frozenset):
+                self.warnings.append("for_each: the results do not keep the order of a set; use a list, or sorted()")
             return {**block, "values": escaped([IDLE]) if text == "[]" else text}, form, ""
         job = values if isinstance(values, str) else self._job_named(values)
         is_step = any(values is one or values == name for name, one in [*self._functions.items()][:-1])

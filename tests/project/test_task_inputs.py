@@ -95,3 +95,35 @@ def test_a_copy_of_a_plugin_is_checked_with_its_own_defaults(tmp_path: Path) -> 
     write(tmp_path, {"plugins/optimus-plugin-script.yaml": text, **programs})
     (problem,) = problems_of(tmp_path, "task: {name: script}", "jobs/a/run.py")
     assert (problem.key, " ./run.py " in problem.message) == (FILE, True)
+
+
+LOADS = """import prime
+
+def pipeline():
+    import dlt
+    return dlt.pipeline("shop"{more})
+
+@prime.job({keys})
+def orders(): pipeline().run([])
+
+@prime.job(needs=[orders], for_each={items})
+def report(orders, item): return orders
+"""
+
+
+@pytest.mark.parametrize(
+    ("keys", "more", "items", "named"),
+    [
+        ("", "", "{1}", [".dlt/config.toml", "pipelines_dir", "sorted"]),
+        ("files=['.dlt/config.toml'], behavior={'max_active_runs': 1}", "", "[1]", []),
+        ("files=['.dlt']", ", pipelines_dir='.tmp/dlt'", "[1]", []),
+    ],
+)
+def test_only_the_job_with_dlt_or_a_set_is_warned(
+    tmp_path: Path, keys: str, more: str, items: str, named: list[str]
+) -> None:
+    jobs = LOADS.format(keys=keys, more=more, items=items)
+    write(tmp_path, {"optimus.yaml": PROJECT, "jobs/jobs.py": jobs, ".dlt/config.toml": ""})
+    problems = validate(load_folder(tmp_path)).problems
+    assert [problem.severity for problem in problems] == [Severity.WARNING] * len(named), problems
+    assert all(any(word in problem.message for problem in problems) for word in named)

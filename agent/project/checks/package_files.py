@@ -33,6 +33,14 @@ def package_warnings(plugin: str, config: Mapping[str, str], sent: Mapping[str, 
             yield from (("DIR", message) for message in _of_dbt(f"{project}/", sent))
 
 
+def script_paths(file: str) -> list[str]:
+    """Return the paths in `in/` that the script or the module in a config FILE can have."""
+    if not (file := file.strip() or "main.py").startswith("-m "):
+        return [file]
+    module = file.removeprefix("-m ").strip().replace(".", "/")
+    return [f"{above}{module}{end}" for above in ("", "src/") for end in (".py", "/__main__.py")]
+
+
 def _of_uv(declaration: str, sent: Mapping[str, Path]) -> Iterator[str]:
     base, name = sent[declaration], posixpath.basename(declaration)
     is_project = name in _PROJECT_FILES

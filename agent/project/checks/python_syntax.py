@@ -14,6 +14,7 @@ from typing import Final
 from agent.jobspec.errors import Problem, Severity
 from agent.jobspec.instances import written_instances
 from agent.jobspec.jobspec import JobSpec
+from agent.project.checks.package_files import script_paths
 from agent.project.checks.task_inputs import shipped_or_copied
 from agent.project.folder import Folder, FolderJob
 from agent.project.layout import ASSETS
@@ -46,11 +47,7 @@ def syntax_problems(folder: Folder, job: FolderJob, spec: JobSpec, *, elsewhere:
 
 def _script(folder: Folder, job: FolderJob, spec: JobSpec, config: Mapping[str, str]) -> tuple[str, bytes] | None:
     """Return the name and the content of the file that FILE names, as a path or as a module."""
-    file = config.get("FILE", "").strip() or "main.py"
-    paths = [file]
-    if file.startswith("-m "):
-        module = file.removeprefix("-m ").strip().replace(".", "/")
-        paths = [f"{above}{module}{end}" for above in ("", "src/") for end in (".py", "/__main__.py")]
+    paths = script_paths(config.get("FILE", ""))
     return next(filter(None, (_read(folder, job, spec, path) for path in paths)), None)
 
 

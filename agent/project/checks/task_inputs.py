@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import posixpath
 from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -19,6 +20,7 @@ from agent.jobspec.instances import plugin_key, task_path, tasks_of, written_ins
 from agent.jobspec.jobspec import JobSpec
 from agent.jobspec.yaml_document import nearest
 from agent.plugins import shipped, with_shipped
+from agent.project.checks.dlt_warnings import dlt_warnings
 from agent.project.checks.package_files import package_warnings
 from agent.project.checks.sql_inputs import sql_file_warnings
 from agent.project.folder import Folder, FolderJob
@@ -59,6 +61,10 @@ def input_warnings(folder: Folder, job: FolderJob, parsed: ParsedJob) -> list[Pr
         if task.name in of_sql and _has_unused_checks(checked[task.name].default_config | task.config, paths, home):
             message = f"the queries in {_CHECKS}/ do not run; move that folder into {ASSETS}/"
             found.append((plugin_key(task_path(task)), message))
+        if task.name in checked and checked[task.name].origin == "python":
+            whole = replace(task, config=checked[task.name].default_config | task.config)
+            texts = dlt_warnings(spec, whole, packed.values(), file.assets, {"./": home, "": folder.root})
+            found += [(plugin_key(task_path(task)), message) for message in texts]
     found += sql_file_warnings(spec, of_sql, packed.values())
     problems = (Problem(file.path, 1, 1, key, message, Severity.WARNING) for key, message in found)
     return [relocate(problem, file.path, parsed.positions) for problem in problems]

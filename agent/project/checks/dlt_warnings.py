@@ -1,0 +1,110 @@
+"""Warnings about Python tasks that load with dlt: its settings must be sent, and runs must not share its folder."""
+
+from __future__ import annotations
+
+import ast
+import posixpath
+import re
+import warnings
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import lru_cache
+from pathlib import Path
+from typing import Final
+
+from agent.jobspec.file_archive import Unpacker
+from agent.jobspec.jobspec import JobSpec, TaskSpec
+from agent.jobspec.python_calls import Kind, step_kind
+from agent.project.checks.package_files import script_paths
+from agent.project.sent_files import Packed
+
+SETTINGS: Final = ".dlt/config.toml"
+_IMPORTS_DLT: Final = re.compile(rb"(?m)^[ \t]*import (?:[\w. ]+,)* *dlt\b")
+_SHARED: Final = (
+    "parallel runs share the working folder of dlt, and load each other's data; "
+    'give dlt.pipeline pipelines_dir=".tmp/dlt", or give a job without for_each `max_active_runs: 1`'
+)
+
+
+def dlt_warnings(
+    job: JobSpec, task: TaskSpec, archives: Collection[Packed], assets: Mapping[str, bytes], bases: Mapping[str, Path]
+) -> Iterator[str]:
+    """Yield the warnings for a task or a step `python`.
+
+    Args:
+        task: with the default config of its plugin.
+        bases: the folders at which entries of `files` start, by how such an entry begins.
+    """
+    own = {path: data for path, data in assets.items() if path.endswith(".py")}
+    if not (any(_has_dlt(one.data) for one in archives) or any(map(_IMPORTS_DLT.search, own.values()))):
+        return
+    sources = {path: code for one in archives for path, code in _sources(one.data)} | own
+    nodes = [*_reached(task, {path: _parsed(code) for path, code in sources.items()})]
+    if not any(isinstance(node, ast.Name) and node.id == "dlt" for node in nodes):
+        return
+    if not any(SETTINGS in paths for paths in (assets, *(one.listing.files for one in archives))):
+        for entry in [start + SETTINGS for start, base in bases.items() if (base / SETTINGS).is_file()][:1]:
+            yield f"{SETTINGS} is not sent, so dlt uses the defaults in the code; add {entry} to `files`"
+    is_alone = job.behavior.max_active_runs == 1 and task.for_each is None
+    if not is_alone and task.executor in ("", "process") and any(map(_shares_folder, nodes)):
+        yield _SHARED
+
+
+def _shares_folder(node: ast.AST) -> bool:
+    """Return whether a node makes a pipeline with the default working folder, which is in the user's home."""
+    if not isinstance(node, ast.Call) or ast.unparse(node.func) not in ("dlt.pipeline", "dlt.run"):
+        return False
+    return len(node.args) < 2 and not any(one.arg in ("pipelines_dir", None) for one in node.keywords)
+
+
+def _reached(task: TaskSpec, modules: Mapping[str, Sequence[ast.stmt]]) -> Iterator[ast.AST]:
+    """Yield the nodes of a task's function or script, and of the top-level definitions that these name."""
+    defined: dict[str, list[ast.stmt]] = {}
+    for one in (one for body in modules.values() for one in body):
+        target = one.targets[0] if isinstance(one, ast.Assign) else getattr(one, "target", one)
+        defined.setdefault(getattr(target, "name", getattr(target, "id", "")), []).append(one)
+    defined.pop("", None)
+    pending = _start(task, modules, defined)
+    for one in pending:  # grows in the loop
+        # The decorator of a job and its arguments name other jobs, whose code it does not run.
+        parts = (part for part in ast.iter_child_nodes(one) if not _is_of_prime(part))
+        nodes = [node for part in parts for node in ast.walk(part)]
+        names = {getattr(node, "id", getattr(node, "attr", "")) for node in nodes}
+        for name in names - {node.arg for node in nodes if isinstance(node, ast.arg)}:
+            pending += defined.pop(name, ())
+        yield from nodes
+
+
+def _is_of_prime(node: ast.AST) -> bool:
+    return isinstance(node, ast.Call) and ast.unparse(node.func).removeprefix("prime.") in ("job", "step")
+
+
+def _start(
+    task: TaskSpec, modules: Mapping[str, Sequence[ast.stmt]], defined: Mapping[str, Sequence[ast.stmt]]
+) -> list[ast.stmt]:
+    step, file = step_kind(task.config), task.config.get("FILE", "").strip()
+    if step.kind is not Kind.OTHER:
+        return [*defined.get(step.function.partition(":")[2], ())] if step.kind is Kind.FUNCTION else []
+    return [one for path in script_paths(file) for one in modules.get(posixpath.normpath(path), ())]
+
+
+def _sources(archive: bytes) -> Iterator[tuple[str, bytes]]:
+    unpacker = Unpacker.of(archive)
+    for member in unpacker.listing.files.values():
+        data = b"".join(unpacker.content(member))  # the archive is one stream
+        if member.path.endswith(".py"):
+            yield member.path, data
+
+
+@lru_cache(maxsize=16)  # many jobs share their files
+def _has_dlt(archive: bytes) -> bool:
+    return any(_IMPORTS_DLT.search(code) for _path, code in _sources(archive))
+
+
+@lru_cache(maxsize=256)
+def _parsed(code: bytes) -> list[ast.stmt]:
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")
+        try:
+            return ast.parse(code).body
+        except (SyntaxError, ValueError, RecursionError, MemoryError):  # a template, or `python_syntax.py` reports it
+            return []
