@@ -9,7 +9,7 @@ from __future__ import annotations
 import sys
 from datetime import date, datetime, time, timedelta, timezone
 
-from prime._basics import Fail, File
+from prime._basics import Fail, File, Skip
 
 TYPE_CHECKING = False  # `typing` takes longer to import than all of this package
 if TYPE_CHECKING:
@@ -48,10 +48,6 @@ __all__ = [
     "spec",
     "step",
 ]
-
-
-class Skip(Exception):
-    """There is nothing to do. The task is skipped."""
 
 
 class Run:

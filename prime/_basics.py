@@ -4,8 +4,12 @@ from __future__ import annotations
 
 TYPE_CHECKING = False  # `typing` takes longer to import than all of this package
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from os import PathLike
     from pathlib import Path
+
+WATCHERS: list[Callable[[File], None]] = []
+"""In a task: called with each new `File`."""
 
 
 class Fail(Exception):
@@ -14,8 +18,14 @@ class Fail(Exception):
     __module__ = "prime"
 
 
+class Skip(Exception):
+    """There is nothing to do. The task is skipped."""
+
+    __module__ = "prime"
+
+
 class File:
-    """A file that a function returns with its bytes. Each reader gets a `File` whose `path` is its own copy."""
+    """A file or a folder that a function returns with its bytes. The `path` of each reader is its own copy."""
 
     __module__ = "prime"
 
@@ -23,6 +33,8 @@ class File:
         from pathlib import Path
 
         self.path: Path = Path(path).absolute()
+        for watch in WATCHERS:
+            watch(self)
 
     def __fspath__(self) -> str:
         return str(self.path)

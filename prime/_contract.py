@@ -49,6 +49,7 @@ INPUTS_FILE: Final = ".inputs.json"  # in `in/` of a job with `inputs`: the outp
 LEFT_FILE: Final = ".outputs.json"  # in `in/`: the outputs that an attempt has left for the next one
 VALUES_FOLDER: Final = ".values"  # in `in/`: the values that a function reads
 RUN_FILE: Final = f"{VALUES_FOLDER}/run.json"  # which of them belong to the steps of its run, and to its item
+COPY_FOLDER: Final = ".prime-job"  # beside `in/`: has the copy of it in which some Python tasks start
 OUTPUTS_FILE: Final = "outputs.json"  # in `out/`
 KEPT_MARK: Final = ".prime-mark"  # in a kept folder
 

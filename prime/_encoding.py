@@ -11,9 +11,11 @@ import enum
 import functools
 import io
 import json
+import os
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from datetime import date, datetime, time, timedelta, timezone, tzinfo
+from importlib import import_module
 from pathlib import Path, PosixPath, PurePosixPath, PureWindowsPath
 from typing import IO, Any, Final
 
@@ -22,7 +24,6 @@ from prime._packed import PACKAGES, Packed, Unsupported, dumps, name_of, pieces
 
 WARNINGS_MAX: Final = 3
 Tag = dict[str, Any]
-_COLLECTIONS: Final[dict[str, Any]] = {kind.__name__: kind for kind in (tuple, set, frozenset)}
 _MAPPINGS: Final[dict[str, Any]] = {one.__name__: one for one in (dict, collections.OrderedDict, collections.Counter)}
 _FACTORIES: Final[dict[str, Any]] = {kind.__name__: kind for kind in (list, dict, set, int, float, str)}
 _PATHS: Final = {"Path": Path, "PurePosixPath": PurePosixPath, "PureWindowsPath": PureWindowsPath}
@@ -39,21 +40,34 @@ _BASES: Final[dict[type, Callable[[Any], object]]] = {
 """The types as which instances of their subclasses arrive."""
 
 
-class _FilePart:
-    """The bytes of a file, which are read when the value is written."""
+_ROWS: Final = ("sqlite3.Row", "sqlalchemy.Row", "sqlalchemy.LegacyRow")
+_URL_MODULES: Final = ("pydantic.networks", "pydantic_core._pydantic_core")
+_CURES: Final = {  # for the types that cannot be encoded, by their packages
+    "duckdb": "return its df() or fetchall()",
+    "numpy": "convert that array with tolist(), or fetch a query of DuckDB as a table of Arrow",
+    "scipy": "write it to a file, as scipy.sparse.save_npz does, and return a prime.File",
+    "sklearn": "write it to a file with joblib.dump, and return a prime.File",
+}
 
-    def __init__(self, path: Path) -> None:
-        if not path.is_file():
-            raise Unsupported(f"names {path}, which is no file")
-        with path.open("rb") as file:
-            self._path, self._size = path, file.seek(0, 2)
 
-    def __len__(self) -> int:
-        return self._size
+class Row(tuple[Any, ...]):
+    """A row of a database or a frame. `row[0]`, `row["sold"]`, `row.sold` and `dict(row)` read it."""
 
-    def __iter__(self) -> Iterator[bytes]:
-        with self._path.open("rb") as file:
-            yield from pieces(file, self._size)
+    _fields: tuple[str, ...]
+
+    def __getitem__(self, key: Any) -> Any:
+        return vars(self)[key] if isinstance(key, str) else super().__getitem__(key)
+
+    def keys(self) -> list[str]:
+        """Return the names of its values."""
+        return [*self._fields]
+
+    def _asdict(self) -> dict[str, Any]:
+        return {name: self[name] for name in self._fields}
+
+
+class _NoClass(Fail):
+    """The reader has not imported the class of a value."""
 
 
 def pack(value: object) -> Packed:
@@ -71,7 +85,7 @@ def pack(value: object) -> Packed:
     else:
         warnings = {"warnings": [*encoder.warnings][:WARNINGS_MAX]} if encoder.warnings else {}
         return Packed({"about": about, "tagged": True, **warnings}, tree, encoder.parts)
-    return Packed({"about": about, "gone": " ".join(cause.split())[:500]})
+    return Packed({"about": about, "gone": " ".join(cause.split())[:500], "by_code": True})
 
 
 def to_json(value: object) -> Any:
@@ -122,7 +136,7 @@ def _details(value: Any) -> dict[str, Any]:
         return {"type": f"{type(value).__name__}[{name_of(kinds.pop())}]", "length": len(value)}
     if isinstance(value, dict | list | tuple | set | frozenset):
         return {"length": len(value)}
-    if type(value).__module__.partition(".")[0] not in PACKAGES:
+    if _package(type(value)) not in PACKAGES:
         return {}
     from prime import _tables
 
@@ -154,7 +168,10 @@ class Encoder:
             return [self.encode(inner) for inner in value]
         if kind is dict and all(type(key) is str and key != "$" and _is_utf8(key) for key in value):
             return {key: self.encode(inner) for key, inner in value.items()}
-        return self._scalar(value) or self._collection(value) or self._instance(value) or self._as_base(value)
+        for encode in (self._scalar, self._collection, self._row, self._instance):
+            if tag := encode(value):
+                return tag
+        return self._as_base(value)
 
     def _scalar(self, value: Any) -> Tag | None:
         kind = type(value)
@@ -177,9 +194,28 @@ class Encoder:
         if kind is str:  # with a lone surrogate, as in the name of a file that is not UTF-8
             shown = value.encode(errors="replace").decode()
             return {"$": "str", "v": shown, "at": self.add(value.encode(errors="surrogatepass"))}
-        if isinstance(value, File):
-            return {"$": "file", "v": self.encode(value.path.name), "at": self.add(_FilePart(value.path))}
-        return None
+        return self._file(value) if isinstance(value, File) else None
+
+    def _file(self, value: File) -> Tag:
+        from prime._files import FilePart, entries_of, source_of
+
+        if not (source := source_of(value)).is_dir():
+            return {"$": "file", "v": self.encode(value.path.name), "at": self.add(FilePart(source))}
+        entries = [[name, None if part is None else self.add(part)] for name, part in entries_of(source)]
+        name = Path(os.path.normpath(value.path)).name
+        return {"$": "folder", "v": self.encode(name), "entries": self.add(dumps(self.encode(entries)))}
+
+    def _row(self, value: Any) -> Tag | None:
+        """Return the tree of a row whose class no reader can have; None for any other value."""
+        kind = type(value)
+        name = f"{_package(kind)}.{kind.__name__}"
+        is_unnamed = _is_named_tuple(kind) and _found(kind.__module__, kind.__qualname__) is None
+        if not (kind is Row or is_unnamed or name in _ROWS):
+            return None
+        if kind is not Row:
+            self.warnings[f"a {name} arrives as a tuple whose values also have their names"] = None
+        names = value._fields if hasattr(value, "_fields") else value.keys()
+        return {"$": "row", "v": self.encode([*value]), "fields": [*map(str, names)]}
 
     def _zone(self, value: datetime | time) -> Tag:
         """Return what the text of a time lacks of its zone."""
@@ -220,15 +256,18 @@ class Encoder:
         named = {"class": f"{kind.__module__}:{kind.__qualname__}"}
         if isinstance(value, enum.Enum):
             member = value.name if value.name in kind.__members__ else None  # flags can be combined
-            return {"$": "enum", **named, "v": self.encode(value.value), "name": member}
-        if isinstance(value, tuple) and hasattr(kind, "_fields"):
+            opaque = {} if isinstance(value, str | int | float) else {"opaque": True}  # it does not equal its value
+            return {"$": "enum", **named, "v": self.encode(value.value), "name": member, **opaque}
+        if _is_url(kind.__module__, kind.__qualname__):
+            return {"$": "url", **named, "v": str(value)}
+        if _is_named_tuple(kind):
             return {"$": "namedtuple", **named, "v": self.encode([*value]), "fields": [*kind._fields]}
         if _is_model(kind):
             state = dict(value.__getstate__())
             return {"$": "model", **named, "v": self.encode(state.pop("__dict__")), "state": self.encode(state)}
         if hasattr(kind, "__dataclass_fields__") and not isinstance(value, (*_BASES, BaseException)):
             return {"$": "dataclass", **named, **self._attributes(value)}
-        if kind.__module__.partition(".")[0] not in PACKAGES:
+        if _package(kind) not in PACKAGES:
             return None
         from prime import _tables
 
@@ -248,14 +287,26 @@ class Encoder:
         }
         return {"v": self.encode(fields), "more": self.encode(more), "fields": names}
 
-    def _as_base(self, value: object) -> Any:
+    def _as_base(self, value: Any) -> Any:
         name = name_of(type(value))
         for base, convert in _BASES.items():
-            if isinstance(value, base):
+            if isinstance(value, base) or (base is dict and _is(type(value), "sqlalchemy.engine", "RowMapping")):
                 self.warnings[f"a {name} arrives as a {base.__name__}; convert it yourself"] = None
                 return self.encode(convert(value))
         cure = "return a list" if isinstance(value, Iterator) else "return its data, or a prime.File"
-        raise Unsupported(f"has a {name}, which prime cannot encode; {cure}")
+        raise Unsupported(f"has a {name}, which prime cannot encode; {_CURES.get(_package(type(value)), cure)}")
+
+
+def _package(kind: type) -> str:
+    return kind.__module__.partition(".")[0].lstrip("_")
+
+
+def _is_named_tuple(kind: type) -> bool:
+    return issubclass(kind, tuple) and hasattr(kind, "_fields")
+
+
+def _is_url(module: str, name: str) -> bool:
+    return module in _URL_MODULES and name.endswith(("Url", "Dsn"))
 
 
 def _is_utf8(text: str) -> bool:
@@ -296,6 +347,7 @@ class Decoder:
 
     def __init__(self, file: IO[bytes], folder: Path | None) -> None:
         self._file, self._start, self._folder = file, file.tell(), folder
+        self._in_key = False
 
     def decode(self, tree: Any) -> Any:
         """Return the value of a tree."""
@@ -305,6 +357,23 @@ class Decoder:
             return tree
         if "$" not in tree:
             return {key: self.decode(inner) for key, inner in tree.items()}
+        try:
+            return self._tagged(tree)
+        except (_NoClass, ModuleNotFoundError):
+            if not _has_plain_form(tree):
+                raise
+        plain = self.decode(tree["v"])
+        plain = tuple(plain) if self._in_key and type(plain) is list else plain
+        _warn_of_class(tree.get("class", ""), type(plain).__name__)
+        return plain
+
+    def key(self, tree: Any) -> Any:
+        """Return the value of a tree that is the key of a mapping, or an element of a set."""
+        outer, self._in_key = self._in_key, True
+        value, self._in_key = self.decode(tree), outer
+        return value
+
+    def _tagged(self, tree: Tag) -> Any:
         if tree["$"].partition(".")[0] in PACKAGES:
             from prime import _tables
 
@@ -326,22 +395,54 @@ class Decoder:
 
     def pairs(self, tag: Tag) -> dict[Any, Any]:
         """Return the content of a mapping."""
-        return {self.decode(key): self.decode(inner) for key, inner in tag["pairs"]}
+        return {self.key(key): self.decode(inner) for key, inner in tag["pairs"]}
 
     def file(self, tag: Tag) -> File:
-        """Return a copy of a file, in a new folder of its own."""
+        """Return a copy of a file or a folder, in a new folder of its own."""
         import tempfile
 
-        name = self.decode(tag["v"])
-        if name in ("", ".", "..") or PurePosixPath(name).name != name or Path(name).name != name:
-            raise Fail(f"expected the name of a file without a folder, got {name!r}")
-        path = Path(tempfile.mkdtemp(prefix="prime-file-", dir=self._folder)) / name
-        if self._folder is not None:
-            path.parent.chmod(0o777)  # the agent deletes it, perhaps as another user
-        self._file.seek(self._start + tag["at"][0])
-        with path.open("xb") as copy:
-            copy.writelines(pieces(self._file, tag["at"][1]))
-        return File(path)
+        from prime._files import checked_name
+
+        name = checked_name(self.decode(tag["v"]))
+        below = self.read_tree(tag["entries"]) if "entries" in tag else []
+        entries = [(Path(name, *map(checked_name, path.split("/"))), at) for path, at in below]
+        home = Path(tempfile.mkdtemp(prefix="prime-file-", dir=self._folder))
+        for path, at in [(Path(), None), (Path(name), tag.get("at")), *entries]:
+            if at is not None:
+                self._file.seek(self._start + at[0])
+                with (home / path).open("xb") as copy:
+                    copy.writelines(pieces(self._file, at[1]))
+                continue
+            (home / path).mkdir(exist_ok=True)
+            if self._folder is not None:
+                (home / path).chmod(0o777)  # the agent deletes it, perhaps as another user
+        return File(home / name)
+
+
+def _has_plain_form(tag: Tag) -> bool:
+    """Return whether a reader without the class of a value can take its number, text or list, as in 0.22.0."""
+    return (tag["$"] in ("enum", "namedtuple", "numpy.number") and "opaque" not in tag) or "is_text" in tag
+
+
+@functools.cache  # once for all values of a task
+def _warn_of_class(named: str, plain: str) -> None:
+    module, _, name = named.partition(":")
+    cure = f"import {module} at the top of the reader's module" if named else "add numpy to the reader's packages"
+    sys.stderr.write(f"warning: a {name or 'value of NumPy'} arrives as a plain {plain}; for its type, {cure}\n")
+
+
+def _row(decoder: Decoder, tag: Tag) -> Row:
+    row = Row(decoder.decode(tag["v"]))
+    named = [*zip(tag["fields"], row, strict=True)]
+    vars(row).update(reversed(named), _fields=tuple(tag["fields"]))  # the first of two equal names counts
+    return row
+
+
+def _url(_decoder: Decoder, tag: Tag) -> object:
+    module, _, name = tag["class"].partition(":")
+    if not _is_url(module, name):
+        raise Fail(f"expected a URL of pydantic, got {name} of {module}")
+    return getattr(import_module(module), name)(tag["v"])
 
 
 def _decimal(_decoder: Decoder, tag: Tag) -> object:
@@ -368,18 +469,24 @@ def _time(_decoder: Decoder, tag: Tag) -> object:
     return value.replace(tzinfo=zone, fold=tag["fold"])
 
 
-def _class(tag: Tag, is_right: Callable[[type], bool]) -> Any:
-    """Return a class that this process has imported. It reads only namespaces, because a `__getattr__` can import."""
-    module, _, name = tag["class"].partition(":")
+def _found(module: str, name: str) -> object:
+    """Return an object of an imported module, or None. It reads only namespaces, because a `__getattr__` can import."""
     found: object = sys.modules.get(module)
     for part in name.split("."):
         found = object.__getattribute__(found, "__dict__").get(part) if isinstance(found, type | type(sys)) else None
+    return found
+
+
+def _class(tag: Tag, is_right: Callable[[type], bool]) -> Any:
+    """Return a class that this process has imported."""
+    module, _, name = tag["class"].partition(":")
+    found = _found(module, name)
     if found is None and tag["$"] == "model":  # such as Page[int], which no module has by that name
         models = _subclasses(getattr(sys.modules.get("pydantic.main"), "BaseModel", bool))
         found = next((one for one in models if (one.__module__, one.__qualname__) == (module, name)), None)
     if found is None:
         cure = "define it at the top level of a module" if "<locals>" in name else f"import {module} at its top"
-        raise Fail(f"it has the class {name} of {module}, which the reader's module has not imported; {cure}")
+        raise _NoClass(f"it has the class {name} of {module}, which the reader's module has not imported; {cure}")
     if not isinstance(found, type) or not is_right(found):
         raise Fail(f"it has the {tag['$']} {name} of {module}, which is something else here")
     return found
@@ -408,7 +515,7 @@ def _enum(decoder: Decoder, tag: Tag) -> object:
 
 
 def _namedtuple(decoder: Decoder, tag: Tag) -> object:
-    kind = _class(tag, lambda found: issubclass(found, tuple) and hasattr(found, "_fields"))
+    kind = _class(tag, _is_named_tuple)
     _check_fields(tag, tag["fields"], [*kind._fields])
     return tuple.__new__(kind, decoder.decode(tag["v"]))
 
@@ -436,7 +543,9 @@ def _model(decoder: Decoder, tag: Tag) -> object:
 
 
 _DECODERS: Final[dict[str, Callable[[Decoder, Tag], object]]] = {
-    **dict.fromkeys(_COLLECTIONS, lambda decoder, tag: _COLLECTIONS[tag["$"]](decoder.decode(tag["v"]))),
+    "tuple": lambda decoder, tag: tuple(decoder.decode(tag["v"])),
+    "set": lambda decoder, tag: set(map(decoder.key, tag["v"])),
+    "frozenset": lambda decoder, tag: frozenset(map(decoder.key, tag["v"])),
     **dict.fromkeys(_MAPPINGS, lambda decoder, tag: _MAPPINGS[tag["$"]](decoder.pairs(tag))),
     **dict.fromkeys(_PATHS, lambda decoder, tag: _PATHS[tag["$"]](decoder.decode(tag["v"]))),
     "defaultdict": lambda decoder, tag: collections.defaultdict(_FACTORIES[tag["of"]], decoder.pairs(tag)),
@@ -454,6 +563,9 @@ _DECODERS: Final[dict[str, Callable[[Decoder, Tag], object]]] = {
     "Decimal": _decimal,
     "UUID": _uuid,
     "file": Decoder.file,
+    "folder": Decoder.file,
+    "row": _row,
+    "url": _url,
     "enum": _enum,
     "namedtuple": _namedtuple,
     "dataclass": _dataclass,

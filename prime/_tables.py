@@ -7,6 +7,7 @@ types of categories and the frequency of an index.
 from __future__ import annotations
 
 import io
+import sys
 from collections.abc import Callable
 from datetime import timedelta, timezone
 from importlib import import_module
@@ -78,24 +79,32 @@ def decode(decoder: Decoder, tag: Tag) -> Any:
 
 
 def _of_numpy(encoder: Encoder, numpy: Any, value: Any) -> Tag | None:
+    if type(value) is numpy.ndarray and value.dtype == object:
+        objects = encoder.add(dumps(encoder.encode(value.ravel().tolist())))
+        return {"$": "numpy.objects", "objects": objects, "shape": [*value.shape]}
     if type(value) is numpy.ndarray:
         return {"$": "numpy.ndarray", "at": _npy(encoder, value)}
     if not isinstance(value, numpy.generic):
         return None
     if type(value.item()) in (bool, int, float) and value.dtype.kind in "biuf":
         return {"$": "numpy.number", "v": encoder.encode(value.item()), "type": value.dtype.char}
-    return {"$": "numpy.scalar", "v": encoder.encode(str(value)), "at": _npy(encoder, numpy.asarray(value))}
+    text = {"is_text": True} if isinstance(value, str) else {}
+    return {"$": "numpy.scalar", "v": encoder.encode(str(value)), "at": _npy(encoder, numpy.asarray(value)), **text}
 
 
 def _npy(encoder: Encoder, array: Any) -> list[int]:
     if array.dtype.hasobject:
-        raise Unsupported("has a NumPy array of objects; return its tolist()")
+        raise Unsupported(f"has a NumPy array of the type {_shown(array.dtype)}; convert that array with tolist()")
     import_module("numpy").save(buffer := io.BytesIO(), array, allow_pickle=False)
     return encoder.add(buffer.getbuffer())
 
 
 def _array(decoder: Decoder, at: list[int]) -> Any:
     return import_module("numpy").load(io.BytesIO(decoder.read(at)), allow_pickle=False)
+
+
+def _objects(decoder: Decoder, tag: Tag) -> Any:
+    return import_module("numpy").fromiter(decoder.read_tree(tag["objects"]), object)
 
 
 # -- Arrow and polars --------------------------------------------------------------------------------------------------
@@ -133,11 +142,30 @@ def _of_polars(encoder: Encoder, polars: Any, value: Any) -> Tag | None:
     if polars.Object in frame.dtypes:
         raise Unsupported("has a column of polars with objects; convert it")
     frame.write_ipc_stream(buffer := io.BytesIO())
-    return {"$": name_of(type(value)), "at": encoder.add(buffer.getbuffer())}
+    enums = {name: found for name, kind in frame.schema.items() if (found := _enums(polars, kind)) is not None}
+    more = {"enums": encoder.add(dumps(encoder.encode(enums)))} if enums else {}
+    return {"$": name_of(type(value)), "at": encoder.add(buffer.getbuffer()), **more}
+
+
+def _enums(polars: Any, kind: Any) -> Any:
+    """Return the categories of an Enum, True for a type that has one inside, and else None."""
+    if type(kind) is getattr(polars, "Enum", None):
+        return kind.categories.to_list()
+    return True if "Enum(categories=" in repr(kind) else None
 
 
 def _polars_frame(decoder: Decoder, polars: Any, tag: Tag) -> Any:
-    return polars.read_ipc_stream(io.BytesIO(decoder.read(tag["at"])))
+    """Return a frame. The versions of polars mark an Enum in different ways, so it can be read as a Categorical."""
+    frame = polars.read_ipc_stream(io.BytesIO(decoder.read(tag["at"])))
+    for name, sent in decoder.read_tree(tag["enums"]).items() if "enums" in tag else ():
+        if _enums(polars, frame.schema[name]) == sent:
+            continue
+        if sent is True:
+            what = f"polars {polars.__version__} reads the Enum inside the column {name} as a Categorical"
+            sys.stderr.write(f"warning: {what}; give this job the version of the producer\n")
+        else:
+            frame = frame.with_columns(frame[name].cast(polars.String).cast(polars.Enum(sent)))
+    return frame
 
 
 # -- pandas ------------------------------------------------------------------------------------------------------------
@@ -154,6 +182,8 @@ def _of_pandas(encoder: Encoder, pandas: Any, value: Any) -> Tag | None:
         inner = {"column": _column(encoder, pandas, value), "name": encoder.encode(value.name)}
     elif isinstance(value, pandas.Index):
         return {"$": "pandas.Index", "index": _index(encoder, pandas, value)}
+    elif isinstance(value, pandas.api.extensions.ExtensionArray):  # as `unique` returns
+        return {"$": "pandas.array", "column": _column(encoder, pandas, pandas.Series(value, dtype=value.dtype))}
     elif kind in (pandas.Timestamp, pandas.Timedelta, pandas.Period, pandas.Interval):
         text = value.isoformat() if kind is pandas.Timestamp else str(value)
         return {"$": "pandas.scalar", "v": text, "column": _column(encoder, pandas, pandas.Series([value]))}
@@ -228,16 +258,23 @@ def _values(decoder: Decoder, pandas: Any, tag: Tag) -> Any:
             return values
         zone = zone if isinstance(zone, str) else timezone(timedelta(seconds=zone))
         return pandas.DatetimeIndex(values).tz_localize("UTC").tz_convert(zone).array
-    numpy, kind = import_module("numpy"), None
-    if strings := tag.get("strings"):
-        kind = pandas.StringDtype(strings["storage"], **({"na_value": numpy.nan} if strings["nan"] else {}))
+    values = _objects(decoder, tag) if "objects" in tag else _stream(decoder, tag["arrow"]).read_all().column(0)
+    if "strings" in tag:
+        return _texts(pandas, values, **tag["strings"])
     if "objects" in tag:
-        values = numpy.fromiter(decoder.read_tree(tag["objects"]), object)
-        return values if kind is None else pandas.array(values, dtype=kind)
-    values = _stream(decoder, tag["arrow"]).read_all().column(0)
-    if kind is None:
-        kind = pandas.api.types.pandas_dtype(tag["type"]) if tag["type"] else pandas.ArrowDtype(values.type)
+        return values
+    kind = pandas.api.types.pandas_dtype(tag["type"]) if tag["type"] else pandas.ArrowDtype(values.type)
     return kind.__from_arrow__(values).copy()  # Arrow's buffers are read-only
+
+
+def _texts(pandas: Any, values: Any, *, storage: str, nan: bool) -> Any:
+    """Return a column of texts. Before 2.3, pandas lacks the type with NaN, and has objects in its place."""
+    numpy = import_module("numpy")
+    is_old = tuple(map(int, pandas.__version__.split(".")[:2])) < (2, 3)
+    missing = {"na_value": numpy.nan} if nan and not is_old else {}
+    kind = pandas.StringDtype(storage.removesuffix("_numpy"), **missing)
+    texts = pandas.array(values, dtype=kind) if storage == "python" else kind.__from_arrow__(values).copy()
+    return texts.to_numpy(dtype=object, na_value=numpy.nan) if nan and is_old else texts
 
 
 def _pandas_index(decoder: Decoder, pandas: Any, tag: Tag) -> Any:
@@ -273,6 +310,7 @@ def _pandas_table(decoder: Decoder, pandas: Any, tag: Tag) -> Any:
 _ENCODERS: Final = {"numpy": _of_numpy, "pandas": _of_pandas, "polars": _of_polars, "pyarrow": _of_arrow}
 _DECODERS: Final[dict[str, Callable[[Decoder, Any, Tag], Any]]] = {
     "numpy.ndarray": lambda decoder, _, tag: _array(decoder, tag["at"]),
+    "numpy.objects": lambda decoder, _, tag: _objects(decoder, tag).reshape(tag["shape"]),
     "numpy.scalar": lambda decoder, _, tag: _array(decoder, tag["at"])[()],
     "numpy.number": lambda decoder, numpy, tag: numpy.dtype(tag["type"]).type(decoder.decode(tag["v"])),
     "pyarrow.Table": lambda decoder, _, tag: _stream(decoder, tag["at"]).read_all(),
@@ -283,6 +321,7 @@ _DECODERS: Final[dict[str, Callable[[Decoder, Any, Tag], Any]]] = {
     "polars.Series": lambda decoder, polars, tag: _polars_frame(decoder, polars, tag).to_series(),
     "pandas.DataFrame": _pandas_table,
     "pandas.Series": _pandas_table,
+    "pandas.array": lambda decoder, pandas, tag: _series(decoder, pandas, tag["column"]).array,
     "pandas.Index": lambda decoder, pandas, tag: _pandas_index(decoder, pandas, tag["index"]),
     "pandas.scalar": lambda decoder, pandas, tag: _series(decoder, pandas, tag["column"]).iloc[0],
     "pandas.NA": lambda _, pandas, _tag: pandas.NA,

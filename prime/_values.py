@@ -9,13 +9,13 @@ import json
 import os
 import sys
 
-from prime._basics import Fail
+from prime._basics import Fail, Skip
 from prime._contract import INPUTS_FILE, RUN_FILE, VALUE_ROOM, VALUES_FOLDER
 from prime._packed import BYTES_MAX, MAGIC, Packed, decode, dumps, encode, save
 
 TYPE_CHECKING = False  # `typing` takes longer to import than all of this module
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
     from pathlib import Path
     from typing import IO, Any
 
@@ -54,6 +54,8 @@ def load(file: IO[bytes], folder: Path | None = None) -> Any:
     header = json.loads(file.readline().removeprefix(MAGIC))
     if "gone" in header:
         raise Fail(header["gone"])
+    if "skipped" in header:
+        raise Skip("the item that was to return its value was skipped")
     if "url" in header:
         from prime import _transfer
 
@@ -67,20 +69,26 @@ def load(file: IO[bytes], folder: Path | None = None) -> Any:
     return _encoding.unpack(tree, file, folder)
 
 
-def write(folder: Path, value: object) -> None:
-    """Leave the value of a task for its agent. Raises OSError."""
-    packed = _leave(folder, pack(value))
+def write(folder: Path, value: object) -> set[str]:
+    """Leave the value of a task for its agent, and return the real paths of the files in it. Raises OSError."""
+    packed = _leave(folder, whole := pack(value))
     for warning in packed.header.get("warnings", ()):
         sys.stderr.write(f"warning: {warning}\n")
     if "gone" in packed.header:
         sys.stderr.write(f"warning: the return value is not kept: {packed.header['gone']}\n")
+    return {os.path.realpath(part.path) for part in whole.parts if hasattr(part, "path")}
 
 
-def write_items(folder: Path, values: Sequence[object]) -> None:
-    """Leave the elements of a list, so that each item of a `for_each` can get its own. Raises prime.Fail, OSError."""
+def write_items(folder: Path, values: Sequence[object], skipped: Collection[int] = ()) -> None:
+    """Leave the elements of a list, so that each item of a `for_each` can get its own. Raises prime.Fail, OSError.
+
+    skipped: the positions that stand for skipped items. The items for these are skipped too.
+    """
     from prime import _transfer
 
-    if cause := _leave(folder, _transfer.pack_items([*map(pack, values)])).header.get("gone"):
+    nothing = Packed({"about": {"type": "None"}, "skipped": True}, dumps(None))
+    elements = [nothing if position in skipped else pack(value) for position, value in enumerate(values)]
+    if cause := _leave(folder, _transfer.pack_items(elements)).header.get("gone"):
         raise Fail(f"the list for for_each cannot be kept: {cause}")
 
 
@@ -95,10 +103,14 @@ def _leave(folder: Path, packed: Packed) -> Packed:
 
 
 class Inputs:
-    """The values that an agent has put into `in/` of an attempt. Its methods raise prime.Fail if one is gone."""
+    """The values that an agent has put into `in/` of an attempt. Its methods raise prime.Fail if one is gone.
+
+    skipped: the positions of the skipped items in the last results of a `for_each` that were read.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
+        self.skipped: set[int] = set()
         self._read: dict[str, Any] = {}
 
     def ticks(self, job: str) -> list[_Entry]:
@@ -118,6 +130,7 @@ class Inputs:
         if entry.get("state", "success") != "success":
             return None
         if "results" in entry:
+            self.skipped = {at for at, item in enumerate(entry["results"]) if item.get("state") == "skipped"}
             return [self.value(item, producer) for item in entry["results"]]
         if "value" in entry:
             try:

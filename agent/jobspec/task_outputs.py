@@ -95,15 +95,16 @@ def decode_outputs(data: bytes) -> dict[str, object]:
 
     Raises msgspec.ValidationError for bytes that no agent can have stored.
     """
-    return explained_outputs(data)[0]
+    outputs, why = explained_outputs(data)
+    return {} if why else outputs  # a client would take a part of a value for all of it
 
 
 def explained_outputs(data: bytes) -> tuple[dict[str, object], str]:
-    """Return the outputs in a blob, and why a function's value gives none. Raises as `decode_outputs`."""
+    """Return the outputs in a blob, and why a function's value gives none or not all. Raises as `decode_outputs`."""
     if (header := header_of(data)) is None:
         return msgspec.json.decode(data, type=dict[str, object]), ""
     if header.gone:
-        return {}, f"its value is gone: {header.gone}"
+        return msgspec.json.decode(body_of(data) or b"{}", type=dict[str, object]), f"its value is gone: {header.gone}"
     if not header.tree:
         return {}, f"its value has more than {OUTPUTS_BYTES_MAX} bytes of JSON, so only functions can read it"
     try:
@@ -137,6 +138,17 @@ def containing_secret(values: Mapping[str, object], secrets: Collection[str]) ->
     """Return the names of outputs that contain one of these secrets, in their name or their value."""
     sought = sought_secrets(secrets)
     return frozenset(name for name, value in values.items() if sought and contains_secret([name, value], sought))
+
+
+def outputs_without_secrets(tree: bytes, secrets: Collection[str], *, tagged: bool) -> bytes:
+    """Return the outputs that templates keep of a value with a secret. They follow the header of its gone blob."""
+    try:
+        value = shown_value(tree, tagged=tagged)
+    except OutputsRefused:
+        return b""
+    outputs = value if is_own_outputs(value) else {}
+    hidden = containing_secret(outputs, secrets)
+    return _encoder.encode({name: one for name, one in outputs.items() if name not in hidden})
 
 
 def sought_secrets(secrets: Collection[str]) -> frozenset[str]:

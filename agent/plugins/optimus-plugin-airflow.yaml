@@ -42,8 +42,11 @@ programs:
   - lib/prime/_contract.py
   - lib/prime/_dag_contract.py
   - lib/prime/_encoding.py
+  - lib/prime/_files.py
+  - lib/prime/_left_files.py
   - lib/prime/_logs.py
   - lib/prime/_packed.py
+  - lib/prime/_stop.py
   - lib/prime/_tables.py
   - lib/prime/_task.py
   - lib/prime/_transfer.py

@@ -10,14 +10,19 @@ programs:
   - programs/packages.py
   - programs/uv_settings.py
   - programs/warm.py
+  - programs/python_folder.py
   - programs/python_start.py
+  - programs/at_start/sitecustomize.py
   - lib/prime/__init__.py
   - lib/prime/_basics.py
   - lib/prime/_client.py
   - lib/prime/_contract.py
   - lib/prime/_encoding.py
+  - lib/prime/_files.py
+  - lib/prime/_left_files.py
   - lib/prime/_logs.py
   - lib/prime/_packed.py
+  - lib/prime/_stop.py
   - lib/prime/_tables.py
   - lib/prime/_task.py
   - lib/prime/_transfer.py

@@ -16,7 +16,7 @@ from functools import cache
 from importlib.resources import files
 from typing import Any, Final, TypeVar
 
-from agent.jobspec.errors import Position, Severity
+from agent.jobspec.errors import Code, Position, Severity
 from agent.jobspec.files import asset_parsers, job, plugin, project
 from agent.jobspec.files.node_reader import Reader, Reading
 from agent.jobspec.timing import duration
@@ -98,7 +98,7 @@ class _Asked(Reader):
         self._note(key, "anything", {})
         return None
 
-    def problem(self, key: str, message: str, severity: Severity = Severity.ERROR) -> None:
+    def problem(self, key: str, message: str, severity: Severity = Severity.ERROR, code: Code = Code.OTHER) -> None:
         """Ignore it."""
 
     def close(self, moved: object = None) -> None:

@@ -66,6 +66,7 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
         url, offset, size, hash: where a task has stored the file, and what it finds there.
         held: where the agents have stored it. Only they write this.
         tables: what `prime.wrote` has reported, in the form of the output `tables`.
+        by_code: it is gone because of what its function returns, so another attempt would lose it too.
     """
 
     about: About = About()
@@ -80,6 +81,7 @@ class Header(msgspec.Struct, frozen=True, omit_defaults=True):
     hash: str = ""
     held: Held | None = None
     tables: dict[str, object] = {}
+    by_code: bool = False
 
 
 _decode: Final = msgspec.json.Decoder(Header).decode
@@ -109,12 +111,15 @@ def blob_of(header: Header, tree: bytes = b"") -> bytes:
 
 def gone_blob(cause: str, header: Header | None = None) -> bytes:
     """Return the outputs blob for a value that is gone. It keeps the description of `header`."""
-    return blob_of(Header(about=header.about, tables=header.tables, gone=cause) if header else Header(gone=cause))
+    header = header or Header()
+    return blob_of(Header(about=header.about, tables=header.tables, gone=cause, by_code=header.by_code))
 
 
-def gone_value(cause: str, run_id: str, *, of_tick: bool, for_tick: bool) -> bytes:
-    """Return the file that a reader gets for a gone value of a run."""
-    return gone_blob(f"it is gone from the run {run_id}: {cause}; {cure_of_gone(of_tick=of_tick, for_tick=for_tick)}")
+def gone_value(cause: str, run_id: str, *, of_tick: bool, for_tick: bool, by_code: bool = False) -> bytes:
+    """Return the file that a reader gets for a gone value of a run. by_code: see `Header`."""
+    cure = cure_of_gone(of_tick=of_tick, for_tick=for_tick)
+    cure = f"after you have corrected and applied that job, {cure}" if by_code else cure
+    return gone_blob(f"it is gone from the run {run_id}: {cause}; {cure}")
 
 
 def cure_of_gone(*, of_tick: bool, for_tick: bool) -> str:

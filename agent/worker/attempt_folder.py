@@ -16,7 +16,7 @@ from agent.jobspec.limits import leaves_folder
 from agent.jobspec.render.compile import Compiled
 from agent.jobspec.render.launch import SCRIPT_FILE
 from agent.util.files import open_if, remove_tree, write_all
-from prime._contract import PLUGIN_FOLDER, VALUES_FOLDER
+from prime._contract import COPY_FOLDER, PLUGIN_FOLDER, VALUES_FOLDER
 
 PIECE_BYTES: Final = 256 * 1024
 _PARENTS: Final = threading.Lock()  # a removal must not take the empty parent that a new attempt has just found
@@ -97,6 +97,7 @@ class AttemptFolder:
         """Remove files that may hold secrets, after the work has ended."""
         if not self.directory.is_symlink():
             remove_tree(self.directory / "in")
+            remove_tree(self.directory / COPY_FOLDER)
 
     def remove(self, root: Path) -> None:
         """Remove the directory, and the directories of its run that are empty then, below `root`.

@@ -101,6 +101,7 @@ class Inputs:
     def __init__(self, replica: Replica, blobs: BlobStore, network: Network | None, run: Run, bundle: Bundle) -> None:
         self._replica, self._blobs, self._network, self._run, self._bundle = replica, blobs, network, run, bundle
         self._size, self._sources = 0, list[Source]()
+        self._shown = 0  # the bytes of JSON beside the files of values
         self._exact = False  # what is being read is for an argument of a function
 
     async def read(self, wanted: Wanted | None, instance: str) -> InputFiles:
@@ -305,7 +306,11 @@ class Inputs:
                 raw = _raw_outputs(body_of(blob)[: header.tree])
                 self._size += header.tree
                 return {"outputs": raw}
-        return self._as_file(source)
+        entry, size = self._as_file(source), len(blob) if header.gone else header.tree
+        if source.run != self._run.id and self._shown + size <= BYTES_MAX:  # for code that reads INPUTS_FILE itself
+            self._shown += size
+            entry["outputs"], _why = await asyncio.to_thread(explained_outputs, blob)
+        return entry
 
     async def _blob(self, kind: str, digest: str) -> bytes:
         try:

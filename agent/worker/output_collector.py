@@ -54,9 +54,9 @@ class CollectedOutputs:
     report: bytes | None = None
 
     @classmethod
-    def gone(cls, cause: str, header: Header | None = None) -> CollectedOutputs:
-        """Return the outputs of a function whose value is not kept."""
-        return cls(gone_blob(cause, header), f"its value is gone: {cause}")
+    def gone(cls, cause: str, header: Header | None = None, rest: bytes = b"") -> CollectedOutputs:
+        """Return the outputs of a function whose value is not kept. rest: those that templates can still read."""
+        return cls(gone_blob(cause, header) + rest, f"its value is gone: {cause}")
 
 
 async def fetch_closed(executor: object, attempt: str, root: Path, directory: Path) -> Fetched:
@@ -148,7 +148,7 @@ def read_value(
     if header.gone == SENT:
         return CollectedOutputs(None, f"its value has not arrived: {SENT}", elsewhere=True)
     if header.gone:
-        return CollectedOutputs.gone(header.gone, header)
+        return CollectedOutputs.gone(header.gone, header, kept if isinstance(kept, bytes) else b"")
     note = "; ".join(header.warnings)
     return CollectedOutputs(kept, note) if isinstance(kept, bytes) else CollectedOutputs(None, note, kept)
 

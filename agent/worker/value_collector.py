@@ -11,7 +11,14 @@ from typing import IO, TYPE_CHECKING, Final
 import msgspec
 from msgspec.structs import replace
 
-from agent.jobspec.task_outputs import SHORT_SECRET, OutputsRefused, contains_secret, shown_value, sought_secrets
+from agent.jobspec.task_outputs import (
+    SHORT_SECRET,
+    OutputsRefused,
+    contains_secret,
+    outputs_without_secrets,
+    shown_value,
+    sought_secrets,
+)
 from agent.store.errors import ValueGone
 from agent.util.value_file import BYTES_MAX, HEADER_BYTES_MAX, MAGIC, Header, Held, blob_of, body_of, header_of
 from prime._contract import VALUE_BYTES_MAX
@@ -74,7 +81,7 @@ class LargeValue:
 def collect_value(
     head: bytes, size: int, opened: Callable[[], IO[bytes] | None], secrets: Collection[str]
 ) -> tuple[Header, bytes | LargeValue | None]:
-    """Return the header of a value, and its blob unless it is large or gone. Blocks.
+    """Return the header of a value, and its blob unless it is large. For a gone one, the outputs that stay. Blocks.
 
     head: the first `HEAD_BYTES` of its file, which has `size` bytes.
     """
@@ -86,7 +93,7 @@ def collect_value(
     long = {secret for secret in sought if len(secret) >= SHORT_SECRET}
     texts = [header.about.type, header.gone, header.url, *header.warnings, *(one.name for one in header.about.columns)]
     if contains_secret(texts, long):
-        return Header(gone=SECRET), None
+        return Header(gone=SECRET, by_code=True), None
     if contains_secret(header.tables, long):
         if size > BYTES_MAX:  # such a file is stored as it is
             return Header(gone="a name that it has given to prime.wrote contains a secret"), None
@@ -96,7 +103,9 @@ def collect_value(
     tree = body[: header.tree] if header.tree <= BYTES_MAX else b""
     forms = {form for secret in long for form in (secret.encode(errors="replace"), _in_json(secret))}
     if _tree_has(tree, sought, long, tagged=header.tagged) or any(body.find(one, len(tree)) >= 0 for one in forms):
-        return replace(header, gone=SECRET), None
+        return replace(header, gone=SECRET, by_code=True), outputs_without_secrets(tree, sought, tagged=header.tagged)
+    if header.gone:
+        return header, None
     if size > VALUE_BYTES_MAX:
         return replace(header, gone=f"it has {size} bytes, and agents keep at most {VALUE_BYTES_MAX}"), None
     if size == len(head) and (header.url or len(body) <= BYTES_MAX):

@@ -12,7 +12,7 @@ from typing import IO
 from agent.cluster.value_replication import RESERVE_BYTES, Values
 from agent.store.blobs import BlobStore
 from agent.store.errors import ValueGone
-from agent.util.value_file import BYTES_MAX, gone_value
+from agent.util.value_file import BYTES_MAX, gone_value, header_of
 from agent.worker.attempt_folder import AttemptFolder
 from agent.worker.inputs import Source
 from agent.worker.output_collector import VALUE
@@ -32,7 +32,9 @@ async def deliver(sources: Sequence[Source], folder: AttemptFolder, blobs: BlobS
             except ValueGone as error:
                 file.seek(0)
                 file.truncate()
-                file.write(gone_value(str(error), source.run, of_tick=source.of_tick, for_tick=source.for_tick))
+                by_code = (header := header_of(blob)) is not None and header.by_code
+                ticks = {"of_tick": source.of_tick, "for_tick": source.for_tick}
+                file.write(gone_value(str(error), source.run, by_code=by_code, **ticks))
 
 
 async def receive_value(pieces: AsyncIterable[bytes], size: int, folder: AttemptFolder, values: Values) -> None:

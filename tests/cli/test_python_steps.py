@@ -223,3 +223,36 @@ def load(extract, rate): return extract["amout"] * rate
     assert (left["include"], "extract" in left["why"], "rate" in left["why"]) == ("stale", True, False)
     assert ask("repair", "--stale", "--yes", "--wait", "-o", "json").json()["plan"]["ticks"][0]["keeps"] == ["rate"]
     assert client.value(client.request(f"runs?project={client.project}")["runs"][0]["id"]) == 25
+
+
+SKIPS = """\
+import prime
+
+
+@prime.step(for_each=["skip", "none"])
+def first(item):
+    if item == "skip":
+        raise prime.Skip
+
+
+@prime.job(steps=[first], for_each=first)
+def second(item):
+    return f"called with {item}"
+
+
+def orders(): ...
+def refunds(): raise prime.Skip
+
+
+@prime.job(steps=[orders, refunds])
+def load(orders, refunds): ...
+"""
+
+
+@pytest.mark.system
+def test_skipped_work_is_no_input(ask: Prime, folder: Path, client: package.Client) -> None:
+    write(folder, {"jobs/jobs.py": SKIPS})
+    ok(ask, "job", "apply")
+    assert client.value(client.run("second")) == [None, "called with None"]
+    assert client.value(run := client.run("load")) is None
+    assert client.request(f"runs/{run}")["run"]["state"] == "skipped"

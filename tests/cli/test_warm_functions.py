@@ -60,6 +60,7 @@ def run(agent: AgentProcess, client: package.Client, job: str, **config: str) ->
     run_id = client.request(f"projects/{client.project}/jobs/{job}/runs", {"config": config})["run"]["id"]
     (instance,) = agent.wait_final(run_id)["instances"]
     (attempt,), log = instance["attempts"], agent.output(run_id, instance["name"]).decode()
+    log = log.partition("\n")[2] if log.startswith("note: ") else log  # it names the attempt's own folder
     return {"start": "", **attempt, **attempt["facts"], "id": run_id, "log": log}
 
 
@@ -78,7 +79,7 @@ def test_a_warm_function_has_the_process_of_a_cold_one_and_its_own_random_number
 
     (server,) = servers(agent)
     files = [path for path in Path(f"/proc/{server}/cwd").resolve().parents[1].rglob("*") if path.is_file()]
-    assert [path for path in files if ".prime-plugin" not in path.parts] == []
+    assert [path for path in files if ".prime-plugin" not in path.parts and path.stat().st_size] == []
     assert b"sesame" not in procfs.read_file(server, "environ")
     assert b"/pandas/" in Path(f"/proc/{server}/maps").read_bytes()
 

@@ -14,6 +14,7 @@ from agent.jobspec.task_outputs import (
     decode_outputs,
     encode_outputs,
     explained_outputs,
+    outputs_without_secrets,
     parse_outputs,
     parse_return,
 )
@@ -222,3 +223,11 @@ def test_the_outputs_of_a_function_are_its_value_as_json(tree: bytes, outputs: o
 def test_a_value_without_json_has_no_outputs_and_a_reason(blob: bytes, why: str) -> None:
     outputs, reason = explained_outputs(blob)
     assert (outputs, why in reason) == ({}, True)
+
+
+@pytest.mark.parametrize(
+    ("tree", "kept"), [(b'{"rows":3,"table":"hidden.a","hidden":1}', {"rows": 3}), (b'["hidden",3]', {}), (b"", {})]
+)
+def test_only_templates_keep_the_other_keys_of_a_value_with_a_secret(tree: bytes, kept: dict[str, int]) -> None:
+    blob = gone_blob("a secret") + outputs_without_secrets(tree, ["hidden"], tagged=False)
+    assert (explained_outputs(blob)[0], decode_outputs(blob), b"hidden" in blob) == (kept, {}, False)

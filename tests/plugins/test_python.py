@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.worker.attempt_folder import AttemptFolder
 from prime._contract import NOT_INSTALLED, WRONG_CONFIG
 from tests.plugins.attempts import Files, Host, finish, wheel, write
 
@@ -52,7 +53,7 @@ def test_a_script_gets_its_arguments_shared_code_and_outputs_and_decides_the_exi
     assert host.run("python", files, FILE="jobs/-load.py", ARGS="--day '1 May' $HOME *") == (7, "")
     (folder,) = host.attempts
     written = json.loads((folder / "out/outputs.json").read_text())
-    assert written == ["{{ kept }}", ["--day", "1 May", "$HOME", "*"], str(folder / "in/.prime-job/in")]
+    assert written == ["{{ kept }}", ["--day", "1 May", "$HOME", "*"], str(folder / "in")]
 
 
 def test_neither_a_script_nor_its_children_see_the_packages_of_prime(host: Host) -> None:
@@ -101,7 +102,9 @@ def test_what_a_run_does_not_follow_is_a_warning(host: Host, files: Files, confi
 
 
 @pytest.mark.parametrize("cache", [True, False])
-def test_the_dotenv_files_stay_in_their_place_and_no_search_finds_them(host: Host, *, cache: bool) -> None:
+def test_the_dotenv_files_stay_in_their_place_and_no_reader_of_such_files_finds_them(
+    host: Host, *, cache: bool
+) -> None:
     script = """import lib.config, pathlib
 found = (file for folder in pathlib.Path(__file__).resolve().parents for file in folder.glob('.env*'))
 assert open('.secret').read().startswith('B=')
@@ -109,9 +112,29 @@ open('../out/a', 'w').write(repr(next(found).read_text()))
 """
     module = "import os\nfor name in 'env', 'secret': print(open(f\"{os.environ['JOB_DIR']}/in/.{name}\").read())"
     files = {".env": "A='1'", ".secret": "B='2'", ".python-version": RUNNING, "main.py": script}
-    config = {} if cache else {"PRIME_CACHE": "", "INSTALL": "false", "TMPDIR": str(host.root)}
-    assert host.run("python", {**files, "lib/config.py": module}, **config) == (0, "A='1'\nB='2'\n")
+    of_image = {"PRIME_CACHE": "", "INSTALL": "false", "PYTHON": sys.executable, "TMPDIR": str(host.root)}
+    config = {"PACKAGES": "decouple", "UV_FIND_LINKS": "wheels"} if cache else of_image  # prime has python-dotenv
+    code, output = host.run("python", {**files, **wheel(name="decouple"), "lib/config.py": module}, **config)
+    note, *lines = output.splitlines()[-3:]
+    assert (code, "/.prime-job" in note, lines) == (0, True, ["A='1'", "B='2'"])
+    assert len([*host.attempts[0].glob("in/**/main.py")]) == 1
     assert (host.attempts[0] / "out/a").read_text() == "''"
+    AttemptFolder(host.attempts[0]).scrub()
+    assert [path.name for path in host.attempts[0].iterdir()] == ["out"]
+
+
+def test_the_files_that_a_script_leaves_are_named_and_it_keeps_its_own_sitecustomize(host: Host) -> None:
+    script = """import os, pathlib, sys, sitecustomize
+for path in map(pathlib.Path, ("shop.db", "pages/1/a", "pages/b", "data/new", "data/old", ".tmp/a")):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text("changed")
+print(sitecustomize.NAME, os.environ["PYTHONPATH"] == os.getcwd(), ".prime-" in str(sys.path))
+"""
+    files = {"main.py": script, "data/old": "", "data/same": "", "sitecustomize.py": "NAME = 'own'"}
+    code, output = host.run("python", files)
+    printed, warning = output.splitlines()
+    assert (code, printed) == (0, "own True False")
+    assert warning.startswith("warning: data/new, data/old, pages/, shop.db ")
 
 
 def test_the_settings_of_one_job_choose_no_packages_for_another(host: Host) -> None:
@@ -217,7 +240,7 @@ def test_the_version_of_python_comes_from_the_config_else_from_the_script(host: 
 
 def test_without_installing_the_script_runs_with_the_python_that_is_there(host: Host) -> None:
     files = {"main.py": block('dependencies = ["absent"]') + "import msgspec, sys\nprint(sys.prefix)\n"}
-    assert host.run("python", files, INSTALL="false", PYTHON=sys.executable, **NO_UV) == (0, f"{sys.prefix}\n")
+    assert last_line(host, files, INSTALL="false", PYTHON=sys.executable, **NO_UV) == sys.prefix
     assert last_line(host, files, INSTALL="False", PATH=str(Path(sys.executable).parent)) == sys.prefix
     assert host.environments() == []
 

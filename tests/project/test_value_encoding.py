@@ -6,8 +6,10 @@ import enum
 import io
 import json
 import math
+import sqlite3
 import sys
 import uuid
+from contextlib import closing
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from pathlib import Path, PureWindowsPath
@@ -24,6 +26,7 @@ import pytest
 import prime
 from prime import _encoding, _packed, _transfer, _values
 from prime._contract import IDLE, ITEMS_BYTES_MAX
+from tests.plugins.attempts import write
 
 BERLIN = ZoneInfo("Europe/Berlin")
 T = TypeVar("T")
@@ -108,7 +111,7 @@ PLAIN = [
     datetime(2026, 1, 1, tzinfo=timezone(timedelta(hours=1), "CET")),
     *(collections.OrderedDict(b=1, a=2), collections.Counter("aab"), collections.defaultdict(list, a=[1])),
     *(Color.RED, Right.READ | Right.WRITE, Right(0), Point(1, date.max), Frozen((Point(1, date.min),)), Counted(2)),
-    *(Page[Decimal](Rows=["1.0"], more=(1,)), Names(["a"])),
+    *(Page[Decimal](Rows=["1.0"], more=(1,)), Names(["a"]), pydantic.HttpUrl("http://localhost/a")),
     *(np.int32(3), np.float64("nan"), np.float32(0.1), np.True_, np.str_("a"), np.datetime64("2026-01-01", "D")),
     *(pd.NA, pd.NaT, pd.Timestamp("2026-01-01 00:00:00.000000001", tz=BERLIN), pd.Timedelta(1), pd.Period("2026-01")),
 ]
@@ -217,6 +220,9 @@ def test_each_reader_gets_its_own_copy_of_a_file(tmp_path):
 def test_the_name_of_a_file_cannot_leave_its_folder(tmp_path, name):
     with pytest.raises(prime.Fail, match="without a folder"):
         forged({"$": "file", "v": name, "at": [0, 1]}, b"x", tmp_path)
+    entries = json.dumps([[f"b/{name.replace('a/b', '..')}", [0, 1]]]).encode()
+    with pytest.raises(prime.Fail, match="without a folder"):
+        forged({"$": "folder", "v": "a", "entries": [0, len(entries)]}, entries, tmp_path)
     assert not [*tmp_path.iterdir()]
 
 
@@ -225,7 +231,7 @@ def test_decoding_imports_nothing_and_builds_no_other_class(kind, tmp_path, monk
     (tmp_path / "unimported.py").write_text("class Row: ...")
     monkeypatch.syspath_prepend(tmp_path)
     with pytest.raises(prime.Fail, match="has not imported"):
-        forged({"$": kind, "class": "unimported:Row", "v": {}})
+        forged({"$": kind, "class": "unimported:Row", "v": {}, "opaque": True})
     assert "unimported" not in sys.modules
     for name in ("builtins:print", "builtins:object"):
         with pytest.raises(prime.Fail, match="something else"):
@@ -257,7 +263,7 @@ def test_what_cannot_be_encoded_is_gone_with_its_cause(tmp_path):
         ({"a": object()}, "object"),
         (iter([]), "return a list"),
         (circle, "contains itself"),
-        (np.array([{}]), "tolist"),
+        (np.array([({},)], dtype=[("a", object)]), "tolist"),
         (pl.LazyFrame(), "collect"),
         (prime.File(tmp_path / "none"), "no file"),
     ):
@@ -276,3 +282,59 @@ def test_a_thousand_items_fit_into_the_run_table_and_differ_by_their_hash():
     assert sum(len(_packed.dumps(item)) for item in items) <= ITEMS_BYTES_MAX
     assert len({item["hash"] for item in items}) == 1000
     assert json.loads(_transfer.pack_items([]).tree) == [IDLE]
+
+
+def loaded(packed):
+    return _values.load(io.BytesIO(b"".join(packed)))
+
+
+def test_arrays_of_objects_and_of_pandas_arrive():
+    frame = pd.read_parquet(io.BytesIO(pd.DataFrame({"tags": [["a", "b"], [], None]}).to_parquet()))
+    pd.testing.assert_frame_equal(passed(frame), frame)
+    for name, column in mixed_frame().items():
+        for sent in (column.unique() if name != "arrow" else [], column.to_numpy(), column.array):
+            assert repr(passed(sent)) == repr(sent)
+    square = np.array([["a", 1], [None, date.min]], dtype=object).T
+    assert passed(square).tolist() == square.tolist()
+
+
+def test_rows_arrive_with_their_names():
+    with closing(sqlite3.connect(":memory:")) as database:
+        database.row_factory = sqlite3.Row
+        rows = database.execute("select 40 as count, 'de' as country").fetchall()
+    packed = _values.pack([*rows, *pd.DataFrame({"count": [40], "country": ["de"]}).itertuples(index=False)])
+    assert len(packed.header["warnings"]) == 2
+    for row in passed(loaded(packed)):
+        assert (row, row.count, row["country"], dict(row)) == ((40, "de"), 40, "de", {"count": 40, "country": "de"})
+
+
+def test_a_reader_without_a_class_gets_the_plain_value_unless_that_would_not_be_equal(monkeypatch, capsys):
+    point = Point(1, date.min)
+    packed, opaque = _values.pack([Right.READ, point, {point: np.float64(1.5)}, np.str_("a")]), _values.pack(Color.RED)
+    _encoding._warn_of_class.cache_clear()
+    monkeypatch.delitem(sys.modules, __name__)
+    monkeypatch.setitem(sys.modules, "numpy", None)
+    assert repr(loaded(packed)) == repr([1, [1, date.min], {(1, date.min): 1.5}, "a"])
+    assert capsys.readouterr().err.count("warning: ") == 5
+    with pytest.raises(prime.Fail, match="Color"):
+        loaded(opaque)
+
+
+def test_an_older_pandas_gets_texts_as_objects(monkeypatch):
+    packed = _values.pack(pd.Series(["de", None]))
+    monkeypatch.setattr(pd, "__version__", "2.2.3")
+    pd.testing.assert_series_equal(loaded(packed), pd.Series(["de", math.nan], dtype=object))
+
+
+def test_a_folder_arrives_with_its_files_and_no_link_leads_out_of_it(tmp_path):
+    write(folder := tmp_path / "exports", {"de.csv": "40", "day=1/.fr.csv": "2", "none": ""})
+    (folder / "empty").mkdir()
+    (folder / "newest").symlink_to("de.csv")
+    copy = passed(prime.File(folder), tmp_path).path
+    found = {str(path.relative_to(copy)): path.is_dir() or path.read_text() for path in copy.rglob("*")}
+    assert found == {"de.csv": "40", "newest": "40", "day=1": True, "day=1/.fr.csv": "2", "none": "", "empty": True}
+    assert (copy.name, (copy / "newest").is_symlink()) == ("exports", False)
+    for target in (copy / "de.csv", folder):
+        (folder / "newest").unlink()
+        (folder / "newest").symlink_to(target)
+        assert "newest" in _values.pack(prime.File(folder)).header["gone"]

@@ -5,17 +5,15 @@ from __future__ import annotations
 import os
 import re
 import sys
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from prime._contract import CACHE, CALL, FORK_SERVER, PLUGIN_FOLDER, TASK_MODULE, VALUES_FOLDER
+from prime._contract import CALL, COMMAND, FORK_SERVER, TASK_MODULE
 
-from . import LIBRARY, environment
+from . import LIBRARY, environment, python_folder
 
 TASK: Final = TASK_MODULE
-_COPY: Final = ".prime-job"
-_LEFT_OUT: Final = (".env", ".secret", PLUGIN_FOLDER, VALUES_FOLDER, _COPY)
 
 
 def main() -> None:
@@ -49,12 +47,18 @@ def command(*, for_server: bool = False) -> tuple[Path, Sequence[str]]:
         environment.warn(f"{script} has relative imports, which fail in a script; set FILE: -m {name}")
     arguments = environment.words("ARGS")
     python = environment.prepare(environment.words("PACKAGES"), script=script, may_build=not for_server)
-    inputs = _without_dotenv(inputs)
-    os.environ[environment.SOURCES] = os.pathsep.join(dict.fromkeys(map(str, _sources(inputs, script))))
+    sources = [os.path.relpath(one, inputs) for one in _sources(inputs, script)]
+    inputs = python_folder.enter(inputs, python, for_server=for_server)
+    os.environ[environment.SOURCES] = os.pathsep.join(dict.fromkeys(map(os.path.abspath, sources)))
     # A function gets the package `prime`, and finds its modules where the apply has found them.
-    own = (LIBRARY, inputs, inputs / "src") if for_server or CALL in os.environ else (inputs,)
+    own = (LIBRARY, inputs, inputs / "src") if for_server or CALL in os.environ else (*_at_start(), inputs)
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (*map(str, own), os.environ.get("PYTHONPATH"))))
     return python, (*((str(inputs / script),) if script else ("-m", module)), *arguments)
+
+
+def _at_start() -> tuple[Path, ...]:
+    """Return the folder whose `sitecustomize` watches the files of a script. Another command gets none."""
+    return () if os.environ.get(COMMAND) else (Path(__file__).with_name("at_start"),)
 
 
 def _module(named: str) -> str:
@@ -84,50 +88,6 @@ def _sources(inputs: Path, script: Path | None) -> Iterator[Path]:
             yield folder / "src"
         if (folder / "pyproject.toml").is_file():
             yield folder
-
-
-def _without_dotenv(inputs: Path) -> Path:
-    """Change to a copy of the job's files without prime's `.env`, and return its folder.
-
-    Libraries take a `.env` in or above the folder of the code for the user's. `$JOB_DIR/in` keeps that file. A local
-    task has the copy inside it, so that the agent deletes both together. A container has it among its own files.
-    """
-    try:
-        folder = _new_folder(inputs)
-        (folder / ".env").touch()  # it ends a search through the folders above
-        (folder / "out").symlink_to(inputs.parent / "out")
-        _link_tree(str(inputs), str(folder / "in"), (*_LEFT_OUT, folder.name))
-        (folder / "in" / ".secret").symlink_to(inputs / ".secret")  # no library reads it, and a link leaves no secret
-    except OSError as error:
-        environment.warn(f"the script can see prime's .env, because in/ cannot be copied ({error}); mount a /tmp")
-        return inputs
-    os.chdir(folder / "in")
-    return Path.cwd()  # without links, as Python names the files of modules there
-
-
-def _new_folder(inputs: Path) -> Path:
-    if os.environ.get(CACHE) and os.access(inputs, os.W_OK) and not (inputs / _COPY).exists():
-        (inputs / _COPY).mkdir()  # `tempfile` is slow to import
-        return inputs / _COPY
-    import tempfile
-
-    return Path(tempfile.mkdtemp(prefix=f"{_COPY}-"))
-
-
-def _link_tree(source: str, target: str, left_out: Collection[str] = ()) -> None:
-    """Make a folder with the files of another one. They are hard links where that is possible. Raises OSError."""
-    Path(target).mkdir()
-    for entry in [entry for entry in os.scandir(source) if entry.name not in left_out]:
-        copy = f"{target}/{entry.name}"
-        if entry.is_dir():
-            _link_tree(entry.path, copy)
-            continue
-        try:
-            os.link(entry.path, copy)
-        except OSError:  # another file system, or another user's file
-            import shutil
-
-            shutil.copy(entry.path, copy)
 
 
 if __name__ == "__main__":

@@ -38,6 +38,7 @@ AGAIN_S: Final = 60.0  # until a run is read again that was out of reach
 LENGTH_MAX: Final = 300  # characters of a line
 MOVED: Final = "its run belongs to the namespace that the job had before"
 _ESCAPE: Final = re.compile(r"\x1b\[[0-9;?]*[ -/]*[@-~]|\x1b.|[\x00-\x08\x0b-\x1f\x7f]")
+_REMARKS: Final = ("warning: ", "note: ")  # such lines can follow an error, and are not its cause
 _STREAMS: Final[tuple[Literal["stderr", "stdout"], ...]] = ("stderr", "stdout")
 
 EndedRun = tuple[str, int | None] | tuple[str, str, int, str]
@@ -205,7 +206,7 @@ class Endings:
         for stream in _STREAMS:
             text = await self.read_output(run, instance, number, stream)
             lines = (_ESCAPE.sub("", line).strip() for line in reversed(text.splitlines()))
-            if found := next(filter(None, lines), ""):
+            if found := next((line for line in lines if line and not line.startswith(_REMARKS)), ""):
                 return found[:LENGTH_MAX]
         return ""
 

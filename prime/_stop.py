@@ -1,0 +1,65 @@
+"""How a function ends when its attempt is cancelled or times out: as after Ctrl-C, and then by the signal."""
+
+from __future__ import annotations
+
+import atexit
+import os
+import signal
+import sys
+
+from prime._contract import STOPPED
+
+
+class Stopped(KeyboardInterrupt):
+    """The attempt was stopped. For this base class asyncio cancels its tasks, and drivers cancel their queries."""
+
+
+class Stoppable:
+    """A block in which SIGTERM raises `Stopped`, unless the user's code has its own handler.
+
+    The process ends with the block then, also if the function has caught the exception: its work is incomplete.
+    """
+
+    def __init__(self) -> None:
+        self._is_stopped = self._was_blocked = False
+
+    def __enter__(self) -> None:
+        if signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
+            signal.signal(signal.SIGTERM, self._stop)
+            os.register_at_fork(before=self._block, after_in_parent=self._unblock, after_in_child=self._in_child)
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        self._restore()
+        if not self._is_stopped:
+            return
+        try:
+            if isinstance(error, Exception):  # the clean-up has failed
+                sys.excepthook(type(error), error, error.__traceback__)
+            atexit._run_exitfuncs()  # noqa: SLF001  there is no public way
+            sys.stdout.flush()
+            sys.stderr.flush()
+        finally:
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+            signal.raise_signal(signal.SIGTERM)
+            os._exit(STOPPED)  # the first process of a container does not get that signal
+
+    def _stop(self, _number: int, _frame: object) -> None:
+        if not self._is_stopped:  # a second signal must not interrupt the clean-up
+            self._is_stopped = True
+            raise Stopped
+
+    def _block(self) -> None:
+        """Hold the signal back during a fork. A pool ends its workers with it, and a new child would forget it."""
+        self._was_blocked = signal.SIGTERM in signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+
+    def _unblock(self) -> None:
+        if not self._was_blocked:
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+
+    def _in_child(self) -> None:
+        self._restore()
+        self._unblock()
+
+    def _restore(self) -> None:
+        if signal.getsignal(signal.SIGTERM) == self._stop:
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)

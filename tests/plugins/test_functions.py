@@ -1,0 +1,99 @@
+"""How the process of a function ends: the files that it returns or leaves, and a stop."""
+
+from __future__ import annotations
+
+import json
+import signal
+import subprocess
+
+import pytest
+
+from prime import _values
+from prime._contract import CALL_FILE
+from tests.plugins.attempts import Host, finish
+
+FUNCTIONS = """
+import asyncio, multiprocessing, signal, sys, tempfile, time
+from pathlib import Path
+import prime
+
+def files():
+    Path("exports").mkdir()
+    for name in ("exports/a", "shop.db"):
+        Path(name).write_text("kept")
+    with tempfile.TemporaryDirectory() as folder, tempfile.NamedTemporaryFile("w") as file:
+        found = [prime.File("exports"), prime.File(folder), prime.File(f"{folder}/a"), prime.File(file.name)]
+        Path(folder, "a").write_text("late")
+        file.write("buffered")
+        return found
+
+def wait():
+    print("waits")
+    while True:
+        time.sleep(0.05)
+
+def plain():
+    child = multiprocessing.get_context("fork").Process(target=time.sleep, args=[600])
+    child.start(), child.terminate(), child.join()
+    assert child.exitcode == -signal.SIGTERM
+    try:
+        wait()
+    except Exception:
+        print("caught")
+    finally:
+        signal.raise_signal(signal.SIGTERM)
+        print("released")
+
+async def awaited():
+    try:
+        print("waits")
+        while True:
+            await asyncio.sleep(0.05)
+    finally:
+        await asyncio.sleep(0)
+        print("released")
+
+def swallows():
+    try:
+        wait()
+    except BaseException:
+        print("released")
+    return "half of the rows"
+
+def handles():
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("released"))
+    wait()
+"""
+
+
+@pytest.fixture(scope="module")
+def host(tmp_path_factory: pytest.TempPathFactory) -> Host:
+    return Host(tmp_path_factory.mktemp("functions"))
+
+
+def start(host: Host, name: str) -> subprocess.Popen[str]:
+    files = {"work.py": FUNCTIONS, CALL_FILE: json.dumps({"function": f"work:{name}", "arguments": {}})}
+    return host.start("python", files, FILE="-m prime._task", PRIME_CALL="", PRIME_VALUES="{}")
+
+
+def test_temporary_files_arrive_with_their_last_bytes_and_only_unreturned_ones_are_named(host: Host) -> None:
+    code, output = finish(start(host, "files"))
+    assert (code, output.split()[:2], len(output.splitlines())) == (0, ["warning:", "shop.db"], 1), output
+    (value,) = (host.attempts[-1] / "out").iterdir()
+    with value.open("rb") as file:
+        paths = [one.path for one in _values.load(file, host.root)]
+    assert [(path / "a" if path.is_dir() else path).read_text() for path in paths] == [
+        "kept",
+        "late",
+        "late",
+        "buffered",
+    ]
+
+
+@pytest.mark.parametrize(("name", "code"), [("plain", -15), ("awaited", -15), ("swallows", -15), ("handles", 1)])
+def test_a_stopped_function_cleans_up_and_never_succeeds(host: Host, name: str, code: int) -> None:
+    with start(host, name) as attempt:
+        assert attempt.stdout.readline() == "waits\n"
+        attempt.send_signal(signal.SIGTERM)
+        assert finish(attempt) == (code, "released\n")
+    assert not (host.attempts[-1] / "out/value").exists()
