@@ -198,7 +198,8 @@ def _layer(packages: Path | None) -> bytes:
     }
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w", dereference=True, format=tarfile.GNU_FORMAT) as archive:
-        for name, target in {"bin": "usr/bin", "lib": "usr/lib", "lib64": "usr/lib", "tmp": ""}.items():
+        writable = dict.fromkeys(("tmp", "opt/airflow") if packages else ("tmp",), "")
+        for name, target in {"bin": "usr/bin", "lib": "usr/lib", "lib64": "usr/lib", **writable}.items():
             member = tarfile.TarInfo(name)
             member.type, member.linkname, member.mode = tarfile.SYMTYPE if target else tarfile.DIRTYPE, target, 0o1777
             archive.addfile(member)

@@ -123,8 +123,10 @@ class MountedView(View):
         for root in self._tree.roots:
             try:
                 self._tree.build_in_container(root, volumes)
+                if is_within(own := self.layout["home"], root) and not os.access(own, os.W_OK):
+                    raise PermissionError(f"{own} is read-only")  # Airflow writes there
             except OSError as error:  # noqa: PERF203  the other roots can still be made
-                self.missing[root] = f"{error}, so choose another path, or let the image's user create this one"
+                self.missing[root] = f"let the image's user write there, or choose another path ({error})"
         if self.missing:
             self._tree.build(self._folder, links=False)
         return [root for root in self._tree.roots if root not in self.missing]
