@@ -25,7 +25,7 @@ from agent.worker.dbt_reports import read_report
 from agent.worker.value_collector import HEAD_BYTES, LargeValue, collect_value
 from executors.base import ReadsOutputs
 from executors.errors import ExecutorError
-from prime._contract import OUTPUTS_BYTES_MAX, OUTPUTS_FILE
+from prime._contract import OUTPUTS_BYTES_MAX, OUTPUTS_FILE, WARNING_KEY
 from prime._packed import BASE64, SENT
 
 FILES: Final = {"return.json": parse_return, OUTPUTS_FILE: parse_outputs}  # in `out/`; the later one counts
@@ -124,6 +124,8 @@ def collect(
     if hidden:
         notes.append(_note_on_secrets(hidden, containing_secret(dict.fromkeys(hidden), values_sought)))
     kept = {name: value for name, value in values.items() if name not in hidden}
+    if isinstance(kept.get(WARNING_KEY), str):
+        notes.append(f"warning: {kept.pop(WARNING_KEY)}")
     try:
         encoded = encode_outputs(kept) if kept else None
     except OutputsRefused as refused:

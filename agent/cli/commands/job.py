@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import IO, TYPE_CHECKING, Any, Final
 
 import click
 
@@ -451,11 +451,18 @@ def delete(client: api.Client, name: str, namespace: str | None, project: str | 
 
 @job.command()
 @click.argument("where", required=False, default=".", type=click.Path(exists=True, path_type=Path), metavar="[PATH]")
+@click.option(
+    "--secrets",
+    multiple=True,
+    type=click.File("rb"),
+    help="Import DAG files with the secrets of a file, as `secret import` reads it. Repeatable.",
+    metavar="FILE",
+)
 @environment_option
 @python_option
 @format_option
 @rare_collections()
-def validate(where: Path) -> None:
+def validate(where: Path, secrets: tuple[IO[bytes], ...]) -> None:
     """Check the jobs and tests of a project folder, of any other folder, or in one file. Needs no agent."""
     from agent.cli.project.dag_report import dag_report, dag_summary
     from agent.jobspec.errors import Severity
@@ -467,6 +474,15 @@ def validate(where: Path) -> None:
     from agent.testing.case_files import SUFFIX, read_tests
 
     folder = in_environment(load_folder(where))
+    if secrets:
+        from agent.cli.commands.catalog import secrets_in
+        from agent.project.airflow.imports import Imported
+
+        if folder.project is None or not any(one.airflow and one.airflow.mounts for one in folder.project.namespaces):
+            show_problems(map(problem_view, folder.problems), folder)
+            fail("--secrets needs DAG files with airflow.mounts; an apply imports no others with secrets", USAGE)
+        values = {name: value for file in secrets for name, value in secrets_in(file).items()}
+        folder.dag_importing = lambda order: Imported(order.run_here(values if order.source.mounts else {}))
     below = None if where.resolve() == folder.root.resolve() else where
     is_test = where.is_file() and where.name.endswith(SUFFIX)
     with Progress("reading jobs") as progress:

@@ -129,7 +129,7 @@ class DagImport:
         for name, text in (self.surroundings.config if self.source.mounts else self.source.env).items():
             if "{{" not in text:
                 found[name] = text
-            elif self.source.mounts or secrets:
+            elif self.source.mounts:
                 with suppress(TemplateError):  # the reader reports the variable if a DAG file needs it
                     value = template.render(self._with_variables(text), {"proj": self.variables, "secret": secrets})
                     found |= {} if "<no value>" in value else {name: value}
