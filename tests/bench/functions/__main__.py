@@ -1,0 +1,198 @@
+"""Measures functions and SQL on one agent, beside cold starts and Dagster. It exits with 1 if a ratio is too high.
+
+CPU times are those of all processes. A system that runs only a part of a shape has its figures multiplied.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from datetime import date, timedelta
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import prime
+from executors import procfs
+from executors.privileges import PR_SET_CHILD_SUBREAPER, prctl
+from tests.bench.functions import shapes
+from tests.e2e.agents import PROGRAM
+from tests.plugins.attempts import write
+from tests.plugins.real_packages import CACHE
+from tests.waiting import until
+
+SECTIONS: Final = ("tasks", "shapes", "save")
+PACKAGES: Final = Path(sys.prefix, "bench-functions")  # an environment for Dagster and for the cold starts
+PYTHON: Final = str(PACKAGES / "bin/python")
+SETTINGS: Final = "project: {name: p}\nnamespaces: [{name: n, job: {path: jobs}}]\n"
+BLOCK: Final = '# /// script\n# dependencies = ["pandas", "pyarrow"]\n# ///\n'
+Ratios = Iterator[tuple[str, float, float]]  # title, ratio, limit
+
+
+def cpu_s() -> float:
+    """Return the CPU time of the descendants of this process, also of those that have ended."""
+    stats = (procfs.read_file(pid, "stat").rpartition(b")")[2].split() for pid in procfs.descendants(os.getpid()))
+    return sum(int(ticks) for stat in stats for ticks in stat[11:15]) / os.sysconf("SC_CLK_TCK") + sum(os.times()[2:4])
+
+
+def measured(work: Callable[[], object], times: int = 1, unmeasured: int = 0) -> tuple[float, float]:
+    """Return the mean wall time and CPU time of some work."""
+    for _ in range(unmeasured):
+        work()
+    before_s, begin_s = cpu_s(), time.monotonic()
+    for _ in range(times):
+        work()
+    wall_s = time.monotonic() - begin_s
+    time.sleep(0.2)  # for the removal of files
+    return wall_s / times, (cpu_s() - before_s) / times
+
+
+@contextmanager
+def development(root: Path, files: Mapping[str, str]) -> Iterator[tuple[prime.Client, str]]:
+    """Run `prime dev` with one agent on a new project. Yield a client, and the agent's URL."""
+    write(root, {"optimus.yaml": SETTINGS, **files})
+    log = root.with_suffix(".log")
+    command = [*PROGRAM, "dev", "--agents", "1", "--http", "127.0.0.1:0", "--data-dir", str(root.with_suffix(".data"))]
+    with log.open("wb") as output, subprocess.Popen(command, cwd=root, stdout=output, stderr=output) as process:
+        try:
+            until(lambda: "applied" in log.read_text() or process.poll() is not None, "the first apply", 600)
+            assert "is applied" in log.read_text(), log.read_text()
+            url = until(lambda: re.search(r"http://127[\d.:]+", log.read_text()))[0]
+            yield prime.Client("p", url), url
+        finally:
+            process.terminate()
+
+
+def run(client: prime.Client, job: str) -> None:
+    waited = client.request(f"runs/{client.run(job)}/wait?timeout=60")["run"]
+    if waited["state"] != "success":
+        client.result(waited["id"])
+
+
+def output_of(code: str) -> bytes:
+    return subprocess.check_output([PYTHON, "-c", code])
+
+
+def resident_mib(status: bytes) -> float:
+    return int(status.partition(b"VmRSS:")[2].split()[0]) / 1024
+
+
+def tasks(root: Path) -> Ratios:
+    """Compare single tasks with new processes that only import their libraries."""
+    config = {"URL": f"duckdb:///{root}.duckdb", "QUERY": "SELECT 1"}
+    files = {
+        "jobs/jobs.py": f"{BLOCK}import pandas, prime\n@prime.job\ndef empty(): pass\n",
+        "jobs/query/job.yaml": f"version: 3\nname: query\nowner: bench\ntask: {{name: sql, config: {config}}}\n",
+    }
+    query = f"import duckdb; duckdb.connect('{root}.duckdb').execute('SELECT 1').fetchall()"
+    with development(root, files) as (client, _url):
+        warm_s = [measured(partial(run, client, job), 20, 3)[1] for job in ("empty", "query")]
+        pids = [pid for pid in procfs.descendants(os.getpid()) if b"programs.warm" in procfs.read_file(pid, "cmdline")]
+        server_mib = max(resident_mib(procfs.read_file(pid, "status")) for pid in pids)
+    cold_s = [measured(partial(output_of, code), 4, 1)[1] for code in ("import pandas", query)]
+    plain_mib = resident_mib(output_of("import pandas; print(open('/proc/self/status').read())"))
+    yield f"a function ({warm_s[0]:.3f} s) / `import pandas`", warm_s[0] / cold_s[0], 0.2
+    yield f"`sql` ({warm_s[1]:.3f} s) / Python with DuckDB", warm_s[1] / cold_s[1], 0.8
+    yield f"an idle server ({server_mib:.0f} MiB) / Python with pandas", server_mib / plain_mib, 1.3
+
+
+def save(root: Path) -> Ratios:
+    """Compare the time from a save to the result in a project of 20 jobs files, and in one of a single file."""
+
+    def file(number: int, value: int) -> dict[str, str]:
+        code = f"{BLOCK}import pandas, prime\n@prime.job\ndef job{number}(): return {value}\n"
+        return {f"jobs/n{number}_jobs.py": code}
+
+    def edit(folder: Path, client: prime.Client, values: Iterator[int]) -> None:
+        write(folder, file(0, value := next(values)))
+        until(lambda: folder.with_suffix(".log").read_text().count("applied job0") == value)
+        assert client.result(client.run("job0")) == value
+
+    used_s = []
+    for count in (1, 20):
+        files = {path: code for number in range(count) for path, code in file(number, 0).items()}
+        with development(folder := root / f"files{count}", files) as (client, _url):
+            used_s.append(measured(partial(edit, folder, client, iter(range(1, 9))), 4, 2)[1])
+    yield f"save to result, 20 jobs files ({used_s[1]:.2f} s) / one", used_s[1] / used_s[0], 2
+
+
+def row(name: str, root: Path, sizes: Mapping[str, int], work: Callable[[str, int], object]) -> dict[str, float]:
+    """Print the times of a system, check its results, and return the CPU time of each shape."""
+    times = {}
+    for shape, size in sizes.items():
+        (results := root.with_name("results")).write_text("")
+        times[shape] = [one * shapes.SIZES[shape] / size for one in measured(partial(work, shape, size))]
+        assert sorted(map(int, results.read_text().split())) == shapes.expected(shape, size), (name, shape)
+    print(f"| {name} |", *(f"{wall_s:.1f} / {used_s:.1f} s |" for wall_s, used_s in times.values()), flush=True)
+    return {shape: used_s for shape, (_wall_s, used_s) in times.items()}
+
+
+def on_prime(root: Path, sizes: Mapping[str, int]) -> dict[str, float]:
+    def work(shape: str, size: int) -> None:
+        if shape != "backfill":
+            run(client, shape)
+            return
+        days = ("--from", "2024-01-01", "--to", str(date(2023, 12, 31) + timedelta(size)))
+        command = [*PROGRAM, "--host", url, "backfill", *days, "--yes", "--wait"]
+        subprocess.run(command, cwd=root, capture_output=True, check=True)
+
+    with development(root, {"jobs/jobs.py": BLOCK + shapes.jobs_file(sizes)}) as (client, url):
+        measured(partial(run, client, "empty"), 3)
+        return row("prime", root, sizes, work)
+
+
+def on_dagster(root: Path, sizes: Mapping[str, int], how: str) -> dict[str, float]:
+    def work(shape: str, size: int) -> None:
+        print(shape, size, file=peer.stdin, flush=True)
+        assert peer.stdout.readline() == "done\n"
+
+    write(root / how, {"dagster.yaml": "telemetry: {enabled: false}\n"})
+    command, pipe = [PYTHON, shutil.copy(Path(__file__).with_name("on_dagster.py"), root), how], subprocess.PIPE
+    variables = os.environ | {"DAGSTER_HOME": str(root / how), "DAGSTER_DISABLE_TELEMETRY": "1"}
+    with subprocess.Popen(command, cwd=root, env=variables, stdin=pipe, stdout=pipe, text=True) as peer:
+        work("chain", 3)
+        return row(f"Dagster, `{how}`", root, sizes, work)
+
+
+def pipelines(root: Path, part: float, peers_part: float) -> Ratios:
+    """Compare the shapes on prime and on Dagster."""
+    write(root, {"work.py": f"{shapes.WORK}RESULTS = '{root.with_name('results')}'\n"})
+    print("| wall time / CPU time |", *(f"{title} |" for title in shapes.TITLES), "\n|---|---|---|---|---|")
+    own_s = on_prime(root, shapes.sizes_of(part))
+    if peers_part:
+        sizes = shapes.sizes_of(peers_part) | {"chain": shapes.sizes_of(part)["chain"]}  # else a run's start dominates
+        forked_s, _ = (on_dagster(root, sizes, how) for how in ("forkserver", "in_process"))
+        for title, shape in zip(shapes.TITLES[:3], shapes.SIZES, strict=False):
+            yield f"{title} / Dagster's fork server", own_s[shape] / forked_s[shape], 0.35
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--sections", nargs="+", choices=SECTIONS, default=SECTIONS)
+    parser.add_argument("--part", type=float, default=1.0, help="of each shape")
+    parser.add_argument("--peers-part", type=float, default=0.2, help="of the items and days; 0 = no Dagster")
+    given, uv = parser.parse_args(), Path(sys.executable).with_name("uv")
+    subprocess.run([uv, "venv", "-q", "--allow-existing", "--python", sys.executable, PACKAGES], check=True)
+    subprocess.run([uv, "pip", "install", "-qp", PYTHON, "pandas", "pyarrow", "duckdb", "dagster"], check=True)
+    prctl(PR_SET_CHILD_SUBREAPER, 1)
+    os.environ |= {"PRIME_PYTHON_CACHE": str(CACHE), "PRIME_TASK_NICE": "0", "PRIME_SLOTS": "8"}
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    work = {"tasks": tasks, "shapes": partial(pipelines, part=given.part, peers_part=given.peers_part), "save": save}
+    with tempfile.TemporaryDirectory(prefix="prime-bench-") as folder:
+        ratios = [ratio for name in given.sections for ratio in work[name](Path(folder, name))]
+    print("\n| | ratio | limit |\n|---|---|---|")
+    for title, ratio, limit in ratios:
+        print(f"| {title} | {ratio:.2f} | {limit} |")
+    sys.exit(any(ratio > limit for _title, ratio, limit in ratios))
+
+
+if __name__ == "__main__":
+    main()

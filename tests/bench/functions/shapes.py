@@ -1,0 +1,64 @@
+"""Four shapes of work with pandas, and their jobs in prime."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+SIZES: Final = {"chain": 20, "fan": 100, "backfill": 60, "large": 100}
+TITLES: Final = ("20 in a row", "100 items", "60 days of 3 jobs", "a frame of 100 MiB")
+WORK: Final = """\
+import numpy as np
+import pandas as pd
+
+def make(n): return pd.DataFrame({"shop": [f"s{i % 7}" for i in range(100)], "cents": np.arange(100) + n})
+def change(frame): return frame.assign(cents=frame["cents"] + 1)
+def big(mib): return pd.DataFrame({name: np.arange(mib * 2**15) for name in ("shop", "a", "b", "cents")})
+def note(frames):
+    with open(RESULTS, "a") as file:
+        print(sum(int(frame["cents"].sum()) for frame in frames), file=file)
+"""
+_JOBS: Final = """\
+import prime
+import work
+
+@prime.job
+def empty(): pass
+
+@prime.step(for_each=range({fan}))
+def part(item): return work.make(item)
+@prime.job(steps=[part])
+def fan(part): work.note(part)
+
+def frame(): return work.big({large})
+@prime.job(steps=[frame])
+def large(frame): work.note([frame])
+
+@prime.job(cron="0 2 * * *", start="2024-01-01", window="1d", schedule=dict(end_date="2024-12-31"))
+def orders(run): return work.make(run.day.timetuple().tm_yday - 1)
+@prime.job(after=orders)
+def cleaned(orders): return work.change(orders)
+@prime.job(after=cleaned)
+def report(cleaned): work.note([cleaned])
+
+def s0(): return work.make(0)
+"""
+
+
+def sizes_of(part: float) -> dict[str, int]:
+    """Return the sizes for a part of each shape. The large frame stays whole."""
+    return {shape: size if shape == "large" else max(3, round(size * part)) for shape, size in SIZES.items()}
+
+
+def jobs_file(sizes: Mapping[str, int]) -> str:
+    last = sizes["chain"] - 2
+    steps = "".join(f"def s{n + 1}(s{n}): return work.change(s{n})\n" for n in range(last))
+    names = ", ".join(f"s{n}" for n in range(last + 1))
+    return f"{_JOBS.format(**sizes)}{steps}@prime.job(steps=[{names}])\ndef chain(s{last}): work.note([s{last}])\n"
+
+
+def expected(shape: str, size: int) -> list[int]:
+    """Return the sums that a shape notes, sorted."""
+    rows, made = size * 2**15, [4950 + 100 * n for n in range(size + 1)]
+    sums = {"chain": [made[size - 2]], "fan": [sum(made[:-1])], "backfill": made[1:], "large": [rows * (rows - 1) // 2]}
+    return sums[shape]
