@@ -131,6 +131,7 @@ class Renderer:
         self.external = external or ExternalSecrets()
         self.keyring = keyring
         self._bundle = lru_cache(maxsize=128)(self._read_bundle)
+        self._programs = lru_cache(maxsize=8)(self._read_programs)
         self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="compile")
         self._free = Shares(THREADS)
         self._closed = False
@@ -188,6 +189,9 @@ class Renderer:
 
     def _read_bundle(self, digest: str) -> Bundle:
         return bundles.decode(self.blobs.get(digest))
+
+    def _read_programs(self, digests: tuple[tuple[str, str], ...]) -> dict[str, bytes]:
+        return {path: self.blobs.get(digest) for path, digest in digests}
 
     def bundle(self, digest: str) -> Bundle:
         """Return the bundle with this hash. Raises BlobMissing, BlobDamaged."""
@@ -250,6 +254,8 @@ class Renderer:
         opened = self.opened(sealed)
         try:
             masked_copy = self._compile(run, name, Masked(frozenset(sealed)), outputs)
+            if not masked_copy.reads_secrets:
+                return set()
             compiled = with_secrets_apart(self._compile(run, name, opened, outputs), masked_copy)
         except SpecError:
             return set(opened.values())
@@ -275,7 +281,7 @@ class Renderer:
             files = {LEFT_FILE: self.blobs.get(instance.left), **files}
         reads_secrets = not isinstance(secrets, Masked) or secrets.was_read
         plugin = bundle.plugins[bundles.spec_of(bundle.job, instance.plan.in_job).name]
-        programs = {path: self.blobs.get(digest) for path, digest in (plugin.programs or {}).items()}
+        programs = self._programs(tuple((plugin.programs or {}).items()))
         return replace(compiled, instance=name, files=files, reads_secrets=reads_secrets, programs=programs)
 
     def items(self, run: Run, name: str, outputs: Mapping[str, InstanceOutputs]) -> tuple[str, ...]:

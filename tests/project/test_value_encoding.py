@@ -277,10 +277,10 @@ def test_templates_see_json_with_texts():
 
 
 def test_a_thousand_items_fit_into_the_run_table_and_differ_by_their_hash():
-    packed = _transfer.pack_items([_values.pack(f'"é{"x" * 99}{number}') for number in range(1000)])
+    packed = _transfer.pack_items([_values.pack(f'"é{"x" * 99}{number}') for number in range(1024)])
     items = json.loads(packed.tree)
     assert sum(len(_packed.dumps(item)) for item in items) <= ITEMS_BYTES_MAX
-    assert len({item["hash"] for item in items}) == 1000
+    assert len({item["hash"] for item in items}) == 1024
     assert json.loads(_transfer.pack_items([]).tree) == [IDLE]
 
 

@@ -21,7 +21,7 @@ from typing import Final, NoReturn, Protocol, cast
 
 from prime._contract import FORK_SERVER, LIBRARIES, PLUGIN_FOLDER
 
-from . import environment, fork_server
+from . import environment, fork_server, packages
 
 _SINCE: Final = {"duckdb": 2}  # before that version its import can open a database, with a random generator
 
@@ -54,14 +54,22 @@ def become_server(name: str) -> NoReturn:
 
 def _remove_the_job() -> None:
     """Remove the files of the first attempt's job, which were only needed to find its packages."""
-    here = Path.cwd()
-    for path in environment.enter_inputs().iterdir():
+    here, inputs = Path.cwd(), environment.enter_inputs()
+    for path in {*inputs.iterdir(), *inputs.parent.iterdir()} - {inputs}:
         if path.is_symlink() or not path.is_dir():
             path.unlink()
         elif path.name != PLUGIN_FOLDER:
             shutil.rmtree(path)
     here.mkdir(parents=True, exist_ok=True)
     os.chdir(here)
+
+
+def _compile_patterns() -> None:
+    """Find the packages of a sample. Else each copy would compile the patterns for that."""
+    (sample := Path("sample.py")).write_text('# /// script\n# dependencies = ["sample"]\n# ///\n')
+    for script in (sample, None):
+        packages.request_of({"UV_INDEX": "sample"}, ["sample"], script)
+    sample.unlink()
 
 
 def _is_too_old(module: str) -> bool:
@@ -144,6 +152,7 @@ def main() -> None:
     plain = {key: value for key, value in {**os.environ, **before}.items() if value is not None}
     start = cast(Start, import_module(f"{__package__}.{name}"))
     server = _Server(start, libraries)
+    _compile_patterns()
     own = server.imported.serve()
     fork_server.set_variables({**server.imported.moved(plain), **own})
     with _as_interpreter(*starter):
