@@ -184,7 +184,7 @@ class _Inputs:
 
     def add_settings(self, folder: Path) -> None:
         """Add the files with settings of uv that apply to a declaration in a folder."""
-        for file in _existing(map(str, settings_files(self._settings, folder)), Path()):
+        for file in _existing(filter(os.path.exists, settings_files(self._settings, folder)), Path()):
             text = _text(file)
             self.parts.append(text)
             if file.name == "uv.toml" or "tool.uv" in text:

@@ -54,17 +54,17 @@ def deciding_variables(settings: Mapping[str, str]) -> dict[str, str]:
     return {name: settings[name] for name in named if settings[name]}
 
 
-def settings_files(settings: Mapping[str, str], folder: Path) -> Iterator[Path]:
+def settings_files(settings: Mapping[str, str], folder: Path) -> Iterator[str]:
     """Yield the files that uv may read for a declaration in a folder: in it and above it, of the user and of the host.
 
     They include the root of a workspace, with its lock file.
     """
     start = Path.cwd() / folder
     for above in (start, *start.parents):
-        yield from (above / name for name in ("uv.toml", "pyproject.toml", "uv.lock"))
+        yield from (os.path.normpath(os.path.join(above, name)) for name in ("uv.toml", "pyproject.toml", "uv.lock"))  # noqa: PTH118
     user = settings.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")  # noqa: PTH111  never raises
     for place in (user, *(settings.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(":"), "/etc"):
-        yield Path(place, "uv", "uv.toml")
+        yield str(Path(place, "uv", "uv.toml"))
 
 
 def build_variables(settings: Mapping[str, str], cache: Path, folder: Path, *, locked: bool) -> dict[str, str]:
