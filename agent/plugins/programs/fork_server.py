@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from itertools import takewhile
 from pathlib import Path, PosixPath
-from types import FunctionType
+from types import FunctionType, GeneratorType
 from typing import Any, Final, NoReturn
 
 VARIABLE: Final = "PRIME_FORK_SERVER"  # this and the exit code are also in `executors/local/fork_servers.py`
@@ -146,25 +146,34 @@ class Import:
             if not isinstance(stop.code, int):
                 raise
             code = stop.code
-        new = _namespaces(after=last)
-        others = {name.partition(".")[0] for name in new.keys() - _of_the_job(self._own_folders, new)} - self._known
-        if any(new.get(name, {}).get("__file__") for name in others) or _has_work_left():
+        if self._needs_exit(last):
             gc.unfreeze()
             sys.exit(code)
         atexit._run_exitfuncs()  # noqa: SLF001  there is no public way
-        _release(_of_the_job(self._own_folders, new))
+        _release(_of_the_job(self._own_folders, _namespaces(after=last)))
         run_and_exit(lambda: code, tidy=False)
 
+    def _needs_exit(self, last: str) -> bool:
+        """Return whether Python's own exit may have work to do. last: the last module of the server."""
+        if threading.active_count() > 1 or "duckdb" in sys.modules:  # it closes its default database then
+            return True
+        new = _namespaces(after=last)
+        others = new.keys() - _of_the_job(self._own_folders, new)
+        if any(name.partition(".")[0] not in self._known and new[name].get("__file__") for name in others):
+            return True
+        made = gc.get_objects()  # without those of the server
+        kinds = {kind for kind in {*map(type, made)} if any("__del__" in vars(base) for base in kind.__mro__)}
+        return any(_is_unfinished(one) for one in made if type(one) in kinds)
 
-def _has_work_left() -> bool:
-    """Return whether a copy has another thread, or an object with a finalizer in Python, or an open file."""
-    made = gc.get_objects()  # without those of the server
-    kinds = {kind for kind in {*map(type, made)} if any("__del__" in vars(base) for base in kind.__mro__)}
-    for one in (one for one in made if type(one) in kinds):
-        with suppress(ValueError, AttributeError):  # a file that is detached, or half made
-            if not one.closed if issubclass(type(one), _FILE) else isinstance(type(one).__del__, FunctionType):
-                return True
-    return threading.active_count() > 1
+
+def _is_unfinished(one: Any) -> bool:
+    """Return whether the finalizer of an object closes a file or runs Python code."""
+    if type(one) is GeneratorType:
+        return one.gi_frame is not None
+    try:
+        return not one.closed if issubclass(type(one), _FILE) else isinstance(type(one).__del__, FunctionType)
+    except (ValueError, AttributeError):  # a file that is detached, or half made
+        return False
 
 
 def _names_of(folder: str) -> tuple[str, str]:
@@ -202,9 +211,9 @@ def _open_files() -> set[str]:
 def _namespaces(after: str = "") -> dict[str, dict[str, Any]]:
     """Return the globals of the modules that were loaded after one, by name. `vars` would load a lazy module."""
     found = {}
-    for name, module in reversed([*takewhile(lambda one: one[0] != after, reversed(sys.modules.copy().items()))]):
+    for name in reversed([*takewhile(after.__ne__, reversed(sys.modules))]):  # to touch the others copies their pages
         with suppress(AttributeError):  # any object can be registered as a module
-            found[name] = object.__getattribute__(module, "__dict__")
+            found[name] = object.__getattribute__(sys.modules.get(name), "__dict__")
     return found
 
 
