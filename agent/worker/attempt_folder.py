@@ -46,13 +46,15 @@ class AttemptFolder:
             folder.mkdir(exist_ok=True)
             folder.chmod(mode)  # independent of the agent's umask
         programs = {f"{PLUGIN_FOLDER}/{path}": data for path, data in compiled.programs.items()}
+        made = {""}
         for path, data in (compiled.files | programs).items():
-            target = into / safe_path(path)
-            if target.parent != into:
-                target.parent.mkdir(parents=True, exist_ok=True)
-                for above in safe_path(path).parents[:-1]:
+            inside = safe_path(path)
+            if (parent := str(inside).rpartition("/")[0]) not in made:
+                made.add(parent)
+                (into / parent).mkdir(parents=True, exist_ok=True)
+                for above in inside.parents[:-1]:
                     (into / above).chmod(0o755)
-            _write_new(target, data, 0o755 if path in compiled.executable else 0o644)
+            _write_pieces(f"{into}/{inside}", [data], 0o755 if path in compiled.executable else 0o644)
         if compiled.script:
             _write_new(into / SCRIPT_FILE, compiled.script, 0o755)
         _write_new(into / ".env", shell_lines(compiled.environment).encode(), 0o644)

@@ -78,8 +78,9 @@ def test_a_warm_function_has_the_process_of_a_cold_one_and_its_own_random_number
     assert runs[0]["why_cold"] in ok(ask, "run", "show", runs[0]["id"]).out
 
     (server,) = servers(agent)
-    files = [path for path in Path(f"/proc/{server}/cwd").resolve().parents[1].rglob("*") if path.is_file()]
-    assert [path for path in files if ".prime-plugin" not in path.parts and path.stat().st_size] == []
+    (top,) = (one for one in Path(f"/proc/{server}/cwd").resolve().parents if one.parent.name == "attempts-servers")
+    files = [path for path in top.rglob("*") if path.is_file()]
+    assert [path for path in files if ".prime-plugin" not in path.parts] == []
     assert b"sesame" not in procfs.read_file(server, "environ")
     assert b"/pandas/" in Path(f"/proc/{server}/maps").read_bytes()
 
@@ -96,7 +97,8 @@ ENDS = {
     "error": "save(); 1 / 0",
     "text": "save(); sys.exit('why')",
     "interrupt": "save(); raise KeyboardInterrupt",
-    "stopped": "atexit.register(save); os.kill(os.getpid(), 15) if signal.getsignal(15) else None",
+    "stopped": "\n    try: signal.raise_signal(signal.SIGTERM)\n    finally: save()",
+    "at_exit": "atexit.register(save)",
 }
 
 

@@ -13,6 +13,7 @@ from agent.project.checks.offline_checks import find_job
 from agent.project.folder import load_folder
 from agent.testing.selection import Selection, select
 from tests.cli.functions import folder  # noqa: F401
+from tests.cli.terminal import prime
 from tests.plugins.attempts import write
 
 # ruff: noqa: F811  the fixture
@@ -117,3 +118,13 @@ while not os.path.exists('../met'): time.sleep(0.02)"""
     for name in "ab":
         define(folder, name, code)
     assert read(folder, keeps=False) in (("aab", ["None"] * 2), ("abb", ["None"] * 2))
+
+
+@pytest.mark.system
+def test_exec_and_test_use_kept_results_and_validate_does_not(folder: Path) -> None:
+    for name in "ab":
+        define(folder, name)
+    for words, imported in (("job exec aaa", "ab"), ("test --list bbb", "b"), ("job validate", "ab")):
+        folder.with_name("imported").write_text("")
+        prime(*words.split(), folder=folder)
+        assert {*folder.with_name("imported").read_text().split()} == {*imported}, words
